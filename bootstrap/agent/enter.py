@@ -128,7 +128,7 @@ def live_secrets(context: Context, swarm: dict[str, Any]) -> dict[str, LiveSecre
     if ((swarm.get("Spec") or {}).get("EncryptionConfig") or {}).get("AutoLockManagers"):
         key = (context.engine.request("GET", "/swarm/unlockkey") or {}).get("UnlockKey")
         if key:
-            place = getattr(context.store, "place_of_unlock_key", "")
+            place = context.store.place_of_unlock_key
             found["unlock"] = LiveSecret("manager", UNLOCK_KEY, key, fingerprint(key + place))
     return found
 

@@ -88,7 +88,7 @@ class Membership:
     def _rest(self, turn: Turn) -> None:
         """Wait for the next turn. If reading the store is cheap, stop waiting when the control object changes."""
         clock, store = self._context.clock, self._context.store
-        if turn.observed is None or not getattr(store, "reads_are_cheap", False):
+        if turn.observed is None or not store.reads_are_cheap:
             clock.sleep(turn.pause)
             return
         end = clock.now() + turn.pause
@@ -138,7 +138,7 @@ class Membership:
         if local.state == "pending" and local.was_member and me.role == "worker":
             local = local._replace(refused=self._is_refused(local.joined_as))
         store = self._context.store
-        control, _ = store.read() if local.control_available else getattr(store, "read_as_worker", store.read)()
+        control, _ = store.read() if local.control_available else store.read_as_worker()
         if me.state == RESERVE and me.instance in control.get("started", ()):
             me = me._replace(state="running")
         return Observation(control, local, me)
@@ -390,7 +390,6 @@ class Watchdog:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._silent_since: float | None = None
-        self._read_copy: Callable[[], Control] | None = getattr(context.store, "read_copy", None)
 
     def answered(self) -> None:
         """The engine responded."""
@@ -403,8 +402,7 @@ class Watchdog:
         if now - self._silent_since < _VOID:
             return
         try:
-            control = self._read_copy() if self._read_copy else self._context.store.read()[0]
-            self._restart_if_due(control, now - self._silent_since)
+            self._restart_if_due(self._context.store.read_without_engine(), now - self._silent_since)
         except RETRYABLE as error:
             log(f"the engine does not respond and cannot be restarted: {explain(error)}")
 
@@ -416,7 +414,7 @@ class Watchdog:
         if not void and not self._has_turn(control):
             return
         log(f"no response from the engine for {silence:.0f} s: restarting it" + (", its old identity is void" * void))
-        if void or self._read_copy or self._context.role != "manager":
+        if void or self._context.store.in_engine or self._context.role != "manager":
             self._restart()
         else:
             self._restart_alone(control)
@@ -426,7 +424,7 @@ class Watchdog:
 
         An engine can vote although it does not answer requests.
         """
-        if self._read_copy is None or self._context.role != "manager":
+        if not self._context.store.in_engine or self._context.role != "manager":
             return True
         me, now = self._context.metadata.identity().instance, self._context.clock.wall()
         managers = sorted({me, *(one["instance"] for one in control.get("managers", ()))})

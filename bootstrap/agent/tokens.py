@@ -127,7 +127,7 @@ class StoredSecrets:
                 return unlock.is_stored(self._context, control, secret.value)
             return store.read_secret(secret.tree, secret.name, control["secrets"][key]["version"]) == secret.value
         except StoreUnavailable:
-            if hasattr(store, "load_unlock_keys"):
+            if store.in_engine:
                 raise
             return False  # it may be deleted, and storing it again does no harm
 

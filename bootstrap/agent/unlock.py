@@ -89,9 +89,9 @@ def stored_keys(context: Context, control: Control) -> Iterator[str]:
 
     The engine needs an earlier one if it was off while the key was rotated.
     """
-    load = getattr(context.store, "load_unlock_keys", None)
-    if load is not None:
-        yield from load()
+    loaded = context.store.load_unlock_keys()
+    if loaded is not None:
+        yield from loaded
         return
     published = int((control.get("secrets", {}).get("unlock") or {}).get("version") or 0)
     if published:

@@ -17,7 +17,7 @@ from bootstrap.agent.context import Clock, Context
 from bootstrap.agent.files import Paths
 from bootstrap.agent.metadata import RESERVE, Machine, MetadataUnavailable
 from bootstrap.agent.reconcile import Reconciler
-from bootstrap.agent.store import ABSENT, Control, Generation, StaleWrite, StoreUnavailable
+from bootstrap.agent.store import ABSENT, Control, Generation, StaleWrite, Store, StoreUnavailable
 from bootstrap.agent.this_node import observe
 from tests.agent.fake_engine import FakeEngine
 from tests.agent.fake_swarm import World, copy_of
@@ -87,7 +87,7 @@ class NoService:
         return False
 
 
-class MemoryStore:
+class MemoryStore(Store):
     """A control object and secrets. `outcomes` are the results of the next swaps; after them, all succeed.
 
     ok | stale | unknown_applied | unknown_lost | unavailable; `down` makes every call fail.
@@ -182,53 +182,56 @@ class MemoryStore:
             raise StoreUnavailable("down")
 
 
-class StoreView:
+class StoreView(Store):
     """One host's connection to the shared store, so that a test can change it."""
 
     def __init__(self, store: MemoryStore) -> None:
         self._store = store
 
+    def _reach(self) -> MemoryStore:
+        return self._store
+
     def read(self) -> tuple[Control, Generation]:
-        return self._store.read()
+        return self._reach().read()
 
     def swap(self, control: Control, generation: Generation) -> Generation:
-        return self._store.swap(control, generation)
+        return self._reach().swap(control, generation)
 
     def read_secret(self, role: str, name: str, version: str) -> str:
-        return self._store.read_secret(role, name, version)
+        return self._reach().read_secret(role, name, version)
 
     def write_secret(self, role: str, name: str, value: str) -> str:
-        return self._store.write_secret(role, name, value)
+        return self._reach().write_secret(role, name, value)
 
     def record(self, event: dict[str, Any]) -> None:
-        self._store.record(event)
+        self._reach().record(event)
 
     def events(self) -> list[dict[str, Any]]:
-        return self._store.events()
+        return self._reach().events()
 
     def beat(self, instance: str, facts: Mapping[str, Any]) -> None:
-        self._store.beat(instance, facts)
+        self._reach().beat(instance, facts)
 
     def beats(self) -> dict[str, dict[str, Any]]:
-        return self._store.beats()
+        return self._reach().beats()
 
     def forget_beat(self, instance: str) -> None:
-        self._store.forget_beat(instance)
+        self._reach().forget_beat(instance)
 
     def keeps_backups(self) -> bool:
-        return self._store.keeps_backups()
+        return self._reach().keeps_backups()
 
     def save_backup(self, name: str, content: bytes) -> None:
-        self._store.save_backup(name, content)
+        self._reach().save_backup(name, content)
 
     def backups(self) -> list[str]:
-        return self._store.backups()
+        return self._reach().backups()
 
     def read_backup(self, name: str) -> bytes:
-        return self._store.read_backup(name)
+        return self._reach().read_backup(name)
 
     def delete_backup(self, name: str) -> None:
-        self._store.delete_backup(name)
+        self._reach().delete_backup(name)
 
 
 class FakeMetadata:

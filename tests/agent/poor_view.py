@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Any
 
 from bootstrap.agent.store import Control, Generation, StaleWrite, StoreUnavailable
 from tests.agent.fakes import MemoryStore, StoreView
@@ -20,13 +19,17 @@ class PoorView(StoreView):
         self.outcomes: deque[str] = deque()
         self.down = False
 
-    def __getattribute__(self, name: str) -> Any:
-        if name[0] != "_" and name not in ("down", "outcomes") and self.down:
+    def _reach(self) -> MemoryStore:
+        if self.down:
             raise StoreUnavailable("no route to the store")
-        return super().__getattribute__(name)
+        return self._store
+
+    def _next_outcome(self) -> str:
+        self._reach()
+        return self.outcomes.popleft() if self.outcomes else "ok"
 
     def swap(self, control: Control, generation: Generation) -> Generation:
-        outcome = self.outcomes.popleft() if self.outcomes else "ok"
+        outcome = self._next_outcome()
         if outcome == "unknown_lost":
             raise StoreUnavailable(outcome)
         if outcome == "stale":
@@ -37,7 +40,7 @@ class PoorView(StoreView):
         return done
 
     def write_secret(self, role: str, name: str, value: str) -> str:
-        outcome = self.outcomes.popleft() if self.outcomes else "ok"
+        outcome = self._next_outcome()
         if outcome == "unknown_lost":
             raise StoreUnavailable(outcome)
         version = super().write_secret(role, name, value)

@@ -163,4 +163,4 @@ class _Door:
         if name.startswith("_"):
             raise AttributeError(name)
         real, call = getattr(self._real, name), self._process.call
-        return lambda *args, **kwargs: call(lambda: real(*args, **kwargs))
+        return (lambda *args, **kwargs: call(lambda: real(*args, **kwargs))) if callable(real) else real

@@ -18,7 +18,7 @@ def test_a_waiting_node_continues_when_the_control_object_changes(
     """At once if reading the store is cheap, else after the next pause."""
     cluster = Cluster(tmp_path, managers=1, workers=1)
     manager, worker = cluster.hosts.values()
-    monkeypatch.setattr(worker.view, "reads_are_cheap", reads_are_cheap, raising=False)
+    monkeypatch.setattr(worker.view, "reads_are_cheap", reads_are_cheap)
     clock = cluster.clock
     published: list[float] = []
 

@@ -61,7 +61,30 @@ class ControlStore(Protocol):
 
 
 class Store(ControlStore, Protocol):
-    """The whole store. `role` (worker or manager) says who can read a secret. A version of a secret never changes."""
+    """The whole store. `role` (worker or manager) says who can read a secret. A version of a secret never changes.
+
+    Stores inherit from this class. Its defaults are for a store outside the cluster.
+    """
+
+    reads_are_cheap: bool = False  # if true, a waiting agent reads several times a second
+    in_engine: bool = False  # the store is in the swarm itself, so it does not respond while the engine does not
+
+    @property
+    def place_of_unlock_key(self) -> str:
+        """Changes if the inventory names another place for the unlock key, which must then be stored there."""
+        return ""
+
+    def read_as_worker(self) -> tuple[Control, Generation]:
+        """`read` for a machine that is not a manager."""
+        return self.read()
+
+    def read_without_engine(self) -> Control:
+        """The newest control object that is available while this machine's engine does not respond."""
+        return self.read()[0]
+
+    def load_unlock_keys(self) -> list[str] | None:
+        """The unlock keys from a place outside the store; None if they are among its secrets. Raises StoreUnavailable."""
+        return None
 
     def read_secret(self, role: str, name: str, version: str) -> str:
         """The value of one version. Raises StoreUnavailable, also if it is missing or this machine must not read it."""

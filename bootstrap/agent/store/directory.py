@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from . import ABSENT, BACKUP, Control, Event, Generation, StaleWrite, StoreUnavailable
+from . import ABSENT, BACKUP, Control, Event, Generation, StaleWrite, Store, StoreUnavailable
 
 # Workers have only worker/ mounted, read-only. The modes protect the other folders a second time.
 _FOLDERS = {"control": 0o755, "worker": 0o750, "manager": 0o700, "audit": 0o700, "health": 0o700}
@@ -21,14 +21,14 @@ _STAGED = re.compile(r"\.(\d+)\.[0-9a-f]{12}")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 
 
-class DirectoryStore:
+class DirectoryStore(Store):
     """`control/control.N.json`, of which the highest N counts; `ROLE/NAME.VERSION` for secrets; `audit/TIME-ID.json`.
 
     Files are never overwritten, except `health/INSTANCE.json`. Old control objects are kept: if one were deleted,
     a writer that was frozen in the meantime could create it again. Of the events, the newest `KEPT` are kept.
     """
 
-    reads_are_cheap = True  # reads are cheap, so a waiting agent may read often
+    reads_are_cheap = True
 
     def __init__(self, path: str) -> None:
         self._path = path

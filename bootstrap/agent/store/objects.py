@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Protocol
 
-from . import ABSENT, BACKUP, Control, Event, Generation, StaleWrite, StoreUnavailable
+from . import ABSENT, BACKUP, Control, Event, Generation, StaleWrite, Store, StoreUnavailable
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _VERSION = re.compile(r"[0-9]{1,9}")
@@ -46,7 +46,7 @@ class Doors(Protocol):
         ...
 
 
-class ObjectStore:
+class ObjectStore(Store):
     """Keeps `CLUSTER/control/cluster.json`, `CLUSTER/audit/…`, `CLUSTER/health/…` and `CLUSTER/backup/…`."""
 
     def __init__(self, doors: Doors, cluster: str) -> None:

@@ -20,7 +20,7 @@ from bootstrap.agent.engine_api import Engine, EngineError, encode
 from bootstrap.agent.errors import Refused, log
 from bootstrap.agent.files import read_file, replace_file
 
-from . import Control, Event, Generation, StaleWrite, StoreUnavailable
+from . import Control, Event, Generation, StaleWrite, Store, StoreUnavailable
 
 if TYPE_CHECKING:
     from .directory import BackupFolder, DirectoryStore
@@ -34,11 +34,13 @@ _INSTANCE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 _OUTSIDE = ("not_manager", "not_in_swarm", "locked")  # errors of an engine that has no raft log to read
 
 
-class SwarmStore:
+class SwarmStore(Store):
     """`folder` has the control object of an unpublished swarm, the copy, and this machine's events.
 
     Secrets have only one version: the one that is valid in the swarm. `unlock_key` has the commands of the inventory.
     """
+
+    in_engine = True
 
     def __init__(self, engine: Engine, folder: str, unlock_key: Mapping[str, Sequence[str]] | None = None) -> None:
         self._engine, self._folder, self._unlock_key = engine, folder, unlock_key
@@ -86,7 +88,7 @@ class SwarmStore:
         return self._files.read() if manager and not self._invited else self.read_as_worker()
 
     def read_as_worker(self) -> tuple[Control, Generation]:
-        """`read` for a machine that is not a manager. Its engine is not asked: it would log an error each time."""
+        """See Store. The engine is not asked: it would log an error each time."""
         if self._invited:
             return self._invited, "invited"
         copy = self._copy()
@@ -132,14 +134,14 @@ class SwarmStore:
         return str(int(known.get("version") or 0) + 1)
 
     def load_unlock_keys(self) -> list[str]:
-        """The unlock keys that the user's command prints, for an engine that is locked."""
+        """See Store. Returns the keys that the user's command prints."""
         if self._commands is None:
             raise StoreUnavailable("the inventory has no command that loads the unlock key", where="swarm.unlock_key")
         return self._commands.load()
 
     @property
     def place_of_unlock_key(self) -> str:
-        """Changes if the inventory names another place for the unlock key, which must then be stored there."""
+        """See Store."""
         return self._commands.place if self._commands is not None else ""
 
     def record(self, event: Event) -> None:
@@ -220,7 +222,7 @@ class SwarmStore:
         Docker refuses to delete only configs that a service uses, so a script that cleans up deletes it. After an
         `eject` it stays deleted: then a manager that was off meanwhile finds no health reports of the others.
         """
-        control = self.read_copy()
+        control = self.read_without_engine()
         if control.get("phase") != "FORMED" or 2 * len(self._objects(HEALTH)) <= len(control["managers"]):
             return False
         if self._call(self._engine.swarm)["ID"] != control["swarm_id"]:
@@ -230,8 +232,8 @@ class SwarmStore:
             log("the control object was deleted in the swarm: restored it from this manager's copy")
         return True
 
-    def read_copy(self) -> Control:
-        """The control object as this machine read it last, without asking the engine; {} if there is no copy."""
+    def read_without_engine(self) -> Control:
+        """See Store. Returns the control object as this machine read it last; {} if there is no copy."""
         control: Control = self._copy().get("control") or {}
         return control
 
