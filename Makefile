@@ -4,6 +4,7 @@
 PYTHON   ?= python3
 FILE     ?= inventories/local.yml
 ARGS     ?=
+MINUTES  ?=
 SEED     ?= 1
 SEEDS    ?= 1..40
 ROUNDS   ?= 100
@@ -22,7 +23,8 @@ ROOT     := $(if $(filter 0,$(shell id -u)),,sudo --preserve-env=$(KEEP))
 PYTEST    = $(ROOT) env PYTHONDONTWRITEBYTECODE=1 HYPOTHESIS_STORAGE_DIRECTORY=/tmp/bootstrap-hypothesis \
             .venv/bin/pytest -p no:cacheprovider
 
-CHAOS     = $(ROOT) env PYTHONDONTWRITEBYTECODE=1 .venv/bin/python -m tests.chaos
+TRIALS    = env PYTHONDONTWRITEBYTECODE=1 CHAOS_MINUTES=$(MINUTES) .venv/bin/python -m tests
+CHAOS     = $(ROOT) $(TRIALS).chaos
 
 WANTED   := $(shell sha256sum pyproject.toml | cut -c 1-12)
 RUN      := .venv/.run-$(WANTED)
@@ -89,16 +91,17 @@ fuzz: $(DEV) ## run the random tests with many more examples
 	.venv/bin/pytest --hypothesis-profile=fuzz --timeout=3600 -m 'not lab and not process' $(ARGS)
 
 # This takes most of a day on two cores. An interrupted run continues with the results in chaos.results/.
-# `make chaos PIECES='election schedules'` runs only these parts.
+# `make chaos PIECES='election schedules'` runs only these parts. With MINUTES=10, a part starts no trial after ten
+# minutes; `fuzz` has no such limit.
 chaos: $(DEV) $(if $(filter fuzz,$(PIECES)),fuzz) ## inject faults at every step; the report is in chaos.results/
 	@mkdir -p $(RESULTS)
 	@worst=0; \
 	for piece in $(filter-out fuzz,$(PIECES)); do \
 	  case $$piece in \
-	    machines) .venv/bin/python -m tests.agent.machines all --examples $(EXAMPLES) --seed $(SEED) --parallel 2 --results $(RESULTS)/machines.jsonl ;; \
+	    machines) $(TRIALS).agent.machines all --examples $(EXAMPLES) --seed $(SEED) --parallel 2 --results $(RESULTS)/machines.jsonl ;; \
 	    checkpoints) $(CHAOS).sweep local --parallel 2 --results $(RESULTS)/checkpoints.jsonl ;; \
 	    ssh) $(CHAOS).sweep ssh --results $(RESULTS)/ssh.jsonl ;; \
-	    aws) env PYTHONDONTWRITEBYTECODE=1 .venv/bin/python -m tests.chaos.sweep aws --parallel 2 --results $(RESULTS)/aws.jsonl ;; \
+	    aws) $(TRIALS).chaos.sweep aws --parallel 2 --results $(RESULTS)/aws.jsonl ;; \
 	    changes) $(CHAOS).sweep changes --parallel 2 --results $(RESULTS)/changes.jsonl ;; \
 	    replace) $(CHAOS).replace --results $(RESULTS)/replace.jsonl ;; \
 	    nodes) $(CHAOS).nodes --results $(RESULTS)/nodes.jsonl ;; \
@@ -109,7 +112,7 @@ chaos: $(DEV) $(if $(filter fuzz,$(PIECES)),fuzz) ## inject faults at every step
 	done; \
 	.venv/bin/python -m tests.chaos.report --results $(RESULTS); \
 	[ $$worst = 0 ] || { echo 'some tests failed: see $(RESULTS)/report.md' >&2; exit 1; }
-	@$(if $(filter-out $(PIECES),$(ALL_PIECES)),,rm -f $(RESULTS)/*.jsonl)
+	@$(if $(MINUTES)$(filter-out $(PIECES),$(ALL_PIECES)),,rm -f $(RESULTS)/*.jsonl)
 
 # ---- system packages ---------------------------------------------------------------------------------------
 

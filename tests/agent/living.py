@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import sys
 from collections import deque
 from collections.abc import Callable
 from pathlib import Path
@@ -29,6 +31,21 @@ Witness = Callable[[Process, str, str, Any], "Callable[[], None] | None"]
 
 def _nothing(*_: Any) -> None:
     """The default witness, which checks nothing."""
+
+
+class Log:
+    """Replaces the agents' stderr. They survive their own programming errors and only log them, so these are kept."""
+
+    BUG = re.compile(r"\b(Attribute|Index|Key|Type|Value)Error: ")
+
+    def __init__(self) -> None:
+        self.bugs: list[str] = []
+
+    def write(self, text: str) -> None:
+        if self.BUG.search(text):
+            self.bugs.append(text)
+
+    def flush(self) -> None: ...
 
 
 class LivingHost(Host):
@@ -165,14 +182,15 @@ class LivingCluster(Cluster):
 
     def __init__(self, root: Path, managers: int = 3, workers: int = 0) -> None:
         self.witness: Witness = _nothing
-        self.files = MemoryFiles()
+        self.files, self.log = MemoryFiles(), Log()
         self._above = len(str(root)) + 1
         self._stand_in()
         super().__init__(root, managers, workers)
 
     def _stand_in(self) -> None:
-        """Replace the agents' files and disks."""
+        """Replace the agents' files, disks and log."""
         self._patch = pytest.MonkeyPatch()
+        self._patch.setattr(sys, "stderr", self.log)
         self._patch.setattr(heartbeat, "disk", lambda path: self.hosts[path[self._above :].partition("/")[0]].disk)
         self.files.install(self._patch)
 

@@ -8,13 +8,11 @@ run that was stopped continues after the successful pieces.
 from __future__ import annotations
 
 import argparse
-import contextlib
-import io
 import sys
 import time
 import traceback
 from collections.abc import Iterator
-from concurrent.futures import ProcessPoolExecutor, as_completed
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -53,8 +51,7 @@ def run(name: str, examples: int, number: int, *, shrink: bool = True) -> None:
         suppress_health_check=list(HealthCheck), report_multiple_bugs=False,
         phases=[Phase.generate, Phase.shrink] if shrink else [Phase.generate],
     )  # fmt: skip
-    with contextlib.redirect_stderr(io.StringIO()):  # what the agents log
-        run_state_machine_as_test(Seeded, settings=wanted)
+    run_state_machine_as_test(Seeded, settings=wanted)
 
 
 def pieces(names: list[str], examples: int, first: int) -> Iterator[Piece]:
@@ -76,6 +73,10 @@ def tried(piece: Piece) -> dict[str, Any]:
         "machine": name, "seed": number, "examples": examples, "steps": STEPS, "failures": failures,
         "seconds": seconds, "trace": trace,
     }  # fmt: skip
+
+
+def _tried_in_time(piece: Piece) -> dict[str, Any] | None:
+    return tried(piece) if results.has_time() else None
 
 
 def missing(wanted: list[Piece], file: Path | None) -> list[Piece]:
@@ -108,8 +109,7 @@ def main(argv: list[str] | None = None) -> int:
     wanted = missing(list(pieces(names, given.examples, given.seed)), given.results)
     failed = 0
     with ProcessPoolExecutor(given.parallel) as hands:
-        for one in as_completed([hands.submit(tried, piece) for piece in wanted]):
-            outcome = one.result()
+        for outcome in filter(None, hands.map(_tried_in_time, wanted)):
             failed += bool(outcome["failures"])
             _tell(outcome)
             if given.results:

@@ -31,6 +31,7 @@ class Oracle:
             self._step(history[place - 1], history[place], place)
         self._seen = len(history)
         self._engines()
+        assert not self._cluster.log.bugs, f"an agent has logged a programming error: {self._cluster.log.bugs[0]}"
 
     def _step(self, old: Control, new: Control, place: int) -> None:
         by_hand = place in self.by_operator

@@ -131,7 +131,7 @@ def test_a_worker_that_was_removed_while_it_was_off_leaves(cluster: Cluster, rem
     host = cluster.hosts[WORKER]
     with_service(host)
     old = cluster.control
-    host.context = host.context._replace(store=SimpleNamespace(read=lambda: (old, "copy")))
+    host.context = host.context._replace(store=SimpleNamespace(read_as_worker=lambda: (old, "copy")))
     host.restart()
     host.engine.state = "pending"  # as after a boot
     if removed:

@@ -271,13 +271,16 @@ def main() -> int:
     if done < options.rounds:
         with tempfile.TemporaryDirectory() as folder, candidates(Path(folder), options.name, COUNT) as cluster:
             for number in range(done + 1, options.rounds + 1):
+                if not results.has_time():
+                    break
                 if number > done + 1:
                     cluster.restart(CLAIM)
                 outcome = election(cluster, number)
                 results.add(options.results, outcome)
                 print_line(f"round {number}: {outcome['failures'] or 'one swarm'} after {outcome['seconds']} s")
-    failed = [one for one in results.read(options.results) if one["failures"]]
-    print_line(f"{options.rounds} rounds: {len(failed)} failed")
+    found = results.read(options.results)
+    failed = [one for one in found if one["failures"]]
+    print_line(f"{len(found)} rounds: {len(failed)} failed")
     return 1 if failed else 0
 
 

@@ -184,7 +184,7 @@ class Sweep:
     def trial(self, history: str, step: str, mode: str, action: Callable[[str], Failures]) -> None:
         """Run a trial unless it has succeeded before."""
         case = f"{history} {step} {mode}"
-        if case not in self._good:
+        if case not in self._good and results.has_time():
             self.attempt(case, lambda: action(step))
 
     def attempt(self, case: str, action: Callable[[], Failures]) -> None:
@@ -260,7 +260,7 @@ def duties(sweep: Sweep, name: str, only: str | None) -> None:
             agents.face.up()
             with agents.recorder:
                 for action in ACTIONS:
-                    if only in {None, action}:
+                    if only in {None, action} and results.has_time():
                         _test_action(sweep, AgentCluster(agents), action)
         finally:
             agents.down()
@@ -324,7 +324,7 @@ def main(argv: list[str]) -> int:
     sweep = Sweep(options.results, options.only)
     if options.history in {None, "founders"}:
         founders(sweep, f"{options.cluster}-first")
-    if options.history != "founders":
+    if options.history != "founders" and results.has_time():
         duties(sweep, options.cluster, options.history)
     found = {one["case"]: one for one in results.read(options.results)}
     bad = [one for one in found.values() if one["failures"]]

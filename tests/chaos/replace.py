@@ -16,6 +16,7 @@ import tempfile
 import time
 from collections.abc import Collection
 from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -108,7 +109,7 @@ def _all(trials: list[Trial], options: argparse.Namespace) -> list[dict[str, Any
         face.run("down", str(face.file), "--yes", code=None)  # left by a killed run
         try:
             face.up()
-            for one in trials:
+            for one in takewhile(lambda _: results.has_time(), trials):
                 ended.append(tried(face, one))
                 print(json.dumps(ended[-1]), flush=True)  # noqa: T201
                 if options.results:

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import threading
+import time
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parents[2]
 _LOCK = threading.Lock()
+_STARTED = time.monotonic()
+
+
+def has_time() -> bool:
+    """Whether another trial may start: with CHAOS_MINUTES in the environment, only for so long."""
+    return time.monotonic() - _STARTED < 60 * float(os.environ.get("CHAOS_MINUTES") or "inf")
 
 
 def read(path: Path) -> list[dict[str, Any]]:

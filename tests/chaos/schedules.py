@@ -332,6 +332,8 @@ def main() -> int:
         place.mkdir(parents=True, exist_ok=True)
 
         def one(seed: int) -> dict[str, Any]:
+            if not results.has_time():
+                raise CancelledError
             outcome = run(seed, place, options.prefix)
             results.add(options.results, outcome)
             print_line(json.dumps({key: outcome[key] for key in ("seed", "failures", "healthy_after_s", "seconds")}))

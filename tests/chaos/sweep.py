@@ -17,6 +17,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
+from hashlib import sha256
 from itertools import chain, zip_longest
 from pathlib import Path
 from zlib import crc32
@@ -27,6 +28,7 @@ from tests.chaos.crashes_aws import aws_target
 from tests.chaos.crashes_changes import changes_target
 from tests.chaos.crashes_local import local_target
 from tests.chaos.crashes_ssh import ssh_target
+from tests.samples import SEED
 
 # Each creates a target with a directory and the name of its cluster.
 TARGETS: dict[str, Callable[[Path, str], AbstractContextManager[Target]]] = {
@@ -74,7 +76,7 @@ def _sweep(options: argparse.Namespace) -> None:
         TARGETS[options.target](Path(folder), name) as target,
     ):
         for case in selected(target.cases(), options):
-            if case.name not in succeeded:
+            if case.name not in succeeded and results.has_time():
                 outcome = judge(case, target)
                 results.add(options.results, outcome)
                 print("FAILED" if outcome["wrong"] else "ok    ", outcome["seconds"], case.name, flush=True)  # noqa: T201
@@ -90,11 +92,12 @@ def _stop(*_: object) -> None:
 def selected(cases: Sequence[Case], options: argparse.Namespace) -> Iterator[Case]:
     """Yield this process's part of the cases, one of each command in turn, which needs less preparation.
 
-    The part depends on the names, because the order of the checkpoints is different in each process.
+    The part depends on the names, because the order of the checkpoints is different in each process. The order
+    depends on the commit, so that a run with a time limit does not always test the first checkpoints.
     """
     mine, parts = options.share
     found: dict[str, list[Case]] = {}
-    for case in cases:
+    for case in sorted(cases, key=lambda one: sha256(f"{SEED} {one.name}".encode()).digest()):
         number = crc32(case.name.encode())
         wanted = fnmatch.fnmatch(case.checkpoint, options.only) and options.mode in {None, case.mode}
         if wanted and number % parts == mine and number // parts % options.every == 0:
