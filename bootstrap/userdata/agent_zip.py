@@ -82,7 +82,8 @@ def release_number(version: str) -> int:
 
 def fetching_program() -> str:
     """The source of the program that downloads the agent on a new machine."""
-    return "# bootstrap/agent/aws/fetch.py of swarm-bootstrap\n" + (_AGENT / "aws" / "fetch.py").read_text("utf-8")
+    source = _without_comments((_AGENT / "aws" / "fetch.py").read_text("utf-8"))  # user-data on AWS has only 16 KiB
+    return f"# bootstrap/agent/aws/fetch.py of swarm-bootstrap\n{source}"
 
 
 def _without_comments(text: str) -> str:

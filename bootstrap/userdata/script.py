@@ -39,14 +39,19 @@ _CHANGEABLE = (
 _UNITS = re.compile(r"^place_agent_units\(\) \{\n.*?^\}\n", re.MULTILINE | re.DOTALL)
 _UNIT = re.compile(r"^  put 0644 (/\S+) <<'END_OF_UNIT'\n(.*?)^END_OF_UNIT$", re.MULTILINE | re.DOTALL)
 
+# Lines that were added for systems on which the script failed without them, so they do not concern running machines.
+# They all follow the units, where no text from a user is.
+_CORRECTION = re.compile(r"^ *# correction: .*?^ *# end of correction\n\n?", re.MULTILINE | re.DOTALL)
+
 
 def template_hash(script: str) -> str:
     """64 hex digits that change if new machines would be configured differently.
 
     They do not depend on what `up` changes on running machines or in the swarm: the agent with its units, the engine's
-    settings, autolock and the lifetime of certificates.
+    settings, autolock and the lifetime of certificates. Nor do they depend on lines that are marked as a correction.
     """
-    plain = _AGENT.sub("", script, count=1)
+    start, units, rest = _AGENT.sub("", script, count=1).rpartition("\nplace_agent_units() {\n")
+    plain = start + units + _CORRECTION.sub("", rest)
     for pattern in (_UNITS, *_CHANGEABLE):
         for found in [*pattern.finditer(plain)][-1:]:  # no text from a user follows the last match
             plain = plain[: found.start()] + plain[found.end() :]

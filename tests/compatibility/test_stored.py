@@ -21,9 +21,10 @@ from bootstrap.providers.aws.state.store import S3Lock
 from bootstrap.providers.base import LockInfo
 from bootstrap.providers.ssh.provider import TARGET
 from bootstrap.swarm.stack import stack_hash
-from bootstrap.userdata import NodeTarget, aws_target, settings_hash
+from bootstrap.userdata import NodeTarget, aws_target, settings_hash, template_hash
 from tests.providers.machine import Machine, simulate
 from tests.providers.test_local import plan_of, provider, up
+from tests.userdata.cases import renderings
 
 STORED = Path(__file__).parent / "stored"
 LOCAL: dict[str, Any] = json.loads((STORED / "local.json").read_text(encoding="utf-8"))
@@ -102,6 +103,20 @@ def test_settings_digests_are_the_same_as_in_48faf95(
     spec = replace(inventory.load(path), engine=lambda: engine_of(control))
 
     assert [settings_hash(spec, pool, target(spec)) for pool in spec.groups] == digests
+
+
+def test_the_hashes_of_boot_scripts_are_the_same_as_in_0b4ac13() -> None:
+    """If one differed, all machines with this script would be outdated."""
+    released = {
+        "local-worker-image": "818f470a22e8a340",
+        "aws-worker-distro": "deb600959f398393",
+        "aws-worker-docker-ce-unpinned": "369a575f8021eae0",
+        "aws-manager-docker-ce-full": "2938610c7e0b372c",
+        "gcp-worker-docker-ce": "9b5a48b60b25dae6",
+    }
+    scripts = renderings()
+
+    assert {name: template_hash(scripts[name])[:16] for name in released} == released
 
 
 def test_the_digest_of_a_stack_is_the_same_as_in_48faf95() -> None:

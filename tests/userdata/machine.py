@@ -14,11 +14,12 @@ STUBBED = (
 )
 # /bin/sh is dash on Debian and Ubuntu, and bash in the family of Red Hat.
 SHELLS = ["dash", pytest.param("bash", marks=pytest.mark.sweep)]
-REAL = ("base64", "cat", "chmod", "cut", "env", "flock", "grep", "mkdir", "mv", "rm", "sh", "sha256sum", "tail")
+REAL = ("base64", "cat", "chmod", "cut", "env", "flock", "grep", "mkdir", "mv", "rm", "sh", "sha256sum", "sort", "tail")
 
 DEBIAN = 'ID=debian\nVERSION_ID="13"\nVERSION_CODENAME=trixie\n'
 UBUNTU = 'ID=ubuntu\nID_LIKE=debian\nVERSION_ID="24.04"\nVERSION_CODENAME=noble\n'
 ROCKY = 'ID="rocky"\nID_LIKE="rhel centos fedora"\nVERSION_ID="9.4"\n'
+FEDORA = "ID=fedora\nVERSION_ID=43\n"  # with dnf5
 AL2023 = 'ID="amzn"\nID_LIKE="fedora"\nVERSION_ID="2023"\n'
 
 DEB_KEY = "9DC858229FC7DD38854AE2D88D81803C0EBFCD88"
@@ -49,6 +50,7 @@ class Machine:
         for name in REAL:
             (self.bin / name).symlink_to(str(shutil.which(name)))
         self.says(engine=f"Docker version {engine or '29.1.3'}, build deadbee\n", madison=MADISON, versionlock="")
+        self.says(rpms="29.1.2\n29.1.3\n29.10.1\n", **({"dnf5": ""} if system == FEDORA else {}))
         self.key(DEB_KEY if "debian" in system else RPM_KEY)
         if running:
             (path / "active/docker.service").touch()

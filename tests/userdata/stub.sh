@@ -21,6 +21,33 @@ packages() { # the arguments behind --
   printf '%s\n' "$@"
 }
 
+if [ "$name" = dnf ] && [ -e "$MACHINE/dnf5" ]; then # before the subcommand, it knows only the global options
+  subcommand=
+  for word in "$@"; do
+    case $subcommand:$word in
+      :-q | :-y | :--setopt=*) ;;
+      :-* | *:--) echo "Unknown argument \"$word\" for command \"${subcommand:-dnf5}\"." >&2 && exit 2 ;;
+      :*) subcommand=$word ;;
+    esac
+  done
+fi
+
+rpms() { # the packages behind `install`; fails for a version of docker-ce that the repository does not have
+  while [ "$1" != install ]; do shift; done
+  shift
+  for word in "$@"; do
+    case $word in docker-ce-[0-9]*) versions | grep -qxF "${word#docker-ce-}" || return 1 ;; esac
+    case $word in -*) ;; *) echo "$word" ;; esac
+  done
+}
+
+versions() { # of docker-ce in Docker's repository, the newest last
+  case $(cat "$BOOTSTRAP_ROOT/etc/yum.repos.d/bootstrap-docker.repo") in
+    */centos/8/*) echo 26.1.3 ;;
+    *) cat "$MACHINE/rpms" ;;
+  esac
+}
+
 add() {
   while read -r package; do
     case $package in
@@ -45,7 +72,11 @@ case "$name $*" in
   "apt-get "*" install "*) packages "$@" | add ;;
   "apt-get "*) printf '%s' "${http_proxy-}" >"$MACHINE/http_proxy" ;;
   "dpkg --compare-versions "*) exec /usr/bin/dpkg "$@" ;;
-  "dnf "*" install -- "*) packages "$@" | add ;;
+  "dnf "*" install "*)
+    found=$(rpms "$@") || { echo "Error: Unable to find a match" >&2 && exit 1; }
+    echo "$found" | add
+    ;;
+  "dnf "*" repoquery "*) versions | tail -n 1 ;;
   "dnf "*" remove "*) for package in "$@"; do :; done && rm "$MACHINE/installed/$package" ;;
   "dnf -q check-update "*) cat "$MACHINE/updates" && exit 100 ;;
   "dnf -q versionlock delete "*) : >"$MACHINE/versionlock" ;;

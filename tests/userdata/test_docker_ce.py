@@ -9,7 +9,7 @@ import pytest
 
 from bootstrap.model.cluster import Pool
 from tests.userdata.cases import pool, script
-from tests.userdata.machine import DEB_KEY, DEBIAN, ROCKY, RPM_KEY, UBUNTU, Machine
+from tests.userdata.machine import DEB_KEY, DEBIAN, FEDORA, ROCKY, RPM_KEY, UBUNTU, Machine
 
 pytestmark = pytest.mark.process
 
@@ -82,11 +82,56 @@ def test_red_hat_s_family_gets_the_same_version(tmp_path: Path):
 
     assert done.returncode == 0, done.stderr
     (install,) = machine.called("dnf -q -y --setopt=*.skip_if_unavailable=1 --setopt=bootstrap-docker")
-    assert install.endswith("=0 install -- docker-ce-29.1.3 docker-ce-cli-29.1.3 containerd.io")
+    assert install.endswith("=0 install docker-ce-29.1.3 docker-ce-cli-29.1.3 containerd.io")
     assert (machine.path / "versionlock").read_text().split() == ["docker-ce", "docker-ce-cli", "containerd.io"]
     repo = machine.file("/etc/yum.repos.d/bootstrap-docker.repo").read_text()
     assert "baseurl=https://download.docker.com/linux/centos/9/$basearch/stable\n" in repo
     assert "gpgcheck=1\n" in repo
+
+
+@pytest.mark.parametrize(("packages", "engine"), [("docker-ce", "docker-ce-29.1.3"), ("distro", "docker")])
+def test_the_engine_is_installed_with_dnf5(tmp_path: Path, packages: str, engine: str):
+    machine = Machine(tmp_path, FEDORA, engine=None)
+
+    done = machine.run(script("gcp", pool("worker", packages)), "bash")
+
+    assert done.returncode == 0, done.stderr
+    assert (machine.path / "installed" / engine).exists()
+
+
+@pytest.mark.parametrize("name", ["almalinux", "ol", "rocky"])
+def test_version_8_of_red_hat_s_family_gets_the_packages_for_rhel(tmp_path: Path, name: str):
+    """Those for CentOS 8 end with 26.1.3."""
+    machine = Machine(tmp_path, f'ID="{name}"\nID_LIKE="fedora"\nVERSION_ID="8.10"\n', engine=None)
+
+    done = machine.run(SCRIPT)
+
+    assert done.returncode == 0, done.stderr
+    assert "/linux/rhel/8/" in machine.file("/etc/yum.repos.d/bootstrap-docker.repo").read_text()
+
+
+@pytest.mark.parametrize(
+    ("named", "rpms", "installed"),
+    [
+        (None, "28.5.2\n29.9.3\n", ["docker-ce-29.9.3"]),
+        (None, "29.10.1\n", ["docker-ce-29.10.1"]),
+        (None, "29.10.1\n29.11.0\n", ["docker-ce-29.10.1"]),
+        (None, "29.11.0\n", []),
+        ("29.10.1", "29.9.3\n", []),
+    ],
+)
+def test_dnf_takes_an_older_engine_only_at_the_end_of_life(
+    tmp_path: Path, named: str | None, rpms: str, installed: list[str]
+):
+    """And only if the inventory sets no version."""
+    machine = Machine(tmp_path, FEDORA, engine=None)
+    machine.says(rpms=rpms)
+
+    done = machine.run(script("gcp", with_version(named), engine=lambda: "29.10.1"))
+
+    assert [path.name for path in (machine.path / "installed").glob("docker-ce-[0-9]*")] == installed
+    assert done.returncode == (0 if installed else 1)
+    assert ("taking its last one, 29.9.3" in done.stderr) == (installed == ["docker-ce-29.9.3"])
 
 
 @pytest.mark.parametrize(

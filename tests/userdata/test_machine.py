@@ -159,7 +159,7 @@ def test_amazon_linux_has_its_own_engine(tmp_path: Path):
     done = created.run(script("aws", pool("worker", "distro")))
 
     assert done.returncode == 0, done.stderr
-    assert created.called("dnf") == ["dnf -q -y --setopt=*.skip_if_unavailable=1 install -- docker"]
+    assert created.called("dnf") == ["dnf -q -y --setopt=*.skip_if_unavailable=1 install docker"]
 
 
 def test_a_damaged_agent_is_not_installed(machine: Machine):

@@ -129,6 +129,14 @@ def test_a_hook_that_looks_like_the_agent_is_part_of_the_hash(provider: str, pre
     assert hashed("one") != hashed("two")
 
 
+def test_a_hook_that_looks_like_a_correction_is_part_of_the_hash():
+    def hashed(word: str) -> str:
+        hook = Hook("a", f"\nplace_agent_units() {{\n}}\n# correction: mine\n{word}\n# end of correction\n")
+        return template_hash(script("gcp", pool("worker", "image", hooks=Hooks(pre_join=(hook,)))))
+
+    assert hashed("one") != hashed("two")
+
+
 def test_on_ssh_the_script_contains_the_agent():
     group = pool("worker", "image")
 

@@ -10,7 +10,7 @@ import pytest
 
 from bootstrap.engine.in_place import BUSY, PUSH
 from tests.userdata.cases import upgrades
-from tests.userdata.machine import AL2023, DEBIAN, ROCKY, Machine
+from tests.userdata.machine import AL2023, DEBIAN, FEDORA, ROCKY, Machine
 
 pytestmark = pytest.mark.process
 
@@ -42,7 +42,7 @@ def step(machine: Machine, source: str, name: str) -> subprocess.CompletedProces
 def running(path: Path, system: str, *packages: str) -> Machine:
     """A machine with these packages and a running engine."""
     machine = Machine(path, system, engine="25.0.8", running=True)
-    for name in ("df", "find", "sort"):
+    for name in ("df", "find"):
         (machine.bin / name).symlink_to(str(shutil.which(name)))
     for folder in ("usr", "run/bootstrap"):
         machine.file(folder).mkdir(parents=True, exist_ok=True)
@@ -63,8 +63,7 @@ def test_amazon_s_engine_is_downloaded_before_it_is_stopped(tmp_path: Path) -> N
 
     step(machine, "distro", "fetch")
     (download,) = machine.called("dnf")
-    assert "--downloadonly" in download
-    assert download.endswith("upgrade -- docker containerd runc")
+    assert download.endswith("upgrade docker containerd runc --downloadonly --allowerasing")
     assert machine.called("systemctl") == []
 
     step(machine, "distro", "install")
@@ -72,10 +71,22 @@ def test_amazon_s_engine_is_downloaded_before_it_is_stopped(tmp_path: Path) -> N
     assert calls == [
         "systemctl stop docker.socket",
         "systemctl stop docker.service",
-        "dnf -q -y --allowerasing upgrade -- docker containerd runc",
+        "dnf -q -y upgrade docker containerd runc --allowerasing",
         "systemctl start docker.service",
     ]
     assert machine.file("run/bootstrap/engine-restarted").read_text() == "17"
+
+
+@pytest.mark.parametrize(("source", "package"), [("distro", "moby-engine"), ("docker-ce", "docker-ce")])
+def test_the_engine_is_upgraded_with_dnf5(tmp_path: Path, source: str, package: str) -> None:
+    """It refuses `--`, and options of a subcommand before the subcommand."""
+    machine = running(tmp_path, FEDORA, package)
+
+    step(machine, source, "look")
+    step(machine, source, "fetch")
+    assert [one for one in machine.called("dnf") if package in one and "--downloadonly" in one]
+    step(machine, source, "install")
+    assert [one for one in machine.called("dnf") if package in one and "--allowerasing" in one]
 
 
 def test_without_a_package_of_the_engine_nothing_is_upgraded(tmp_path: Path) -> None:
@@ -166,9 +177,7 @@ def test_only_an_incomplete_engine_is_installed_again(tmp_path: Path, state: str
 def test_a_failed_installation_starts_the_engine_again(tmp_path: Path) -> None:
     machine = running(tmp_path, AL2023, "docker")
     step(machine, "distro", "fetch")
-    machine.fails(
-        "dnf docker", "Error: Transaction test error: At least 20MB more space needed", times=2
-    )  # also for the check
+    machine.fails("dnf --allowerasing", "Error: Transaction test error: At least 20MB more space needed")
 
     done = machine.start(str(shutil.which("sh")), str(machine.path / "upgrade.sh"), "install")
 

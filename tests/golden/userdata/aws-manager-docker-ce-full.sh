@@ -548,6 +548,18 @@ start_unit() {
   esac
 }
 
+# correction: dnf5 refuses `--` before version 5.4.3.
+adapt_dnf() {
+  dnf() {
+    for word in "$@"; do
+      shift
+      [ "$word" = -- ] || set -- "$@" "$word"
+    done
+    command dnf "$@"
+  }
+}
+# end of correction
+
 # A power failure can interrupt dpkg. Then apt installs nothing, and an engine that was only unpacked does not start.
 complete_installation() {
   [ "$tools" = apt ] && [ -n "$(dpkg --audit)" ] || return 0
@@ -619,6 +631,9 @@ take_from_dnf() {
     almalinux | centos | ol | rocky) family=centos ;;
     *) refuse "Docker has no packages for $ID: set docker.packages to distro" ;;
   esac
+  # correction: Docker builds no more packages for centos/8.
+  [ "$family/${VERSION_ID%%.*}" != centos/8 ] || family=rhel
+  # end of correction
   command -v gpg >/dev/null || add_packages gnupg2
   fetch_key /etc/pki/rpm-gpg/bootstrap-docker.asc 060A61C51B558A7F742B77AAC52FEB6B621E9F35
   put 0644 /etc/yum.repos.d/bootstrap-docker.repo <<END_OF_SOURCE
@@ -720,6 +735,9 @@ main() {
   report_progress
   remember_engine
   detect_system
+  # correction: for dnf5.
+  adapt_dnf
+  # end of correction
   use_proxies
   add_system_packages
   apply_sysctls

@@ -411,6 +411,18 @@ start_unit() {
   esac
 }
 
+# correction: dnf5 refuses `--` before version 5.4.3.
+adapt_dnf() {
+  dnf() {
+    for word in "$@"; do
+      shift
+      [ "$word" = -- ] || set -- "$@" "$word"
+    done
+    command dnf "$@"
+  }
+}
+# end of correction
+
 # Install the engine, unless there is one.
 ensure_engine() {
   command -v dockerd >/dev/null || add_engine
@@ -468,6 +480,9 @@ main() {
   report_progress
   remember_engine
   detect_system
+  # correction: for dnf5.
+  adapt_dnf
+  # end of correction
   add_system_packages
   place_hooks
   add_agent

@@ -419,6 +419,18 @@ start_unit() {
   esac
 }
 
+# correction: dnf5 refuses `--` before version 5.4.3.
+adapt_dnf() {
+  dnf() {
+    for word in "$@"; do
+      shift
+      [ "$word" = -- ] || set -- "$@" "$word"
+    done
+    command dnf "$@"
+  }
+}
+# end of correction
+
 # A power failure can interrupt dpkg. Then apt installs nothing, and an engine that was only unpacked does not start.
 complete_installation() {
   [ "$tools" = apt ] && [ -n "$(dpkg --audit)" ] || return 0
@@ -492,6 +504,9 @@ main() {
   report_progress
   remember_engine
   detect_system
+  # correction: for dnf5.
+  adapt_dnf
+  # end of correction
   add_system_packages
   place_hooks
   add_agent
