@@ -19,7 +19,7 @@ from bootstrap.engine.health.notes import incompatible_engines
 from bootstrap.engine.status import Survey
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
-from bootstrap.model.engines import flaws
+from bootstrap.model.engines import NEWEST, flaws
 from bootstrap.model.finding import Finding, Outcome, fail, find_duplicates, ok, warn
 from bootstrap.providers.base import Expecting, Instance, Provider
 from bootstrap.remote.agent import ask_dockerd
@@ -276,9 +276,8 @@ def _engine(nodes: Nodes) -> Iterator[Finding]:
             fix = f"bootstrap ssh {nodes.cluster.file} {name} -- systemctl restart docker"
             yield fail("engine", f"the engine does not respond: {answer['engine']['error']}", fix, name)
         elif flaw := bad_engine(version, encrypted=encrypted):
-            yield warn(
-                "engine", f"engine {version}: {flaw}", "update docker's packages, one node after the other", name
-            )
+            fix = f"choose {NEWEST} with `docker.version` or a newer image, then run `bootstrap roll`"
+            yield warn("engine", f"engine {version}: {flaw}", fix, name)
         else:
             yield ok("engine", f"engine {version}", name)
     engines = {name: answer["engine"]["version"] for name, answer in nodes.responses if answer["engine"]["version"]}
@@ -301,7 +300,7 @@ def bad_engine(version: str, *, encrypted: bool) -> str:
         return "older than 20.10.24, the oldest tested version"
     if encrypted and found < PATCHED.get(found[0], (0, 0, 0)):
         return "its encrypted networks accept unencrypted packets (CVE-2023-28840)"
-    return next(iter(flaws(version)), "")
+    return "; ".join(flaws(version))
 
 
 def _clock(nodes: Nodes) -> Iterator[Finding]:

@@ -13,7 +13,7 @@ from typing import Any
 
 # The newest release in December 2026, without a known vulnerability or swarm regression. Docker's repository has it for
 #   Ubuntu 26.04, 24.04, 22.04 and Debian 13, 12: `apt-cache madison docker-ce`
-#   Fedora and the RHEL family: docker/docker-ce-packaging builds every release for them
+#   Fedora and the RHEL family: docker/packaging builds every release for them, but not for CentOS 8
 # Unsupported distributions only have an older release, which user-data installs instead: Ubuntu 20.04 has 28.1.1.
 NEWEST = "29.10.1"
 
@@ -21,12 +21,16 @@ FIRST = "29.1.3"  # version of clusters whose control object has no `engine`, be
 
 Version = tuple[int, ...]
 
-# The version with the fix, and the bug. Only for version 29, because older major versions get separate fixes.
-_FLAWS: tuple[tuple[Version, str], ...] = (
-    ((29, 10, 1), "`docker cp` can make a read-only bind mount writable (CVE-2026-135124)"),
-    ((29, 9, 3), "a worker can obtain a manager's certificate (CVE-2026-115539)"),
-    ((29, 5, 0), "snapshots of a large swarm state can be corrupt (moby/moby#52441)"),
-    ((29, 3, 1), "authorization plugins can be bypassed (CVE-2026-34040)"),
+# The first version with a bug, the version with the fix, and the bug; the most serious one first. Versions before 29 are
+# only named if the advisory or the source shows that they have it.
+_PLUGINS = "authorization plugins can be bypassed (CVE-2026-34040)"
+_FLAWS: tuple[tuple[Version, Version, str], ...] = (
+    ((23, 0, 0), (29, 9, 3), "a worker can obtain a manager's certificate (CVE-2026-115539)"),
+    ((29, 1, 0), (29, 5, 0), "snapshots of a large swarm state can be corrupt (moby/moby#52441)"),
+    ((29, 0, 0), (29, 8, 0), "service names can stop resolving after a node was disconnected (moby/moby#53141)"),
+    ((29, 0, 0), (29, 10, 1), "`docker cp` can make a read-only bind mount writable (CVE-2026-135124)"),
+    ((0, 0, 0), (25, 0, 16), _PLUGINS),
+    ((26, 0, 0), (29, 3, 1), _PLUGINS),
 )
 
 # Ranges of versions that derive the keys of encrypted networks differently: moby/moby#51951, `buildSPI` in the source.
@@ -36,8 +40,8 @@ _OTHER_KEYS: tuple[tuple[Version, Version], ...] = (
     ((29, 0, 0), (29, 2, 0)),
 )
 
-# The oldest API that an engine accepts, if it is newer than before: release notes of 29.0.0, "Breaking Changes".
-_OLDEST_API: tuple[tuple[Version, str], ...] = (((29, 0, 0), "1.44"),)
+# The oldest API that engines accept from a version on: `defaultMinAPIVersion` in the source.
+_OLDEST_API: tuple[tuple[Version, str], ...] = (((29, 3, 0), "1.40"), ((29, 0, 0), "1.44"))
 
 # The engines of Debian's releases, which stay the same until the next release: packages.debian.org/docker.io
 _OF_DEBIAN = {"debian-12": "20.10.24", "debian-13": "26.1.5"}
@@ -58,9 +62,8 @@ def parsed(version: str) -> Version:
 
 
 def flaws(version: str) -> list[str]:
-    """Known bugs of this version. Only for major version 29."""
-    number = parsed(version)
-    return [what for fixed, what in _FLAWS if number[:1] == (29,) and number < fixed]
+    """Known bugs of this version, the most serious one first."""
+    return [what for first, fixed, what in _FLAWS if first <= parsed(version) < fixed]
 
 
 def split_incompatible(versions: Iterable[str]) -> tuple[list[str], list[str]]:
@@ -73,8 +76,8 @@ def split_incompatible(versions: Iterable[str]) -> tuple[list[str], list[str]]:
 
 def oldest_api(before: str, after: str) -> str:
     """The API version that clients need after an upgrade, if they did not need it before; else ""."""
-    passed = (api for first, api in _OLDEST_API if () < parsed(before) < first <= parsed(after))
-    return next(passed, "")
+    old, new = (next((api for first, api in _OLDEST_API if first <= parsed(one)), "") for one in (before, after))
+    return new if parsed(before) and new > old else ""
 
 
 def packaged_engine(image: str | None) -> str | None:

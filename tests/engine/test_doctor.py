@@ -14,6 +14,7 @@ from bootstrap.engine.doctor import Nodes, Probe, bad_engine, examine, findings,
 from bootstrap.engine.status import Survey
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Network
+from bootstrap.model.engines import NEWEST
 from bootstrap.model.finding import Outcome
 from bootstrap.providers.base import Fault
 from bootstrap.remote.runner import Result, Runner
@@ -35,7 +36,7 @@ def answer(name: str, **changed: Any) -> dict[str, Any]:
     others = [one for one in NAMES if one != name]
     return {
         "start": 100.0, "end": 104.0, "hostname": name, "machine_id": f"id-{name}", "mtu": 1500, "ingress_mtu": 1500, "agent": True,
-        "disk": {"free": 50 << 30, "total": 100 << 30}, "engine": {"version": "26.1.5+dfsg1", "error": ""},
+        "disk": {"free": 50 << 30, "total": 100 << 30}, "engine": {"version": NEWEST, "error": ""},
         "units": dict.fromkeys(probe.UNITS, "active"), "udp": packets(others),
         "tcp": {one: {"7946": ""} for one in others}, **changed,
     }  # fmt: skip
@@ -62,6 +63,8 @@ BAD = [
     ({"units": {**dict.fromkeys(probe.UNITS, "active"), "docker.service": "failed"}}, "agent", Outcome.FAIL, "failed"),
     ({"engine": {"version": "", "error": "TimeoutError"}}, "engine", Outcome.FAIL, "TimeoutError"),
     ({"engine": {"version": "19.3.1", "error": ""}}, "engine", Outcome.WARN, "older"),
+    ({"engine": {"version": "26.1.5+dfsg1", "error": ""}}, "engine", Outcome.WARN, "CVE-2026-115539"),
+    ({"engine": {"version": "29.7.2", "error": ""}}, "engine", Outcome.WARN, "service names can stop resolving"),
     ({"disk": {"free": 1, "total": 100}}, "disk", Outcome.FAIL, "free"),
     ({"disk": {"free": 10, "total": 100}}, "disk", Outcome.WARN, "free"),
     (
@@ -98,7 +101,7 @@ def test_equal_machine_ids_and_mixed_versions_are_one_finding_each() -> None:
 
     assert found["machine-id", None] == (Outcome.FAIL, "the same machine-id on prod-managers-a-1, prod-web-1")
     assert found["mtu", None][0] is Outcome.WARN
-    assert "26.1.5+dfsg1, 28.5.2" in found["engine-mix", None][1]
+    assert f"28.5.2, {NEWEST}" in found["engine-mix", None][1]
 
 
 def test_a_connection_that_loses_full_packets_is_a_warning() -> None:
@@ -140,13 +143,13 @@ def test_a_wrong_clock_is_a_warning_or_a_failure(skew: float, result: str) -> No
 
 
 @pytest.mark.parametrize(
-    ("version", "encrypted", "bad"),
-    [("23.0.1", True, True), ("23.0.1", False, False), ("23.0.3", True, False), ("20.10.23", False, True),
-     ("26.1.5+dfsg1", True, False), ("who knows", False, True)],
+    ("version", "encrypted", "why"),
+    [("23.0.1", True, "CVE-2023-28840"), ("23.0.1", False, "CVE-2026-115539"), ("23.0.3", True, "CVE-2026-115539"),
+     ("20.10.23", False, "older than"), ("26.1.5+dfsg1", True, "CVE-2026-115539"), ("who knows", False, "cannot read")],
 )  # fmt: skip
-def test_known_bad_engine_versions_are_detected(version: str, encrypted: bool, bad: bool) -> None:
+def test_known_bad_engine_versions_are_detected(version: str, encrypted: bool, why: str) -> None:
     """Encrypted networks need a patched engine, and very old versions are not tested."""
-    assert bool(bad_engine(version, encrypted=encrypted)) is bad
+    assert why in bad_engine(version, encrypted=encrypted)
 
 
 class Answering:

@@ -11,7 +11,13 @@ import pytest
 
 from bootstrap import inventory
 from bootstrap.cli.show import plan as plans
-from bootstrap.engine.health.notes import default_with_flaws, mixed_engines, monthly_cost, scaling_rules
+from bootstrap.engine.health.notes import (
+    default_with_flaws,
+    mixed_engines,
+    monthly_cost,
+    refused_clients,
+    scaling_rules,
+)
 from bootstrap.model.cluster import Backup, Docker, Packages, Size
 from bootstrap.model.resource import Resource
 from bootstrap.swarm.view import Silence
@@ -66,6 +72,13 @@ def test_installed_engines_of_new_hosts_are_compared():
     (note,) = mixed_engines(cluster(), None, Silence(), hosts)
 
     assert "between engine 29.1.3 (m1) and engine 28.5.2 (m2)" in str(note["message"])
+
+
+def test_the_engine_that_refuses_most_clients_is_a_note():
+    """This is not always the newest one."""
+    (note,) = refused_clients(["28.5.2", "29.1.3"], ["29.2.1", "29.10.1"])
+
+    assert note.message == "engine 29.2.1 refuses programs that use an API older than 1.44"
 
 
 def test_an_engine_version_with_known_flaws_is_a_note():

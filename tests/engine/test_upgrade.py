@@ -96,7 +96,16 @@ def test_upgrades_between_compatible_versions_are_allowed() -> None:
     assert refusal(pinned("29.1.3"), running("29.1.3")) is None
 
 
-def test_clients_need_a_newer_api_from_version_29_on() -> None:
-    assert [oldest_api("28.5.2", "29.10.1"), oldest_api("29.0.0", "29.10.1"), oldest_api("20.10.24", "28.5.2")] == [
-        "1.44", "", "",
-    ]  # fmt: skip
+@pytest.mark.parametrize(
+    ("before", "after", "api"),
+    [
+        ("28.5.2", "29.2.1", "1.44"),
+        ("28.5.2", "29.3.0", "1.40"),
+        ("28.5.2", "29.10.1", "1.40"),
+        ("29.0.0", "29.10.1", ""),
+        ("20.10.24", "28.5.2", ""),
+        ("unknown", "29.10.1", ""),
+    ],
+)
+def test_clients_need_a_newer_api_from_version_29_on(before: str, after: str, api: str) -> None:
+    assert oldest_api(before, after) == api

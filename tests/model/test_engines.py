@@ -33,4 +33,17 @@ def test_engines_with_incompatible_encrypted_networks(versions, groups):
 def test_the_newest_engine_has_no_known_bug():
     assert flaws(NEWEST) == []
     assert "a worker can obtain a manager's certificate (CVE-2026-115539)" in flaws("29.1.3")
-    assert flaws("28.5.2") == []
+    assert flaws("unknown") == []
+
+
+@pytest.mark.parametrize(
+    ("flaw", "with_it", "without"),
+    [
+        ("CVE-2026-115539", ["23.0.0", "25.0.17", "26.1.5+dfsg1", "28.5.2", "29.9.2"], ["20.10.24", "29.9.3"]),
+        ("CVE-2026-34040", ["20.10.24", "25.0.15", "28.5.2", "29.3.0"], ["25.0.16", "29.3.1"]),
+        ("service names", ["29.0.0", "29.7.2"], ["28.5.2", "29.8.0"]),
+        ("snapshots", ["29.1.0", "29.4.3"], ["29.0.4", "29.5.0"]),
+    ],
+)
+def test_a_bug_is_known_from_its_first_version_until_its_fix(flaw, with_it, without):
+    assert [one for one in (*with_it, *without) if flaw in " ".join(flaws(one))] == with_it

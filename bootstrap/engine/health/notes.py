@@ -10,7 +10,7 @@ from typing import Any
 from bootstrap.engine.health import Facts, Note, shorten_list
 from bootstrap.engine.health.swarm import late_services
 from bootstrap.model.cluster import Cluster, Packages
-from bootstrap.model.engines import NEWEST, engine_of, flaws, oldest_api, parsed, split_incompatible
+from bootstrap.model.engines import NEWEST, engine_of, flaws, oldest_api, split_incompatible
 from bootstrap.model.naming import is_suspended
 from bootstrap.model.resource import Plan, Resource
 from bootstrap.swarm.agents import is_superseded
@@ -230,8 +230,9 @@ def newer_agent(view: View | Silence) -> tuple[Mapping[str, str | None], ...]:
 
 def refused_clients(engines: Collection[str], future: Collection[str]) -> Iterator[Note]:
     """A note if new machines get an engine that refuses clients which the present engines accept."""
-    if engines and future and (api := oldest_api(min(engines, key=parsed), max(future, key=parsed))):
-        message = f"engine {max(future, key=parsed)} refuses programs that use an API older than {api}"
+    api, version = max(((oldest_api(old, new), new) for old in engines for new in future), default=("", ""))
+    if api:
+        message = f"engine {version} refuses programs that use an API older than {api}"
         fix = (
             "before `bootstrap roll`, update programs that use Docker's socket, for example Traefik to 3.6.1 or 2.11.31"
         )
