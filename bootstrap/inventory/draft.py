@@ -87,6 +87,7 @@ class InventoryProvider:
     machine_type: ClassVar[str | None] = None  # a pattern
     default_machine: ClassVar[str | None] = None
     by_hosts: ClassVar[bool] = False  # groups consist of hosts that the file lists
+    measures_cpu: ClassVar[bool] = False  # groups can follow the CPU usage of their machines
     ignored_keys: ClassVar[frozenset[str]] = frozenset()  # keys of managers, pools and hosts without an effect
     user_data_limit: ClassVar[int | None] = None  # bytes, after compression
     registries: ClassVar[str | None] = None  # pattern for registries that accept the identity of the nodes

@@ -162,6 +162,7 @@ class Aws(InventoryProvider):
 
     name: ClassVar[str] = "aws"
     built: ClassVar[bool] = True
+    measures_cpu: ClassVar[bool] = True
     summary: ClassVar[str] = "Settings of the provider aws."
     block: ClassVar[type[Block]] = AwsSettings
     families: ClassVar[tuple[str, ...]] = ("ubuntu-24.04", "ubuntu-22.04", "debian-12", "debian-13", "al2023")

@@ -115,6 +115,7 @@ class Gcp(InventoryProvider):
 
     name: ClassVar[str] = "gcp"
     built: ClassVar[bool] = True
+    measures_cpu: ClassVar[bool] = True
     summary: ClassVar[str] = "Settings of the provider gcp."
     block: ClassVar[type[Block]] = GcpSettings
     families: ClassVar[tuple[str, ...]] = ("debian-13", "debian-12", "ubuntu-24.04", "ubuntu-22.04")

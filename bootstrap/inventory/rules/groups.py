@@ -213,6 +213,15 @@ def check_machines(draft: Draft) -> Iterator[Finding]:
         yield from _check_machine_types(draft.provider, loc, group)
         if isinstance(group, PoolBlock):
             yield from _check_open_ports(draft, loc, group)
+            yield from _check_empty_pool(draft.provider, loc, group)
+
+
+def _check_empty_pool(provider: InventoryProvider, loc: Loc, pool: PoolBlock) -> Iterator[Finding]:
+    """Report a pool that only its own machines can make larger, although it may have none."""
+    rule = pool.autoscale
+    if provider.measures_cpu and pool.min == 0 and rule and rule.cpu and not rule.tasks:
+        what = "without machines the pool has no CPU usage, so it never grows from 0"
+        yield Finding("W035", (*loc, "min"), what, "write min: 1, or add tasks: true to autoscale")
 
 
 def _check_image(provider: InventoryProvider, loc: Loc, image: str) -> Iterator[Finding]:

@@ -237,7 +237,8 @@ class AutoscaleBlock(Block):
     """When the size of the pool changes automatically, between min and max."""
 
     cpu: Annotated[int, Within(1, 100)] | None = field(
-        default=None, description="Target for the average CPU usage, in percent. Not on local."
+        default=None,
+        description="Target for the average CPU usage, in percent. It cannot grow an empty pool. Not on local.",
     )
     tasks: bool = field(
         default=False,

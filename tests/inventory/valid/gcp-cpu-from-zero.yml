@@ -1,0 +1,9 @@
+#> gcp-cpu-from-zero.yml:8:14: warning[W035]: pools.web.min: without machines the pool has no CPU usage, so it never grows from 0; write min: 1, or add tasks: true to autoscale
+version: 1
+cluster: prod
+provider: gcp
+gcp: {project: my-project, region: europe-west3}
+managers: {count: 3}
+pools:
+  web: {min: 0, max: 4, desired: 2, autoscale: {cpu: 60}}
+  api: {min: 1, max: 4, autoscale: {cpu: 60}}
