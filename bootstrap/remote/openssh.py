@@ -28,8 +28,11 @@ from bootstrap.remote.way import Keys, SshWay
 DEPTH = 16  # OpenSSH's own limit of nested includes
 SSH = re.compile(r"((?:\S*/)?ssh)(\s.*)", re.DOTALL)
 TWICE = re.compile(r"^\s*(match\b.*\bfinal\b|canonicalizehostname\b)", re.IGNORECASE | re.MULTILINE)
-# `Match` and `Host`, except `Host *`.
-SELECTIVE = re.compile(r"^\s*(?:match\b|host\b(?!\s*=?\s*\*\s*(?:#.*)?$))", re.IGNORECASE | re.MULTILINE)
+# `Match` and `Host`, except `Host *`; and paths in which `ssh -G` prints a hash of the host's name.
+SELECTIVE = re.compile(
+    r"^\s*(?:match\b|host\b(?!\s*=?\s*\*\s*(?:#.*)?$)|(?:identityagent|userknownhostsfile)\b.*%C)",
+    re.IGNORECASE | re.MULTILINE,
+)
 # Lines that do not change how a host is reached, as in the files of Debian and Ubuntu.
 HARMLESS = re.compile(
     r"\s*(#.*|include\b.*|host\s+\S.*|sendenv\s+\S.*|(hashknownhosts|gssapiauthentication)\s+(yes|no)\s*)?",

@@ -30,6 +30,7 @@ LEARNS = {"accept-new", "no", "off", "false"}  # values of StrictHostKeyChecking
 # paramiko's parser ignores or misreads these.
 ONLY_SSH = re.compile(r"^\s*(include|match)\b", re.IGNORECASE | re.MULTILINE)
 USUAL = {f"~/.ssh/id_{kind}" for kind in ("rsa", "ecdsa", "ed25519")}  # printed if the configuration sets no key
+UNEXPANDED = ("identityfile", "certificatefile", "knownhostscommand")  # `ssh -G` prints them with their tokens
 Options = Mapping[str, Sequence[str]]  # values by the option's name in lower case
 KNOWN_HOSTS: Options = {
     "userknownhostsfile": ["~/.ssh/known_hosts ~/.ssh/known_hosts2"],
@@ -102,7 +103,7 @@ def read_ssh_config(
     program = program or SshG()
     if not program.files.matter:
         options: Options = {}
-    elif shutil.which("ssh") and login_name():
+    elif _has_ssh():
         options = _parsed(program.run(host, given, otherwise))
     else:
         options = _without_ssh(host)
@@ -115,6 +116,26 @@ def read_ssh_config(
     }
     own = {"user": [user] if user else [], "port": [str(port)] if port else []}
     return _target(host, {**defaults, **options, **{key: value for key, value in own.items() if value}})
+
+
+def _has_ssh() -> bool:
+    """Return whether `ssh` is installed and runs for this user."""
+    return bool(shutil.which("ssh") and login_name())
+
+
+def _tokens_of_ssh(host: str, options: Options) -> dict[str, str]:
+    """Return the values of `%C` and `%j`, if a path or command has them and `ssh` prints them.
+
+    Only `ssh` knows them: since OpenSSH 9.6, `%j` is the last jump host, and is a part of the hash `%C`.
+    """
+    used = " ".join(value for key in UNEXPANDED for value in options.get(key, ()))
+    letters = sorted({"C", "j"}.intersection(re.findall(r"%(.)", used)))
+    if not letters or not _has_ssh():
+        return {}
+    path = "ControlPath=/" + "/".join(f"%{letter}" for letter in letters)
+    printed = run_ssh_g(host, ["-l", options["user"][0], "-p", options["port"][0], "-o", path], "")
+    values = _parsed(printed)["controlpath"][0].split("/")[1:]
+    return {letter: value for letter, value in zip(letters, values, strict=False) if value != f"%{letter}"}
 
 
 def run_ssh_g(host: str, options: Sequence[str], otherwise: str) -> str:
@@ -178,7 +199,13 @@ def _without_ssh(host: str) -> Options:
         raise BootstrapError(
             f"{why}, and only `ssh` can read this file: {error}", where=str(path), fix=fix, code="tool_missing"
         ) from error
-    return {key: value if isinstance(value, list) else [str(value)] for key, value in found.items()}
+    lists = {key: value if isinstance(value, list) else [str(value)] for key, value in found.items()}
+    return {key: [_without_comment(key, one) for one in values] for key, values in lists.items()}
+
+
+def _without_comment(key: str, value: str) -> str:
+    """paramiko keeps a comment at the end of a line. `ssh` keeps it only in commands."""
+    return value if key.endswith("command") else re.sub(r"\s+#.*", "", value)
 
 
 def _target(host: str, options: Options) -> Target:
@@ -187,7 +214,7 @@ def _target(host: str, options: Options) -> Target:
         return "" if value.lower() == "none" else value
 
     user, address, port = options["user"][0], options["hostname"][0], int(options["port"][0])
-    tokens = ssh_tokens(host, user, address, port)
+    tokens = {**ssh_tokens(host, user, address, port), **_tokens_of_ssh(host, options)}
     alias = expand_tokens(one("hostkeyalias"), tokens)
     tokens = {**tokens, "k": alias or host, "H": alias or known_hosts_name(address, port), "I": "HOSTNAME"}
     known = [path for key in KNOWN_HOSTS for path in split_paths(options[key])]
@@ -242,7 +269,7 @@ def expand_tokens(text: str, tokens: Mapping[str, str]) -> str:
 
 
 def ssh_tokens(host: str, user: str, address: str, port: int) -> Mapping[str, str]:
-    """Return the value of each token by its letter."""
+    """Return the value of each token by its letter. `%C` is that of OpenSSH before 9.6."""
     here = socket.gethostname()
     digest = hashlib.sha1(f"{here}{address}{port}{user}".encode(), usedforsecurity=False).hexdigest()
     return {

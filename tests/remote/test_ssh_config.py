@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import shutil
+import socket
 from pathlib import Path
 
 import pytest
@@ -48,6 +50,33 @@ def test_a_complex_file_is_an_error(home: Path, text: str) -> None:
     assert "openssh-client" in caught.value.fix
 
 
+def test_a_comment_after_a_value_is_ignored_without_ssh(home: Path) -> None:
+    (home / "config").write_text("Host m1\n  HostName 10.0.0.7  # rack 2\n  User ops # not root\n")
+
+    assert place(read_ssh_config("m1")) == ("ops", "10.0.0.7", 22)
+
+
+@pytest.mark.parametrize("version", ["8.2", "9.2", "9.6"])
+def test_the_hash_of_a_connection_is_that_of_the_installed_ssh(
+    home: Path, monkeypatch: pytest.MonkeyPatch, version: str
+) -> None:
+    """8.2 prints ControlPath with its tokens. Since 9.6, the jump host is a part of the hash, and has a token."""
+    jump, name = ("gate", "%C-%j") if version == "9.6" else ("", "%C-")
+    digest = hashlib.sha1(f"{socket.gethostname()}m122ops{jump}".encode(), usedforsecurity=False).hexdigest()
+
+    def ssh_g(host: str, options: list[str], _: str) -> str:
+        path = next((one.partition("=")[2] for one in options if one.startswith("ControlPath=")), "none")
+        shown = path if version == "8.2" else path.replace("%C", digest).replace("%j", jump)
+        settings = f"user ops\nport 22\nproxyjump jane@gate:2022\nidentityfile /keys/{name}\n"
+        return f"hostname {host}\n{settings}controlpath {shown}\n"
+
+    (home / "config").write_text(f"Host m1\n  ProxyJump jane@gate:2022\n  IdentityFile /keys/{name}\n")
+    monkeypatch.setattr(shutil, "which", lambda _: "/usr/bin/ssh")
+    monkeypatch.setattr(ssh_config, "run_ssh_g", ssh_g)
+
+    assert read_ssh_config("m1", "ops").keys == (Path(f"/keys/{digest}-{jump}"),)
+
+
 def test_defaults_without_a_file(home: Path) -> None:
     found = read_ssh_config("10.0.0.8", otherwise="root")
 
@@ -83,6 +112,8 @@ def test_ssh_is_only_started_for_settings_that_matter(
         ("Host 10.*\n  Port 1\n", 4),
         ("Host * !m1\n  Port 1\n", 4),
         ("Include more\n", 4),
+        ("IdentityAgent /run/%C\n", 4),
+        ("UserKnownHostsFile /etc/%C\n", 4),
         ("CanonicalizeHostname yes\n", 4),
     ],
 )
