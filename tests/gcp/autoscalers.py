@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.gcp.groups import Groups, autoscaler_of
+from tests.gcp.groups import Groups, autoscaler_of, check_shape
 from tests.gcp.refusals import invalid
 from tests.gcp.resources import ROOT, Resource, Resources
 
@@ -35,7 +35,7 @@ class Autoscalers:
             )
         if policy.get("maxNumReplicas", 0) < max(1, policy["minNumReplicas"]):
             raise invalid("Invalid value for field 'resource.autoscalingPolicy.maxNumReplicas': below minNumReplicas.")
-        _check_shape(group, policy["mode"])
+        check_shape(group, policy["mode"])
         scaler |= {"autoscalingPolicy": policy, "status": "ACTIVE"}
 
     def _scale(self, key: str) -> None:
@@ -44,22 +44,9 @@ class Autoscalers:
         policy, group = scaler["autoscalingPolicy"], scaler["target"].removeprefix(ROOT)
         size: int = self._resources[group]["targetSize"]
         wanted = self._demand.get(group.rsplit("/", 1)[1], 0 if policy["mode"] == "OFF" else size)
+        wanted = wanted if size else 0  # only instances report their load
         wanted = min(max(wanted, policy["minNumReplicas"]), policy["maxNumReplicas"])
         scaler["recommendedSize"] = wanted
         if policy["mode"] == "ON" or (policy["mode"] != "OFF" and wanted > size):
             self._resources[group]["targetSize"] = wanted
-            self._groups.reconcile(group)
-
-
-def _check_shape(group: Resource, mode: str) -> None:
-    """A regional group that is scaled in and out must be spread over its zones all the time."""
-    if "region" not in group:
-        return
-    shape, fixed = (
-        group["distributionPolicy"]["targetShape"],
-        group["updatePolicy"]["instanceRedistributionType"] == "NONE",
-    )
-    if shape not in {"EVEN", "BALANCED"} or (mode == "ON" and shape == "EVEN" and fixed):
-        raise invalid(
-            "Invalid value for field 'resource.target': autoscaling needs an EVEN group with PROACTIVE redistribution."
-        )
+        self._groups.reconcile(group)

@@ -80,10 +80,11 @@ class Groups:
 
     def reconcile(self, key: str) -> None:
         """Create or delete instances until the group has its target size."""
-        group, members = self._resources.get(key), self._members.setdefault(key, {})
+        group = self._resources.get(key)
+        self._members.setdefault(key, {})
         if group is None or key in self._resources.busy:
             return
-        staying = [one for one in members.values() if one.action not in ENDS and one.target == RUNNING]
+        staying = self._staying(key)
         for _ in range(group["targetSize"] - len(staying)):
             zone = self._zone(key, staying)
             staying.append(self._from_reserve(key, zone) or self._add(key, zone))
@@ -92,9 +93,27 @@ class Groups:
             leaving = min((one for one in staying if one.zone == crowded), key=lambda one: one.action == "NONE")
             staying.remove(leaving)
             self._delete(key, leaving)
+        self._redistribute(key, group)
         self._fill_reserve(key, group["targetStoppedSize"])
         if group["updatePolicy"].get("type") == "PROACTIVE":
             self._roll(key, group)
+
+    def _redistribute(self, key: str, group: Resource) -> None:
+        """Replace instances until the zones are even, if the group may do that and no autoscaler decides."""
+        policy = self._resources.get(autoscaler_of(self._resources, key), {}).get("autoscalingPolicy", {})
+        while _redistributes(group) and policy.get("mode", "OFF") == "OFF" and self._is_uneven(key):
+            staying = self._staying(key)
+            crowded = Counter(one.zone for one in staying).most_common(1)[0][0]
+            self._add(key, self._zone(key, staying))
+            self._delete(key, next(one for one in staying if one.zone == crowded))
+
+    def _staying(self, key: str) -> list[Member]:
+        return [one for one in self._members.get(key, {}).values() if one.action not in ENDS and one.target == RUNNING]
+
+    def _is_uneven(self, key: str) -> bool:
+        count = Counter(one.zone for one in self._staying(key))
+        sizes = [count[zone] for zone in self._zones(key, self._resources[key])]
+        return max(sizes) - min(sizes) > 1
 
     def _add(self, key: str, zone: str, target: str = RUNNING) -> Member:
         """Create a new member."""
@@ -283,8 +302,7 @@ class Groups:
             policy["instanceRedistributionType"] = "PROACTIVE"
         group["updatePolicy"] = policy | group.get("updatePolicy", {})
         _check_surge(group["updatePolicy"], len(self._zones(key, group)))
-        if group.get("distributionPolicy", {}).get("targetShape") == "BALANCED":
-            _refuse_redistribution(group["updatePolicy"])
+        self._check_distribution(key, group)
         group["standbyPolicy"] = {"mode": "MANUAL", "initialDelaySec": 0} | group.get("standbyPolicy", {})
         if not 0 <= group["standbyPolicy"]["initialDelaySec"] <= 3600:
             raise invalid(
@@ -297,6 +315,18 @@ class Groups:
             self._resources.companions[key] = key.replace("instanceGroupManagers", "instanceGroups")
             self._resources.add(self._resources.companions[key], {"name": group["name"]})
             group["instanceGroup"] = ROOT + self._resources.companions[key]
+
+    def _check_distribution(self, key: str, group: Resource) -> None:
+        """Redistribution must end before the shape BALANCED, and only begins in an even group."""
+        before = self._resources.get(key, group)
+        if group.get("distributionPolicy", {}).get("targetShape") == "BALANCED" and any(
+            map(_redistributes, (before, group))
+        ):
+            raise _refused_redistribution("Proactive redistribution is not supported for the target shape BALANCED.")
+        if _redistributes(group) and not _redistributes(before) and self._is_uneven(key):
+            raise _refused_redistribution("The instances are not distributed evenly.")
+        if scaler := autoscaler_of(self._resources, key):
+            check_shape(group, self._resources[scaler]["autoscalingPolicy"]["mode"])
 
     def _view(self, key: str, group: Resource) -> Resource:
         """The group with its state."""
@@ -371,7 +401,8 @@ class Groups:
         if call.body.get("skipInstancesOnValidationError"):
             keys = [one for one in keys if one not in strangers]
         elif strangers:
-            raise invalid(f"Invalid value for field 'instances': '{strangers[0]}'. Instance is not a member of {key}.")
+            why = "Instance was already deleted" if strangers[0] in members else "Cannot find instance"
+            raise invalid(f"Invalid value for field 'instances': '{strangers[0]}'. {why}.")
         return [members[one] for one in keys]
 
     def _list_instances(self, call: Call) -> Resource:
@@ -423,10 +454,26 @@ def autoscaler_of(resources: Resources, group: str) -> str:
     return next((key for key, one in resources.items() if "/autoscalers/" in key and one["target"] == ROOT + group), "")
 
 
-def _refuse_redistribution(policy: Resource) -> None:
-    if policy["instanceRedistributionType"] == "PROACTIVE":
-        said = "Proactive redistribution is not supported for the target shape BALANCED."
-        raise invalid(f"Invalid value for field 'resource.updatePolicy.instanceRedistributionType': {said}")
+def _redistributes(group: Resource) -> bool:
+    return bool(group["updatePolicy"].get("instanceRedistributionType") == "PROACTIVE")
+
+
+def _refused_redistribution(why: str) -> Refused:
+    return invalid(f"Invalid value for field 'resource.updatePolicy.instanceRedistributionType': {why}")
+
+
+def check_shape(group: Resource, mode: str) -> None:
+    """A regional group that is scaled in and out must be spread over its zones all the time."""
+    if "region" not in group:
+        return
+    shape, fixed = (
+        group["distributionPolicy"]["targetShape"],
+        group["updatePolicy"]["instanceRedistributionType"] == "NONE",
+    )
+    if shape not in {"EVEN", "BALANCED"} or (mode == "ON" and shape == "EVEN" and fixed):
+        raise invalid(
+            "Invalid value for field 'resource.target': autoscaling needs an EVEN group with PROACTIVE redistribution."
+        )
 
 
 def _check_surge(policy: Resource, zones: int) -> None:

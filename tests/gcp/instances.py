@@ -237,14 +237,21 @@ class Instances:
     def _in(self, key: str, status: str) -> bool:
         return self._resources.get(key, {"status": status})["status"] == status
 
-    def _set_labels(self, call: Call) -> Resource:
+    def _changeable(self, call: Call) -> str:
+        """The instance that a call changes. Refused during its graceful shutdown."""
         key = self._resources.key(call)
+        if self._in(key, "PENDING_STOP"):
+            raise invalid(f"The instance '{key}' cannot be updated in its present state.")
+        return key
+
+    def _set_labels(self, call: Call) -> Resource:
+        key = self._changeable(call)
         if call.body.get("labelFingerprint") != fingerprint(self._resources[key].get("labels", {})):
             raise Refused(412, "conditionNotMet", "Labels fingerprint either invalid or resource labels have changed")
         return self._resources.change(call, key, self._resources[key] | {"labels": call.body.get("labels", {})})
 
     def _set_metadata(self, call: Call) -> Resource:
-        key = self._resources.key(call)
+        key = self._changeable(call)
         if call.body.get("fingerprint") != fingerprint(self._resources[key].get("metadata", {}).get("items", [])):
             raise Refused(412, "conditionNotMet", "Supplied fingerprint does not match current metadata fingerprint.")
         metadata = {"kind": "compute#metadata", "items": call.body.get("items", [])}

@@ -151,7 +151,9 @@ class GcpProvider(CloudProvider[Gcp]):
         """Resize the pool's group."""
         found = self.cluster.pool(pool)
         rule = (found.autoscale if found else None) or {}
-        groups.set_size(self._context, pool, size, by_load=bool(rule.get("cpu")) and not rule.get("tasks"))
+        recorded = ((self.control() or {}).get("pools") or {}).get(pool, {})
+        by_leader = rule.get("tasks") or "scale" in recorded  # the inventory may have changed since the last `up`
+        groups.set_size(self._context, pool, size, by_load=bool(rule.get("cpu")) and not by_leader)
 
     def update_template(self, pool: str) -> None:
         """Create a new template, unless the present one is the same, and let the pool's groups use it."""

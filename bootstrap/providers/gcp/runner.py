@@ -16,11 +16,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from bootstrap.clouds.gcp import GcpError
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Instance, SshWay
 from bootstrap.providers.cloud import SshConnections
 from bootstrap.providers.gcp.context import GcpContext, last_part, or_none, settings_of
-from bootstrap.providers.gcp.machines.instances import machine_path, set_metadata
+from bootstrap.providers.gcp.machines.instances import is_shutting_down, machine_path, set_metadata
 
 USER = "bootstrap"  # Google's agent creates it and allows it to use sudo
 KEY = Path("~/.ssh/google_compute_engine")  # the key pair of `gcloud compute ssh`
@@ -116,8 +117,19 @@ def add_login(context: GcpContext, path: str, public: str) -> bool:
         set_metadata(context, path, metadata, SSH_KEYS, "\n".join([*(one for one in lines if one not in old), line]))
         return True
 
-    added: bool = context.retry(add, lambda error: error.stale)  # another client has just added its key
-    return added
+    try:
+        return bool(context.retry(add, lambda error: error.stale))  # another client has just added its key
+    except GcpError as error:
+        if is_shutting_down(context, path):
+            raise _shutdown_error(context, path) from error
+        raise
+
+
+def _shutdown_error(context: GcpContext, path: str) -> BootstrapError:
+    name, place = last_part(path), f"--zone {path.split('/')[1]} --project {context.gcp.project}"
+    what = "it is shutting down, and Google adds no new SSH key to such a machine"
+    fix = f"use a computer that has connected to it before, or run `gcloud compute instances get-serial-port-output {name} {place}`"
+    return BootstrapError(what, where=name, fix=fix, code="ssh_refused")
 
 
 @contextmanager

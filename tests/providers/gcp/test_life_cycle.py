@@ -93,7 +93,7 @@ def test_no_group_replaces_managers_on_its_own(both: Project) -> None:
         assert (one["updatePolicy"]["type"], one["updatePolicy"]["minimalAction"]) == ("OPPORTUNISTIC", "REPLACE")
         assert not one.get("autoHealingPolicies")
     assert sorted(scalers) == ["prod-eu-pool-web", "prod-pool-web"]
-    assert groups(both, "prod-pool-web")["prod-pool-web"]["distributionPolicy"]["targetShape"] == "EVEN"
+    assert groups(both, "prod-pool-web")["prod-pool-web"]["distributionPolicy"]["targetShape"] == "BALANCED"
 
 
 def test_only_managers_read_the_managers_secrets(both: Project, monkeypatch: pytest.MonkeyPatch) -> None:

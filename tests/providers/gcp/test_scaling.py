@@ -189,6 +189,14 @@ def test_the_roles_that_iam_prints_are_sufficient(both: Project) -> None:
     assert [one for one in sorted(needed) if not any(grants(role, one) for role in roles)] == []
 
 
+def test_scale_does_not_take_the_pool_from_the_leader(both: Project) -> None:
+    """The inventory has another rule, which no `up` has applied yet."""
+    both.open(web(rule={"cpu": 60})).set_size("web", group(both)["targetSize"])
+
+    scaler = both.gcp.resources.read("projects/demo-project/regions/europe-west3/autoscalers/prod-pool-web")
+    assert scaler["autoscalingPolicy"]["mode"] == "OFF"
+
+
 @pytest.mark.parametrize("rule", [{"tasks": True}, {"cpu": 70}, RULE, {"cpu": 100, "tasks": True}])
 def test_the_rule_can_change(both: Project, rule: dict[str, Any]) -> None:
     changed = web(rule=rule)

@@ -18,6 +18,8 @@ from bootstrap.providers.fleet import reserve_of
 from bootstrap.providers.gcp.context import GcpContext, last_part
 from bootstrap.providers.gcp.identity import tag_key
 from bootstrap.providers.gcp.machines.backends import backends_by_group, set_backends
+from bootstrap.providers.gcp.machines.members import list_members
+from bootstrap.providers.gcp.machines.redistribution import autoscaler_mode, end_redistribution, set_autoscaler_mode
 from bootstrap.providers.gcp.machines.reserve import (
     preparation_time,
     read_reserve,
@@ -124,9 +126,11 @@ class InstanceGroup(Resource):
 
     def update(self, old: Self) -> None:
         """Update its policies, autoscaler and backends. Adds managers only; `Host` removes them one by one."""
+        if not self.managers:
+            end_redistribution(self.context, self._path)
         if self.fixed or self.leader:  # Google refuses the policy and the size as long as an autoscaler is on
             self._set_autoscaler()
-        shape = {"distributionPolicy": {"targetShape": self._shape}} if self.leader != old.leader else {}
+        shape = {} if self.managers else {"distributionPolicy": {"targetShape": self._shape}}
         kept = reserve_fields(self.reserve, self.preparation) if self.reserve or old.reserve else {}
         self.context.gcp.change(self._path, "patch", {**self._policies, **shape, **kept})
         if (self.managers and self.maximum > old.maximum) or (not self.managers and self.fixed):
@@ -165,10 +169,7 @@ class InstanceGroup(Resource):
     def _wait_until_empty(self, patience: float) -> None:
         """Wait for the group's machines to end."""
         for _ in range(round(patience / PAUSE)):
-            managed = self.context.gcp.rest(
-                "compute", "POST", f"{self.context.full_path(self._path)}/listManagedInstances", changes=False
-            )
-            if not managed.data.get("managedInstances"):
+            if not list_members(self.context, self._path):
                 return
             self.context.sleep(PAUSE)
             self.context.gcp.reads.forget()
@@ -179,11 +180,11 @@ class InstanceGroup(Resource):
     def _policies(self) -> dict[str, Any]:
         """Machines are only replaced when `bootstrap` or a person asks for it, or when they fail.
 
-        An autoscaled group must be allowed to rebalance its zones, and no other should: it would delete machines.
+        No group redistributes its machines across zones, since it would delete machines for that.
         """
         update = {"type": "OPPORTUNISTIC", "minimalAction": "REPLACE"}
         if not self.managers:
-            update["instanceRedistributionType"] = "NONE" if self.fixed or self.leader else "PROACTIVE"
+            update["instanceRedistributionType"] = "NONE"
         # By default, Google recreates a failed machine from the template that it had, which may be deleted.
         return {"updatePolicy": update, "instanceLifecyclePolicy": {"forceUpdateOnRepair": "YES"}}
 
@@ -195,8 +196,11 @@ class InstanceGroup(Resource):
 
     @property
     def _shape(self) -> str:
-        """If a zone has no capacity, a balanced group starts machines in others. An autoscaler also does this."""
-        return "BALANCED" if self.leader else "EVEN"
+        """If a zone has no capacity, a balanced group starts machines in others.
+
+        It can also have an autoscaler without redistribution.
+        """
+        return "EVEN" if self.fixed else "BALANCED"
 
     def _set_autoscaler(self) -> None:
         """Create, update or delete the autoscaler of a pool. If it is off, it only records the limits of the size."""
@@ -361,19 +365,12 @@ def set_size(context: GcpContext, pool: str, size: int, *, by_load: bool) -> Non
     group = next((one for one in find_groups(context) if one.pool == pool), None)
     if group is None:
         raise BootstrapError("the pool has no group yet", where=pool, fix="run `bootstrap up` first", code="no_cluster")
-    path = f"{context.region}/autoscalers/{group.name}"
-    scaler = context.find(path) or {"autoscalingPolicy": {}}
-    policy, is_on = scaler["autoscalingPolicy"], scaler["autoscalingPolicy"].get("mode") == "ON"
-    may_be_on = (group.raw.get("updatePolicy") or {}).get("instanceRedistributionType") == "PROACTIVE"
-
-    def switch(mode: str) -> None:
-        body = {"name": group.name, "target": scaler["target"], "autoscalingPolicy": {**policy, "mode": mode}}
-        context.gcp.change(path, "patch", body)
-
-    if is_on:
-        switch("OFF")
+    end_redistribution(context, group.path)
+    mode = autoscaler_mode(context, group.name)
+    if mode not in {"", "OFF"}:
+        set_autoscaler_mode(context, group.name, "OFF")
     try:
         context.gcp.change(group.path, "resize", size=size)
     finally:
-        if is_on or (policy and by_load and may_be_on):
-            switch("ON")
+        if mode == "ON" or (mode and by_load):
+            set_autoscaler_mode(context, group.name, "ON")

@@ -16,6 +16,8 @@ from bootstrap.providers.base import Instance
 from bootstrap.providers.fleet import REPLACE, Failure, Machine
 from bootstrap.providers.gcp.context import CLUSTER, LEAVING, POOL, ROLE, TEMPLATE, UID, GcpContext, last_part
 from bootstrap.providers.gcp.machines.groups import find_groups
+from bootstrap.providers.gcp.machines.members import change_members
+from bootstrap.providers.gcp.machines.redistribution import end_redistribution
 from bootstrap.providers.gcp.machines.reserve import list_reserve, read_reserve
 
 STATES = {
@@ -97,7 +99,8 @@ def _group_of(context: GcpContext, pool: str, zone: str) -> str:
 def set_leaving(context: GcpContext, instance: Instance, word: str) -> None:
     """Mark the machine for deletion, or remove the mark with "".
 
-    The label is for lists of machines. The machine itself only sees its metadata.
+    The label is for lists of machines. The machine itself only sees its metadata. A machine that is shutting down
+    needs no mark, and Google refuses to change it.
     """
     path = machine_path(context, instance)
 
@@ -108,7 +111,17 @@ def set_leaving(context: GcpContext, instance: Instance, word: str) -> None:
         context.gcp.change(path, "set_labels", {"labels": new, "labelFingerprint": found["labelFingerprint"]})
         set_metadata(context, path, found["metadata"], LEAVING, word)
 
-    context.retry(mark, lambda error: error.stale)
+    try:
+        context.retry(mark, lambda error: error.stale)
+    except GcpError:
+        if not is_shutting_down(context, path):
+            raise
+
+
+def is_shutting_down(context: GcpContext, path: str) -> bool:
+    """Whether the machine only runs until it is drained. Reads its present state."""
+    context.gcp.reads.forget()
+    return (context.find(path) or {}).get("status") == TERMINATING
 
 
 def set_metadata(context: GcpContext, path: str, metadata: Mapping[str, Any], key: str, value: str) -> None:
@@ -138,11 +151,9 @@ class Host(fleet.Host):
             return
         method = "recreate_instances" if self.mark == REPLACE else "delete_instances"
         name = f"projects/{self.context.gcp.project}/{self.context.zone(self.zone)}/instances/{self.name}"
-        try:
-            self.context.gcp.change(group.path, method, {"instances": [name]})
-        except GcpError as error:
-            if not error.gone and "not a member" not in error.what:
-                raise
+        if not group.zone and self.mark != REPLACE:  # the group would replace other machines to even out its zones
+            end_redistribution(self.context, group.path)
+        change_members(self.context, group.path, method, [name])
 
 
 def find_failures(context: GcpContext) -> dict[str, Failure]:
@@ -153,7 +164,7 @@ def find_failures(context: GcpContext) -> dict[str, Failure]:
         if actions.get("creating") or actions.get("recreating"):
             errors = context.gcp.list_all(f"{one.path}/listErrors")
             if read_reserve(one.raw)[0]:  # the pool itself is complete without these machines
-                kept = {str(each["instance"]) for each in list_reserve(context, one.name)}
+                kept = {str(each["name"]) for each in list_reserve(context, one.name)}
                 errors = [each for each in errors if _instance_of(each) not in kept]
             if errors:
                 at, last = max(((_time_of(each), each["error"]) for each in errors), key=lambda each: each[0])
@@ -166,5 +177,5 @@ def _time_of(error: Mapping[str, Any]) -> datetime:
 
 
 def _instance_of(error: Mapping[str, Any]) -> str:
-    """The URL of the machine that an error is about; "" if it is about the whole group."""
-    return str((error.get("instanceActionDetails") or {}).get("instance") or "")
+    """The name of the machine that an error is about, in whichever zone; "" if it is about the whole group."""
+    return last_part(str((error.get("instanceActionDetails") or {}).get("instance") or ""))

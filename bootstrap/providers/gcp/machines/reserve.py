@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from bootstrap.agent.gcp.metadata import is_in_reserve
-from bootstrap.providers.gcp.context import GcpContext, last_part, or_none
+from bootstrap.providers.gcp.context import GcpContext, last_part
+from bootstrap.providers.gcp.machines.members import change_members, list_members
 
 LONGEST = 3600  # seconds that Google allows
 _MODE = "SCALE_OUT_POOL"
@@ -36,9 +37,9 @@ def read_reserve(group: Mapping[str, Any]) -> tuple[int, int]:
 
 def list_reserve(context: GcpContext, group: str) -> list[dict[str, Any]]:
     """Google's descriptions of the machines that a pool's group has in reserve."""
-    path = context.full_path(f"{context.region}/instanceGroupManagers/{group}/listManagedInstances")
-    found = or_none(lambda: context.gcp.rest("compute", "POST", path, changes=False).data) or {}
-    return [one for one in found.get("managedInstances") or () if is_in_reserve(one)]
+    return [
+        one for one in list_members(context, f"{context.region}/instanceGroupManagers/{group}") if is_in_reserve(one)
+    ]
 
 
 def find_outdated(context: GcpContext, group: Mapping[str, Any], template: str) -> dict[str, str]:
@@ -57,4 +58,4 @@ def replace_outdated(context: GcpContext, group: Mapping[str, Any], template: st
     if old := find_outdated(context, group, template):
         how = {"minimalAction": "REPLACE", "mostDisruptiveAllowedAction": "REPLACE"}
         path = f"{context.region}/instanceGroupManagers/{group['name']}"
-        context.gcp.change(path, "apply_updates_to_instances", {"instances": sorted(old), **how})
+        change_members(context, path, "apply_updates_to_instances", sorted(old), **how)

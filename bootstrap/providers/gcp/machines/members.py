@@ -1,0 +1,35 @@
+"""The members of a group: its machines, including those that it is still creating or deleting."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from bootstrap.clouds.gcp import GcpError
+from bootstrap.providers.gcp.context import GcpContext, last_part, or_none
+
+LEAVING = ("DELETING", "ABANDONING")
+
+
+def list_members(context: GcpContext, group: str) -> list[dict[str, Any]]:
+    """Google's descriptions of the members. `group` is a path; a group that does not exist has none."""
+    path = context.full_path(f"{group}/listManagedInstances")
+    found = or_none(lambda: context.gcp.rest("compute", "POST", path, changes=False).data) or {}
+    return list(found.get("managedInstances") or ())
+
+
+def change_members(context: GcpContext, group: str, method: str, machines: Sequence[str], **more: str) -> None:
+    """Let the group delete, recreate or update the machines with these URLs, except those that it has already lost.
+
+    Google refuses the whole call if one is deleted or being deleted, with various messages. So the members decide.
+    """
+    try:
+        context.gcp.change(group, method, {"instances": list(machines), **more})
+    except GcpError:
+        context.gcp.reads.forget()
+        staying = {one["name"] for one in list_members(context, group) if one.get("currentAction") not in LEAVING}
+        left = [one for one in machines if last_part(one) in staying]
+        if len(left) == len(machines):
+            raise
+        if left:
+            change_members(context, group, method, left, **more)

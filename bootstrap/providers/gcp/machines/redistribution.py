@@ -1,0 +1,42 @@
+"""Ends the redistribution of machines in the groups of earlier versions, and switches autoscalers off and on.
+
+Unless its autoscaler is on, such a group deletes and creates machines by itself as soon as its zones differ by two.
+"""
+
+from __future__ import annotations
+
+from bootstrap.providers.gcp.context import GcpContext, last_part
+
+
+def end_redistribution(context: GcpContext, path: str) -> None:
+    """Give a pool's group the settings of a new one. Its machines stay, and so does the mode of its autoscaler.
+
+    Google wants the policy before the shape. Between both, the autoscaler can only add machines.
+    """
+    group, name = context.find(path), last_part(path)
+    if group is None:
+        return
+    mode = autoscaler_mode(context, name)
+    redistributes = group["updatePolicy"].get("instanceRedistributionType") == "PROACTIVE"
+    if not redistributes and (not mode or group["distributionPolicy"].get("targetShape") == "BALANCED"):
+        return
+    if mode == "ON":
+        set_autoscaler_mode(context, name, "ONLY_SCALE_OUT")
+    context.gcp.change(path, "patch", {"updatePolicy": {"instanceRedistributionType": "NONE"}})
+    context.gcp.change(path, "patch", {"distributionPolicy": {"targetShape": "BALANCED"}})
+    if mode == "ON":
+        set_autoscaler_mode(context, name, mode)
+
+
+def autoscaler_mode(context: GcpContext, group: str) -> str:
+    """ON, OFF or ONLY_SCALE_OUT; "" if the group has no autoscaler."""
+    found = context.find(f"{context.region}/autoscalers/{group}")
+    return str(found["autoscalingPolicy"].get("mode", "ON")) if found else ""
+
+
+def set_autoscaler_mode(context: GcpContext, group: str, mode: str) -> None:
+    """Change the mode of the group's autoscaler, and keep its other settings."""
+    path = f"{context.region}/autoscalers/{group}"
+    found = context.gcp.get(path)
+    policy = {**found["autoscalingPolicy"], "mode": mode}
+    context.gcp.change(path, "patch", {"name": group, "target": found["target"], "autoscalingPolicy": policy})
