@@ -18,6 +18,7 @@ class Network:
             "subnetworks": self._subnetwork,
             "firewalls": self._firewall,
             "instanceTemplates": self._template,
+            "backendServices": self._backend_service,
         }
         resources.views["networks"] = self._with_subnetworks
         self.policies: list[Resource] = []  # rules of the organisation's firewall policy
@@ -30,6 +31,15 @@ class Network:
             )
         network.setdefault("mtu", 1460)
         network.setdefault("routingConfig", {"routingMode": "REGIONAL"})
+
+    def _backend_service(self, key: str, service: Resource) -> None:
+        """Passthrough load balancers only count connections."""
+        scheme = service.setdefault("loadBalancingScheme", "EXTERNAL")
+        proxy = scheme.endswith("_MANAGED") or (scheme == "EXTERNAL" and "/global/" in key)
+        for number, backend in enumerate(service.get("backends", ())):
+            mode = backend.setdefault("balancingMode", "UTILIZATION")
+            if (mode == "CONNECTION") == proxy:  # a proxy would also need a limit of connections
+                raise invalid(f"Invalid value for field 'resource.backends[{number}].balancingMode': '{mode}'.")
 
     def _with_subnetworks(self, key: str, network: Resource) -> Resource:
         inside = [

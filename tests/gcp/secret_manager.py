@@ -30,6 +30,7 @@ class Secrets:
         self.values: dict[tuple[str, int], bytes] = {}
         self._latest: dict[str, int] = {}
         self.page_size = 250
+        self.has_agent = False  # a project gets the service agent, which uses keys, only on request
         self.methods = {
             "secrets.create": self._create,
             "secrets.get": self._secret,
@@ -62,6 +63,9 @@ class Secrets:
         name = call.get("secretId")
         if not re.fullmatch(r"[A-Za-z0-9_-]{1,255}", name) or "replication" not in call.body:
             raise Refused(400, "invalid", "The secret ID or its replication policy is invalid.")
+        replicas = call.body["replication"].get("userManaged", {}).get("replicas", ())
+        if not self.has_agent and any("customerManagedEncryption" in one for one in replicas):
+            raise Refused(400, "failedPrecondition", "The service identity of Secret Manager was not found.")
         if name in self.secrets:
             raise Refused(409, "alreadyExists", f"Secret [projects/{self._number}/secrets/{name}] already exists.")
         self.secrets[name] = call.body | {

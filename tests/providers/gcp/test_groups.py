@@ -23,6 +23,7 @@ from bootstrap.providers.gcp.machines.offers import find_offers, quota_of
 from bootstrap.providers.gcp.machines.templates import InstanceTemplate
 from bootstrap.providers.gcp.network.firewall import FirewallRule
 from bootstrap.providers.gcp.runner import LOGINS, SSH_KEYS, add_login
+from bootstrap.providers.gcp.state.secrets import wanted_secrets
 from tests.providers.gcp.machine import doors_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
 
@@ -65,7 +66,7 @@ def test_spot_machines_have_time_to_leave(prod: Project) -> None:
 
 
 def test_an_autoscaled_pool_can_get_a_fixed_size_and_back(prod: Project) -> None:
-    """Google refuses to resize a group that has an autoscaler, and an autoscaler for a group that is not rebalanced."""
+    """Google refuses to resize a group that has an autoscaler, and an autoscaler for a group that stays uneven."""
     fixed = gcp_cluster(pools={"web": {"count": 2, "machine": "e2-small", "open": WEB["open"]}})
 
     prod.up(fixed)
@@ -181,6 +182,37 @@ def test_a_pool_joins_a_load_balancer(prod: Project) -> None:
     assert prod.gcp.below("backendServices")[0]["backends"] == []
 
 
+@pytest.mark.parametrize(
+    ("scope", "scheme", "mode"),
+    [
+        ("regions/europe-west3", "INTERNAL", "CONNECTION"),
+        ("regions/europe-west3", "EXTERNAL", "CONNECTION"),
+        ("global", "EXTERNAL_PASSTHROUGH", "CONNECTION"),
+        ("regions/europe-west3", "INTERNAL_MANAGED", "UTILIZATION"),
+    ],
+)
+def test_a_pool_gets_the_balancing_mode_of_its_load_balancer(prod: Project, scope: str, scheme: str, mode: str) -> None:
+    path, context = f"{PROJECT}/{scope}/backendServices", prod.open(web())._context
+    assert prod.gcp.request("POST", path, {"name": "kind", "loadBalancingScheme": scheme})[0] == 200
+    prod.gcp.settle(30)
+
+    set_backends(context, "prod-pool-web", ["kind"], ())
+
+    assert [one["balancingMode"] for one in prod.gcp.request("GET", f"{path}/kind")[1]["backends"]] == [mode]
+    context.delete(f"{scope}/backendServices/kind")
+
+
+def test_the_manual_names_all_sources_of_health_checks() -> None:
+    manual = (Path(__file__).parents[3] / "docs/gcp.md").read_text(encoding="utf-8")
+    sources = dict(re.findall(r"^\| ([\w ]+) passthrough \| (.*?) \|", manual, re.MULTILINE))
+
+    assert sources == {
+        "internal": "35.191.0.0/16",
+        "regional external": "35.191.0.0/16, 209.85.152.0/22, 209.85.204.0/22",
+        "global external": "136.124.104.0/22, 136.124.108.0/22",
+    }
+
+
 def test_pools_can_join_the_same_load_balancer_at_the_same_time(prod: Project) -> None:
     """Each reads the backend service, and the first change makes the other one outdated."""
     assert prod.gcp.request("POST", f"{PROJECT}/global/backendServices", {"name": "both", "protocol": "TCP"})[0] == 200
@@ -288,6 +320,21 @@ def test_only_the_nodes_can_read_the_secrets(prod: Project) -> None:
     (line,) = prod.up(web())
     assert "user:ann@example.com" in line
     assert prod.up(web()) == []
+
+
+def test_a_missing_service_agent_for_the_key_is_explained(prod: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A new project does not have it."""
+    key = "projects/demo-project/locations/europe-west3/keyRings/ring/cryptoKeys/key"
+    wanted = wanted_secrets(gcp_cluster(kms_key=key), prod.open(web())._context)[0]
+    secret = replace(wanted, name="encrypted")
+
+    with pytest.raises(BootstrapError) as refused:
+        secret.create()
+    assert "identity create --service=secretmanager.googleapis.com --project demo-project" in refused.value.fix
+
+    monkeypatch.setattr(prod.gcp.secrets, "has_agent", True)
+    secret.create()
+    secret.delete()
 
 
 def test_the_users_key_is_created_once_and_never_deleted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -34,8 +34,15 @@ def _set_backend(context: GcpContext, group: str, name: str, *, on: bool) -> Non
     others = [one for one in found.get("backends") or () if last_part(str(one["group"])) != group]
     if on and found.get("portName"):
         _name_port(context, group, str(found["portName"]), int(found.get("port") or 80))
-    backends = [*others, {"group": url}] if on else others
+    mode = {"balancingMode": "CONNECTION"} if _is_passthrough(found) else {}  # the only mode that these accept
+    backends = [*others, {"group": url, **mode}] if on else others
     context.gcp.patch(path, {"backends": backends, "fingerprint": found.get("fingerprint")})
+
+
+def _is_passthrough(service: Mapping[str, Any]) -> bool:
+    """Whether its load balancer forwards packets and is no proxy. A global EXTERNAL one is a proxy."""
+    scheme = service.get("loadBalancingScheme", "EXTERNAL")
+    return scheme in {"INTERNAL", "EXTERNAL_PASSTHROUGH"} or (scheme == "EXTERNAL" and "region" in service)
 
 
 def _name_port(context: GcpContext, group: str, name: str, port: int) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from bootstrap.agent.gcp.doors import secret_id
-from bootstrap.clouds.gcp import GcpError
+from bootstrap.clouds.gcp import AGAIN, GcpError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.resource import Resource
 from bootstrap.providers.gcp.context import GcpContext, name_taken, or_none, settings_of
@@ -48,6 +48,8 @@ class Secret(Resource):
             query = {"secretId": self.name}
             gcp.rest("secretmanager", "POST", f"v1/projects/{gcp.project}/secrets", body, query=query)
         except GcpError as error:
+            if self.kms_key and error.status == 400 and error.code == "gcp_refused":
+                error.fix = _key_advice(gcp.project)
             if not error.exists:
                 raise
             found = or_none(lambda: gcp.rest("secretmanager", "GET", self._path).data)
@@ -82,6 +84,13 @@ class Secret(Resource):
     @property
     def _path(self) -> str:
         return f"v1/projects/{self.context.gcp.project}/secrets/{self.name}"
+
+
+def _key_advice(project: str) -> str:
+    """What helps if Secret Manager cannot use the key. A new project does not have its service agent."""
+    create = f"gcloud beta services identity create --service=secretmanager.googleapis.com --project {project}"
+    grant = "grant roles/cloudkms.cryptoKeyEncrypterDecrypter on `gcp.kms_key` to the account that it prints"
+    return f"run `{create}`, {grant}, then {AGAIN}"
 
 
 def wanted_secrets(cluster: Cluster, context: GcpContext) -> list[Secret]:
