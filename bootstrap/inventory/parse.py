@@ -63,9 +63,9 @@ def parse(text: str) -> tuple[Map, list[SyntaxProblem]]:
     """The top-level map and its problems; Unreadable if the text is not a valid YAML map."""
     builder = TreeBuilder()
     roots: list[Node] = []
-    for event in _events(text):
+    for event in events(text):
         _document(event, roots)
-        root = builder.take(event, *_place(event))
+        root = builder.take(event, *event_place(event))
         if root is not None:
             roots.append(root)
     if not roots or not isinstance(roots[0], Map) or not roots[0].entries:
@@ -79,7 +79,7 @@ def _blank(root: Node) -> bool:
     return root.weight <= 1
 
 
-def _events(text: str) -> Iterator[Any]:
+def events(text: str) -> Iterator[Any]:
     """Yield the parser's events, and convert its exceptions to Unreadable."""
     try:
         yield from yaml_reader().parse(text)
@@ -94,7 +94,8 @@ def _events(text: str) -> Iterator[Any]:
         raise Unreadable("E005", f"invalid YAML: {error}", _SPACES) from None
 
 
-def _place(event: Any) -> tuple[int, int]:
+def event_place(event: Any) -> Place:
+    """Line and column of one of the parser's events."""
     mark = event.start_mark
     return mark.line + 1, mark.column + 1
 
@@ -103,7 +104,7 @@ def _document(event: Any, roots: list[Node]) -> None:
     """Check that there is only one document, and no directive."""
     if not isinstance(event, ev.DocumentStartEvent):
         return
-    line, col = _place(event)
+    line, col = event_place(event)
     if roots:
         raise Unreadable(
             "E006", "the file contains several YAML documents", "use one file for each cluster", line=line, col=col

@@ -12,6 +12,7 @@ from bootstrap.inventory.tree import Loc, Map, Place, cut, find, where
 LIMIT = 50  # number of problems that are shown at once
 KEPT = 1000  # limits the work for a file with very many problems
 LATER = "W080"  # the key is valid, but not implemented yet
+NOT_SET = "E067"  # a value of a stack is invalid without a variable, which only its deployment needs
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,12 +41,18 @@ class Problem:
         return self if self.code == LATER else replace(self, severity="error")
 
 
+def problem_at(file: str, place: Place, code: str, path: str, *, what: str, hint: str) -> Problem:
+    """A problem that fits on one line and shows no secret. Codes that start with W are warnings."""
+    severity = "warning" if code.startswith("W") else "error"
+    return Problem(scrub(file), *place, code, severity, scrub(path), scrub(what).replace("; ", ", "), scrub(hint))
+
+
 @dataclass(frozen=True, slots=True)
 class Finding:
     """A problem with a path of keys and indices, `loc`, instead of a line.
 
     The message also names the line of `other`. With `at_key`, the problem is shown at the key instead of the value.
-    Codes that start with W are warnings.
+    Codes that start with W are warnings. `elsewhere` is the name of another file, and the problem's place in it.
     """
 
     code: str
@@ -54,6 +61,7 @@ class Finding:
     hint: str
     other: Loc | None = None
     at_key: bool = False
+    elsewhere: tuple[str, Place] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +115,7 @@ class Report:
         what = finding.what
         if finding.other is not None:
             what += f", first listed on line {find(self.root, finding.other).place[0]}"
-        self._add(spot.place, finding.code, spot.labels, what, finding.hint)
+        self._add(finding.elsewhere or (self.file, spot.place), finding.code, spot.labels, what, finding.hint)
 
     def add_all(self, findings: Iterable[Finding]) -> None:
         """Add several problems."""
@@ -121,7 +129,7 @@ class Report:
 
     def add_syntax_problem(self, problem: SyntaxProblem) -> None:
         """Add a problem of the YAML syntax."""
-        self._add(problem.place, problem.code, problem.labels, problem.what, problem.hint)
+        self._add((self.file, problem.place), problem.code, problem.labels, problem.what, problem.hint)
 
     def ignore(self, loc: Loc) -> None:
         """Ignore further problems of this node, the nodes below it and its parent."""
@@ -157,18 +165,14 @@ class Report:
             one[:-1] == labels for one in self.ignored if len(one) == len(labels) + 1 and labels
         )
 
-    def _add(self, place: Place, code: str, labels: Loc, what: str, hint: str) -> None:
-        if len(self.problems) >= KEPT:
-            return
-        path = scrub(where(labels))
-        severity = "warning" if code.startswith("W") else "error"
-        problem = Problem(self.file, *place, code, severity, path, scrub(what).replace("; ", ", "), scrub(hint))
-        self.problems.setdefault((place, code, what), problem)
+    def _add(self, at: tuple[str, Place], code: str, labels: Loc, what: str, hint: str) -> None:
+        if len(self.problems) < KEPT:
+            self.problems.setdefault((at[1], code, what), problem_at(*at, code, where(labels), what=what, hint=hint))
 
 
 def shown_problems(problems: list[Problem]) -> tuple[Problem, ...]:
-    """The first `LIMIT` problems in file order. Errors take precedence over warnings."""
-    errors = [one for one in problems if one.severity == "error"][:LIMIT]
+    """The first `LIMIT` problems in file order. Errors take precedence over `NOT_SET`, and that over warnings."""
+    errors = sorted((one for one in problems if one.severity == "error"), key=lambda one: one.code == NOT_SET)[:LIMIT]
     warnings = [one for one in problems if one.severity != "error"][: LIMIT - len(errors)]
     kept = {id(one) for one in (*errors, *warnings)}
     return tuple(one for one in problems if id(one) in kept)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-SECRET = re.compile(
+TOKEN = re.compile(
     r"SWMTKN-[\w-]+"
     r"|SWMKEY-[\w+/=-]+"
     r"|\b(?:AKIA|ASIA)[0-9A-Z]{16}\b"
@@ -13,10 +13,11 @@ SECRET = re.compile(
     r"|\bgithub_pat_\w{30,}"
     r"|\bglpat-[\w-]{20,}"
     r"|\bxox[abprs]-[\w-]{10,}"
-    r"|\bAIza[\w-]{35}"
-    r"|://[^/\s:@]*:[^@\s/]+@",
+    r"|\bAIza[\w-]{35}",
     re.DOTALL,
 )
+URL_PASSWORD = re.compile(r"://[^/\s:@]*:[^@\s/]+@")
+SECRET = re.compile(f"{TOKEN.pattern}|{URL_PASSWORD.pattern}", re.DOTALL)
 
 LONGEST = 48  # characters of a value in a message
 # `$VAR`, `${VAR}`, and the forms with a message or a default. Group 1 is the default.
@@ -30,7 +31,12 @@ def looks_secret(text: str) -> bool:
 
 def file_looks_secret(text: str) -> bool:
     """Whether the text contains a secret. Variables do not count, except for their defaults."""
-    return looks_secret(_VARIABLE.sub(lambda match: match[1] or "", text))
+    return looks_secret(without_variables(text))
+
+
+def without_variables(text: str) -> str:
+    """The text with each variable replaced with its default, if it has one."""
+    return _VARIABLE.sub(lambda match: match[1] or "", text)
 
 
 def scrub(text: str) -> str:

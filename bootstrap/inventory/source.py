@@ -65,7 +65,7 @@ def read_inventory(path: Path) -> tuple[str, bool]:
 
 @lru_cache(maxsize=1)
 def _read_stdin(stream: TextIO) -> bytes:
-    return _within(stream.buffer.read(MAX_BYTES + 1), MAX_BYTES)
+    return within(stream.buffer.read(MAX_BYTES + 1), MAX_BYTES)
 
 
 def read_bytes(path: Path, limit: int) -> bytes:
@@ -94,10 +94,10 @@ def _read_bytes(path: Path, limit: int) -> tuple[bytes, int]:
         raise Unreadable("E001", f"cannot read: {reason(error)}", "check the file") from None
     finally:
         os.close(handle)
-    return _within(data, limit), mode
+    return within(data, limit), mode
 
 
-def _within(data: bytes, limit: int) -> bytes:
+def within(data: bytes, limit: int) -> bytes:
     """The data; Unreadable if there are more than `limit` bytes."""
     if len(data) > limit:
         raise Unreadable("E003", f"the file is larger than {_size(limit)}", "split it into smaller files")
