@@ -105,12 +105,12 @@ class Run:
 
         Raises InvalidInventory if a stack cannot be deployed.
         """
-        reading = inventory.read(path)
+        reading = inventory.read(path).for_running_cluster()
         if reading.errors:
             raise inventory.InvalidInventory(reading.errors, total=reading.total)
         for found in reading.problems:
             if found.severity == "warning":
-                one = replace(found, file=str(name or path))
+                one = replace(found, file=str(name)) if name and found.file == str(path) else found
                 self.say(str(one), level=one.severity, **asdict(one))
 
     def resume_with(self, *words: object) -> None:

@@ -30,7 +30,7 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         zones=draft.zones,
         swarm=_build_swarm(file.swarm or SwarmBlock()),
         networks=tuple(model.Network(name, **one.as_map()) for name, one in (file.networks or {}).items()),
-        stacks=tuple(draft.stacks.values()),
+        stacks=tuple(one.stack for one in draft.stacks),
         registries={name: one.as_map(written=True) for name, one in (file.registries or {}).items()},
         metrics=file.metrics,
         rotate_every=tokens.rotate_every,

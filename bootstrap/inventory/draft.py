@@ -6,14 +6,17 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.schema.blocks import Block
 from bootstrap.inventory.schema.document import Inventory
 from bootstrap.inventory.schema.groups import HostBlock, ManagersBlock, PoolBlock
 from bootstrap.inventory.tree import Loc
-from bootstrap.model.cluster import MANAGERS, Packages, Stack
+from bootstrap.model.cluster import MANAGERS, Packages
+
+if TYPE_CHECKING:
+    from bootstrap.inventory.compose.reading import StackReading
 
 Group = ManagersBlock | PoolBlock
 STARTERS = Path(__file__).parent / "starters"
@@ -30,8 +33,7 @@ class Draft:
     directory: Path
     texts: dict[str, str] = field(default_factory=dict)  # contents of hooks and compose files by path
     environ: Mapping[str, str] = field(default_factory=dict)  # environment of the command
-    undeployable: list[Finding] = field(default_factory=list)  # errors that only prevent the deployment of stacks
-    stacks: dict[str, Stack] = field(default_factory=dict)  # by name, added by `check_files`
+    stacks: list[StackReading] = field(default_factory=list)  # added by `check_files`
 
     def groups(self) -> Iterator[tuple[str, Loc, Group]]:
         """Name, path and block of the managers and of each pool."""

@@ -30,20 +30,17 @@ def check_files(draft: Draft) -> Iterator[Finding]:
     for name, stack in (draft.file.stacks or {}).items():
         for index, path in enumerate(stack.files):
             yield from _read_file(draft, ("stacks", name, "files", index), path, MAX_BYTES)
-        yield from _check_stack(draft, name, stack)
+        _read_stack(draft, name, stack)
     yield from _check_hook_size(draft)
 
 
-def _check_stack(draft: Draft, name: str, block: StackBlock) -> Iterator[Finding]:
+def _read_stack(draft: Draft, name: str, block: StackBlock) -> None:
     """Read a stack and the files that its compose files refer to."""
-    from bootstrap.inventory.stacks import read_stack  # noqa: PLC0415 - not always needed
+    from bootstrap.inventory.compose.reading import read_stack  # noqa: PLC0415 - not always needed
 
     files = [(path, draft.texts[path]) for path in block.files if path in draft.texts]
     if len(files) == len(block.files):
-        draft.stacks[name], problems = read_stack(name, files, block.env or {}, draft.environ, draft.directory)
-        found = [Finding(one.code, ("stacks", name, "files", one.file), one.what, one.hint) for one in problems]
-        draft.undeployable += [one for one in found if one.code.startswith("E")]
-        yield from (one for one in found if not one.code.startswith("E"))
+        draft.stacks.append(read_stack(name, files, block.env or {}, draft.environ, draft.directory))
 
 
 def _check_hook(draft: Draft, loc: Loc, path: str) -> Iterator[Finding]:
@@ -56,23 +53,24 @@ def _check_hook(draft: Draft, loc: Loc, path: str) -> Iterator[Finding]:
         )
     yield from _read_file(draft, loc, path, MAX_HOOK)
     text = draft.texts.get(path)
+    if text is not None and file_looks_secret(text):
+        what = f"{quoted(path)} seems to contain a secret, which would be sent unencrypted"
+        yield Finding("E051", loc, what, SECRET_HINT)
     if text is not None and not text.startswith("#!"):
         yield Finding("W070", loc, f"{quoted(path)} has no #! line and runs with /bin/sh", "start it with #!/bin/sh")
 
 
 def _read_file(draft: Draft, loc: Loc, path: str, limit: int) -> Iterator[Finding]:
     try:
-        text = draft.texts.get(path)
-        if text is None:
-            real = inside(draft.directory / path, draft.directory)
-            text = draft.texts.setdefault(path, read_text(real, limit)[0])
+        if path not in draft.texts:
+            draft.texts[path] = read_text(inside(draft.directory / path, draft.directory), limit)[0]
     except Unreadable as error:
-        at = f" at {error.line}:{error.col}" if error.code == "E004" else ""
-        yield Finding(error.code, loc, f"{quoted(path)}: {error.what}{at}", error.hint)
-        return
-    if file_looks_secret(text):
-        what = f"{quoted(path)} seems to contain a secret, which would be sent unencrypted"
-        yield Finding("E051", loc, what, SECRET_HINT)
+        if error.code == "E004" and loc[0] == "stacks":
+            place = str(draft.directory / path), (error.line, error.col)
+            yield Finding(error.code, loc, error.what, error.hint, elsewhere=place)
+        else:
+            at = f" at {error.line}:{error.col}" if error.code == "E004" else ""
+            yield Finding(error.code, loc, f"{quoted(path)}: {error.what}{at}", error.hint)
 
 
 def _check_hook_size(draft: Draft) -> Iterator[Finding]:

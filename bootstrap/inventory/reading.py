@@ -6,14 +6,14 @@ import errno
 import os
 import shlex
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from bootstrap.inventory.build import build
 from bootstrap.inventory.draft import Draft
 from bootstrap.inventory.files import check_files
 from bootstrap.inventory.parse import parse
-from bootstrap.inventory.problems import Finding, Problem, Report, shown_problems
+from bootstrap.inventory.problems import NOT_SET, Finding, Problem, Report, shown_problems
 from bootstrap.inventory.providers import TABLE, provider_named
 from bootstrap.inventory.redaction import scrub
 from bootstrap.inventory.rules.document import (
@@ -60,6 +60,14 @@ class Reading:
     def errors(self) -> tuple[Problem, ...]:
         """The problems that are errors."""
         return tuple(one for one in self.problems if one.severity == "error")
+
+    def for_running_cluster(self) -> Reading:
+        """The reading with a warning for each value of a stack that is only invalid because a variable is not set.
+
+        The stack may be deployed already, from a shell that had the variable. See `Stack.needed`.
+        """
+        problems = tuple(replace(one, severity="warning") if one.code == NOT_SET else one for one in self.problems)
+        return Reading(self.cluster, problems, self.total - sum(one.code == NOT_SET for one in self.problems))
 
 
 def read(path: str | os.PathLike[str], environ: Mapping[str, str] | None = None) -> Reading:
@@ -109,12 +117,18 @@ def _interpret(name: str, path: Path, text: str, environ: Mapping[str, str], *, 
     if draft:
         for rule in RULES:
             report.add_all(rule(draft))
-    invalid = draft is None or report.errors > 0
-    report.add_all(draft.undeployable if draft else ())
-    if draft is None or invalid:
-        return Reading(None, shown_problems(report.sorted()), report.errors)
-    report.add_all(check_not_implemented(draft))
-    return Reading(build(draft, path), shown_problems(report.sorted()), report.errors)
+    cluster = None
+    if draft and not report.errors:
+        report.add_all(check_not_implemented(draft))
+        cluster = build(draft, path)
+    problems = [*report.sorted(), *_stack_problems(draft, cluster)]
+    return Reading(cluster, shown_problems(problems), sum(one.severity == "error" for one in problems))
+
+
+def _stack_problems(draft: Draft | None, cluster: Cluster | None) -> list[Problem]:
+    """The problems in the files of all stacks, by file and line. Stacks can share files."""
+    found = dict.fromkeys(one for stack in (draft.stacks if draft else ()) for one in stack.problems(cluster))
+    return sorted(found, key=lambda one: (one.file, one.line, one.col, one.code))
 
 
 def _evaluate(report: Report, environ: Mapping[str, str]) -> None:

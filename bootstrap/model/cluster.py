@@ -214,7 +214,7 @@ class Network:
 
 @dataclass(frozen=True)
 class StackFile:
-    """A swarm config or secret whose content comes from a file."""
+    """A swarm config or secret whose content comes with the stack."""
 
     kind: str  # "configs" or "secrets"
     key: str  # its name in the compose file
@@ -234,11 +234,15 @@ class Stack:
     env: Mapping[str, str] = field(default_factory=dict, repr=False)
     inherited: frozenset[str] = frozenset()  # names in `env` that come from the environment of the command
     missing: frozenset[str] = frozenset()  # variables in the files that have no value
-    texts: tuple[str, ...] = ()  # replaces `files` for Docker if they refer to other files
+    texts: tuple[str, ...] = ()  # what Docker reads in place of `files`; empty if one of them is unreadable
     derived: Mapping[str, str] = field(default_factory=dict, repr=False)  # additional variables in `texts`
     beside: tuple[tuple[str, Secret], ...] = ()  # (name, text) of env files
     objects: tuple[StackFile, ...] = ()
     extended: tuple[str, ...] = ()  # texts of files with services that others extend
+    ports: frozenset[tuple[int, str]] = field(
+        default=frozenset(), compare=False
+    )  # published ingress ports: (80, "tcp")
+    needed: frozenset[str] = field(default=frozenset(), compare=False)  # of `missing`: without them, Docker refuses it
 
 
 @dataclass(frozen=True)

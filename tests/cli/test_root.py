@@ -71,7 +71,7 @@ UNUSED = (
     *("http.client", "ssl", "email", "importlib.metadata", "asyncio", "difflib", "tarfile", "zipfile"),
     *("bootstrap.clouds.aws", "bootstrap.clouds.gcp", "bootstrap.inventory.published_schema"),
     *("bootstrap.inventory.providers.aws", "bootstrap.inventory.providers.gcp", "bootstrap.inventory.providers.local"),
-    *("bootstrap.inventory.stacks", "bootstrap.inventory.compose"),
+    *("bootstrap.inventory.compose",),
     *("bootstrap.engine.doctor", "bootstrap.engine.roll", "bootstrap.engine.in_place", "bootstrap.engine.backup"),
 )
 

@@ -11,7 +11,7 @@ import pytest
 from ruamel.yaml import YAML
 
 from bootstrap import inventory
-from bootstrap.inventory.compose import Malformed, Variables, read_alike
+from bootstrap.inventory.compose.variables import Malformed, Variables, read_alike
 from bootstrap.inventory.reading import Reading
 from bootstrap.model.cluster import Stack
 
@@ -38,11 +38,17 @@ def documents(stack: Stack) -> list[Any]:
     return [YAML(typ="safe").load(text) for text in stack.texts]
 
 
-def test_a_stack_without_references_is_not_changed(tmp_path: Path):
-    """Otherwise its hash would change, and it would be deployed again."""
+def places(reading: Reading) -> list[str]:
+    """File name, line, column and code of each problem."""
+    return [f"{Path(one.file).name}:{one.line}:{one.col} {one.code}" for one in reading.problems]
+
+
+def test_a_stack_without_references_only_gets_a_version(tmp_path: Path):
+    """Docker 20.10 needs one. With variables or objects, its hash would change, and it would be deployed again."""
     stack = stack_of(read(tmp_path, web_yml="services: {web: {image: 'x:${TAG:-1}', ports: ['80:80']}}\n"))
 
-    assert (stack.texts, stack.env, stack.objects) == ((), {}, ())
+    assert (stack.env, stack.objects) == ({}, ())
+    assert documents(stack) == [{"version": "3.8", "services": {"web": {"image": "x:${TAG:-1}", "ports": ["80:80"]}}}]
 
 
 def test_a_compose_file_can_contain_tabs_like_for_docker(tmp_path: Path):
@@ -67,8 +73,11 @@ secrets: {db: {file: db.txt}}
         "configs", "site", "site-v1", {"a": "b"}, "golang",
     )  # fmt: skip
     assert base64.b64decode(site.data.reveal()) == b"\r\n\xff"
-    assert document["configs"] == {"site": {"external": {"name": f"${{{site.variable}}}"}}, "other": {"external": True}}
-    assert document["secrets"] == {"db": {"external": {"name": f"${{{db.variable}}}"}}}
+    assert document["configs"] == {
+        "site": {"external": True, "name": f"${{{site.variable}}}"},
+        "other": {"external": True},
+    }
+    assert document["secrets"] == {"db": {"external": True, "name": f"${{{db.variable}}}"}}
     assert document["services"]["web"]["configs"] == [{"source": "site", "target": "/site"}]
     assert "hunter2" not in repr(stack) + str(stack.texts)
 
@@ -106,34 +115,58 @@ def test_paths_are_relative_to_the_first_file_or_their_own(tmp_path: Path):
     assert [base64.b64decode(one.data.reveal()) for one in stack.objects] == [b"a", b"b"]
 
 
-@pytest.mark.parametrize(
-    ("web", "message"),
-    [
-        ("configs:\n  a: {file: no.conf}\n", "E001 at 2:13: configs.a: 'no.conf': cannot read: No such file"),
-        ("secrets:\n  a:\n    file: no.txt\n", "E001 at 3:11: secrets.a: 'no.txt': cannot read: No such file"),
-        ("services: {a: {env_file: [no.env]}}\n", "E001 at 1:27: env_file: 'no.env': cannot read: No such file"),
-        (
-            "services: {a: {extends: {service: b}}}\n",
-            "E064 at 1:25: service 'a' extends 'b', which is not in 'web.yml'",
-        ),
-        ("services: {a: {extends: a}}\n", "E064 at 1:1: service 'a' extends itself"),
-        ("services: [\n", "E005 at 2:1: invalid YAML"),
-        ("- a\n", "E006 at 1:1: the top level is not a map"),
-        (
-            "services: {a: {image: 'x:${PW:?say it}'}}\n",
-            "E060 at 1:23: variable PW is required, but has no value: say it",
-        ),
-        ("services: {a: {command: 'echo $?'}}\n", "E060 at 1:25: '$?' is not a valid variable"),
-    ],
-)
+@pytest.mark.parametrize(("web", "message"), [
+    ("configs:\n  a: {file: no.conf}\n", "2:13: error[E001]: configs.a.file: 'no.conf': cannot read: No such file"),
+    ("secrets:\n  a:\n    file: no.txt\n", "3:11: error[E001]: secrets.a.file: 'no.txt': cannot read: No such file"),
+    ("services: {a: {env_file: [no.env], image: x}}\n", "1:27: error[E001]: services.a.env_file[0]: 'no.env': cannot"),
+    (
+        "services: {a: {extends: {service: b}}}\n",
+        "1:16: error[E064]: services.a.extends: service 'a' extends 'b', which is not in web.yml",
+    ),
+    ("services: {a: {extends: a}}\n", "1:25: error[E064]: services.a.extends: service 'a' extends itself"),
+    ("services: {a: {extends: {file: no.yml, service: b}}}\n", "1:32: error[E001]: services.a.extends.file: 'no.yml'"),
+    ("services: [\n", "2:1: error[E005]: file: invalid YAML"),
+    ("services: *a\n", "1:11: error[E005]: file: invalid YAML: alias 'a' has no anchor"),
+    ("services:\n  a:\n    image:\u00a0x\n    tty: true\n", "3:11: error[E004]: file: special space U+00A0"),
+    ("- a\n", "1:1: error[E006]: file: the top level is not a map"),
+    ("", "1:1: error[E006]: file: the top level is not a map"),
+    (
+        "services: {a: {image: 'x:${PW:?say it}'}}\n",
+        "1:23: error[E060]: services.a.image: variable PW is required, but has no value: say it",
+    ),
+    ("services: {a: {command: 'echo ${?}', image: x}}\n", "1:25: error[E060]: services.a.command: '${?' is not a valid"),
+    ("services: {a: {ports: &p [*p]}}\n", "1:27: error[E009]: file: alias 'p' contains itself"),
+    ("services:\n", "1:1: error[E066]: services: expected a map, got nothing"),
+    ("services: {}\n# ghp_" + "a" * 36, "2:3: error[E051]: file: this looks like a secret"),
+])  # fmt: skip
 def test_problems_have_a_place_in_the_compose_file(tmp_path: Path, web: str, message: str):
     reading = read(tmp_path, web_yml=web)
     (problem,) = reading.errors
     assert reading.cluster, "all that deploys nothing still works"
 
-    code, _, rest = message.partition(" ")
-    assert (problem.code, problem.line, problem.col) == (code, 5, 15)
-    assert f"'web.yml' {rest}" in problem.what
+    assert str(problem).startswith(f"{tmp_path}/web.yml:{message}")
+
+
+def test_problems_have_a_place_in_the_files_that_a_compose_file_refers_to(tmp_path: Path):
+    web = "services:\n  a: {extends: {file: base.yml, service: b}, env_file: [a.env, b.env]}\n"
+    files = {
+        "base_yml": "services:\n  b:\n    image: x\n    tty: 3\n",
+        "a_env": "A=1 2\n # a b\n  export B=hunter2\n=1\n",
+    }
+    reading = read(tmp_path, web_yml=web, b_env=b"A=1\nB=\xff", **files)
+
+    assert places(reading) == ["a.env:3:3 E066", "a.env:4:1 E066", "b.env:2:3 E004", "base.yml:4:10 E066"]
+    assert "hunter2" not in str(reading.problems)
+
+
+def test_a_control_character_has_its_place_in_the_compose_file(tmp_path: Path):
+    assert places(read(tmp_path, web_yml="services:\n  a: \x07\n")) == ["web.yml:2:6 E004"]
+
+
+def test_a_required_variable_is_an_error_after_it_was_a_warning(tmp_path: Path):
+    reading = read(tmp_path, web_yml="services:\n  a: {image: x, user: $A, hostname: '${A:?}'}\n")
+
+    assert places(reading) == ["web.yml:2:23 W060", "web.yml:2:37 E060"]
 
 
 @pytest.mark.parametrize("kind", ["configs", "secrets"])
@@ -148,8 +181,8 @@ def test_a_variable_without_a_value_is_reported_once(tmp_path: Path):
     reading = read(tmp_path, environ={"B": "b"}, web_yml="services: {a: {image: $A$B, command: $A, hostname: $HOME}}")
     warnings = [one for one in reading.problems if one.code == "W060"]
 
-    assert [one.what for one in warnings] == [
-        "'web.yml' at 1:23: variable A is not set, so it is replaced with an empty text"
+    assert [(one.line, one.col, one.what) for one in warnings] == [
+        (1, 23, "variable A is not set, so it is replaced with an empty text")
     ]
     assert stack_of(reading).missing == {"A"}
 
@@ -174,8 +207,8 @@ def test_text_that_docker_expands_differently_is_replaced(tmp_path: Path):
 def test_a_bind_mount_of_a_relative_path_is_a_warning(tmp_path: Path):
     reading = read(tmp_path, web_yml="services: {a: {image: x, volumes: ['./data:/data', 'named:/x', '/srv:/srv']}}\n")
 
-    assert [one.what for one in reading.problems if one.code == "W061"] == [
-        "'web.yml' at 1:36: './data' is mounted from the node's disk, but is not copied to the nodes"
+    assert [(one.line, one.col, one.what) for one in reading.problems if one.code == "W061"] == [
+        (1, 36, "'./data' is mounted from the node's disk, but is not copied to the nodes")
     ]
 
 
@@ -200,53 +233,59 @@ def test_another_file_can_replace_a_restart_policy_that_swarm_ignores(tmp_path: 
 
 
 @pytest.mark.parametrize(("order", "codes"), [
-    ("{db: {condition: service_healthy}}", ["E065"]), ("db", ["E065"]), ("[db]", []),
+    ("{db: {condition: service_healthy}}", ["W065"]), ("{db: {condition: service_started}}", []), ("db", ["E066"]),
+    ("[db]", []),
 ])  # fmt: skip
-def test_an_order_of_services_that_docker_refuses_is_an_error(tmp_path: Path, order: str, codes: list[str]):
-    """`docker compose` accepts it, so it was only noticed after the machines existed."""
+def test_the_order_of_services_is_not_sent(tmp_path: Path, order: str, codes: list[str]):
+    """Docker refuses the map of `docker compose`, and ignores the list."""
     reading = read(tmp_path, web_yml=f"services: {{a: {{image: x, depends_on: {order}}}, db: {{image: y}}}}\n")
 
-    assert [one.code for one in reading.errors] == codes
+    assert [one.code for one in reading.problems] == codes
+    assert reading.errors or documents(stack_of(reading))[0]["services"]["a"] == {"image": "x"}
 
 
 @pytest.mark.parametrize(
     ("text", "refused"),
     [
-        ("name: web\nservices: {a: {image: x}}", ["name"]),
-        ("services: {a: {image: x, scale: 2, mem_limit: 1g}}", ["services.a.scale", "services.a.mem_limit"]),
+        ("include: [a.yml]\nservices: {a: {image: x}}", ["include"]),
+        ("services: {a: {image: x, volumes_from: [b], gpus: all}}", ["services.a.volumes_from", "services.a.gpus"]),
         ("services: {a: {image: x, deploy: {replica: 2}}}", ["services.a.deploy.replica"]),
-        ("services: {a: {image: x, ports: [80, {target: 80, host_ip: 10.0.0.1}]}}", ["services.a.ports.host_ip"]),
-        ("x-a: &a {x-b: 1, profiles: [c]}\nservices: {a: {<<: *a, image: x}}", ["services.a.profiles"]),
-        ("services: {a: {image: x, build: {any: 1}, x-b: 1, ports: &p [*p]}}\nnetworks: {b: }", []),
+        ("services: {a: {image: x, ports: [80, {target: 80, host: 10.0.0.1}]}}", ["services.a.ports[1].host"]),
+        ("x-a: &a {x-b: 1, port: [1]}\nservices: {a: {<<: *a, image: x}}", ["services.a.port"]),
+        ("services: {a: {image: x, build: {any: 1}, x-b: 1}}\nnetworks: {b: }", []),
     ],
 )
 def test_keys_that_docker_refuses_for_a_stack_are_errors(tmp_path: Path, text: str, refused: list[str]):
-    """`docker compose` accepts most of them, so they were only noticed after the machines existed."""
+    """`docker compose` accepts some of them, so they were only noticed after the machines existed."""
     reading = read(tmp_path, web_yml=f"{text}\n")
 
-    assert [one.code for one in reading.errors] == ["E065"] * len(refused)
-    assert [one.what.partition("refuses the key ")[2] for one in reading.errors] == [f"'{one}'" for one in refused]
+    assert [(one.code, one.where) for one in reading.errors] == [("E065", one) for one in refused]
 
 
-@pytest.mark.parametrize(
-    ("version", "codes"),
-    [("3.8", ["E065"]), ('"2.4"', ["E065"]), ("2", ["E065"]), ('"3.8"', []), ("'3'", []), ('""', [])],
-)
-def test_a_version_that_docker_refuses_for_a_stack_is_an_error(tmp_path: Path, version: str, codes: list[str]):
-    reading = read(tmp_path, web_yml=f"version: {version}\nservices: {{a: {{image: x}}}}\n")
+@pytest.mark.parametrize(("head", "more", "sent"), [
+    *((f"version: {one}", "init: true", "3.8") for one in ("3.8", '"2.4"', "2", '"3.2"', "'3'", '""', '"3.13"')),
+    ("%YAML 1.1\n---", "init: true", "3.8"),
+    ('version: "3.3"', "deploy: {resources: {limits: {pids: 9}}}", "3.9"),
+    ("", "healthcheck: {start_interval: 1s}", "3.12"),
+    ("", "oom_score_adj: 1, healthcheck: {start_interval: 1s}", "3.13"),
+    ("", "networks: {default: {driver_opts: {a: b}}}", "3.13"),
+])  # fmt: skip
+def test_all_files_get_the_oldest_version_that_has_their_keys(tmp_path: Path, head: str, more: str, sent: str):
+    """Docker refuses files with different versions, and old clients refuse new versions."""
+    files = {"a_yml": "version: '3.7'\nservices: {a: {image: x}}\n", "b_yml": f"{head}\nservices: {{a: {{{more}}}}}\n"}
+    reading = read(tmp_path, "{files: [a.yml, b.yml]}", None, **files)
 
-    assert [one.code for one in reading.errors] == codes
-    assert not any("remove" in one.hint for one in reading.errors), "Docker 20.10 refuses files without a version"
+    assert reading.problems == ()
+    assert [one["version"] for one in documents(stack_of(reading))] == [sent, sent]
 
 
-@pytest.mark.parametrize("web", ["services:\n", "version: '3.8'\n", "x-services: {a: {image: x}}\n"])
+@pytest.mark.parametrize("web", ["version: '3.8'\n", "x-services: {a: {image: x}}\n"])
 def test_a_stack_without_services_is_a_warning(tmp_path: Path, web: str):
     """`docker stack deploy --prune` would remove all services, for example after a failed export."""
     reading = read(tmp_path, web_yml=web)
 
-    assert [(one.code, one.what) for one in reading.problems] == [
-        ("W062", "'web.yml' at 1:1: the stack has no services, so `up` removes those that are running")
-    ]
+    assert places(reading) == ["web.yml:1:1 W062"]
+    assert reading.problems[0].what == "the stack has no services, so `up` removes those that are running"
     assert read(tmp_path, web_yml="services: {}\n").problems == ()
 
 
@@ -263,21 +302,25 @@ def test_services_can_be_in_one_of_several_files(tmp_path: Path):
         "amqp://${USER:-app}:${PASSWORD:?needed}@mq",
         "redis://:$PASSWORD@cache",
         "mysql://app:$$PASSWORD@db",
+        "mysql://app:${OTHER:-${PASSWORD}}@db",
     ],
 )
 def test_a_variable_in_place_of_a_password_is_valid(tmp_path: Path, url: str):
     reading = read(tmp_path, environ={"PASSWORD": "x"}, web_yml=f"services: {{a: {{image: x, command: '{url}'}}}}\n")
 
-    assert reading.errors == ()
+    assert reading.problems == ()
 
 
 @pytest.mark.parametrize(
     "url", ["postgres://app:hunter2@db", "postgres://${U:-app}:${P:-hunter2}@db", "x://u:pre${P}@h", "x://$U:hunter2@h"]
 )
-def test_a_password_in_a_compose_file_is_an_error(tmp_path: Path, url: str):
-    reading = read(tmp_path, environ={"P": "", "U": ""}, web_yml=f"services: {{a: {{image: x, command: '{url}'}}}}\n")
+def test_a_password_in_a_compose_file_is_a_warning(tmp_path: Path, url: str):
+    web = f"# like {url}\nservices:\n  a:\n    image: x\n    command: |\n      run\n      http://a {url}\n"
+    reading = read(tmp_path, environ={"P": "", "U": ""}, web_yml=web)
 
-    assert [one.code for one in reading.errors] == ["E051"]
+    assert places(reading) == [f"web.yml:7:{19 + url.index(':')} W068"]
+    assert "${VARIABLE}" in reading.problems[0].hint
+    assert "hunter2" not in str(reading.problems)
 
 
 def test_only_the_env_of_a_stack_can_contain_a_secret_from_the_environment(tmp_path: Path):
@@ -305,6 +348,10 @@ VALUES = {"TAG": "7", "PW": "x-y", "EMPTY": ""}
         ("${PW:?is needed} ${EMPTY?}", "x-y ", True),
         ("${TAG:+yes}${EMPTY:+yes}${EMPTY+there}", "yesthere", False),
         ("${NONE:-${TAG}}", "7", False),
+        ("${NONE:-${EMPTY:-c}}", "c", False),
+        ("${NONE:-^a$} ${NONE:-$1 $ $?} ${TAG:-$}", "^a$ $1 $ $? 7", False),
+        ("${NONE:-${1}} ${NONE:-a${b}", "${1} a${b", False),
+        ("100$ a $ b $?", "100$ a $ b $?", False),
         # Docker's client expands these to "empty", "host:" and "7", because its defaults start at the first dash.
         ("${PW:?must be non-empty}", "x-y", False),
         ("${NONE-a:-b}", "a:-b", False),
@@ -325,7 +372,7 @@ def test_variables_without_a_value_are_collected():
     assert found.used == {"A", "B", "C", "D", "E", "TAG"}
 
 
-@pytest.mark.parametrize("text", ["100$", "${", "${A", "${A!}", "${1}", "a $ b", "${" * 100_000, "${A:-" * 5000])
+@pytest.mark.parametrize("text", ["${", "${A", "${A!}", "${1}", "${" * 100_000, "${A:-" * 5000], ids=range(6))
 def test_an_invalid_variable_is_malformed(text: str):
     with pytest.raises(Malformed):
         Variables(VALUES).expand(text)

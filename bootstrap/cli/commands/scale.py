@@ -174,7 +174,7 @@ def _open_draft(run: Run, new: Path, file: Path) -> Session:
     try:
         return run.open(new, name=file)
     except InvalidInventory as error:
-        problems = [replace(one, file=str(file)) for one in error.problems]
+        problems = [replace(one, file=str(file)) if one.file == str(new) else one for one in error.problems]
         raise InvalidInventory(problems, total=error.total) from None
 
 

@@ -28,4 +28,4 @@ networks:
   metrics: {external: true}
 
 volumes:
-  data: {}
+  data: {x-per-node: true} # losing old metrics is better than having no new ones while a manager is down

@@ -1,0 +1,150 @@
+"""Reads what a compose document refers to: env files, and the content of configs and secrets."""
+
+from __future__ import annotations
+
+import base64
+import os
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
+
+from bootstrap.inventory.compose.documents import Document, report_unreadable
+from bootstrap.inventory.compose.nodes import File, Node
+from bootstrap.inventory.compose.variables import SET_IT, Substitution
+from bootstrap.inventory.redaction import quoted
+from bootstrap.inventory.source import Unreadable, read_bytes, read_text, within
+from bootstrap.model.cluster import StackFile
+from bootstrap.model.secret import Secret
+
+LIMITS = {"configs": 1000 << 10, "secrets": 500 << 10}  # swarm's limits in bytes
+_SOURCES = ("file", "content", "environment", "driver")
+_INVALID_NAME = re.compile(r"=|[^#= \t][^= \t]*[ \t]")
+
+
+@dataclass
+class EnvFiles:
+    """Collects env files in `collected`, as (name on the node, text)."""
+
+    variables: Substitution
+    collected: list[tuple[str, Secret]] = field(default_factory=list)
+
+    def attach(self, document: Document) -> Document:
+        """Read the env files of a document, and replace their paths with the names on the node."""
+        services = {name: self._attach(document, one) for name, one in document.services.items()}
+        return document.with_section("services", services)
+
+    def _attach(self, document: Document, service: Node) -> Node:
+        if environment := service.get("environment"):  # Docker takes those without a value from its own
+            self.variables.used.update(name for name, one in environment.entries.items() if not one.text)
+            self.variables.used.update(_without_value(one.text for one in environment.items))
+        node = service.get("env_file")
+        if node is None:
+            return service
+        files = node.items if isinstance(node.value, list) else [node]
+        names = [made for one in files if (made := self._read(document, one))]
+        return service.with_entry(("env_file",), node.changed(names))
+
+    def _read(self, document: Document, node: Node) -> Node | None:
+        named = node.get("path") or node
+        path = document.find(named.text)
+        if named.invalid or (node.text_at("required") == "false" and not os.path.exists(path)):  # noqa: PTH110 - Path.exists can fail
+            return None
+        try:
+            text = read_text(path)[0]
+        except Unreadable as error:
+            report_unreadable(named, path, error)
+            return None
+        _check_names(File(str(path), node.file.findings), text)
+        self.variables.used.update(_without_value(text.split("\n")))
+        self.collected.append((f"{len(self.collected)}.env", Secret(text)))
+        return node.changed(f"./{self.collected[-1][0]}")
+
+
+def _check_names(file: File, text: str) -> None:
+    """Report the lines of an env file that Docker refuses. They are not shown, because they can be secrets."""
+    for number, line in enumerate(text.split("\n"), 1):
+        if _INVALID_NAME.match(line.lstrip()):
+            what = "the name of the variable is empty or contains a space"
+            hint = "write NAME=value, without `export`, and without quotes, which would be part of the value"
+            file.report("E066", (number, len(line) - len(line.lstrip()) + 1), what, hint)
+
+
+def _without_value(lines: Iterable[str]) -> Iterator[str]:
+    """The names in lines `NAME` and `NAME=`, without comments."""
+    for line in lines:
+        name, _, value = line.strip().partition("=")
+        if name and not value and not name.startswith("#"):
+            yield name
+
+
+@dataclass
+class Objects:
+    """Collects the configs and secrets by kind and key, and replaces them with external ones.
+
+    The agent creates them. So no secret is written to a node's disk, and a changed one can get a new name.
+    """
+
+    variables: Substitution
+    collected: dict[tuple[str, str], StackFile] = field(default_factory=dict)
+
+    def attach(self, document: Document) -> Document:
+        """Read the content of a document's configs and secrets, and replace their entries."""
+        for kind in LIMITS:
+            section = document.root.entries_at(kind)
+            made = {key: self._attach(document, kind, key, one) for key, one in section.items()}
+            document = document.with_section(kind, made)
+        return document
+
+    def _attach(self, document: Document, kind: str, key: str, node: Node) -> Node:
+        sources = [node.entries[one] for one in _SOURCES if one in node.entries]
+        if node.text_at("external") == "true":
+            return node.without("content", "environment")
+        if len(sources) > 1:
+            what = f"`{sources[0].path[-1]}` and `{sources[1].path[-1]}` both provide the content"
+            sources[1].report("E069", what, "remove one of the two", at_key=True)
+        elif sources and "driver" not in node.entries and (data := self._read(document, sources[0], LIMITS[kind])):
+            before = self.collected.get((kind, key))
+            variable = before.variable if before else f"BOOTSTRAP_FILE_{len(self.collected)}"
+            self.collected[kind, key] = _object((kind, key, variable), data, node)
+            name = replace(node.changed(""), sent=f"${{{variable}}}")
+            return node.changed({"external": node.changed("true", plain=True), "name": name})
+        return node
+
+    def _read(self, document: Document, source: Node, limit: int) -> bytes | None:
+        """The content; None if a problem was reported."""
+        key = source.path[-1]
+        if source.invalid:
+            return None
+        if key == "environment" and not self.variables.values.get(source.text):
+            source.report("E060", f"variable {quoted(source.written)} is required, but has no value", SET_IT)
+            return None
+        text = self.variables.values[source.text] if key == "environment" else source.text
+        try:
+            data = read_bytes(document.find(text), limit) if key == "file" else within(os.fsencode(text), limit)
+        except Unreadable as error:
+            source.report(error.code, f"{quoted(source.written)}: {error.what}", error.hint)
+            return None
+        if not data:
+            source.report("E003", f"the {key} is empty, but swarm needs at least one byte", "add a line break")
+        return data
+
+
+def has_content(node: Node) -> bool:
+    """Whether a config or secret says where its content is."""
+    return node.invalid or node.text_at("external") == "true" or any(key in node.entries for key in _SOURCES)
+
+
+def _object(names: tuple[str, str, str], data: bytes, node: Node) -> StackFile:
+    name, labels, template = (node.get(key) for key in ("name", "labels", "template_driver"))
+    return StackFile(
+        *names,
+        data=Secret(base64.b64encode(data).decode()),
+        name=name.text if name else None,
+        labels=_labels(labels) if labels else {},
+        template=template.text if template else None,
+    )
+
+
+def _labels(node: Node) -> dict[str, str]:
+    pairs = (one.text.partition("=") for one in node.items)
+    return {key: one.text for key, one in node.entries.items()} | {key: value for key, _, value in pairs}

@@ -1,0 +1,176 @@
+"""Checks a merged stack for what Docker's client or swarm would refuse during the deployment."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from ipaddress import ip_network
+
+from bootstrap.inventory.compose import scalars
+from bootstrap.inventory.compose.attachments import LIMITS, has_content
+from bootstrap.inventory.compose.merged import Merged, Service, source_of
+from bootstrap.inventory.compose.mounts import check_mount
+from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.ports import Port, read_ports
+from bootstrap.inventory.compose.rules import Rule, apply, expected
+from bootstrap.inventory.compose.scalars import choice
+from bootstrap.inventory.redaction import quoted
+
+_LONGEST = 63  # characters of a service's name, with that of its stack
+_ACTION = choice("pause", "continue", "rollback")
+_VALUES: dict[str, Rule] = {
+    "deploy.mode": choice("replicated", "global", "replicated-job", "global-job"),
+    "deploy.endpoint_mode": choice("vip", "dnsrr", fold=True),
+    "deploy.restart_policy.condition": choice("any", "on-failure", "none"),
+    "deploy.update_config.failure_action": _ACTION,
+    "deploy.update_config.max_failure_ratio": scalars.ratio,
+    "deploy.rollback_config.failure_action": _ACTION,
+    "deploy.resources.limits.cpus": scalars.cpus,
+    "deploy.resources.limits.memory": scalars.enough_memory,
+    "deploy.resources.reservations.cpus": scalars.cpus,
+    "deploy.resources.reservations.memory": scalars.enough_memory,
+}
+
+
+def check_stack(name: str, stack: Merged) -> None:
+    """Report the problems of the stack with this name."""
+    for service in stack.services:
+        _check_name(name, service)
+        for check in (_check_image, _check_values, _check_restart, _check_conflicts, _check_targets, _check_ports):
+            check(service)
+        _check_references(service, stack)
+    _check_published_ports(stack.services)
+    for node in (one for kind in LIMITS for one in stack.declared.get(kind, {}).values() if not has_content(one)):
+        node.refuse("E068", "the content is missing", "add `file: PATH`, or `external: true` if it exists in the swarm")
+
+
+def _check_name(stack: str, service: Service) -> None:
+    node, full = service.parts[-1], f"{stack}_{service.name}"
+    if len(full) > _LONGEST:
+        what = f"with the stack's name, this name has {len(full)} characters, but swarm accepts {_LONGEST}"
+        node.report("E066", what, "shorten it", at_key=True)
+    elif re.search(r"\.|[-_]$", service.name):
+        what = f"swarm refuses the name {quoted(service.name)}"
+        node.report("E066", what, "use no dots, and end it with a letter or digit", at_key=True)
+
+
+def _check_image(service: Service) -> None:
+    if node := service.get("image"):
+        apply(scalars.image, node)
+    elif not any(part.invalid for part in service.parts):
+        hint = "add one: swarm builds no images, so push yours to a registry"
+        service.parts[-1].report("E068", "`image` is missing", hint, at_key=True)
+
+
+def _check_values(service: Service) -> None:
+    for path, rule in _VALUES.items():
+        if (node := service.get(path)) and node.text:
+            apply(rule, node)
+
+
+def _check_restart(service: Service) -> None:
+    """Docker's client converts `restart` to a `restart_policy`, except for `no`."""
+    node = service.get("restart")
+    if node is None or service.get("deploy.restart_policy"):
+        return
+    apply(scalars.restart, node)
+    if node.text == "no" and not service.text("deploy.mode").endswith("-job"):
+        what = f"service {quoted(service.name)} has `restart: no`, but swarm starts its tasks again whenever they end"
+        node.report("W064", what, "write `deploy: {restart_policy: {condition: none}}`")
+
+
+def _check_conflicts(service: Service) -> None:
+    """Report keys that exclude each other."""
+    mode, written = service.get("deploy.mode"), service.text("deploy.mode")
+    if written in {"global", "global-job"} and (node := service.get("deploy.replicas")):
+        node.refuse("E069", "a global service cannot have a number of replicas", "remove it", other=mode)
+    if written.endswith("-job") and (node := service.get("deploy.update_config")):
+        node.refuse("E069", "a job cannot have `update_config`", "remove it", other=mode)
+    disable = next((one for one in service.every("healthcheck.disable") if one.text == "true"), None)
+    if disable and (node := service.get("healthcheck.test")) and node.value != []:
+        node.refuse("E069", "a disabled health check cannot have a `test`", "remove one of the two", other=disable)
+    sources = [node for key in ("config", "file", "registry") if (node := service.get(f"credential_spec.{key}"))]
+    if len(used := [one for one in sources if one.text]) > 1:
+        used[1].refuse("E069", "`credential_spec` can have only one source", "remove one of the two", other=used[0])
+
+
+def _check_targets(service: Service) -> None:
+    for mount in service.mounts:
+        check_mount(mount)
+    _check_unique((mount.target, mount.node) for mount in service.mounts)
+    for kind in LIMITS:
+        _check_unique((one.text_at("target") or source_of(one).text, one) for one in service.references(kind))
+
+
+def _check_unique(targets: Iterable[tuple[str, Node]]) -> None:
+    seen: dict[str, Node] = {}
+    for target, node in targets:
+        if (first := seen.setdefault(target, node)) is not node:
+            node.refuse("E069", "this path in the container is already used", "choose another target", other=first)
+
+
+def _check_ports(service: Service) -> None:
+    ingress = next((port for port in service.ports if port.ingress), None)
+    if ingress and service.text("deploy.endpoint_mode").lower() == "dnsrr":
+        what, other = "with `endpoint_mode: dnsrr`, ports need `mode: host`", service.get("deploy.endpoint_mode")
+        ingress.node.refuse("E069", what, "write `{target: 80, published: 8080, mode: host}`", other=other)
+    kept = {(port.published or -port.target, port.protocol) for port in service.ports}
+    for node in service.items("ports") if len(service.parts) > 1 else ():
+        if any((port.published or -port.target, port.protocol) not in kept for port in read_ports(node)):
+            what = "Docker drops this port: when it merges a service, it keeps one port for each published number"
+            node.report("W065", what, "define the ports only in the last file of the service")
+
+
+def _check_published_ports(services: list[Service]) -> None:
+    """Report ports that are published twice. Only different services with `mode: host` can share one."""
+    seen: dict[tuple[int, str], tuple[Service, Port]] = {}
+    reported: set[tuple[str, Node]] = set()  # a range is reported once
+    for service, port in ((one, port) for one in services for port in one.ports if port.published):
+        owner, first = seen.get((port.published, port.protocol), (None, port))
+        seen[port.published, port.protocol] = service, port
+        if owner and (owner is service or first.ingress or port.ingress) and (service.name, port.node) not in reported:
+            reported.add((service.name, port.node))
+            what = f"port {port.published}/{port.protocol} is already published by service {quoted(owner.name)}"
+            port.node.refuse("E069", what, "publish another port", other=first.node)
+
+
+def _check_references(service: Service, stack: Merged) -> None:
+    for kind, name, node in _references(service):
+        declared = stack.declared.get(kind)
+        if declared is None or node.invalid:
+            continue
+        if name in declared:
+            for subnet in _subnets(declared[name]):
+                apply(_subnet, subnet)
+        elif (kind, name) != ("networks", "default"):
+            node.refuse("E068", f"{kind[:-1]} {quoted(name)} is not declared", f"add it to `{kind}` at the top level")
+
+
+def _references(service: Service) -> Iterator[tuple[str, str, Node]]:
+    """Section, name and node of everything that the service refers to."""
+    if not service.get("networks"):
+        yield "networks", "default", service.parts[0]
+    for networks in service.every("networks"):
+        yield from (("networks", one.text, one) for one in networks.items)
+        yield from (("networks", name, one) for name, one in networks.entries.items())
+    for mount in service.mounts:
+        if mount.type in {"volume", "cluster"} and mount.source and not mount.source.startswith("group:"):
+            yield "volumes", mount.source, mount.node
+    for kind in LIMITS:
+        yield from ((kind, source_of(one).text, source_of(one)) for one in service.references(kind))
+    if (config := service.get("credential_spec.config")) and config.text:
+        yield "configs", config.text, config
+
+
+def _subnets(network: Node) -> list[Node]:
+    """The subnets of a network that the stack creates."""
+    config = network.get("ipam", "config") if network.text_at("external") != "true" else None
+    return [subnet for one in (config.items if config else ()) if (subnet := one.get("subnet")) and subnet.text]
+
+
+def _subnet(node: Node) -> Node:
+    try:
+        ip_network(node.text if "/" in node.text else "", strict=False)
+    except ValueError:
+        raise expected(node, "an address range", "write it like 10.201.0.0/24") from None
+    return node

@@ -1,0 +1,119 @@
+"""The documents that Docker merges: each compose file, and before it the services that it extends."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from bootstrap.inventory.compose.nodes import Aborted, File, Node
+from bootstrap.inventory.compose.passwords import check_urls
+from bootstrap.inventory.compose.syntax import parse
+from bootstrap.inventory.compose.variables import Substitution
+from bootstrap.inventory.redaction import quoted
+from bootstrap.inventory.source import Unreadable, read_text
+
+PROFILES = "COMPOSE_PROFILES"
+_DEEPEST = 20  # more levels of `extends` than this mean a loop
+
+
+@dataclass(frozen=True)
+class Document:
+    """A compose document. Its relative paths start at the first of `folders` that contains the file."""
+
+    root: Node
+    folders: tuple[Path, ...]
+
+    def find(self, path: str) -> Path:
+        """The full path of a file. If it does not exist, the path in the first folder."""
+        every = [folder / path for folder in self.folders]
+        return next((one for one in every if os.path.exists(one)), every[0])  # noqa: PTH110 - Path.exists can fail
+
+    @property
+    def services(self) -> dict[str, Node]:
+        """The services by name."""
+        return self.root.entries_at("services")
+
+    def with_section(self, key: str, entries: dict[str, Node]) -> Document:
+        """A copy with other entries below a key of the top level, if that is a map."""
+        section = self.root.get(key)
+        if section is None or not section.entries:
+            return self
+        return replace(self, root=self.root.with_entry((key,), section.changed(entries)))
+
+
+def report_unreadable(node: Node, path: Path, error: Unreadable) -> None:
+    """Report the file that `node` names. A wrong character is shown in that file."""
+    if error.code == "E004":
+        File(str(path), node.file.findings).report(error.code, (error.line, error.col), error.what, error.hint)
+    else:
+        node.report(error.code, f"{quoted(node.written)}: {error.what}", error.hint)
+
+
+@dataclass
+class Extensions:
+    """Resolves `extends`. `texts` collects the text of a file for each service that is taken from it."""
+
+    variables: Substitution
+    texts: list[str] = field(default_factory=list)
+    _files: dict[Path, tuple[str, Node]] = field(default_factory=dict)
+
+    def split(self, document: Document, home: Node, depth: int = 0) -> Iterator[Document]:
+        """Yield the extended services as separate documents, in the order for merging, and then the document itself.
+
+        `home` is the root of the document's file. Aborted if an extended service does not exist.
+        """
+        extending = {name: one for name, one in document.services.items() if "extends" in one.entries}
+        for name, service in extending.items():
+            extends = service.entries["extends"]
+            if depth > _DEEPEST:
+                extends.report("E064", f"service {quoted(name)} extends itself", "remove one `extends`")
+                raise Aborted
+            yield from self.split(*self._base(document, home, name, extends), depth + 1)
+        kept = {name: one.without("extends") for name, one in extending.items()}
+        yield document.with_section("services", document.services | kept) if kept else document
+
+    def _base(self, document: Document, home: Node, name: str, extends: Node) -> tuple[Document, Node]:
+        """A document with only the service that `name` extends, under that name, and the root of its file."""
+        wanted, folders = self.variables.expand(extends.get("service") or extends), document.folders
+        if (file := extends.get("file")) and file.text:
+            path = document.find(self.variables.expand(file))
+            home, folders = self._read(file, path), (path.parent,)
+        found = home.get("services", wanted)
+        if found is None:
+            what = f"service {quoted(name)} extends {quoted(wanted)}, which is not in {Path(home.file.name).name}"
+            extends.report("E064", what, "correct the service's name")
+            raise Aborted
+        return Document(home.changed({}).with_entry(("services", name), found), folders), home
+
+    def _read(self, node: Node, path: Path) -> Node:
+        if path not in self._files:
+            try:
+                text = read_text(path)[0]
+            except Unreadable as error:
+                report_unreadable(node, path, error)
+                raise Aborted from None
+            file = File(str(path), node.file.findings)
+            check_urls(file, text)
+            self._files[path] = text, parse(file, text)
+        text, root = self._files[path]
+        self.texts.append(text)
+        return root
+
+
+def apply_profiles(documents: list[Document], variables: Substitution) -> list[Document]:
+    """The documents without the services whose `profiles` are all inactive."""
+    profiles: dict[str, set[str]] = {}
+    for name, service in (entry for document in documents for entry in document.services.items()):
+        if (node := service.get("profiles")) and node.items:
+            profiles.setdefault(name, set()).update(one.text for one in node.items)
+    if not profiles:
+        return documents
+    variables.used.add(PROFILES)
+    active = {one.strip() for one in variables.values.get(PROFILES, "").split(",")} - {""}
+    inactive = {name for name, own in profiles.items() if "*" not in active and own.isdisjoint(active)}
+    return [
+        document.with_section("services", {key: one for key, one in document.services.items() if key not in inactive})
+        for document in documents
+    ]

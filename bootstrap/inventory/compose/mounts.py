@@ -1,0 +1,92 @@
+"""The `volumes` of a service, in the short and the long syntax."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.rules import block, either, expected, ignored, optional, refused, set_of
+from bootstrap.inventory.compose.scalars import boolean, choice, size_in_bytes, text
+from bootstrap.inventory.redaction import quoted
+
+_PART = r"(?:[^\W\d_]:[^:]*+|[^:]++)"  # Docker reads a single letter before a colon as a drive of Windows
+_SHORT = re.compile(rf"(?:(?P<source>(?>{_PART})):)??(?P<target>(?>{_PART}))(?(source)(?::(?P<options>[^:]+))?)")
+_PATH = re.compile(r"[./~]|\\\\|[^\W\d_]:")
+_HOME = re.compile(r"~|\$\{?HOME(?![\w:-])")
+_PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
+_OPTIONS = ("bind", "volume", "tmpfs")  # keys with the options of one type
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    """A mount. `options` are the types whose options it has."""
+
+    type: str
+    source: str
+    target: str
+    options: tuple[str, ...]
+    node: Node
+
+
+def read_mounts(node: Node) -> tuple[Mount, ...]:
+    """The mount of an item of `volumes` that the rule has returned; nothing if it is invalid."""
+    if found := _SHORT.fullmatch(node.text):
+        source, flags = found["source"] or "", set((found["options"] or "").split(","))
+        options = ("bind",) * (not flags.isdisjoint(_PROPAGATIONS)) + ("volume",) * ("nocopy" in flags)
+        return (Mount("bind" if _PATH.match(source) else "volume", source, found["target"], options, node),)
+    if not node.entries or any(one.invalid for one in node.entries.values()):
+        return ()
+    options = tuple(key for key in _OPTIONS if key in node.entries)
+    return (Mount(node.text_at("type") or "volume", node.text_at("source"), node.text_at("target"), options, node),)
+
+
+def check_mount(mount: Mount) -> None:
+    """Report a mount that Docker refuses, or that does not work as with `docker compose`."""
+    node = mount.node
+    if wrong := [one for one in mount.options if one != mount.type and (one, mount.type) != ("bind", "npipe")]:
+        node.refuse("E069", f"a mount of type {mount.type} cannot have options of type {wrong[0]}", "remove them")
+    elif mount.type == "tmpfs" and mount.source:
+        node.refuse("E069", "a mount of type tmpfs cannot have a `source`", "remove it")
+    elif mount.type not in {"volume", "tmpfs"} and not mount.source:
+        node.refuse("E068", f"a mount of type {mount.type} needs a `source`", "add it")
+    elif not mount.target.startswith("/") and mount.type != "npipe":
+        what = "the path in the container is not absolute, so no task can start"
+        node.report("W067", what, "write SOURCE:/PATH, where the name of a volume has at least two characters")
+    elif mount.type == "bind" and _HOME.match((node.get("source") or node).written):
+        what = "the home directory in this path is /root on the node, not yours"
+        node.report("W061", what, "write an absolute path that exists on every node")
+    elif mount.type == "bind" and not mount.source.startswith("/"):
+        what = f"{quoted(mount.source)} is mounted from the node's disk, but is not copied to the nodes"
+        node.report("W061", what, "use `configs`, or an absolute path that exists on every node")
+
+
+def _short(node: Node) -> Node:
+    if not _SHORT.fullmatch(text(node).text):
+        raise expected(node, "a mount", "write SOURCE:TARGET or SOURCE:TARGET:ro, with no part empty")
+    return node
+
+
+_TYPE = choice("volume", "bind", "tmpfs", "npipe", "cluster", "image")
+_PROPAGATION = choice(*_PROPAGATIONS, fold=True)
+_LONG = block(
+    {
+        "type": lambda node: node if node.value == "" else _TYPE(node),
+        "source": text,
+        "target": text,
+        "read_only": boolean,
+        "consistency": text,
+        "bind": block(
+            {
+                "propagation": lambda node: node if node.value == "" else _PROPAGATION(node),
+                "create_host_path": ignored(hint="remove it, and create the path on every node"),
+            },
+            strict=False,
+        ),
+        "volume": block({"nocopy": boolean, "subpath": optional(text)}, strict=False),
+        "tmpfs": block({"size": size_in_bytes}, strict=False),
+        "image": refused("mount the whole image"),
+    },
+    required=("type",),
+)
+MOUNTS = set_of(either(_short, a_map=_LONG))

@@ -1,0 +1,173 @@
+"""The values of compose files as a tree. Each node knows its place, and reports its own problems."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import NoReturn
+
+from bootstrap.inventory.problems import KEPT, NOT_SET, Problem, problem_at
+from bootstrap.inventory.redaction import quoted
+from bootstrap.inventory.tree import Loc, Place, where
+
+LARGEST = 16 << 20  # of a stack with its aliases expanded: its characters, and `VALUE` for each value
+VALUE = 64
+_BOOLEANS = frozenset({"true", "True", "TRUE", "false", "False", "FALSE"})
+_INTEGER = re.compile(r"[-+]?(?:0[xX][0-9a-fA-F]{1,16}|0[bB][01]{1,64}|0[oO][0-7]{1,22}|(0[0-7]{1,22}))")
+_DECIMAL = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]++(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
+
+
+class Aborted(Exception):  # noqa: N818 - the name says what has happened
+    """The rest of a file cannot be read. The problem is already reported."""
+
+
+@dataclass
+class Findings:
+    """What was found in the files of one stack.
+
+    `needed` are the variables without which a value is invalid. `version` is the number after "3." that Docker needs.
+    """
+
+    problems: dict[tuple[str, Place, str, str], Problem] = field(default_factory=dict)
+    needed: set[str] = field(default_factory=set)
+    version: int = 8
+    size: int = 0
+
+
+@dataclass(frozen=True)
+class File:
+    """A file of a stack. `name` is its path in messages."""
+
+    name: str
+    findings: Findings
+
+    def report(self, code: str, place: Place, what: str, hint: str, path: Loc = ()) -> None:
+        """Add a problem. A value with several aliases is reported once."""
+        problems, key = self.findings.problems, (self.name, place, code, what)
+        if key not in problems and len(problems) < (KEPT if code.startswith("W") else 2 * KEPT):
+            problems[key] = problem_at(self.name, place, code, where(path) if path else "file", what=what, hint=hint)
+
+    def abort(self, code: str, place: Place, what: str, hint: str, path: Loc = ()) -> NoReturn:
+        """Add a problem, and raise Aborted."""
+        self.report(code, place, what, hint, path)
+        raise Aborted
+
+    def count(self, place: Place, size: int) -> None:
+        """Add to the size of the stack; Aborted if it is too large. This limits the work for a small file."""
+        self.findings.size += size
+        if self.findings.size > LARGEST:
+            what = "the stack is too large when its aliases, `extends` and port ranges are expanded"
+            self.abort("E009", place, what, "use fewer of them, or split the stack")
+
+
+@dataclass(slots=True, eq=False)
+class Node:
+    """A map, a list, a scalar with its variables replaced, or None for an empty value."""
+
+    file: File
+    path: Loc
+    place: Place
+    key_place: Place
+    value: dict[str, Node] | list[Node] | str | None
+    written: str = ""  # a scalar as it is in the file. Messages show this, because a variable can be a secret
+    plain: bool = False  # without quotes, so it can be a number or a boolean
+    sent: str | None = None  # what Docker gets in place of `value`
+    missing: frozenset[str] = frozenset()  # its variables that are not set
+    overridden: tuple[Node, ...] = ()  # values from `<<` that the map does not use
+    invalid: bool = False  # it was reported, and looks empty to further checks
+
+    @property
+    def entries(self) -> dict[str, Node]:
+        """The values of a map by key; empty for other nodes."""
+        return self.value if isinstance(self.value, dict) and not self.invalid else {}
+
+    @property
+    def items(self) -> list[Node]:
+        """The values of a list; empty for other nodes."""
+        return self.value if isinstance(self.value, list) and not self.invalid else []
+
+    @property
+    def text(self) -> str:
+        """The text of a scalar; empty for other nodes."""
+        return self.value if isinstance(self.value, str) and not self.invalid else ""
+
+    @property
+    def number(self) -> float | None:
+        """The number that Docker reads, if it reads one. A leading zero means octal."""
+        if not self.plain or not self.text or self.text[0] not in "+-.0123456789":
+            return None
+        digits = self.text.replace("_", "")
+        if found := _INTEGER.fullmatch(digits):
+            return int(digits, 8 if found[1] else 0)
+        return float(digits) if _DECIMAL.fullmatch(digits) and math.isfinite(float(digits)) else None
+
+    @property
+    def is_boolean(self) -> bool:
+        """Whether every version of Docker reads a boolean."""
+        return self.plain and self.text in _BOOLEANS
+
+    @property
+    def shown(self) -> str:
+        """The value for a message."""
+        if "$" in self.written and self.value != self.written:
+            return f"the value of {quoted(self.written)}"
+        if isinstance(self.value, str):
+            kind = "the boolean " if self.is_boolean else "" if self.number is None else "the number "
+            return kind + quoted(self.written or self.value)
+        return "nothing" if self.value is None else "a map" if isinstance(self.value, dict) else "a list"
+
+    def get(self, *keys: str) -> Node | None:
+        """The value below these keys of nested maps."""
+        node: Node | None = self
+        for key in keys:
+            node = node.entries.get(key) if node else None
+        return node
+
+    def text_at(self, *keys: str) -> str:
+        """The text below these keys; empty if there is none."""
+        return node.text if (node := self.get(*keys)) else ""
+
+    def entries_at(self, key: str) -> dict[str, Node]:
+        """The entries of the map below this key; empty if there is none."""
+        return node.entries if (node := self.get(key)) else {}
+
+    def changed(self, value: dict[str, Node] | list[Node] | str | None, *, plain: bool = False) -> Node:
+        """A node with another value at the same place."""
+        return Node(self.file, self.path, self.place, self.key_place, value, self.written, plain, None, self.missing)
+
+    def with_entry(self, keys: tuple[str, ...], value: Node) -> Node:
+        """A copy of the map with this value below the keys. Missing maps are added."""
+        if len(keys) > 1:
+            value = (self.get(keys[0]) or self.changed({})).with_entry(keys[1:], value)
+        return replace(self, value={**self.entries, keys[0]: value})
+
+    def without(self, *keys: str) -> Node:
+        """A copy of the map without these keys."""
+        return self.changed({key: one for key, one in self.entries.items() if key not in keys})
+
+    def walk(self) -> Iterator[Node]:
+        """The node and all below it, in the order of the file."""
+        waiting = [self]
+        while waiting:
+            node = waiting.pop()
+            yield node
+            if not isinstance(node.value, str):
+                waiting += reversed([*node.entries.values(), *node.items, *node.overridden])
+
+    def report(self, code: str, what: str, hint: str, *, at_key: bool = False) -> None:
+        """Add a problem at this value. Maps, lists and empty values are shown at their key."""
+        place = self.key_place if at_key or not isinstance(self.value, str) else self.place
+        self.file.report(code, place, what, hint, self.path)
+
+    def refuse(self, code: str, what: str, hint: str, *, other: Node | None = None) -> None:
+        """Add an error about this value, or its conflict with `other`. It can be right once a variable is set."""
+        if other:
+            what += f", see line {other.place[0]}" + ("" if other.file is self.file else f" of {other.file.name}")
+        missing = {name for one in (self, other) if one for below in one.walk() for name in below.missing}
+        if missing:
+            self.file.findings.needed |= missing
+            code, what = NOT_SET, f"without a value for {', '.join(sorted(missing))}: {what}"
+            hint = f"set it in the environment or in the stack's `env`, or {hint}"
+        self.report(code, what, hint)

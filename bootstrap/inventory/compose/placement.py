@@ -1,0 +1,79 @@
+"""Finds services that keep data on their node, but may start on another node, where their volume is empty."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache, partial
+
+from bootstrap.inventory.compose.merged import Merged, Service
+from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.scalars import split_constraint
+from bootstrap.inventory.compose.schema import PER_NODE
+from bootstrap.inventory.redaction import quoted
+from bootstrap.model.cluster import Availability, Cluster, Pool, spread
+from bootstrap.model.naming import LABEL_POOL, LABEL_ZONE
+
+Facts = dict[str, str]  # what constraints compare, by their keys
+Constraint = tuple[str, str, str]  # key, operator and value
+_HOSTNAME, _POOL, _ZONE = "node.hostname", f"node.labels.{LABEL_POOL}", f"node.labels.{LABEL_ZONE}"
+_SELECTING = ("node.id", "node.ip", _HOSTNAME, "node.role", "node.labels.", "engine.labels.")
+_ON_A_DISK = frozenset({"", "none", "bind", "btrfs", "ext2", "ext3", "ext4", "xfs", "zfs"})  # `type` of a local volume
+
+
+def check_placement(stack: Merged, cluster: Cluster) -> None:
+    """Warn about each such service."""
+    volumes = stack.declared.get("volumes", {})
+    advise = cache(partial(_advise, [one for pool in cluster.groups for one in _machines(pool, cluster.zones)]))
+    for service in stack.services:
+        named = [one for one in service.mounts if one.type == "volume" and one.source in volumes]
+        local = next((one for one in named if _is_on_node(volumes[one.source])), None)
+        if local and not service.text("deploy.mode").startswith("global") and (fix := advise(_constraints(service))):
+            what = f"service {quoted(service.name)} may start on any of several nodes"
+            what += f", but volume {quoted(local.source)} stays on the node that created it"
+            local.node.report("W069", what, f"add to `deploy.placement.constraints`: {fix}")
+
+
+def _is_on_node(volume: Node) -> bool:
+    local = volume.text_at("driver") in {"", "local"} and volume.text_at("driver_opts", "type") in _ON_A_DISK
+    return local and not volume.invalid and volume.text_at(PER_NODE) != "true"
+
+
+def _constraints(service: Service) -> tuple[Constraint, ...]:
+    return tuple(found for one in service.items("deploy.placement.constraints") if (found := split_constraint(one)))
+
+
+def _machines(pool: Pool, zones: Sequence[str]) -> Iterator[tuple[Facts, int]]:
+    """The machines of a pool that run tasks: their facts, and how many can have these."""
+    common = {"node.role": pool.role.value, _POOL: pool.name, **_labels(pool.labels)}
+    for host in pool.hosts:
+        own = {_HOSTNAME: host.name or "", _ZONE: host.zone or "", **_labels(host.labels)}
+        if (host.availability or pool.availability) is Availability.ACTIVE:
+            yield common | own, 1
+    if not pool.hosts and pool.availability is Availability.ACTIVE:
+        counts = spread(pool.size.maximum, zones or [""])
+        yield from ((common | {_ZONE: zone}, count) for zone, count in counts.items() if count)
+
+
+def _labels(labels: Mapping[str, str]) -> Facts:
+    return {f"node.labels.{key}": value for key, value in labels.items()}
+
+
+def _advise(machines: list[tuple[Facts, int]], constraints: tuple[Constraint, ...]) -> str | None:
+    """A constraint that leaves one node; None if these constraints leave at most one."""
+    possible = [(facts, count) for facts, count in machines if all(_meets(facts, *one) for one in constraints)]
+    if sum(count for _, count in possible) <= 1:
+        return None
+    pools = Counter[str]()
+    for facts, count in possible:
+        pools[facts[_POOL]] += count
+    hosts = [f"{_HOSTNAME} == {facts[_HOSTNAME]}" for facts, _ in possible if facts.get(_HOSTNAME)]
+    single = [f"{_POOL} == {name}" for name, count in pools.items() if count == 1]
+    return next(iter(hosts + single), f"{_HOSTNAME} == NAME, with a node from `bootstrap status`")
+
+
+def _meets(facts: Facts, key: str, operator: str, value: str) -> bool:
+    """Whether a machine meets a constraint. A name or label that the inventory does not set selects none of them."""
+    if not key.lower().startswith(_SELECTING):  # such as the operating system, which all nodes may have
+        return True
+    return (facts.get(key, facts.get(key.lower(), "")).lower() == value.lower()) == (operator == "==")

@@ -1,0 +1,123 @@
+"""The ports of a service, in the short and the long syntax."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from ipaddress import ip_address
+
+from bootstrap.inventory.compose import scalars
+from bootstrap.inventory.compose.nodes import VALUE, Node
+from bootstrap.inventory.compose.rules import Rule, block, dropped, either, expected, set_of
+from bootstrap.inventory.problems import InvalidValue
+from bootstrap.inventory.redaction import quoted
+
+PROTOCOLS = ("tcp", "udp", "sctp")
+_RANGE = r"[0-9]{1,9}(?:-[0-9]{1,9})?"
+_SHORT = re.compile(
+    rf"(?:(?:(?P<address>.*):)?(?P<published>{_RANGE})?:)?(?P<target>{_RANGE})(?:/(?P<protocol>tcp|udp|sctp)?)?",
+    re.IGNORECASE,
+)
+_HIGHEST = 65535
+_NUMBER = scalars.integer(0, _HIGHEST)
+
+
+@dataclass(frozen=True, slots=True)
+class Port:
+    """A port of a service. `published` is 0 if swarm chooses it. Without `ingress`, it is only on the task's node."""
+
+    published: int
+    target: int
+    protocol: str
+    ingress: bool
+    node: Node = field(compare=False)
+
+
+def read_ports(node: Node) -> tuple[Port, ...]:
+    """The ports of an item of `ports` that the rule has returned."""
+    if found := _SHORT.fullmatch(node.text):
+        published, targets = _numbers(found["published"] or "0"), _numbers(found["target"])
+        count, protocol = max(len(published), len(targets)), (found["protocol"] or "tcp").lower()
+        return tuple(
+            Port(published[at % len(published)], targets[at % len(targets)], protocol, True, node)
+            for at in range(count)
+        )
+    if not node.entries or any(one.invalid for one in node.entries.values()):
+        return ()
+    protocol, ingress = node.text_at("protocol").lower(), node.text_at("mode").lower() != "host"
+    numbers = int(node.text_at("published") or 0), int(node.text_at("target") or 0)
+    return (Port(*numbers, protocol if protocol in PROTOCOLS else "tcp", ingress, node),)
+
+
+def _numbers(text: str) -> range:
+    first, _, last = text.partition("-")
+    return range(int(first), int(last or first) + 1)
+
+
+def _short(node: Node) -> Node:
+    """`[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`, without the address."""
+    text = node.text if node.number is None else scalars.number(node).text
+    found = _SHORT.fullmatch(text)
+    if found is None:
+        raise expected(node, "a port", 'write "PUBLISHED:TARGET", such as "8080:80" or "53:53/udp"')
+    published, targets = _numbers(found["published"] or "0"), _numbers(found["target"])
+    if not published or not targets or max(published[-1], targets[-1]) > _HIGHEST:
+        raise expected(node, f"ports up to {_HIGHEST}", "correct the numbers, with the lower one first in a range")
+    if found["published"] and len(targets) not in {1, len(published)}:
+        raise expected(node, "two ranges of the same length", "correct the numbers")
+    node.file.count(node.place, VALUE * max(len(published), len(targets)))
+    if not found["address"]:
+        return node.changed(text)
+    _check_address(node, found["address"])
+    return node.changed(text[found.end("address") + 1 :].removeprefix(":"))
+
+
+def _check_address(node: Node, text: str) -> None:
+    try:
+        address = ip_address(text.removeprefix("[").removesuffix("]"))
+    except ValueError:
+        raise expected(node, "an IP address for the port", "remove the address") from None
+    if not address.is_unspecified:
+        what = f"swarm ignores the address {address}, so the port is open on all addresses of the nodes"
+        node.report("W066", what, "remove the port if only other services need it, or close it in a firewall")
+
+
+def _published(node: Node) -> Node | None:
+    if re.fullmatch(r"[0-9]+-[0-9]+", node.text):
+        what = f"{node.shown} is a range, of which `docker compose` publishes one port, and swarm all"
+        raise InvalidValue("E066", what, 'write one port, or the short syntax "FIRST-LAST:TARGET" for all')
+    return None if node.value == "" else _NUMBER(node)
+
+
+def _word_or_default(*words: str) -> Rule:
+    """Swarm uses the first word in place of an unknown one."""
+
+    def check(node: Node) -> Node:
+        if scalars.text(node).text.lower() not in {"", *words}:
+            what = f"swarm ignores {quoted(node.written)}, and uses {words[0]}"
+            node.report("W065", what, f"write {' or '.join(words)}")
+        return node
+
+    return check
+
+
+_LONG = block(
+    {
+        "target": _NUMBER,
+        "published": _published,
+        "protocol": _word_or_default(*PROTOCOLS),
+        "mode": _word_or_default("ingress", "host"),
+        "host_ip": lambda node: _check_address(node, scalars.text(node).text or "::"),
+        "name": dropped(scalars.text),
+        "app_protocol": dropped(scalars.text),
+    }
+)
+
+
+def _long(node: Node) -> Node | None:
+    if "target" not in node.entries:
+        node.report("W067", "the port has no `target`, so it leads nowhere", "add the port of the container")
+    return _LONG(node)
+
+
+PORTS = set_of(either(_short, a_map=_long), lambda node: read_ports(node) or node)

@@ -1,0 +1,115 @@
+"""Reads a stack in steps: parse, replace variables, check and correct each document, attach files, check the whole."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from bootstrap.inventory.compose.attachments import EnvFiles, Objects
+from bootstrap.inventory.compose.checks import check_stack
+from bootstrap.inventory.compose.documents import PROFILES, Document, Extensions, apply_profiles
+from bootstrap.inventory.compose.merged import Merged, merge
+from bootstrap.inventory.compose.nodes import Aborted, File, Findings, Node
+from bootstrap.inventory.compose.passwords import check_tokens, check_urls
+from bootstrap.inventory.compose.placement import check_placement
+from bootstrap.inventory.compose.rules import apply
+from bootstrap.inventory.compose.schema import DOCUMENT
+from bootstrap.inventory.compose.syntax import parse, write
+from bootstrap.inventory.compose.variables import OF_THE_NODE, Substitution
+from bootstrap.inventory.problems import Problem
+from bootstrap.model.cluster import Cluster, Stack
+
+
+@dataclass(frozen=True)
+class StackReading:
+    """The result of reading a stack."""
+
+    stack: Stack
+    merged: Merged
+    findings: Findings
+
+    def problems(self, cluster: Cluster | None) -> list[Problem]:
+        """The problems of its files. Those that depend on the nodes need the cluster."""
+        if cluster:
+            check_placement(self.merged, cluster)
+        return list(self.findings.problems.values())
+
+
+def read_stack(
+    name: str, files: Sequence[tuple[str, str]], env: Mapping[str, str], environ: Mapping[str, str], directory: Path
+) -> StackReading:
+    """Read a stack. `files` are pairs of a path, relative to `directory`, and a text.
+
+    Variables in `env` take precedence over `environ`. Of `environ`, the stack only contains what its files use.
+    """
+    reader = _Reader(Substitution({**OF_THE_NODE, **environ, **env}))
+    roots = reader.read([(directory / path, text) for path, text in files])
+    merged, findings, variables = merge(roots), reader.findings, reader.variables
+    check_stack(name, merged)
+    named = variables.used - OF_THE_NODE.keys()
+    inherited = {one: environ[one] for one in sorted(named) if one in environ and one not in env}
+    ports = (port for service in merged.services for port in service.ports if port.ingress and port.published)
+    stack = Stack(
+        name,
+        tuple(files),
+        {**inherited, **env},
+        inherited=frozenset(inherited),
+        missing=frozenset(named - inherited.keys() - env.keys()),
+        texts=tuple(write(root.with_entry(("version",), root.changed(f"3.{findings.version}"))) for root in roots),
+        derived={variable: text for text, variable in variables.derived.items()},
+        beside=tuple(reader.env_files.collected),
+        objects=tuple(reader.objects.collected.values()),
+        extended=tuple(reader.extensions.texts),
+        ports=frozenset((port.published, port.protocol) for port in ports),
+        needed=frozenset(findings.needed),
+    )
+    return StackReading(stack, merged, findings)
+
+
+class _Reader:
+    """Reads the files of one stack, and collects what they refer to."""
+
+    def __init__(self, variables: Substitution) -> None:
+        self.variables, self.findings = variables, Findings()
+        self.extensions, self.env_files, self.objects = Extensions(variables), EnvFiles(variables), Objects(variables)
+
+    def read(self, files: Sequence[tuple[Path, str]]) -> list[Node]:
+        """The corrected documents. Empty if a file is unreadable, because the rest would seem to be incomplete."""
+        # Docker resolves all relative paths from the folder of the first file.
+        found = [self._split(path, text, (files[0][0].parent, path.parent)) for path, text in files]
+        documents = [document for some in found for document in some]
+        with suppress(Aborted):
+            roots = [self._correct(one).root for one in apply_profiles(documents, self.variables)]
+            if all(found):
+                _check_empty(found[0][-1].root.file, documents, roots)
+                return roots
+        return []
+
+    def _split(self, path: Path, text: str, folders: tuple[Path, ...]) -> list[Document]:
+        """The documents of a file, with their variables replaced; empty if it is unreadable."""
+        file, documents = File(str(path), self.findings), []
+        check_tokens(file, text)
+        check_urls(file, text)
+        try:
+            root = parse(file, text)
+            for document in self.extensions.split(Document(root, folders), root):
+                self.variables.scan(document.root)
+                documents.append(document)
+        except Aborted:
+            return []
+        return documents
+
+    def _correct(self, document: Document) -> Document:
+        checked = replace(document, root=apply(DOCUMENT, document.root) or document.root)
+        return self.objects.attach(self.env_files.attach(checked))
+
+
+def _check_empty(file: File, documents: list[Document], roots: list[Node]) -> None:
+    """Warn about a stack without services, such as after a failed export. `services: {}` is intentional."""
+    what = "the stack has no services, so `up` removes those that are running"
+    if not any(root.get("services") for root in roots):
+        file.report("W062", (1, 1), what, "add services, or write `services: {}` if there are none")
+    elif any(one.services for one in documents) and not any(root.entries_at("services") for root in roots):
+        file.report("W062", (1, 1), what, f"name one of their `profiles` in the variable {PROFILES}")

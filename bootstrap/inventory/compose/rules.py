@@ -1,0 +1,163 @@
+"""Rules, from which `schema` is built. A rule checks a node, and returns it in a form that every Docker accepts."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Hashable, Mapping
+from dataclasses import replace
+
+from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.syntax import write
+from bootstrap.inventory.problems import LIMIT, InvalidValue, nearest
+from bootstrap.inventory.redaction import quoted
+
+Rule = Callable[[Node], Node | None]  # None: Docker does not get the value. It raises InvalidValue for a wrong one
+EXTENSION = "x-"
+_NAME = re.compile(r"[a-zA-Z0-9._-]+")
+
+
+def apply(rule: Rule, node: Node) -> Node | None:
+    """The result of a rule. An invalid value is reported, and returned with that mark."""
+    try:
+        return node if node.invalid else rule(node)
+    except InvalidValue as error:
+        report = node.refuse if isinstance(node.value, str) else node.report  # no variable changes the form of a value
+        report(error.code, error.what, error.hint)
+        return replace(node, invalid=True)
+
+
+def expected(node: Node, what: str, hint: str) -> InvalidValue:
+    """The error for a value of the wrong type or format."""
+    hint = "add a value, or remove the key" if node.value is None else hint
+    return InvalidValue("E066", f"expected {what}, got {node.shown}", hint)
+
+
+def anything(node: Node) -> Node:
+    """Accept every value."""
+    return node
+
+
+def optional(rule: Rule) -> Rule:
+    """Treat an empty value like a missing key."""
+    return lambda node: None if node.value is None else rule(node)
+
+
+def either(otherwise: Rule, *, a_list: Rule | None = None, a_map: Rule | None = None) -> Rule:
+    """Choose the rule by the form of the value."""
+
+    def check(node: Node) -> Node | None:
+        rule = a_list if isinstance(node.value, list) else a_map if isinstance(node.value, dict) else None
+        return (rule or otherwise)(node)
+
+    return check
+
+
+def then(rule: Rule, step: Rule) -> Rule:
+    """Apply a second rule to the result of the first."""
+    return lambda node: (made := rule(node)) and step(made)
+
+
+def since(version: int, rule: Rule) -> Rule:
+    """A key that needs the format 3.`version`. The lowest possible one is sent, since old clients refuse newer ones."""
+
+    def check(node: Node) -> Node | None:
+        node.file.findings.version = max(node.file.findings.version, version)
+        return rule(node)
+
+    return check
+
+
+def dropped(rule: Rule) -> Rule:
+    """A key that does not matter in a swarm."""
+    return then(rule, lambda _: None)
+
+
+def ignored(rule: Rule = anything, hint: str = "remove it") -> Rule:
+    """A key whose effect is lost in a swarm."""
+
+    def check(node: Node) -> None:
+        rule(node)
+        report_ignored(node, hint)
+
+    return check
+
+
+def report_ignored(node: Node, hint: str) -> None:
+    """Warn that this key has no effect."""
+    node.report("W065", f"swarm ignores {quoted(node.path[-1])}", hint, at_key=True)
+
+
+def refused(hint: str) -> Rule:
+    """A key of `docker compose` without which the stack would do something else."""
+
+    def check(node: Node) -> Node:
+        node.report("E065", f"`docker stack deploy` refuses the key {quoted(node.path[-1])}", hint, at_key=True)
+        return replace(node, invalid=True)
+
+    return check
+
+
+def list_of(rule: Rule) -> Rule:
+    """A list of values."""
+
+    def check(node: Node) -> Node:
+        if not isinstance(node.value, list):
+            raise expected(node, "a list", "start each value with `- ` on a line of its own")
+        return node.changed([made for one in node.value if (made := apply(rule, one))])
+
+    return check
+
+
+def set_of(rule: Rule, identify: Callable[[Node], Hashable] = lambda node: node.text or write(node)) -> Rule:
+    """A list in which Docker refuses repetitions. They are removed."""
+
+    def remove_repetitions(node: Node) -> Node:
+        return node.changed(list({one if one.invalid else identify(one): one for one in node.items}.values()))
+
+    return then(list_of(rule), remove_repetitions)
+
+
+def map_of(rule: Rule) -> Rule:
+    """A map with any keys."""
+    return lambda node: _check_entries(node, lambda _: rule)
+
+
+def named(rule: Rule) -> Rule:
+    """A map whose keys are names, such as those of services."""
+
+    def check(node: Node) -> Node | None:
+        if not _NAME.fullmatch(str(node.path[-1])):
+            what = f"{quoted(node.path[-1])} is not a valid name"
+            node.report("E066", what, "use letters, digits, dashes and underscores", at_key=True)
+        return rule(node)
+
+    return map_of(check)
+
+
+def block(rules: Mapping[str, Rule], *, required: tuple[str, ...] = (), strict: bool = True) -> Rule:
+    """A map with known keys. Unless it is `strict`, Docker accepts other keys too."""
+
+    def unknown(node: Node) -> Node | None:
+        key = str(node.path[-1])
+        if key.startswith(EXTENSION):
+            return None
+        similar = nearest(key, list(rules)) if len(node.file.findings.problems) < 4 * LIMIT else None  # it is slow
+        hint = f"did you mean '{similar}'?" if similar else "correct or remove it"
+        if strict:
+            return refused(hint)(node)
+        report_ignored(node, hint)
+        return node
+
+    def check(node: Node) -> Node:
+        made = _check_entries(node, lambda key: rules.get(key, unknown))
+        if missing := [key for key in required if key not in node.entries]:
+            raise InvalidValue("E068", f"`{missing[0]}` is missing", "add it")
+        return made
+
+    return check
+
+
+def _check_entries(node: Node, rule_for: Callable[[str], Rule]) -> Node:
+    if not isinstance(node.value, dict):
+        raise expected(node, "a map", "write `key: value`, without a dash in front")
+    return node.changed({key: made for key, one in node.value.items() if (made := apply(rule_for(key), one))})

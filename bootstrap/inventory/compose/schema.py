@@ -1,0 +1,280 @@
+"""The keys of a compose file, each with its rule. Values that a later file can replace are checked in `checks`."""
+
+from __future__ import annotations
+
+import re
+
+from bootstrap.inventory.compose import scalars
+from bootstrap.inventory.compose.mounts import MOUNTS
+from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.ports import PORTS
+from bootstrap.inventory.compose.rules import (
+    Rule,
+    anything,
+    block,
+    dropped,
+    either,
+    ignored,
+    list_of,
+    map_of,
+    named,
+    optional,
+    refused,
+    report_ignored,
+    set_of,
+    since,
+    then,
+)
+from bootstrap.inventory.compose.scalars import boolean, choice, duration, integer, number, size, text, word
+
+PER_NODE = "x-per-node"  # on a volume: its services work with another copy on each node
+_COUNT = integer(0)
+_TEXTS = set_of(text)
+_TEXT_OR_LIST = either(text, a_list=_TEXTS)
+_COMMAND = optional(either(scalars.command, a_list=list_of(text)))
+_OPTIONS = map_of(scalars.option)
+
+
+def _keys(names: str, rule: Rule) -> dict[str, Rule]:
+    return dict.fromkeys(names.split(), rule)
+
+
+def _or_empty(rule: Rule) -> Rule:
+    """A name that needs no settings."""
+    return lambda node: node if node.value is None else rule(node)
+
+
+def _keep_last(node: Node) -> Node:
+    """Remove repetitions from a list of `NAME=value`, in which the last value of a name applies."""
+    return node.changed(list({one.text or one: one for one in reversed(node.items)}.values())[::-1])
+
+
+_SETTINGS = either(map_of(scalars.setting), a_list=then(list_of(text), _keep_last))
+
+
+def _list_hosts(node: Node) -> Node:
+    """`extra_hosts` as a list of `NAME:ADDRESS`. Docker 20.10 knows neither `=` nor brackets."""
+    pairs = [(re.split("=" if "=" in one.text else ":", one.text, maxsplit=1), one) for one in node.items]
+    for name, addresses in sorted(node.entries.items(), key=lambda entry: f"{entry[0]}:"):
+        pairs += [([name, one.text], one) for one in addresses.items or [addresses] if one.value is not None]
+    lines = {":".join(part.strip("[]") for part in parts): one for parts, one in pairs}
+    return node.changed([one if one.invalid else one.changed(line) for line, one in lines.items()])
+
+
+def _check_order(node: Node) -> None:
+    """Warn about a dependency that asks for more than the order of starts."""
+    if node.text_at("condition") not in {"", "service_started"}:
+        report_ignored(node.entries["condition"], "remove it, and let the service retry until the other one answers")
+
+
+def _rename_condition(node: Node) -> Node:
+    """`docker compose` also accepts the words of `restart`."""
+    known = {"always": "any", "unless-stopped": "any", "no": "none"}
+    return node.changed(known[node.text]) if node.text in known else node
+
+
+_UPDATE = block(
+    {
+        "parallelism": _COUNT,
+        "delay": duration,
+        "failure_action": text,
+        "monitor": duration,
+        "max_failure_ratio": number,
+        "order": choice("start-first", "stop-first"),
+    }
+)
+_AMOUNTS: dict[str, Rule] = {"cpus": word, "memory": size}
+_GENERIC = block({"discrete_resource_spec": block({"kind": text, "value": number})})
+_GPUS = refused("reserve them with `deploy.resources.reservations.generic_resources`")
+_DEPLOY = block(
+    {
+        **_keys("mode endpoint_mode", text),
+        **_keys("update_config rollback_config", _UPDATE),
+        "replicas": _COUNT,
+        "labels": _SETTINGS,
+        "resources": block(
+            {
+                "limits": block({**_AMOUNTS, "pids": since(9, integer())}),
+                "reservations": block({**_AMOUNTS, "generic_resources": list_of(_GENERIC), "devices": _GPUS}),
+            }
+        ),
+        "restart_policy": block(
+            {"condition": then(text, _rename_condition), "max_attempts": _COUNT, **_keys("delay window", duration)}
+        ),
+        "placement": block(
+            {
+                "constraints": list_of(scalars.constraint),
+                "preferences": list_of(block({"spread": text})),
+                "max_replicas_per_node": _COUNT,
+            }
+        ),
+    }
+)
+_HEALTHCHECK = block(
+    {
+        **_keys("interval timeout start_period", duration),
+        "start_interval": since(12, duration),
+        "disable": boolean,
+        "retries": integer(0, cut=True),
+        "test": either(text, a_list=list_of(text)),
+    }
+)
+_ATTACHMENT = block(
+    {
+        "aliases": _TEXTS,
+        "driver_opts": since(13, _OPTIONS),
+        **_keys("ipv4_address ipv6_address", ignored(text, "remove it, and reach the service by its name")),
+        **_keys("interface_name link_local_ips mac_address priority gw_priority", ignored()),
+    }
+)
+_REFERENCE = block({**_keys("source target uid gid", text), "mode": scalars.file_mode}, strict=False)
+_ENV_FILE = either(word, a_map=block({"path": word, "required": boolean, "format": word}, strict=False))
+_ULIMIT = either(integer(), a_map=block(_keys("soft hard", integer()), required=("soft", "hard")))
+_AS_TMPFS = "write `{type: tmpfs, target: PATH}` under `volumes`"
+_AS_LIMITS = "use `deploy.resources`"
+
+# What Docker's client accepts for a service, but does not pass on.
+_IGNORED: dict[str, Rule] = {
+    "build": ignored(either(text, a_map=anything), "build and push the image before `up`"),
+    "container_name": ignored(text, "remove it, and reach the service by its name"),
+    "devices": ignored(list_of(either(text, a_map=anything)), "run this container outside the swarm if it needs them"),
+    "expose": ignored(list_of(word), "remove it: services on the same network reach all ports of each other"),
+    "network_mode": ignored(text, "use `networks`, where an external network named `host` is the node's own"),
+    "privileged": ignored(boolean, "name the capabilities that the service needs in `cap_add`"),
+    "shm_size": ignored(word, f"{_AS_TMPFS}, with the path /dev/shm"),
+    "tmpfs": ignored(_TEXT_OR_LIST, _AS_TMPFS),
+    "pid": ignored(optional(text)),
+    "security_opt": ignored(_TEXTS),
+    **_keys("links external_links", ignored(_TEXTS, "use a common network, and `aliases` for other names")),
+    **_keys("cgroupns_mode cgroup_parent domainname ipc mac_address userns_mode", ignored(text)),
+}
+# What only `docker compose` knows.
+_FOREIGN: dict[str, Rule] = {
+    **_keys("annotations attach cgroup develop device_cgroup_rules dns_opt oom_kill_disable platform", ignored()),
+    **_keys("pull_policy pull_refresh_after storage_opt uts", ignored()),
+    **_keys("blkio_config cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period", ignored(hint=_AS_LIMITS)),
+    **_keys("cpu_rt_runtime cpu_shares cpuset mem_swappiness memswap_limit", ignored(hint=_AS_LIMITS)),
+    **_keys("pre_start post_start pre_stop", refused("run the commands in the image's entrypoint")),
+    **_keys("volumes_from volume_driver", refused("declare the volumes at the top level, and mount each of them")),
+    **_keys("models provider", refused("remove it")),
+    "gpus": _GPUS,
+    "group_add": ignored(hint="set the group with `user: USER:GROUP`"),
+    "label_file": refused("write the labels under `labels`"),
+    "runtime": refused("set `default-runtime` under `docker.daemon` in the inventory"),
+    "use_api_socket": refused("mount /var/run/docker.sock"),
+}
+# Keys of `docker compose` that have another place in a stack, with their rules.
+_MOVED: dict[str, tuple[tuple[str, ...], Rule]] = {
+    "scale": (("deploy", "replicas"), _COUNT),
+    "cpus": (("deploy", "resources", "limits", "cpus"), word),
+    "mem_limit": (("deploy", "resources", "limits", "memory"), size),
+    "mem_reservation": (("deploy", "resources", "reservations", "memory"), size),
+    "pids_limit": (("deploy", "resources", "limits", "pids"), since(9, integer())),
+}
+
+
+def _move_keys(service: Node) -> Node:
+    for key, (path, _) in _MOVED.items():
+        node, other = service.get(key), service.get(*path)
+        if node and other and node.text and other.text and scalars.amount(node.text) != scalars.amount(other.text):
+            node.refuse("E069", f"`{'.'.join(path)}` has another value", "remove one of the two", other=other)
+        if node:
+            service = service.without(key).with_entry(path, other or node)
+    return service
+
+
+_SERVICE = block(
+    {
+        **_IGNORED,
+        **_FOREIGN,
+        **{key: rule for key, (_, rule) in _MOVED.items()},
+        **_keys("hostname image isolation restart stop_signal user working_dir", text),
+        **_keys("init read_only stdin_open tty", boolean),
+        **_keys("cap_add cap_drop", _TEXTS),
+        **_keys("command entrypoint", _COMMAND),
+        **_keys("configs secrets", set_of(either(text, a_map=_REFERENCE))),
+        **_keys("dns dns_search", _TEXT_OR_LIST),
+        **_keys("environment labels sysctls", _SETTINGS),
+        "credential_spec": block(_keys("config file registry", text)),
+        "depends_on": dropped(either(_TEXTS, a_map=map_of(then(map_of(anything), _check_order)))),
+        "deploy": optional(_DEPLOY),
+        "env_file": either(_ENV_FILE, a_list=list_of(_ENV_FILE)),
+        "extra_hosts": then(either(map_of(either(scalars.setting, a_list=_TEXTS)), a_list=_TEXTS), _list_hosts),
+        "healthcheck": _HEALTHCHECK,
+        "logging": block({"driver": text, "options": map_of(scalars.setting)}),
+        "networks": either(_TEXTS, a_map=named(_or_empty(_ATTACHMENT))),
+        "oom_score_adj": since(13, integer()),
+        "ports": PORTS,
+        "profiles": dropped(_TEXTS),
+        "stop_grace_period": duration,
+        "ulimits": map_of(_ULIMIT),
+        "volumes": MOUNTS,
+    }
+)
+
+
+def _move_external_name(node: Node) -> Node:
+    """Replace `external: {name: NAME}` with `external: true` and `name: NAME`."""
+    external, name, other = node.get("external"), node.get("external", "name"), node.get("name")
+    if external is None or not isinstance(external.value, dict):
+        return node
+    if "file" in node.entries:
+        report_ignored(external, "remove it, or `file`")
+        return node.without("external")
+    node = node.with_entry(("external",), external.changed("true", plain=True))
+    if name is None or not name.text:
+        return node
+    if other and other.text and other.text != name.text:
+        name.refuse("E069", "`name` has another value", "remove one of the two", other=other)
+    name.report("W067", "`external.name` is deprecated", "write `external: true`, and `name` beside it", at_key=True)
+    return node.with_entry(("name",), name)
+
+
+def _replace_bridge(network: Node) -> Node:
+    """Swarm refuses services on a bridge. An overlay network connects them in the same way, across all nodes."""
+    driver = network.get("driver")
+    if driver is None or driver.text != "bridge" or network.text_at("external") == "true":
+        return network
+    driver.report("W065", "services cannot use a bridge, so this becomes an overlay network", "remove `driver`")
+    return network.with_entry(("driver",), driver.changed("overlay"))
+
+
+def _check_external_volume(volume: Node) -> Node:
+    for key in ("driver", "driver_opts", "labels") if volume.text_at("external") == "true" else ():
+        if (node := volume.get(key)) and node.value:
+            node.refuse("E069", f"an external volume cannot have `{key}`", "remove it, or `external`")
+    return volume
+
+
+def _declaration(rules: dict[str, Rule]) -> Rule:
+    """A network, volume, config or secret."""
+    external = optional(either(boolean, a_map=block({"name": text}, strict=False)))
+    common = {"name": optional(word), "labels": optional(_SETTINGS), "external": external}
+    return then(block({**common, **rules}), _move_external_name)
+
+
+_DRIVER: dict[str, Rule] = {"driver": text, "driver_opts": _OPTIONS}
+_SUBNET = block({"subnet": text, **_keys("gateway ip_range aux_addresses", ignored())})
+_NETWORK = _declaration(
+    {
+        **_DRIVER,
+        **_keys("attachable internal", boolean),
+        **_keys("enable_ipv4 enable_ipv6", ignored()),
+        "ipam": block({"driver": text, "config": list_of(_SUBNET), "options": ignored()}),
+    }
+)
+_VOLUME = _declaration({**_DRIVER, PER_NODE: boolean})
+_CONTENT = _keys("file environment template_driver", optional(word))
+
+DOCUMENT = block(
+    {
+        **_keys("version name", dropped(optional(word))),
+        "include": refused("list the files under the stack's `files` in the inventory"),
+        "models": refused("remove it"),
+        "services": named(then(_SERVICE, _move_keys)),
+        "networks": map_of(_or_empty(then(_NETWORK, _replace_bridge))),
+        "volumes": named(_or_empty(then(_VOLUME, _check_external_volume))),
+        "secrets": named(_declaration({**_CONTENT, **_DRIVER})),
+        "configs": named(_declaration({**_CONTENT, "content": word})),
+    }
+)

@@ -1,0 +1,202 @@
+"""Converts between YAML and nodes. Aliases and `<<` are expanded, because Docker's versions differ in them."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+from ruamel.yaml import events as ev
+
+from bootstrap.inventory.compose.nodes import VALUE, File, Node
+from bootstrap.inventory.parse import MERGE, event_place, events
+from bootstrap.inventory.redaction import quoted
+from bootstrap.inventory.source import UNSEEN, Unreadable, misplaced_space
+from bootstrap.inventory.tree import Loc, Place
+
+_DEEPEST = 100  # levels of maps, lists and merges
+_EMPTY = frozenset({"", "~", "null", "Null", "NULL"})
+_DATE = re.compile(r"[0-9]{4}-[0-9]+-[0-9]+(?:[Tt ][0-9:.+Z-]*[0-9Z])?")
+_STANDARD = "tag:yaml.org,2002:"
+_NOT_TEXT = frozenset(_STANDARD + name for name in ("int", "float", "bool", "null", "timestamp"))
+
+
+def parse(file: File, text: str) -> Node:
+    """The root of the first document, which Docker uses; Aborted if it is not a valid YAML map."""
+    builder = _Builder(file)
+    try:
+        builder.read(text)
+    except Unreadable as error:
+        cause = misplaced_space(text) or error
+        file.abort(cause.code, (cause.line, cause.col), cause.what, cause.hint)
+    root = builder.build(0, (), (1, 1), 0)[0] if builder.events else None
+    if root is None or not isinstance(root.value, dict):
+        file.abort("E006", root.place if root else (1, 1), "the top level is not a map", "start with `services:`")
+    return root
+
+
+@dataclass
+class _Builder:
+    """Builds nodes from the parser's events. `targets` has the index of the anchor for the index of each alias."""
+
+    file: File
+    events: list[Any] = field(default_factory=list)
+    targets: dict[int, int] = field(default_factory=dict)
+
+    def read(self, text: str) -> None:
+        anchors, opened = dict[str, int](), list[int]()
+        for event in events(text):
+            if isinstance(event, ev.DocumentEndEvent):
+                return
+            index = len(self.events)
+            if isinstance(event, ev.AliasEvent):
+                self.targets[index] = self._target(event, anchors.get(str(event.anchor)), opened)
+            elif isinstance(event, ev.NodeEvent):
+                anchors[event.anchor] = index
+                opened += [index] if isinstance(event, ev.CollectionStartEvent) else []
+                self._check_depth(len(opened), event)
+            elif isinstance(event, ev.CollectionEndEvent):
+                opened.pop()
+            else:
+                continue
+            self.events.append(event)
+
+    def _target(self, alias: Any, index: int | None, opened: list[int]) -> int:
+        name, place = quoted(alias.anchor), event_place(alias)
+        if index is None:
+            self.file.abort("E005", place, f"invalid YAML: alias {name} has no anchor", "define it before the alias")
+        if index in opened:
+            self.file.abort("E009", place, f"alias {name} contains itself", "write the value instead of the alias")
+        return index
+
+    def _check_depth(self, depth: int, event: Any) -> None:
+        if depth > _DEEPEST:
+            self.file.abort("E010", event_place(event), f"nested deeper than {_DEEPEST} levels", "reduce the nesting")
+
+    def build(self, index: int, path: Loc, key: Place | None, depth: int, *, merging: bool = False) -> tuple[Node, int]:
+        """The node that starts at this event, and the index of the event after it."""
+        if index in self.targets:
+            return self.build(self.targets[index], path, key, depth, merging=merging)[0], index + 1
+        event, index = self.events[index], index + 1
+        place = event_place(event)
+        node = Node(self.file, path, place, key or place, None)
+        self._check_depth(depth, event)
+        self.file.count(place, VALUE + len(getattr(event, "value", "")))
+        tag = _read_tag(node, event)
+        if isinstance(event, ev.ScalarEvent):
+            _fill_scalar(node, event, tag)
+        elif isinstance(event, ev.MappingStartEvent):
+            index = self._fill_map(node, index, depth + 1)
+        else:
+            index = self._fill_list(node, index, depth + 1, merging=merging)
+        return node, index
+
+    def _fill_list(self, node: Node, index: int, depth: int, *, merging: bool) -> int:
+        node.value = items = list[Node]()
+        while not isinstance(self.events[index], ev.SequenceEndEvent):
+            item, index = self.build(index, node.path if merging else (*node.path, len(items)), None, depth)
+            items.append(item)
+        return index + 1
+
+    def _fill_map(self, node: Node, index: int, depth: int) -> int:
+        own, merges = dict[str, Node](), list[Node]()
+        while not isinstance(self.events[index], ev.MappingEndEvent):
+            key, index = self.build(index, node.path, None, depth)
+            if isinstance(key.value, dict | list):
+                key.report("E066", f"expected a key, got {key.shown}", "put text that starts with { or [ in quotes")
+            merging = key.plain and key.text == MERGE
+            path = node.path if merging else (*node.path, key.written)
+            value, index = self.build(index, path, key.place, depth, merging=merging)
+            if merging:
+                merges.append(value)
+            elif own.setdefault(key.written, value) is not value:
+                _report_duplicate(key.written, own[key.written], value, same=_same(own[key.written], value))
+        _merge(node, own, merges)
+        return index + 1
+
+
+def _read_tag(node: Node, event: Any) -> str:
+    tag = str(event.ctag or "")
+    if len(tag) > 1 and not tag.startswith(_STANDARD):
+        what = f"`docker stack deploy` ignores the tag {quoted(tag)}"
+        node.file.report("W065", node.place, what, "remove it, and change the earlier file instead", node.path)
+    return tag
+
+
+def _fill_scalar(node: Node, event: Any, tag: str) -> None:
+    node.written = event.value
+    if tag == f"{_STANDARD}binary":
+        with suppress(ValueError):
+            node.written = base64.b64decode(event.value).decode()
+    node.plain = tag in _NOT_TEXT if tag else not event.style
+    node.value = None if node.plain and node.written in _EMPTY else node.written
+
+
+def _merge(node: Node, own: dict[str, Node], merges: list[Node]) -> None:
+    """Set the entries of a map. Its own take precedence, then those of the first map after `<<`."""
+    sources = [one for merge in merges for one in _sources(merge)]
+    entries, overridden = dict[str, Node](), [hidden for one in sources for hidden in one.overridden]
+    for found in (*(one.entries for one in reversed(sources)), own):
+        overridden += [entries[key] for key in found if key in entries]
+        entries.update(found)
+    node.value, node.overridden = entries, tuple(overridden)
+    for merge in merges[1:]:
+        keys = ((key, one) for source in _sources(merge) for key, one in source.entries.items() if key not in own)
+        _report_duplicate(MERGE, merges[0], merge, same=all(_same(entries[key], one) for key, one in keys))
+
+
+def _sources(merge: Node) -> list[Node]:
+    sources = merge.items if isinstance(merge.value, list) else [merge]
+    if not all(isinstance(one.value, dict) for one in sources):
+        merge.report("E009", "the value of a merge key must be a map or a list of maps", "write `<<: *name`")
+    return sources
+
+
+def _same(one: Node, other: Node) -> bool:
+    """Whether two nodes have the same content. The work is limited by the smaller one."""
+    if isinstance(one.value, dict) and isinstance(other.value, dict):
+        return one.value.keys() == other.value.keys() and all(_same(v, other.value[k]) for k, v in one.value.items())
+    if isinstance(one.value, list) and isinstance(other.value, list):
+        return len(one.value) == len(other.value) and all(map(_same, one.value, other.value))
+    return one.value == other.value
+
+
+def _report_duplicate(key: str, first: Node, second: Node, *, same: bool) -> None:
+    """Docker 27 and older accept duplicate keys, so a file may be in use. It stays valid if it has one meaning."""
+    what = f"duplicate key {quoted(key)}, first listed on line {first.key_place[0]}"
+    hint = "write `<<: [*one, *other]`" if key == MERGE else "remove one of the two"
+    second.report("W067" if same else "E007", what, hint, at_key=True)
+
+
+def write(node: Node) -> str:
+    """The YAML text of a node. All text is in quotes: Docker 27 and older read `no` and `on` as booleans."""
+    return "".join(_pieces(node, "\n")).lstrip() + "\n"
+
+
+def _pieces(node: Node, indent: str) -> Iterator[str]:
+    if isinstance(node.value, str):
+        sent = node.value.replace("$", "$$") if node.sent is None else node.sent
+        yield f" {sent if _has_type(node) else _in_quotes(sent)}"
+    elif not node.value:
+        yield f" {json.dumps(node.value)}"
+    elif isinstance(node.value, dict):
+        for key, one in node.value.items():
+            yield f"{indent}{_in_quotes(key)}:"
+            yield from _pieces(one, f"{indent}  ")
+    else:
+        for one in node.value:
+            yield f"{indent}-"
+            yield from _pieces(one, f"{indent}  ")
+
+
+def _has_type(node: Node) -> bool:
+    """Whether Docker may read the scalar as something other than text."""
+    return node.plain and (node.is_boolean or node.number is not None or bool(_DATE.fullmatch(node.text)))
+
+
+def _in_quotes(text: str) -> str:
+    return UNSEEN.sub(lambda found: f"\\u{ord(found[0]):04x}", json.dumps(text, ensure_ascii=False))

@@ -1,0 +1,170 @@
+"""Replaces the variables of compose files, as the Compose specification defines them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from bootstrap.inventory.compose.nodes import VALUE, Node
+from bootstrap.inventory.redaction import quoted
+
+_NAME = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*")
+_BRACE = re.compile(r"\$\{|\}")
+_DEEPEST = 20  # levels of variables within defaults
+_OPERATORS = (":-", "-", ":?", "?", ":+", "+")
+# The syntax that Docker's client expands according to the specification. Its other results differ: it always reports
+# `${A:?must be non-empty}` as empty, cuts the end off `$TAG-alpine`, and does not expand variables in defaults.
+_ALIKE = re.compile(
+    r"\$\$"
+    r"|\$\{[_a-zA-Z]\w*(?::-[^}$]*|-(?![^}]*:-)[^}$]*|:?\?[^}$-]*)?\}"
+    r"|\$[_a-zA-Z]\w*(?!\w|:?[-?])",
+    re.ASCII,
+)
+
+OF_THE_NODE = {"HOME": "/root", "PATH": "/usr/bin:/bin"}  # Docker's client on the node has its own values
+
+SET_IT = "set it in the environment or in the stack's `env`"
+
+
+@dataclass
+class Substitution:
+    """`used` are the names in the documents. `derived` has the name of a variable for each text, see `scan`."""
+
+    values: Mapping[str, str]
+    used: set[str] = field(default_factory=set)
+    derived: dict[str, str] = field(default_factory=dict)
+    _unset: set[str] = field(default_factory=set)
+    _required: set[str] = field(default_factory=set)
+
+    def scan(self, root: Node) -> None:
+        """Replace the variables below `root`.
+
+        Docker still gets the variables, so that their values are in no file on a node. If it would expand a text
+        differently, it gets a derived variable for the whole text.
+        """
+        for node in root.walk():
+            node.file.count(node.place, VALUE // 4 + len(node.text))  # `extends` repeats values
+            if "$" in node.written and node.sent is None:
+                self._replace(node)
+
+    def expand(self, node: Node | None) -> str:
+        """The text of a node that is not scanned, without reporting problems."""
+        return Variables(self.values).expand(node.written, default=True) if node and node.text else ""
+
+    def _replace(self, node: Node) -> None:
+        found = Variables(self.values)
+        try:
+            text = found.expand(node.written)
+        except Malformed as error:
+            hint = "use $$ for a dollar sign, or ${NAME} for a variable"
+            node.report("E060", f"{quoted(error)} is not a valid variable", hint)
+            node.invalid = True
+            return
+        node.value, node.plain, node.sent, node.invalid = text, False, node.written, bool(found.required)
+        node.missing = frozenset(name for name in found.used if name not in self.values)
+        self.used |= found.used
+        self._report_absent(found, node)
+        if not read_alike(node.written):
+            name = self.derived.setdefault(text, f"BOOTSTRAP_TEXT_{len(self.derived)}")
+            node.sent = f"${{{name}}}"
+
+    def _report_absent(self, found: Variables, node: Node) -> None:
+        """Report each variable without a value once."""
+        for name in sorted(found.required.keys() - self._required):
+            message = found.required[name]
+            what = f"variable {name} is required, but has no value" + (f": {message}" if message else "")
+            node.report("E060", what, SET_IT)
+        self._required.update(found.required)
+        for name in sorted(found.unset - self._unset - self._required):
+            what = f"variable {name} is not set, so it is replaced with an empty text"
+            node.report("W060", what, f"{SET_IT}, or use ${{{name}:-}}")
+        self._unset |= found.unset
+
+
+class Malformed(ValueError):  # noqa: N818 - the name says what is wrong
+    """A `${` that does not start a valid variable. The message is its beginning."""
+
+
+@dataclass
+class Variables:
+    """Expands variables. `unset` collects names without a value, `required` those with an error message."""
+
+    values: Mapping[str, str]
+    used: set[str] = field(default_factory=set)
+    unset: set[str] = field(default_factory=set)
+    required: dict[str, str] = field(default_factory=dict)
+
+    def expand(self, text: str, *, default: bool = False) -> str:
+        """The text with all variables replaced. A `$` that starts no variable is literal.
+
+        Malformed if that `$` is followed by a brace, unless the text is the `default` of a variable.
+        """
+        parts, at = [], 0
+        while (dollar := text.find("$", at)) >= 0:
+            parts.append(text[at:dollar])
+            try:
+                value, at = self._variable(text, dollar + 1)
+            except Malformed:
+                if not default:
+                    raise
+                value, at = "$", dollar + 1
+            parts.append(value)
+        return "".join(parts) + text[at:]
+
+    def _variable(self, text: str, at: int) -> tuple[str, int]:
+        """The value of what follows a `$`, and the index after it."""
+        if text.startswith("{", at):
+            end = _closing(text, at + 1)
+            return self._braced(text[at + 1 : end]), end + 1
+        if match := _NAME.match(text, at):
+            return self._plain(match[0]), match.end()
+        return "$", at + text.startswith("$", at)
+
+    def _braced(self, inner: str) -> str:
+        match = _NAME.match(inner)
+        rest = inner[match.end() :] if match else inner
+        operator = next((one for one in _OPERATORS if rest.startswith(one)), None)
+        if match is None or (rest and operator is None):
+            raise Malformed("${" + inner[:20])
+        if operator is None:
+            return self._plain(match[0])
+        return self._with(match[0], operator, rest[len(operator) :])
+
+    def _plain(self, name: str) -> str:
+        self.used.add(name)
+        if name not in self.values:
+            self.unset.add(name)
+        return self.values.get(name, "")
+
+    def _with(self, name: str, operator: str, other: str) -> str:
+        """The value of `${NAME<operator>other}`. With `:`, an empty value counts as not set."""
+        self.used.add(name)
+        value = self.values.get(name)
+        there = bool(value) if operator.startswith(":") else value is not None
+        if operator.endswith("+"):
+            return self.expand(other, default=True) if there else ""
+        if there:
+            return value or ""
+        if operator.endswith("-"):
+            return self.expand(other, default=True)
+        self.required[name] = other
+        return ""
+
+
+def read_alike(text: str) -> bool:
+    """Whether Docker's client expands this text like `Variables.expand`."""
+    return "$" not in _ALIKE.sub("", text)
+
+
+def _closing(text: str, start: int) -> int:
+    """The index of the closing brace. Defaults can contain variables with braces too, or a `${` that is not closed."""
+    depth, last = 1, None
+    for found in _BRACE.finditer(text, start):
+        depth += -1 if found[0] == "}" else 1
+        last = found.start() if found[0] == "}" else last
+        if not depth or depth > _DEEPEST:
+            break
+    if last is None or depth > _DEEPEST:
+        raise Malformed(text[start - 2 : start + 18])
+    return last
