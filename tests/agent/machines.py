@@ -14,7 +14,7 @@ import traceback
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any
 
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
@@ -36,22 +36,20 @@ PIECE = 1000  # examples of one seed
 Piece = tuple[str, int, int]  # machine, examples, seed
 
 
+def new_class(name: str) -> type[Machine]:
+    """A separate class for one run, because it stores the seed, and clusters that a mutant may have formed."""
+    return type(name.title(), (MACHINES[name],), {"formed_once": {}})
+
+
 def run(name: str, examples: int, number: int, *, shrink: bool = True) -> None:
     """Run one piece. Raises the error found, with its steps in the notes of the exception."""
-    kind: Any = MACHINES[name]
-
-    class Seeded(kind):  # type: ignore[misc]
-        """Hypothesis stores the seed in the class, so each piece needs a separate class."""
-
-        formed_once: ClassVar[dict[tuple[int, int], bytes]] = {}
-
-    seed(number)(Seeded)
+    kind = seed(number)(new_class(name))
     wanted = settings(
         max_examples=examples, stateful_step_count=STEPS, deadline=None, database=None, print_blob=False,
         suppress_health_check=list(HealthCheck), report_multiple_bugs=False,
         phases=[Phase.generate, Phase.shrink] if shrink else [Phase.generate],
     )  # fmt: skip
-    run_state_machine_as_test(Seeded, settings=wanted)
+    run_state_machine_as_test(kind, settings=wanted)
 
 
 def pieces(names: list[str], examples: int, first: int) -> Iterator[Piece]:

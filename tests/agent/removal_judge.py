@@ -119,5 +119,6 @@ class RemovalJudge:
         if process is process.host.process and node_id not in self.demoted:
             name = f"{node_id[:4]} by {process.host.instance}"
             engine = self._cluster.world.engine_of(node_id)
-            taken = engine is not None and self._cluster.machines[engine.instance].taken_by
+            machine = self._cluster.machines.get(engine.instance) if engine else None
+            taken = machine is not None and machine.taken_by
             assert taken or not self._cluster.world.alive(swarm, node_id), f"{name}: the upkeep removes a live node"

@@ -9,32 +9,14 @@ import pytest
 
 from tests.agent import machines, mutants
 from tests.agent.machine import Machine
+from tests.agent.scenarios import CAUGHT
 from tests.chaos import results
 
 pytestmark = pytest.mark.timeout(1200)
 
 EXAMPLES = {"election": 1000, "rotation": 1000, "guard": 1000, "departure": 500}
 SHARE = 200  # of them each change runs one in so many
-
-# mutant -> the machine that sees it, what it says, and a seed with which it says so soon
-CAUGHT = [
-    ("publish_no_cas", "election", "I1|I4", 1),
-    ("no_readback", "election", "I5", 1),
-    ("publish_orphan_on_reboot", "election", "I4", 1),
-    ("init_when_unreachable", "election", "I4", 1),
-    ("recover_no_fence", "election", "I6", 1),
-    ("no_wipe", "election", "I5", 1),
-    ("unverified", "election", "I9", 1),
-    ("no_reconcile", "rotation", "published is not live", 1),
-    ("no_refetch", "rotation", "I5", 1),
-    ("no_majority", "guard", "no healthy majority|lose the quorum", 1),
-    ("no_window", "guard", "healthy|not well", 1),
-    ("no_difference", "guard", "the upkeep removes a live manager", 1),
-    ("no_life", "guard", "the upkeep removes a live manager", 1),
-    ("no_others", "departure", "no healthy majority|lose the quorum", 1),
-    ("no_farewell", "departure", "I10", 1),
-]
-QUICK = {"init_when_unreachable", "no_reconcile", "no_majority", "no_farewell"}  # one of each machine, for each change
+EACH_MUTANT = pytest.mark.parametrize("mutant", CAUGHT)
 
 
 @pytest.mark.parametrize("name", machines.MACHINES)
@@ -49,15 +31,27 @@ def test_long_run_finds_nothing(name: str) -> None:
     machines.run(name, EXAMPLES[name], 1)
 
 
-@pytest.mark.parametrize(
-    ("mutant", "name", "says", "seed"),
-    [pytest.param(*one, id=one[0], marks=() if one[0] in QUICK else pytest.mark.sweep) for one in CAUGHT],
-)
-def test_every_mutant_is_caught(mutant: str, name: str, says: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+@EACH_MUTANT
+def test_the_steps_that_catch_a_mutant_pass_without_it(mutant: str) -> None:
+    """So each run of the tests fails if one of these protections is removed from the agent."""
+    CAUGHT[mutant].play()
+
+
+@EACH_MUTANT
+def test_every_mutant_is_caught_by_its_steps(mutant: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    getattr(mutants, mutant)(monkeypatch)
+    with pytest.raises(AssertionError, match=CAUGHT[mutant].reason):
+        CAUGHT[mutant].play()
+
+
+@pytest.mark.sweep
+@EACH_MUTANT
+def test_every_mutant_is_caught_by_random_steps(mutant: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    name = CAUGHT[mutant].machine
     getattr(mutants, mutant)(monkeypatch)
     with pytest.raises(AssertionError) as caught:
-        machines.run(name, EXAMPLES[name], seed, shrink=False)
-    assert re.search(says, str(caught.value)), caught.value
+        machines.run(name, EXAMPLES[name], 1, shrink=False)
+    assert re.search(CAUGHT[mutant].reason, str(caught.value)), caught.value
 
 
 FEW = pytest.mark.parametrize("examples", [5, pytest.param(100, marks=pytest.mark.sweep)])
@@ -75,6 +69,12 @@ def test_releasing_foreign_claims_never_creates_two_swarms(monkeypatch: pytest.M
 def test_a_blind_publication_is_corrected_by_the_leader(monkeypatch: pytest.MonkeyPatch, examples: int) -> None:
     mutants.pub_blind(monkeypatch)
     machines.run("rotation", examples, 1)
+
+
+def test_a_programming_error_that_the_agent_survives_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("bootstrap.agent.upkeep.Upkeep.report_health", lambda self, turn: turn.missing)
+    with pytest.raises(AssertionError, match=r"programming error: .*AttributeError"):
+        machines.run("election", 5, 1, shrink=False)
 
 
 @pytest.fixture(autouse=True)
