@@ -31,7 +31,7 @@ RUN      := .venv/.run-$(WANTED)
 DEV      := .venv/.dev-$(WANTED)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up down test long unit lint e2e real bench fuzz chaos packages
+.PHONY: help setup up down test long sweep unit lint e2e real bench fuzz chaos packages
 
 help: ## list all targets
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 10
@@ -49,10 +49,11 @@ down: $(RUN) ## delete that cluster
 
 # First the tests without real hosts, then one life cycle per provider on real hosts, all at the same time, since they wait
 # a lot.
-LAB = $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)
+UNIT = -m 'not lab and not sweep' --numprocesses 2 --dist loadfile
+LAB  = $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)
 test: $(DEV) ## run the tests that every change must pass, with real hosts
 	@worst=0; set -x; \
-	$(PYTEST) -m 'not lab and not sweep' --numprocesses 2 --dist loadfile --no-loadscope-reorder --durations 20 || worst=$$?; \
+	$(PYTEST) $(UNIT) --durations 20 || worst=$$?; \
 	$(PYTEST) -m 'lab and not long and not sweep' --numprocesses 4 --dist loadgroup --durations 20 $(LAB) || worst=$$?; \
 	exit $$worst
 
@@ -62,8 +63,12 @@ LONGEST = $(addprefix tests/,e2e/clouds/test_managers.py test_readme.py e2e/ssh/
 long: $(DEV) ## run the longer tests on real hosts, of which CI adds half
 	$(PYTEST) -m 'long and not sweep' --numprocesses 3 --dist loadgroup --no-loadscope-reorder --durations 30 $(ARGS) $(LONGEST) $(LAB)
 
-unit: $(DEV) ## run the tests that do not need root
-	.venv/bin/pytest -m 'not lab' $(ARGS)
+# With ARGS='--minutes 5', tests start only for this time, and each commit begins with other ones.
+sweep: $(DEV) ## run the long random tests, all variants, and rare faults on real hosts; CI runs a part
+	$(PYTEST) -m sweep --numprocesses 3 --dist loadgroup --no-loadscope-reorder --durations 30 $(ARGS)
+
+unit: $(DEV) ## run the quick tests, which do not need root
+	.venv/bin/pytest $(UNIT) $(ARGS)
 
 lint: $(DEV) ## run ruff, mypy, import contracts and shellcheck
 	.venv/bin/ruff check .

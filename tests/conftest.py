@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 import socket
@@ -9,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -18,7 +19,7 @@ from hypothesis import settings
 
 from tests.e2e.aws import terraform
 from tests.gcp import gcloud
-from tests.samples import some
+from tests.samples import shuffled, some
 
 # No deadline, because the machine may be busy. No database, because it would be a folder in the checkout.
 settings.register_profile("default", deadline=None, database=None, derandomize=True)  # the same examples in every run
@@ -30,6 +31,8 @@ UNRESTRICTED = ("process", "lab")  # markers of tests that may use processes and
 SETTINGS = ("AWS_", "AMAZON_", "GOOGLE_", "GCLOUD_", "CLOUDSDK_", "GCE_", "DOCKER_", "BOOTSTRAP_", "STORAGE_EMULATOR_")
 TERMINAL = ("NO_COLOR", "FORCE_COLOR", "COLUMNS", "LINES", "SSH_AUTH_SOCK")
 LAB_KEEPS = ("BOOTSTRAP_CACHE_DIR", "BOOTSTRAP_LOCAL_DIR")  # shared, because an image takes a minute to build
+_STARTED = time.monotonic()
+_CLUSTERS: set[str] = set()  # of the tests on real hosts that this process has started
 
 
 class ForbiddenCallError(BaseException):
@@ -41,6 +44,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--sample", type=int, default=1, metavar="N", help="run each Nth file; the commit selects the first one"
     )
+    parser.addoption(
+        "--minutes", type=float, help="start tests only for this time, in an order that the commit selects"
+    )
 
 
 def pytest_configure() -> None:
@@ -49,6 +55,7 @@ def pytest_configure() -> None:
     A shell starts background processes with Ctrl-C ignored, and their children inherit this. Some tests interrupt children.
     """
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    gc.set_threshold(50_000)  # with the default, a seventh of the time goes into searching the clouds' SDKs for garbage
     os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
 
 
@@ -58,15 +65,21 @@ def pytest_report_header() -> list[str]:
     return [f"witness absent: {name}" for name, there in witnesses.items() if not there]
 
 
-@pytest.hookimpl(trylast=True)  # after the selection by markers
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Give tests on real hosts a longer timeout, and run those of one file and cloud in the same process."""
-    _select_sample(config, items)
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, None, None]:
+    """Give tests on real hosts a longer timeout, and run those of one file and cloud in the same process.
+
+    Before version 3.9, xdist reads the groups in its own hook, and the sample is taken from what the markers have selected.
+    """
     for item in items:
         if item.get_closest_marker("lab"):
             item.add_marker(pytest.mark.xdist_group(_cluster_of(item)))
             if not item.get_closest_marker("timeout"):
                 item.add_marker(pytest.mark.timeout(LAB_TIMEOUT))
+    yield
+    _select_sample(config, items)
+    if config.getoption("--minutes"):
+        items[:] = shuffled(items, _cluster_of)
 
 
 def _select_sample(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -80,6 +93,18 @@ def _cluster_of(item: pytest.Item) -> str:
     """The file of a test, and its cloud if the file's tests run on several."""
     parameters = getattr(item, "callspec", None)
     return f"{item.nodeid.partition('::')[0]} {parameters.params.get('cloud', '') if parameters else ''}"
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item) -> bool | None:
+    """Leave out a test if the time of `--minutes` is over, unless it uses a cluster that exists already."""
+    minutes = item.config.getoption("--minutes")
+    cluster = _cluster_of(item) if item.get_closest_marker("lab") else ""
+    if minutes and time.monotonic() - _STARTED >= 60 * minutes and cluster not in _CLUSTERS:
+        return True
+    if cluster:
+        _CLUSTERS.add(cluster)
+    return None
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -1,10 +1,11 @@
-"""Samples for tests with very many parameters. Each commit tests another sample, and `make unit` tests all of them."""
+"""Samples for tests with very many parameters. Each commit tests another sample, and `make sweep` tests all of them."""
 
 from __future__ import annotations
 
 import os
 import subprocess
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from hashlib import sha256
 from pathlib import Path
 from typing import Any, TypeVar
 from zlib import crc32
@@ -31,6 +32,11 @@ def some(steps: Iterable[Step], every: int) -> list[Step]:
     found = list(dict.fromkeys(steps))
     first = crc32(SEED.encode()) % min(every, len(found) or 1)  # so that a short list has a sample too
     return found[first::every]
+
+
+def shuffled(steps: Iterable[Step], name: Callable[[Step], str]) -> list[Step]:
+    """The steps in an order that the commit selects. Those with the same name stay together, in their order."""
+    return sorted(steps, key=lambda step: sha256(f"{SEED} {name(step)}".encode()).digest())
 
 
 def sampled(values: Sequence[Any], every: int) -> list[Any]:

@@ -6,7 +6,7 @@ import os
 import shutil
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -113,12 +113,12 @@ CHANGES = {
 class ChangesTarget(Target):
     """A cluster that is kept between the trials. `_now` is its state, "" if it is unknown."""
 
-    def __init__(self, cli: CommandLine) -> None:
+    def __init__(self, cli: CommandLine, changes: Iterable[str]) -> None:
         self.cli = cli
         self.reached = {}
         self._now = ""
         self._wanted: dict[str, local_state.State] = {}
-        for name in CHANGES:
+        for name in changes:
             self._learn(name)
 
     def _learn(self, command: str) -> None:
@@ -170,11 +170,11 @@ class ChangesTarget(Target):
 
 
 @contextmanager
-def changes_target(_folder: Path, name: str) -> Iterator[ChangesTarget]:
+def changes_target(_folder: Path, name: str, changes: Iterable[str] = tuple(CHANGES)) -> Iterator[ChangesTarget]:
     """Create the cluster, and delete it at the end."""
     cli = CommandLine(name, paths.root())
     try:
-        yield ChangesTarget(cli)
+        yield ChangesTarget(cli, changes)
     finally:
         cli.change("down")
         shutil.rmtree(cli.folder)

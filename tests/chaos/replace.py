@@ -97,23 +97,24 @@ def main(argv: list[str]) -> int:
     good = {one["case"] for one in known if not one["failures"]}
     trials = [Trial(step, *how) for step in STEPS for how in ENDS if options.only in {None, step}]
     left = [one for one in trials if one.name not in good]
-    ended = _all(left, options) if left else []
+    ended = run_trials(left, options.name, options.managers, options.results) if left else []
     return 0 if all(not one["failures"] for one in ended) else 1
 
 
-def _all(trials: list[Trial], options: argparse.Namespace) -> list[dict[str, Any]]:
+def run_trials(trials: list[Trial], name: str, managers: int, file: Path | None) -> list[dict[str, Any]]:
+    """Run the trials on a new cluster, and return their results. They are also appended to the file."""
     ended = []
     with tempfile.TemporaryDirectory() as folder:
-        face = Face(Path(folder) / f"{options.name}.yml")
-        face.file.write_text(INVENTORY.format(name=options.name, managers=options.managers))
+        face = Face(Path(folder) / f"{name}.yml")
+        face.file.write_text(INVENTORY.format(name=name, managers=managers))
         face.run("down", str(face.file), "--yes", code=None)  # left by a killed run
         try:
             face.up()
             for one in takewhile(lambda _: results.has_time(), trials):
                 ended.append(tried(face, one))
                 print(json.dumps(ended[-1]), flush=True)  # noqa: T201
-                if options.results:
-                    results.add(options.results, ended[-1])
+                if file:
+                    results.add(file, ended[-1])
         finally:
             face.run("down", str(face.file), "--yes", code=None)
     return ended

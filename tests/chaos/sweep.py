@@ -17,7 +17,6 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
-from hashlib import sha256
 from itertools import chain, zip_longest
 from pathlib import Path
 from zlib import crc32
@@ -28,7 +27,7 @@ from tests.chaos.crashes_aws import aws_target
 from tests.chaos.crashes_changes import changes_target
 from tests.chaos.crashes_local import local_target
 from tests.chaos.crashes_ssh import ssh_target
-from tests.samples import SEED
+from tests.samples import shuffled
 
 # Each creates a target with a directory and the name of its cluster.
 TARGETS: dict[str, Callable[[Path, str], AbstractContextManager[Target]]] = {
@@ -97,7 +96,7 @@ def selected(cases: Sequence[Case], options: argparse.Namespace) -> Iterator[Cas
     """
     mine, parts = options.share
     found: dict[str, list[Case]] = {}
-    for case in sorted(cases, key=lambda one: sha256(f"{SEED} {one.name}".encode()).digest()):
+    for case in shuffled(cases, lambda one: one.name):
         number = crc32(case.name.encode())
         wanted = fnmatch.fnmatch(case.checkpoint, options.only) and options.mode in {None, case.mode}
         if wanted and number % parts == mine and number // parts % options.every == 0:
