@@ -83,7 +83,7 @@ def wait_for_engine(record: HostRecord) -> None:
 def up(cluster: str, count: int) -> None:
     """Create a swarm and wait until all nodes are ready and labelled."""
     image.ensure(IMAGE, print)
-    sysctl.raise_inotify(count, print)
+    sysctl.raise_limits(count, print)
     fabric.create(cluster, "floor", avoid=["10.200.0.0/16"])
     folder = paths.cluster_dir(cluster)
     records.save_group(folder, GroupRecord(f"{cluster}-pool-web", "web", "worker", "", count))

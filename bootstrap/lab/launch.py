@@ -47,7 +47,7 @@ def start(cluster: str, name: str, number: int) -> None:
         cluster, group.hostname(cluster, number), group=name, slot=number, role=group.role, pool=group.pool, zone=zone,
         image=scaling["image"], memory=scaling["memory"], disk=scaling["disk"],
     )  # fmt: skip
-    sysctl.raise_inotify(paths.hosts(), _log)
+    sysctl.raise_limits(paths.hosts(), _log)
     power.boot(host.create(record), [(source, target, read_only) for source, target, read_only in scaling["binds"]])
 
 

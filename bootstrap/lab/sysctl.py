@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
 from pathlib import Path
@@ -17,7 +18,9 @@ REMEMBERED = MACHINE / "bootstrap-local.json"  # the original settings; one file
 INOTIFY = "fs.inotify.max_user_instances"
 FORWARD = "net.ipv4.ip_forward"
 BOOT = "kernel.random.boot_id"  # also in this file: the machine's boot in which the settings were changed
-PLENTY = 8192
+ARP = ("net.ipv4.neigh.default.gc_thresh3", "net.ipv4.neigh.default.gc_thresh2")  # the hard and the soft limit
+PLENTY, ARP_PLENTY = 8192, 32768
+NEIGHBOURS = 16  # ARP entries of a host in addition to the other hosts: its gateway and its containers
 BASE, EACH = 40, 10  # inotify instances of the machine itself and of each host (7 were measured, more during a boot)
 
 
@@ -37,12 +40,25 @@ def read(name: str) -> str:
     return (SETTINGS / name.replace(".", "/")).read_text().strip()
 
 
-def raise_inotify(hosts: int, say: Callable[[str], None]) -> None:
-    """Raise the limit of inotify instances if it is too low for so many hosts, and report this."""
+def raise_limits(hosts: int, say: Callable[[str], None]) -> None:
+    """Raise the kernel's limits that are too low for so many hosts, and report this."""
     with locked():
-        if int(read(INOTIFY)) < needed(hosts):
-            say(f"raising {INOTIFY} to {PLENTY} on this machine while local clusters exist")
-            change(INOTIFY, str(PLENTY))
+        for name, value in _missing_limits(hosts).items():
+            say(f"raising {name} to {value} on this machine while local clusters exist")
+            change(name, str(value))
+
+
+def _missing_limits(hosts: int) -> dict[str, int]:
+    """All namespaces share one ARP table, in which each host has an entry for each other one.
+
+    In a container, its limits cannot be changed, and may not be visible.
+    """
+    found = {INOTIFY: PLENTY} if int(read(INOTIFY)) < needed(hosts) else {}
+    entries = hosts * (hosts + NEIGHBOURS)
+    for name in ARP:
+        if os.access(SETTINGS / name.replace(".", "/"), os.W_OK) and int(read(name)) < entries:
+            found[name] = max(ARP_PLENTY, 4 * entries)
+    return found
 
 
 def change(name: str, value: str) -> None:

@@ -152,7 +152,7 @@ class Desk:
 def standing(cluster: str, region: str) -> Iterator[dict[str, Any]]:
     """Run the region and yield its addresses."""
     image.ensure(IMAGE, _log)
-    sysctl.raise_inotify(HOSTS, _log)
+    sysctl.raise_limits(HOSTS, _log)
     record = fabric.create(cluster, "lab-cloud")
     folder = paths.cluster_dir(cluster)
     try:

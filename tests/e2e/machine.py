@@ -13,7 +13,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
-SYSCTLS = ("fs/inotify/max_user_instances", "fs/inotify/max_user_watches", "net/ipv4/ip_forward", "kernel/pid_max")
+SYSCTLS = (
+    "fs/inotify/max_user_instances",
+    "fs/inotify/max_user_watches",
+    "net/ipv4/ip_forward",
+    "kernel/pid_max",
+    "net/ipv4/neigh/default/gc_thresh2",
+    "net/ipv4/neigh/default/gc_thresh3",
+)
 # These end some time after their cluster, so they can remain from a previous test.
 ENDS = {"processes", "mounts", "disks"}
 SECRETS = re.compile(rb"SWMTKN-[12]-[0-9a-z-]{20,}|SWMKEY-1-\S{20,}|-----BEGIN [A-Z ]*PRIVATE KEY-----")

@@ -156,7 +156,7 @@ def standing(cluster: str, region: str, zones: str) -> Iterator[dict[str, Any]]:
     """Run the project and yield its addresses."""
     image.ensure(IMAGE, _log)
     guest_agent()
-    sysctl.raise_inotify(HOSTS, _log)
+    sysctl.raise_limits(HOSTS, _log)
     record = fabric.create(cluster, "lab-gcp")
     folder = paths.cluster_dir(cluster)
     try:

@@ -30,7 +30,7 @@ def kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_a_sufficient_limit_is_not_changed() -> None:
     messages: list[str] = []
 
-    sysctl.raise_inotify(3, messages.append)
+    sysctl.raise_limits(3, messages.append)
 
     assert sysctl.read(sysctl.INOTIFY) == "128"
     assert not messages
@@ -40,7 +40,7 @@ def test_a_sufficient_limit_is_not_changed() -> None:
 def test_many_hosts_raise_the_limit() -> None:
     messages: list[str] = []
 
-    sysctl.raise_inotify(30, messages.append)
+    sysctl.raise_limits(30, messages.append)
 
     assert sysctl.read(sysctl.INOTIFY) == "8192"
     assert sysctl.INOTIFY in messages[0]
@@ -74,7 +74,7 @@ def test_settings_are_kept_while_a_cluster_exists() -> None:
 def test_the_last_cluster_restores_settings_of_clusters_in_other_directories(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    sysctl.raise_inotify(30, lambda _: None)
+    sysctl.raise_limits(30, lambda _: None)
     other = paths.NAMESPACES / "bs-other.fabric"
     other.mkdir(parents=True)
     sysctl.restore()
@@ -129,3 +129,16 @@ def test_settings_that_docker_needs_are_kept() -> None:
 
     assert sysctl.read(sysctl.FORWARD) == "1"
     assert sysctl.load() == {}
+
+
+@pytest.mark.parametrize(("hosts", "raised"), [(10, False), (30, True), (200, True)])
+def test_the_arp_table_has_room_for_each_pair_of_hosts(hosts: int, raised: bool) -> None:
+    for name, default in zip(sysctl.ARP, ("1024", "512"), strict=True):
+        path = sysctl.SETTINGS / name.replace(".", "/")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(default)
+
+    sysctl.raise_limits(hosts, lambda _: None)
+
+    assert all(int(sysctl.read(name)) > hosts * hosts for name in sysctl.ARP)
+    assert [name in sysctl.load() for name in sysctl.ARP] == [raised, raised]

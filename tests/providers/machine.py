@@ -22,7 +22,7 @@ class Machine:
     old: set[str] = field(default_factory=set)  # fabrics whose services are of the first release
     binds: dict[str, list[tuple[str, str, bool]]] = field(default_factory=dict)
     no_boot: set[str] = field(default_factory=set)
-    rooms: list[int] = field(default_factory=list)  # number of hosts at each call of raise_inotify
+    rooms: list[int] = field(default_factory=list)  # number of hosts at each call of raise_limits
 
     def create_fabric(self, name: str, uid: str, avoid: tuple[str, ...]) -> FabricRecord:
         record = FabricRecord(name, uid, "10.91.0.0/20", "10.91.0.1", "10.91.0.2", records.now())
@@ -72,7 +72,7 @@ def simulate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setattr(power, "boot", one.boot)
     monkeypatch.setattr(host, "discard", one.discard)
     monkeypatch.setattr(state, "running", lambda record: record.hostname in one.on)
-    monkeypatch.setattr(sysctl, "raise_inotify", lambda hosts, say: one.rooms.append(hosts))
+    monkeypatch.setattr(sysctl, "raise_limits", lambda hosts, say: one.rooms.append(hosts))
     monkeypatch.setattr(image, "ensure", lambda name, say: Path("/nowhere"))
     monkeypatch.setattr(preflight, "check", lambda hosts, images: None)
     monkeypatch.setattr(preflight, "check_root", lambda: None)

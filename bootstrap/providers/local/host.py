@@ -132,7 +132,7 @@ def existing_host(cluster: str, hostname: str, record: HostRecord | None) -> Loc
 def switch_on(record: HostRecord, say: Callable[[str], None]) -> None:
     """Create the missing parts of a host, and boot it with its part of the store."""
     reach("host.claimed")
-    sysctl.raise_inotify(paths.hosts(), say)
+    sysctl.raise_limits(paths.hosts(), say)
     reach("host.room")
     record = host.create(record)
     reach("host.disk")

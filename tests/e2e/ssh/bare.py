@@ -34,7 +34,7 @@ class Bare(Live):
         self.key = folder / "id"
         self._public = make_key(self.key)
         self.by_name = {one: self._made(one, number, login) for number, (one, login) in enumerate(logins.items(), 1)}
-        sysctl.raise_inotify(paths.hosts(), print)
+        sysctl.raise_limits(paths.hosts(), print)
         with ThreadPoolExecutor(4) as threads:
             list(threads.map(self._start, self.by_name.values()))
 
