@@ -50,7 +50,9 @@ class SshTarget(Target):
         found: Differences = {}
         if command == "up":
             found = settled(self._unlike_a_healthy_cluster)
-            self.cli.change("down")
+            down = self.cli.change("down")
+            if down.code != 0:
+                found["down"] = [down.code, down.stderr[-2000:]]
         left = {name: sh(record, LEFT).stdout.split() for name, record in self.hosts.by_name.items()}
         return found | {name: what for name, what in left.items() if what}
 

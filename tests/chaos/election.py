@@ -99,12 +99,8 @@ class Candidates:
 
     def wait_at(self, step: str, count: int) -> list[HostRecord]:
         """Wait until so many hosts have reached a checkpoint, and return them."""
-        found: list[HostRecord] = self.chaos.until(
-            f"{count} hosts at {step}",
-            lambda: (there := self.at(step)) if len(self.at(step)) >= count else [],
-            REACH,
-        )
-        return found
+        self._until(f"{count} hosts at {step}", lambda: len(self.at(step)) >= count, REACH)
+        return self.at(step)
 
     def restart(self, *steps: str, takeover: int = TAKEOVER, mode: str = "hold") -> None:
         """Remove all hosts from the swarm and let them form a new one, with these checkpoints."""
@@ -148,9 +144,13 @@ class Candidates:
         )
 
     def settle(self) -> None:
-        """Wait until all hosts are managers of one swarm. The error contains the state of each host."""
+        """Wait until all hosts are managers of one swarm."""
+        self._until("all are managers of one swarm", self.members, BOUND)
+
+    def _until(self, what: str, test: Callable[[], bool], seconds: float) -> None:
+        """Wait for the test. The error contains the state of each host."""
         try:
-            self.chaos.until("all are managers of one swarm", self.members, BOUND)
+            self.chaos.until(what, test, seconds)
         except AssertionError as error:
             control = {key: self.control.get(key) for key in ("phase", "epoch", "holder", "swarm_id")}
             states = [f"{one.hostname} {one.instance}: {ask(one)}\n{self._journal(one)}" for one in self.hosts]
