@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Iterator, Set
 from functools import partial
@@ -94,19 +95,37 @@ def remove(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
         return {"removed": False, "emptied": True}
     machines = list_machines(context.metadata, named_instances(control, found))
     proven = proven_gone(control, identify(control, found, machines), machines)
-    if node.member:
-        _wait_for_guard(context, watch, control, node_id, proven)
     try:
-        emptied = node.state != "ready" or _empty(context, node_id, timeout)
-        if node.member:  # the samples may have become too old during the drain
-            _wait_for_guard(context, watch, control, node_id, proven)
-        demote_and_remove(
-            context, node, mine, lambda: watch.refusal(context.store.read()[0], node_id, proven), force=True
-        )
-    except AgentError:  # also the swarm's own refusals
+        emptied = _remove_guarded(context, watch, node, proven, timeout)
+    except AgentError as error:  # also the swarm's own refusals
+        if node.member and _is_demoted_by_leader(context, node_id, error):
+            return remove(context, node_id, timeout)
         _give_back(context, node)
         raise
     return {"removed": True, "emptied": emptied}
+
+
+def _remove_guarded(context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float) -> bool:
+    """Returns whether the node had no tasks left."""
+    if node.member:
+        _wait_for_guard(context, watch, watch.control, node.id, proven)
+    emptied = node.state != "ready" or _empty(context, node.id, timeout)
+    if node.member:  # the samples may have become too old during the drain
+        _wait_for_guard(context, watch, watch.control, node.id, proven)
+    mine = observe(context).node_id
+    demote_and_remove(context, node, mine, lambda: watch.refusal(context.store.read()[0], node.id, proven), force=True)
+    return emptied
+
+
+def _is_demoted_by_leader(context: Context, node_id: str, error: AgentError) -> bool:
+    """Whether a refusal only means that the leader was faster: it removes a dead manager at the same moment."""
+    if not isinstance(error, Refused):
+        return False
+    end = context.clock.now() + _ROLE_DEADLINE
+    with contextlib.suppress(*RETRYABLE):
+        while (context.store.read()[0].get("change") or {}).get("node_id") == node_id and context.clock.now() < end:
+            context.clock.sleep(0.5)
+    return _is_demoted(context, node_id)
 
 
 def _give_back(context: Context, node: Node) -> None:
@@ -222,15 +241,18 @@ def _is_demoted(context: Context, node_id: str) -> bool:
 
 
 def _wait_for_guard(context: Context, watch: Watch, control: Control, node_id: str, proven: Set[str]) -> None:
-    """Take samples until the guard allows the removal. Raises Refused if it still does not after two full windows."""
+    """Take samples until the guard allows the removal. Raises Refused if it still does not after two full windows.
+
+    If the manager only has not failed for long enough, the wait continues until it has.
+    """
     watch.load_leader()
     settle = rules.timer(control, "settle") - watch.history.leader_age(context.clock.now())
     end = context.clock.now() + max(settle, watch.history.pause * 7) + watch.history.pause * 7
-    while True:
-        why = watch.refusal(control, node_id, proven)
-        if why is None:
-            return
-        if context.clock.now() >= end:
+    latest = end + rules.timer(control, "dead") + _RETURN  # swarm needs that time to notice a failure
+    while why := watch.refusal(control, node_id, proven):
+        if watch.is_failing(node_id) and end <= context.clock.now() < latest:
+            why = watch.refusal_once_dead(control, node_id)
+        if why and (context.clock.now() >= end or not watch.is_member(node_id)):
             raise Refused(why, where=node_id, fix="see `bootstrap status`", code="guard")
         context.clock.sleep(watch.history.pause)
 

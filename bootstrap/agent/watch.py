@@ -140,6 +140,10 @@ class Watch:
         self.history.add(now, found, frozenset(key for key, why in ailing.items() if why), back)
         return found
 
+    def is_member(self, node_id: str) -> bool:
+        """Whether the node had a raft seat in the last sample."""
+        return node_id in self._instances
+
     def _note_quorum(self, answered: bool) -> None:
         if self._heartbeat is not None:
             self._heartbeat.note_quorum(answered)
@@ -202,6 +206,17 @@ class Watch:
         why = rule(self.view(control, found, proven, besides=node_id), node_id)
         ill = [f"{node.hostname}: {self.ailing[node.instance]}" for node in found if node.instance in self.ailing]
         return f"{why} ({'; '.join(ill)})" if why and ill else why
+
+    def is_failing(self, node_id: str) -> bool:
+        """Whether a manager is not stable, for a reason that makes it count as dead if it lasts."""
+        now = self._context.clock.now()
+        lives = self._heartbeats.has_only_full_disk(self._instances.get(node_id, ""), now)
+        return self.is_member(node_id) and node_id not in self.history.stable(now) and not lives
+
+    def refusal_once_dead(self, control: Control, node_id: str) -> str | None:
+        """Take a sample and return why this manager could not be removed even if it counted as dead, or None."""
+        view = self.view(control, self.sample(), frozenset(), besides=node_id)
+        return guard.refuse_dead(view._replace(dead=view.dead | {node_id}), node_id)
 
     def save(self) -> None:
         """Save the leader's age and the unhealthy managers for the verbs, which run as separate processes."""

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, ClassVar, Self
 
+from bootstrap.agent.control import timer
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.naming import LABEL_INSTANCE, LABEL_POOL
@@ -16,7 +17,7 @@ from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import View
 
-DEMOTION = 90.0  # seconds in addition to the drain and the waiting times of the guard
+DEMOTION = 150.0  # seconds in addition to the drain and the waiting times of the guard
 
 
 @dataclass(frozen=True)
@@ -31,6 +32,7 @@ class Node(Resource):
     host: str = field(default="", compare=False, kw_only=True)  # hostname of its machine, if known
     drain: int = field(compare=False, repr=False, kw_only=True)  # seconds
     margin: float = field(compare=False, repr=False, kw_only=True)  # seconds that the agent may need after the drain
+    failed_for: float = field(default=0.0, compare=False, repr=False, kw_only=True)  # seconds until it counts as dead
     agent: Agent = field(compare=False, repr=False, kw_only=True)
     say: Callable[[str], None] = field(compare=False, repr=False, kw_only=True)
     depends: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)
@@ -59,6 +61,11 @@ class Node(Resource):
                 where=self.host,
                 fix="repair the other managers, see `bootstrap status`; then run the same command again",
                 code="guard",
+            )
+        if self.failed_for:
+            self.say(
+                f"{self.name}: it does not respond, and can be removed once it has failed for {self.failed_for:g} s "
+                "(`upkeep.dead`); waiting for that"
             )
         arguments = ("remove", self.id, "--timeout", str(self.drain))
         answer = self.agent.call(*arguments, timeout=self.drain + self.margin)
@@ -125,12 +132,7 @@ def leaving_nodes(
     by_id = {machine.instance.id: machine for machine in hosts.values() if machine.instance}
     going = [(node, by_id[node["instance"]]) for node in view.nodes if node["instance"] in by_id]
 
-    def turn(pair: tuple[Mapping[str, Any], Leaving]) -> tuple[Any, ...]:
-        """Deletions run in the reverse order of `after`, so the first manager here is removed last."""
-        node, machine = pair
-        return node["role"], machine.host.name != view.agent.where, not node["leader"], node["hostname"], node["id"]
-
-    going.sort(key=turn)
+    going.sort(key=lambda pair: _turn(view, *pair))
     names = Counter(machine.host.name for _, machine in going)
     resources, previous = list[Node](), tuple[str, ...]()
     for node, machine in going:
@@ -144,6 +146,7 @@ def leaving_nodes(
             host=machine.host.name,
             drain=(cluster.pool(pool) or cluster.managers).timeouts.drain,
             margin=_margin(view),
+            failed_for=_time_to_die(view, node, machine.instance),
             agent=view.agent,
             say=say,
             depends=(machine.host.key, *machine.host.after, *behind, *chain),
@@ -154,6 +157,11 @@ def leaving_nodes(
     return resources
 
 
+def _turn(view: View, node: Mapping[str, Any], machine: Leaving) -> tuple[Any, ...]:
+    """Return a sort key. Deletions run in the reverse order of `after`, so the first manager is removed last."""
+    return node["role"], machine.host.name != view.agent.where, not node["leader"], node["hostname"], node["id"]
+
+
 def single_node(cluster: Cluster, view: View, node: Mapping[str, Any], say: Callable[[str], None]) -> Node:
     """Return a node whose machine does not exist any more or does not belong to the cluster."""
     drain = (cluster.pool(node["labels"].get(LABEL_POOL, "")) or cluster.managers).timeouts.drain
@@ -161,10 +169,19 @@ def single_node(cluster: Cluster, view: View, node: Mapping[str, Any], say: Call
     return Node(node["hostname"] or node["id"], node["role"], id=node["id"], pool="", **settings)
 
 
+def _timer(view: View, name: str) -> float:
+    return timer(dict(view.document.get("control") or {}), name)
+
+
 def _margin(view: View) -> float:
-    """Return the waiting times of the agent's guard: the managers must be stable before and after the change."""
-    timers = (view.document.get("control") or {}).get("timers") or {}
-    return DEMOTION + float(timers.get("settle", 120)) + 2 * float(timers.get("stable", 60))
+    """Return the waiting times of the agent's guard: the managers must be stable, and one that is not must be dead."""
+    return DEMOTION + _timer(view, "settle") + 2 * _timer(view, "stable") + _timer(view, "dead")
+
+
+def _time_to_die(view: View, node: Mapping[str, Any], machine: Instance | None) -> float:
+    """Return for how long a manager that does not respond must have failed before it is removed; 0 for other nodes."""
+    silent = node["reachability"] == "unreachable" or (machine is not None and machine.state == "stopped")
+    return _timer(view, "dead") if node["role"] == "manager" and silent else 0.0
 
 
 def is_manager(host: Resource) -> bool:

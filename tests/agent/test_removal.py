@@ -291,3 +291,36 @@ def test_a_drain_ends_if_the_node_is_removed_meanwhile(cluster: Cluster, monkeyp
 
     monkeypatch.setattr(nodes, "running_tasks", gone)
     removal.drain(cluster.leader.context, target, 5)
+
+
+@pytest.mark.parametrize("upkeep", [True, False])
+def test_the_removal_of_a_manager_that_is_off_waits_until_it_is_dead(cluster: Cluster, upkeep: bool) -> None:
+    """With the upkeep, the leader removes it at the same time."""
+    cluster.store.control["timers"]["dead"] = 300
+    target, begun = node_id(cluster, "i-03"), cluster.clock.now()
+    cluster.hosts["i-03"].engine.up = False
+    context = cluster.hosts["i-02"].context
+
+    def tick() -> None:
+        cluster.clock.meanwhile = cluster.speak  # the leader sleeps too
+        cluster.speak()
+        cluster.leader.agent.tick()
+        cluster.clock.meanwhile = tick
+
+    cluster.clock.meanwhile = tick if upkeep else cluster.speak
+    removal.remove(context, target, 60)
+
+    assert 300 <= cluster.clock.now() - begun < 360
+    assert [entry for entry in cluster.world.log if target in entry] == [("demote", target), ("rm", target)]
+
+
+def test_the_removal_of_a_manager_that_is_off_does_not_wait_in_vain(cluster: Cluster) -> None:
+    cluster.store.control["timers"]["dead"] = 300
+    begun = cluster.clock.now()
+    cluster.hosts["i-03"].engine.up = False
+    cluster.world.grey.add(node_id(cluster, "i-02"))
+
+    with pytest.raises(Refused, match="2 of 3 managers are not stable"):
+        removal.remove(cluster.leader.context, node_id(cluster, "i-03"), 60)
+
+    assert cluster.clock.now() - begun < 60
