@@ -115,14 +115,14 @@ def test_the_reference_of_the_inventory_matches_the_schema(request: pytest.Fixtu
 
 @pytest.mark.parametrize("path", [path for path in DOCS if any(blocks(path, "yaml"))], ids=lambda path: path.name)
 def test_inventories_in_the_documentation_are_valid(path: Path, tmp_path: Path) -> None:
-    """Readers copy them."""
+    """Readers copy them. A comment announces each warning."""
     examples = [block.text for block in blocks(path, "yaml")]
     file = tmp_path / "example.yml"
 
     assert examples
     for text in examples:
         file.write_text(text, encoding="utf-8")
-        assert inventory.check(file, strict=True) == [], text
+        assert [one.code for one in inventory.check(file, strict=True)] == re.findall(r"# .*\b(W\d{3})", text), text
 
 
 def test_the_manual_matches_the_help_texts(request: pytest.FixtureRequest) -> None:

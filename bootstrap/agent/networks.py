@@ -2,13 +2,37 @@
 
 from __future__ import annotations
 
+import os
 from typing import Any
 
 from .engine_api import Engine, EngineError
 from .errors import AgentError
+from .files import replace_file
 
 OURS = "bootstrap.network"
 _SHAPE = ("encrypted", "attachable", "internal", "subnet")
+_ADD_STATE = (
+    "ip xfrm state add src 192.0.2.1 dst 192.0.2.2 proto esp spi 256 mode transport "
+    f"aead 'rfc4106(gcm(aes))' 0x{'1' * 40} 64"
+)
+# Adds what Docker adds for an encrypted network, in a network namespace of its own. Only 0 and 3 are answers.
+TRY_IPSEC = ("unshare", "--net", "sh", "-c", f"ip link >/dev/null || exit 1; {_ADD_STATE} || exit 3")
+
+
+def has_ipsec(run: str) -> bool | None:
+    """Whether this kernel can encrypt overlay networks; None if that is unknown. `run` keeps a yes until a reboot."""
+    import subprocess
+
+    note = os.path.join(run, "ipsec")
+    if os.path.exists(note):
+        return True
+    try:
+        code = subprocess.run(TRY_IPSEC, capture_output=True, timeout=5, check=False).returncode
+        if code == 0:
+            replace_file(note, "", lasting=False)
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    return {0: True, 3: False}.get(code)
 
 
 def read(engine: Engine, cluster: str) -> list[dict[str, Any]]:
@@ -60,9 +84,7 @@ def _find_users(engine: Engine, network: dict[str, Any]) -> list[str]:
         services = engine.request("GET", "/services") or []
     except EngineError:
         return []
-    return sorted(
-        one["Spec"]["Name"] for one in services if _find_targets(one["Spec"]) & {network["id"], network["name"]}
-    )
+    return sorted(one["Spec"]["Name"] for one in services if is_used(network, one))
 
 
 def _has_containers(engine: Engine, network: str) -> bool:
@@ -74,9 +96,11 @@ def _has_containers(engine: Engine, network: str) -> bool:
     return any(one["Network"]["ID"] == network for task in tasks for one in task.get("NetworksAttachments") or ())
 
 
-def _find_targets(spec: dict[str, Any]) -> set[str]:
+def is_used(network: dict[str, Any], service: dict[str, Any]) -> bool:
+    """Whether the service is attached to this network of `read`."""
+    spec = service["Spec"]
     attached = [*((spec.get("TaskTemplate") or {}).get("Networks") or ()), *(spec.get("Networks") or ())]
-    return {str(one.get("Target")) for one in attached}
+    return any(one.get("Target") in (network["id"], network["name"]) for one in attached)
 
 
 def _find_network(engine: Engine, cluster: str, name: str) -> dict[str, Any] | None:

@@ -5,13 +5,16 @@ from __future__ import annotations
 import socket
 from typing import Any
 
-from . import duties, networks, nodes, stack, swarm_settings, this_node
+from . import duties, networks, nodes, swarm_settings, this_node
 from .context import Context
 from .engine_api import EngineError
 from .errors import AgentError
 from .heartbeat import is_full, room
 from .metadata import Machine, list_machines
 from .nodes import Machines, identify, is_foreign
+from .stacks.conflicts import published_ports
+from .stacks.record import stack_of
+from .stacks.report import describe_stacks
 from .steps import DONE, JOIN, next_step
 from .store import ABSENT, Control
 from .this_node import Local, observe
@@ -40,6 +43,7 @@ def report(context: Context, version: str, local_only: bool = False) -> dict[str
         machines = list_machines(context.metadata) if me else None  # a service that just failed is not asked again
         swarm, alive = _describe_swarm(context, problems, control, machines)
     own = next((one for one in (swarm or {}).get("nodes", []) if one["id"] == local.node_id), None)
+    encrypts = any(one["encrypted"] for one in (swarm or {}).get("networks", []))
     return {
         "agent": version,
         "instance": me.instance if me else this_node.recall(context).get("instance"),
@@ -53,6 +57,7 @@ def report(context: Context, version: str, local_only: bool = False) -> dict[str
         "generation": generation,
         "published_is_live": alive,
         "swarm": swarm,
+        "ipsec": networks.has_ipsec(context.paths.run) if encrypts else None,
         "disk": _measure_disk(context),
         "health": _describe_health(context, problems, control, swarm) if control else {},
         "problems": problems,
@@ -66,19 +71,37 @@ def _describe_swarm(
     engine = context.engine
     try:
         found, swarm = identify(control, nodes.read(engine), machines), engine.swarm()
+        services = engine.request("GET", "/services", status="true") or []
+        overlays = networks.read(engine, context.config["cluster"])
         document = {
             "id": swarm["ID"],
             "created_at": swarm.get("CreatedAt"),
             "options": swarm_settings.options(swarm),
+            "fixed": swarm_settings.fixed(swarm),
             "nodes": [_describe_node(one) for one in sorted(found, key=lambda one: one.hostname)],
-            "networks": networks.read(engine, context.config["cluster"]),
-            "stacks": stack.stacks(engine),
+            "networks": overlays,
+            "stacks": describe_stacks(engine, services),
+            "services": _describe_services(services, [one for one in overlays if one["ours"]]),
         }
     except EngineError as error:
         problems.append(_describe_problem(error))
         return None, None
     same = bool(control) and control.get("swarm_id") == swarm["ID"]
     return document, duties.tokens_are_live(control, swarm) if same else None
+
+
+def _describe_services(services: list[Any], ours: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """[{"name", "stack", "ports", "networks"}] of the services that publish ports or use our networks."""
+    described = (
+        {
+            "name": one["Spec"]["Name"],
+            "stack": stack_of(one),
+            "ports": published_ports(one["Spec"].get("EndpointSpec")),
+            "networks": [network["name"] for network in ours if networks.is_used(network, one)],
+        }
+        for one in services
+    )
+    return [one for one in described if one["ports"] or one["networks"]]
 
 
 def _describe_health(context: Context, problems: list[dict[str, str]], control: Control, swarm: Any) -> dict[str, Any]:

@@ -27,6 +27,15 @@ def options(swarm: dict[str, Any]) -> dict[str, Any]:
     }
 
 
+def fixed(swarm: dict[str, Any]) -> dict[str, Any]:
+    """The settings that a swarm has for life, from the answer of GET /swarm. Empty values mean Docker's defaults."""
+    return {
+        "address_pool": ", ".join(swarm.get("DefaultAddrPool") or ["10.0.0.0/8"]),
+        "subnet_size": swarm.get("SubnetSize") or 24,
+        "data_path_port": swarm.get("DataPathPort") or 4789,
+    }
+
+
 def configure(context: Context, document: Any) -> dict[str, Any]:
     """Apply {"autolock", "cert_expiry"}, and store the unlock key. If that fails, autolock is turned off again."""
     if not isinstance(document, dict) or set(document) != {"autolock", "cert_expiry"}:

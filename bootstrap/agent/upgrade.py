@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Callable
 
-from . import duties, nodes, stack
+from . import duties, nodes
 from .context import Context
 from .engine_api import Engine
 from .errors import RETRYABLE, AgentError, explain
 from .nodes import APPLIED, HOLD, UPGRADE, Node, is_suspended
+from .stacks import tasks
 from .this_node import observe
 from .watch import Watch
 
@@ -76,7 +77,7 @@ def _missing_tasks(context: Context) -> Callable[[], str]:
     patience = context.clock.now() + _MOMENT
 
     def reason() -> str:
-        late = [one for one in stack.waiting(context.engine, _read_services(context.engine)) if not one["ended"]]
+        late = [one for one in tasks.waiting(context.engine, _read_services(context.engine)) if not one["ended"]]
         names = [one["name"] for one in late if not one["error"] or context.clock.now() < patience]
         return f"these services lack tasks: {', '.join(names)}" if names else ""
 

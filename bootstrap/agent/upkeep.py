@@ -141,7 +141,7 @@ class Upkeep:
 
     def _renew_logins(self) -> None:
         if self._context.metadata.registries:
-            from .stack import deployed_logins, renew_logins
+            from .stacks.logins import deployed_logins, renew_logins
 
             renew_logins(self._context, self._renewed, deployed_logins(self._context.engine))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import base64
+import contextlib
 import sys
 from types import SimpleNamespace
 from typing import Any, Callable
@@ -64,6 +65,7 @@ def _add_verbs(verb: Callable[..., None]) -> None:
     verb("drain", "move all tasks off a node", node, ("--hold", flag), ("--upgrade", flag), seconds)
     verb("activate", "give a node the availability that the inventory sets for it", node, ("--upgrade", flag))
     verb("remove", "drain, demote and remove a node", node, seconds)
+    verb("volumes", "print the services that have data on nodes", ("nodes", {"nargs": "+", "metavar": "NODE_ID"}))
     _add_install_verbs(verb)
     verb("configure", "change the engine's settings and restart it; JSON on stdin", seconds)
     verb("network-create", "create an overlay network; JSON on stdin")
@@ -223,8 +225,11 @@ def _record_machine(context: Context, given: SimpleNamespace) -> Any:
 
 def _record_agent(context: Context, given: SimpleNamespace) -> Any:
     from . import nodes
+    from .stacks.record import add_missing_replicas
 
     nodes.ask_leader(context.clock, lambda: nodes.record_agent(context.engine, given.node, given.recorded))
+    with contextlib.suppress(EngineError):  # the update of another node's agent does the same at this moment
+        add_missing_replicas(context.engine)
     return {"recorded": True}
 
 
@@ -256,13 +261,17 @@ def _network(context: Context, given: SimpleNamespace) -> Any:
 
 
 def _stack(context: Context, given: SimpleNamespace) -> Any:
-    from . import stack
+    from .stacks.deploy import deploy, remove
 
-    return (
-        stack.deploy(context, given.name, read_document(given.input))
-        if given.verb == "stack-deploy"
-        else stack.remove(context, given.name)
-    )
+    if given.verb == "stack-deploy":
+        return deploy(context, given.name, read_document(given.input))
+    return remove(context, given.name)
+
+
+def _volumes(context: Context, given: SimpleNamespace) -> Any:
+    from .stacks.volumes import find_volumes
+
+    return {"volumes": find_volumes(context.engine, given.nodes)}
 
 
 def _found(context: Context, given: SimpleNamespace) -> Any:
@@ -314,5 +323,5 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "record-machine": _record_machine, "record-agent": _record_agent, "install": _install, "configure": _configure,
     "network-create": _network, "network-remove": _network, "stack-deploy": _stack, "stack-remove": _stack,
     "found": _found, "invite": _invite, "control": _control, "recover": _recover, "give-back": _give_back,
-    "handed": _handed,
+    "handed": _handed, "volumes": _volumes,
 }  # fmt: skip

@@ -14,7 +14,7 @@ from bootstrap.cli.show import status
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.show.tables import width
 from bootstrap.engine.progress import in_words
-from bootstrap.engine.ready import POLL, Wanted, grouped, healthy_timeout, resume_upkeep, wait_in_service
+from bootstrap.engine.ready import POLL, Wanted, grouped, healthy_timeout, is_settled, resume_upkeep, wait_in_service
 from bootstrap.engine.remove import require_known
 from bootstrap.engine.replace import end_surge
 from bootstrap.engine.session import Session
@@ -35,11 +35,22 @@ def make_plan(session: Session) -> Plan:
 
 
 def confirm_plan(run: Run, plan: Plan) -> None:
-    """Show the plan and ask for confirmation if it changes anything."""
+    """Show the plan and ask for confirmation if it changes anything. BootstrapError if it cannot be applied."""
+    require_possible(plan.refusals)
     show_plan(run, plan)
     if plan or plan.agents:
         run.confirm("apply this plan?")
     reach("up.agreed")
+
+
+def require_possible(refusals: Sequence[BootstrapError]) -> None:
+    """Raise the refusals of a plan as one error, which has the code of the first."""
+    found = list({str(one): one for one in refusals}.values())
+    if len(found) > 1:
+        fix = "; ".join(dict.fromkeys(f"{one.where}: {one.fix}" for one in found))
+        raise BootstrapError("; ".join(map(str, found)), fix=fix, code=found[0].code)
+    if found:
+        raise found[0]
 
 
 def show_plan(run: Run, plan: Plan) -> None:
@@ -135,6 +146,7 @@ def apply_inside_swarm(
     if failure:
         plan = _without_failed(plan, failure)
     reach("up.planned_inside")
+    require_possible(plan.refusals)
     if not plan:
         return
     show_plan(run, plan)
@@ -206,21 +218,29 @@ def wait_until_healthy(
     looks = [session.status()]
     reach("up.looked")
     progress.add_nodes(looks[0]["nodes"])
-    if wait and not looks[0]["healthy"]:
+    if wait and not is_settled(looks[0]):
         try:
             with progress:
                 if scaled is None:
                     progress.follow(session.wait_healthy(healthy_timeout(session.cluster, looks[0]), looks.append))
                 else:
                     _wait_for_pool(run, session, progress, looks, scaled)
-        except BootstrapError:
-            if not run.json:
-                with suppress(BootstrapError):
-                    report_status(run, session.status())
-            raise
+        except BootstrapError as error:
+            looks.append(_recheck(run, session, error))
     reach("up.settled")
     progress.finish()
     return looks[-1]  # the status that ended the wait: a new one may already differ
+
+
+def _recheck(run: Run, session: Session, error: BootstrapError) -> dict[str, Any]:
+    """After a wait has failed, return the status if it is healthy by now. Otherwise print it, and raise the error."""
+    with suppress(BootstrapError):
+        document = session.status()
+        if document["healthy"] and error.code == "unhealthy":  # such as after a paused manager has resumed
+            return document
+        if not run.json and not document["healthy"]:
+            report_status(run, document)
+    raise error
 
 
 def _wait_for_pool(

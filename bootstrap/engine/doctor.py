@@ -10,24 +10,30 @@ import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from functools import cached_property
+from dataclasses import dataclass, field, replace
+from functools import cached_property, partial
 from importlib import resources
 from typing import Any
 
 from bootstrap.engine.health.notes import incompatible_engines
+from bootstrap.engine.name_check import Ask, check_names
 from bootstrap.engine.status import Survey
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.engines import NEWEST, flaws
 from bootstrap.model.finding import Finding, Outcome, fail, find_duplicates, ok, warn
 from bootstrap.providers.base import Expecting, Instance, Provider
-from bootstrap.remote.agent import ask_dockerd
+from bootstrap.remote.agent import ask_dockerd, parse_answer
 from bootstrap.remote.background import ask_all
 from bootstrap.remote.runner import Runner
+from bootstrap.swarm.network import TRY_IPSEC
 
 LISTEN = 12.0  # seconds for packets between the nodes; healthy nodes need less than two
-DEADLINE = 30.0
+DEADLINE = 60.0  # seconds for a probe, which starts on all nodes at once
+BUSY, AT_ONCE = (
+    30.0,
+    8,
+)  # seconds for an engine that was too slow for the first probe, and how many are asked again at once
 RAFT, GOSSIP = 2377, 7946  # TCP: managers; every node
 SKEW_WARN, SKEW_FAIL = 5.0, 30.0  # seconds; certificates are back-dated by an hour, logs are not
 DISK_WARN, DISK_FAIL = 0.15, 0.05  # of the file system
@@ -47,7 +53,7 @@ def examine(cluster: Cluster, provider: Provider, survey: Callable[[], Survey]) 
         document, instances, _ = survey()
     except BootstrapError as error:
         yield fail("cluster", f"cannot determine the state of the cluster: {error}", error.fix)
-        instances = []
+        document, instances = {}, []
     else:
         yield from _cluster(cluster, document, instances)
     running = [one for one in instances if one.state == "running" and not (one.fault and one.fault.silent)]
@@ -57,8 +63,45 @@ def examine(cluster: Cluster, provider: Provider, survey: Callable[[], Survey]) 
         return coming.get(one) or provider.runner(one)
 
     if together := [*running, *coming]:
-        probes = gather(together, runner, cluster.swarm.data_path_port)
-        yield from findings(Nodes(cluster, probes, _refusals(probes, runner)))
+        ask = partial(ask_again, together, runner)
+        probes = _with_slow_engines(gather(together, runner, cluster.swarm.data_path_port), ask)
+        nodes = Nodes(cluster, probes, _refusals(probes, runner), document)
+        yield from findings(nodes)
+        tasks = {name: answer.get("tasks") or [] for name, answer in nodes.members if name not in nodes.with_fault}
+        yield from check_names(tasks, ask, nodes.advise_restart)
+
+
+def ask_again(
+    instances: Sequence[Instance], runner: Callable[[Instance], Runner], inputs: Mapping[str, Mapping[str, Any]]
+) -> dict[str, Mapping[str, Any]]:
+    """The probe's answers to further questions, by hostname. Nodes that do not answer are left out."""
+
+    def ask(one: Instance) -> Mapping[str, Any] | None:
+        try:
+            return parse_answer(runner(one).run(_command(inputs[one.hostname]), timeout=DEADLINE))
+        except BootstrapError:
+            return None
+
+    asked, found = [one for one in instances if one.hostname in inputs], {}
+    for some in (asked[at : at + AT_ONCE] for at in range(0, len(asked), AT_ONCE)):
+        found.update({one.hostname: answer for one, answer in zip(some, ask_all(ask, some), strict=True) if answer})
+    return found
+
+
+def _with_slow_engines(probes: Sequence[Probe], ask: Ask) -> list[Probe]:
+    """The probes with a second answer of slow engines. The first probe itself is a load, since it runs everywhere."""
+    slow = [one.instance.hostname for one in probes if one.answer and one.answer["engine"].get("slow")]
+    later = ask({name: {"engine": BUSY} for name in slow})
+    return [
+        replace(one, answer={**one.answer, **later.get(one.instance.hostname, {})}) if one.answer else one
+        for one in probes
+    ]
+
+
+def _command(given: Mapping[str, Any]) -> list[str]:
+    """Not through stdin: on some clouds that needs the store and the agent, which may be the cause of the problem."""
+    script = resources.files(__package__).joinpath("probe.py").read_text(encoding="utf-8")
+    return ["python3", "-I", "-c", script, json.dumps(given)]
 
 
 def _refusals(probes: Sequence[Probe], runner: Callable[[Instance], Runner]) -> dict[str, str]:
@@ -137,12 +180,10 @@ def gather(
     instances: Sequence[Instance], runner: Callable[[Instance], Runner], port: int, now: Callable[[], float] = time.time
 ) -> list[Probe]:
     """The answers of all machines, in the same order. `port` is the swarm's data path port."""
-    script = resources.files(__package__).joinpath("probe.py").read_text(encoding="utf-8")
     probes: dict[str, Probe] = {}
 
     def ask(one: Instance) -> None:
-        # Not through stdin: on some clouds that needs the store and the agent, which may be the cause of the problem.
-        argv = ["python3", "-I", "-c", script, json.dumps(probe_input(one, instances, port))]
+        argv = _command(probe_input(one, instances, port))
         try:
             began = now()
             result = runner(one).run(argv, timeout=DEADLINE)
@@ -172,7 +213,7 @@ def probe_input(one: Instance, instances: Sequence[Instance], port: int) -> dict
     }
     listen = [RAFT, GOSSIP] if one.state == "pending" else []
     named = {"me": one.hostname, "address": one.address, "udp": udp_ports(one, port)}
-    return {**named, "listen": listen, "peers": peers, "seconds": LISTEN}
+    return {**named, "listen": listen, "peers": peers, "seconds": LISTEN, "ipsec": TRY_IPSEC}
 
 
 def udp_ports(peer: Instance, port: int) -> list[int]:
@@ -201,6 +242,17 @@ class Nodes:
     cluster: Cluster
     probes: Sequence[Probe]
     refusals: Mapping[str, str] = field(default_factory=dict)  # why an engine does not start, by hostname
+    status: Mapping[str, Any] = field(default_factory=dict)  # the document of `status`, if it is known
+
+    def advise_restart(self, name: str) -> str:
+        """How to restart a node's engine, unless the quorum may need it. An engine can vote without answering."""
+        command = f"`bootstrap ssh {self.cluster.file} {name} -- systemctl restart docker`"
+        node: Mapping[str, Any] = next((one for one in self.status.get("nodes") or () if one["hostname"] == name), {})
+        if node.get("reachability") != "reachable":
+            return f"restart its engine: {command}"
+        if self.status["quorum"]["can_lose"] or self.status["quorum"]["managers"] == 1:
+            return f"restart its engine, but only one manager at a time: {command}"
+        return f"repair the other managers before you restart its engine, because the quorum needs it: {command}"
 
     @property
     def responses(self) -> list[tuple[str, Mapping[str, Any]]]:
@@ -273,7 +325,10 @@ def _engine(nodes: Nodes) -> Iterator[Finding]:
             fix = f"correct `docker.daemon` in {nodes.cluster.file}, or its /etc/docker/daemon.json; then `bootstrap up {nodes.cluster.file}`"
             yield fail("engine", f"the engine does not start with its configuration: {why}", fix, name)
         elif not version:
-            fix = f"bootstrap ssh {nodes.cluster.file} {name} -- systemctl restart docker"
+            wait = "if the node is busy, run `bootstrap doctor` again later; otherwise " * bool(
+                answer["engine"].get("slow")
+            )
+            fix = wait + nodes.advise_restart(name)
             yield fail("engine", f"the engine does not respond: {answer['engine']['error']}", fix, name)
         elif flaw := bad_engine(version, encrypted=encrypted):
             fix = f"choose {NEWEST} with `docker.version` or a newer image, then run `bootstrap roll`"
@@ -341,6 +396,20 @@ def _ports(nodes: Nodes) -> Iterator[Finding]:
             yield ok("ports", f"it reaches {len(peers)} others on 2377, 7946 and {port}/udp", name)
 
 
+def _ipsec(nodes: Nodes) -> Iterator[Finding]:
+    """If the cluster has encrypted networks, each kernel has IPsec. Without it, their tasks run but reach no other node."""
+    used = any(answer["engine"].get("encrypts") for _, answer in nodes.responses)
+    wanted = len(nodes.probes) > 1 and (used or any(one.encrypted for one in nodes.cluster.networks))
+    for name, answer in nodes.responses if wanted else ():
+        if answer.get("ipsec") is False:
+            fix = "use a kernel with IPsec (the modules esp4 and gcm), or networks without `encrypted`"
+            yield warn(
+                "ipsec", "its kernel has no IPsec, so encrypted networks carry no packets to other nodes", fix, name
+            )
+        elif answer.get("ipsec"):
+            yield ok("ipsec", "its kernel has IPsec for encrypted networks", name)
+
+
 def _mtu(nodes: Nodes) -> Iterator[Finding]:
     """All machines have the same MTU, and the network between them carries the packets of machines and containers."""
     sizes = {name: answer["mtu"] for name, answer in nodes.responses if answer["mtu"]}
@@ -396,6 +465,7 @@ CHECKS: tuple[Callable[[Nodes], Iterator[Finding]], ...] = (
     _engine,
     _clock,
     _ports,
+    _ipsec,
     _mtu,
     _duplicates,
     _disk,

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from graphlib import TopologicalSorter
 from typing import Any
 
+from bootstrap.engine.health import Facts, Note
 from bootstrap.engine.health.notes import mixed_engines, newer_agent, with_notes
+from bootstrap.engine.health.stacks import repeated_versions
+from bootstrap.engine.health.volumes import volume_notes
+from bootstrap.engine.status import describe_nodes
 from bootstrap.engine.upgrade import outdated_engines
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
@@ -23,6 +27,7 @@ from bootstrap.swarm.node import (
     make_surge,
     mark_lost_members,
 )
+from bootstrap.swarm.refusals import find_refusals
 from bootstrap.swarm.settings import changed_options, changed_settings
 from bootstrap.swarm.stack import Login, desired_stacks, existing_stacks, read_logins
 from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
@@ -87,9 +92,22 @@ def plan_surge(
         outdated=[one for one in _outdated(cluster, provider, view, listed) if one.name not in listed.leaving],
         unknown=() if isinstance(view, View) else unknown_kinds(cluster, made=bool(listed.existing)),
     )
-    notes = (*mixed_engines(cluster, control, view, listed.desired), *newer_agent(view))
+    refusals = tuple(find_refusals(cluster, control, view, plan.changes))
+    notes = (
+        *mixed_engines(cluster, control, view, listed.desired),
+        *newer_agent(view),
+        *(one.as_json() for one in _consequences(cluster, view, plan, listed.instances)),
+    )
     agents = diff(cluster.name, *outdated_agents(view, provider, listed.instances, listed.leaving))
-    return replace(plan, notes=notes, agents=agents.changes)
+    return replace(plan, notes=notes, agents=agents.changes, refusals=refusals)
+
+
+def _consequences(cluster: Cluster, view: View | Silence, plan: Plan, instances: Sequence[Instance]) -> Iterator[Note]:
+    """Notes about updates that were rolled back before, and about data on nodes that lose their tasks."""
+    if not isinstance(view, View) or not plan:
+        return
+    yield from repeated_versions(Facts(cluster, {"nodes": []}, {}, None, view, plan))
+    yield from volume_notes(cluster, view, describe_nodes(view.nodes, instances), plan)
 
 
 @dataclass(frozen=True)
@@ -139,7 +157,7 @@ def _with_swarm(
     options, present = changed_options(cluster, view, leader, hosts if cluster.by_hosts else ())
     return replace(
         listed,
-        desired=[*listed.desired, *options, *_inside_desired(cluster, view, read_logins(cluster, say)), *wanted],
+        desired=[*listed.desired, *options, *_inside_desired(cluster, view, read_logins(cluster, say), say), *wanted],
         existing=[*members, *nodes, *present, *_inside_existing(cluster, view), *found],
     )
 
@@ -159,8 +177,10 @@ def drift_of(cluster: Cluster, view: View) -> Plan:
     return diff(cluster.name, _inside_desired(cluster, view), _inside_existing(cluster, view))
 
 
-def _inside_desired(cluster: Cluster, view: View, logins: Mapping[str, Login] | None = None) -> list[Resource]:
-    return [*desired_networks(cluster, view), *desired_stacks(cluster, view, logins)]
+def _inside_desired(
+    cluster: Cluster, view: View, logins: Mapping[str, Login] | None = None, say: Callable[[str], None] = lambda _: None
+) -> list[Resource]:
+    return [*desired_networks(cluster, view), *desired_stacks(cluster, view, logins, say)]
 
 
 def _inside_existing(cluster: Cluster, view: View) -> list[Resource]:

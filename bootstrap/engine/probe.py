@@ -9,6 +9,7 @@ its time is over.
 
 from __future__ import annotations
 
+import ctypes
 import http.client
 import json
 import os
@@ -22,6 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 UNITS = ("docker.service", "docker-swarm-join.service", "bootstrap-agent.service")
 MAGIC = b"\0" * 8 + b"bootstrap-doctor "
@@ -31,17 +33,32 @@ CONNECT = 2.0  # seconds
 ROUND = 0.25  # between two packets to the same node
 LAST_ROUNDS = 3  # so that the others learn that this node needs nothing more, even if a packet is lost
 ENGINE = 5.0
+SETTLED = 30  # seconds after which all nodes know the name of a new task
+TASKS = 30  # that a node reports
+DNS, CLONE_NEWNET = ("127.0.0.11", 53), 0x40000000  # the engine's resolver in each container; linux/sched.h
 AGENT = "/usr/local/lib/bootstrap/agent.pyz"
 ROOT = "/var/lib/bootstrap/agent/engine-root.json"  # written by the agent: see agent/context.py
 SOCKET = "/var/run/docker.sock"
 MTU = "com.docker.network.driver.mtu"
+SERVICE = "com.docker.swarm.service.name"
+NO_ANSWER = (OSError, ValueError, http.client.HTTPException)
+
+
+def answer_to(given: dict[str, Any]) -> dict[str, Any]:
+    """Run all checks, or answer one of the questions that follow: {"engine": seconds}, {"tasks"} or {"look_up"}."""
+    if "engine" in given:
+        return {"engine": engine(given["engine"]), "tasks": tasks()}
+    if "tasks" in given:
+        return {"tasks": tasks()}
+    return {"missing": find_missing(given["look_up"])} if "look_up" in given else main(given)
 
 
 def main(given: dict[str, Any]) -> dict[str, Any]:
     """Run all checks on one node and return their results.
 
     `given` is {"me", "address", "udp": [our ports], "listen": [ports], "peers": {name: {"address", "tcp": [ports],
-    "udp": [ports]}}, "seconds"}. `listen` has TCP ports of an engine that is not installed yet.
+    "udp": [ports]}}, "seconds", "ipsec"}. `listen` has TCP ports of an engine that is not installed yet, `ipsec` the command
+    that tries IPsec.
     """
     start, size = time.time(), mtu(given["address"])
     packets = Packets(given)
@@ -50,7 +67,7 @@ def main(given: dict[str, Any]) -> dict[str, Any]:
     listeners = [one for port in given["listen"] for one in listen_on(port)]
     sender = threading.Thread(target=packets.send, args=(size,), daemon=True)
     sender.start()
-    answer = {
+    answer: dict[str, Any] = {
         "start": start,
         "hostname": socket.gethostname(),
         "machine_id": read("/etc/machine-id"),
@@ -67,6 +84,8 @@ def main(given: dict[str, Any]) -> dict[str, Any]:
     for one in listeners:
         one.close()
     answer["udp"] = None if packets.sizes is None else dict(packets.sizes)  # more packets can still arrive
+    answer["tasks"] = tasks() if answer["engine"]["version"] else []
+    answer["ipsec"] = has_ipsec(given["ipsec"])
     answer["end"] = time.time()
     return answer
 
@@ -207,12 +226,77 @@ def disk(path: Path) -> dict[str, int]:
     return {"free": space.f_bavail * space.f_frsize, "total": space.f_blocks * space.f_frsize}
 
 
-def engine() -> dict[str, str]:
-    """{"version", "error"}; one of them is empty."""
+def engine(seconds: float = ENGINE) -> dict[str, Any]:
+    """{"version", "error", "slow", "encrypts"}. Either the version or the error is empty.
+
+    `slow`: the engine has accepted the connection, but not answered in time. `encrypts`: it has an encrypted network.
+    """
     try:
-        return {"version": str(ask("/version").get("Version", "")), "error": ""}
-    except (OSError, ValueError, http.client.HTTPException) as error:
-        return {"version": "", "error": getattr(error, "strerror", None) or type(error).__name__}
+        version = str(ask("/version", seconds).get("Version", ""))
+    except NO_ANSWER as error:
+        slow = isinstance(error, (socket.timeout, BlockingIOError))  # the second means that too many connections wait
+        why = f"no answer within {seconds:g} s" if slow else getattr(error, "strerror", None) or type(error).__name__
+        return {"version": "", "error": why, "slow": slow}
+    encrypts = any("encrypted" in (one.get("Options") or {}) for one in overlays())
+    return {"version": version, "error": "", "encrypts": encrypts}
+
+
+def overlays() -> list[dict[str, Any]]:
+    """The overlay networks that this node knows, except for `ingress`, which has no names."""
+    return [one for one in listed("/networks", driver=["overlay"]) if not one.get("Ingress")]
+
+
+def tasks() -> list[dict[str, str]]:
+    """[{"id", "name", "service", "network", "address"}]: a task of each service in each network, as far as it is ready."""
+    networks, found = {one["Id"] for one in overlays()}, {}
+    for one in listed("/containers/json", label=[SERVICE], health=["healthy", "none"], status=["running"]):
+        named = {"id": one["Id"], "name": one["Names"][0].lstrip("/"), "service": one["Labels"][SERVICE]}
+        for link in one["NetworkSettings"]["Networks"].values() if time.time() - one["Created"] >= SETTLED else ():
+            if link["NetworkID"] in networks and link["IPAddress"]:
+                place = {"network": link["NetworkID"], "address": link["IPAddress"]}
+                found[named["service"], link["NetworkID"]] = {**named, **place}
+    return [found[key] for key in sorted(found)][:TASKS]
+
+
+def find_missing(wanted: list[dict[str, str]]) -> list[dict[str, str]] | None:
+    """The tasks whose own name or service name does not resolve `inside` a container; None if that cannot be tried."""
+    try:
+        with ThreadPoolExecutor(max_workers=len(wanted)) as pool:
+            return [task for task, found in zip(wanted, pool.map(resolves, wanted)) if not found]  # noqa: B905 - 3.9
+    except (*NO_ANSWER, KeyError):
+        return None
+
+
+def resolves(task: dict[str, str]) -> bool:
+    """Whether a container finds this task and its service. It moves this thread into the container's network."""
+    pid = ask(f"/containers/{task['inside']}/json")["State"]["Pid"]
+    with Path(f"/proc/{pid}/ns/net").open("rb") as namespace:
+        if ctypes.CDLL(None).setns(namespace.fileno(), CLONE_NEWNET):
+            raise PermissionError
+    # Only the task's address proves that the answer is the engine's: it forwards unknown names to other servers.
+    return look_up(task["name"], socket.inet_aton(task["address"])) and look_up(task["service"], b"")
+
+
+def look_up(name: str, address: bytes) -> bool:
+    """Whether the engine's resolver answers a question for this name, with this address."""
+    labels = b"".join(bytes([len(one)]) + one for one in name.encode().split(b"."))
+    question = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!BHH", 0, 1, 1)
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as peer:
+        peer.settimeout(CONNECT)
+        for _ in range(3):
+            with suppress(socket.timeout):
+                peer.sendto(question, DNS)
+                answer = peer.recv(4096)
+                return answer[6:8] != b"\0\0" and address in answer[len(question) :]  # the number of records
+    return False
+
+
+def has_ipsec(command: list[str]) -> bool | None:
+    """Whether the kernel can encrypt overlay networks; None if that is unknown."""
+    try:
+        return {0: True, 3: False}.get(subprocess.run(command, capture_output=True, timeout=5, check=False).returncode)
+    except (OSError, subprocess.TimeoutExpired):
+        return None
 
 
 def ingress_mtu() -> int:
@@ -220,19 +304,28 @@ def ingress_mtu() -> int:
     try:
         network = ask("/networks/ingress")
         return int((network.get("Options") or {}).get(MTU, 1500)) if "Id" in network else 0
-    except (OSError, ValueError, http.client.HTTPException):
+    except NO_ANSWER:
         return 0
 
 
-def ask(path: str) -> dict[str, Any]:
+def listed(path: str, **filters: list[str]) -> list[dict[str, Any]]:
+    """The objects that match the filters; [] without an answer."""
+    try:
+        found = ask(f"{path}?filters={quote(json.dumps(filters))}")
+    except NO_ANSWER:
+        return []
+    return found if isinstance(found, list) else []
+
+
+def ask(path: str, seconds: float = ENGINE) -> Any:
     """The engine's answer."""
-    connection = http.client.HTTPConnection("docker", timeout=ENGINE)
+    connection = http.client.HTTPConnection("docker", timeout=seconds)
     connection.sock = socket.socket(socket.AF_UNIX)
-    connection.sock.settimeout(ENGINE)
+    connection.sock.settimeout(seconds)
     try:
         connection.sock.connect(SOCKET)
         connection.request("GET", path)
-        return dict(json.loads(connection.getresponse().read()))
+        return json.loads(connection.getresponse().read())
     finally:
         connection.close()
 
@@ -252,4 +345,4 @@ def run(argv: list[str]) -> str:
 
 
 if __name__ == "__main__":
-    print(json.dumps(main(json.loads(sys.argv[1]))))  # noqa: T201 - the output is the result
+    print(json.dumps(answer_to(json.loads(sys.argv[1]))))  # noqa: T201 - the output is the result

@@ -13,6 +13,7 @@ from typing import Any
 from bootstrap.checkpoint import reach
 from bootstrap.engine.events import Event, Waiting
 from bootstrap.engine.health import ProblemEntry, shorten_list
+from bootstrap.engine.health.stacks import OF_SERVICES, STUCK, UPDATING
 from bootstrap.engine.health.swarm import PHASES, describe_refusals
 from bootstrap.engine.progress import Clock, WaitProgress, in_words, step, steps
 from bootstrap.engine.recovery import Recovery
@@ -109,7 +110,7 @@ def wait_healthy(
     recovery: Recovery | None,
     seen: Callable[[dict[str, Any]], None],
 ) -> Iterator[Event]:
-    """Wait until the status is healthy.
+    """Wait until the status is healthy. Until the timeout, also wait for updates of services, which can still fail.
 
     BootstrapError with its problems at the timeout, or as soon as only a person can solve them.
     """
@@ -120,18 +121,38 @@ def wait_healthy(
         document = status()
         seen(document)
         yield from progress.advance(steps(machines, document["nodes"]))
-        if document["healthy"]:
+        if is_settled(document) or (document["healthy"] and patience.is_over(progress)):
             return
+        if error := _stuck_error(document):
+            raise error
         if found := find_health_blocker(document, machines, progress.lost(document["problems"])):
             raise found.error(document["cluster"], patience.again, "unhealthy")
         if recovery is not None:
             yield from recovery.restore(
                 machines, [one["hostname"] for one in document["nodes"] if one["state"] != "ready"]
             )
-        yield from progress.explain(document["problems"], machines)
+        yield from progress.explain(document["problems"] or _updates(document), machines)
         if patience.is_over(progress):
             raise _unhealthy_error(document, patience)
         yield from patience.pause()
+
+
+def is_settled(document: Document) -> bool:
+    """Whether the cluster is healthy, and swarm updates no service of the inventory."""
+    return bool(document["healthy"]) and not _updates(document)
+
+
+def _updates(document: Document) -> list[ProblemEntry]:
+    return [one for one in document.get("notes") or () if one["code"] == UPDATING]
+
+
+def _stuck_error(document: Document) -> BootstrapError | None:
+    """The error for updates that swarm has given up, once nothing but services is left to wait for."""
+    stuck = [one for one in document["problems"] if one["code"] in STUCK]
+    if not stuck or any(one["code"] not in OF_SERVICES for one in document["problems"]):
+        return None
+    what, fix = ("; ".join(one[key] for one in stuck) for key in ("message", "fix"))
+    return BootstrapError(what, where=document["cluster"], fix=fix, code="unhealthy")
 
 
 def healthy_timeout(cluster: Cluster, document: Document) -> float:
@@ -184,10 +205,12 @@ def _not_formed_error(what: str, machines: Sequence[Instance], patience: Patienc
 
 def _unhealthy_error(document: dict[str, Any], patience: Patience) -> BootstrapError:
     problems = "; ".join(f"{one['node'] or document['cluster']}: {one['message']}" for one in document["problems"])
+    stuck = any(one["code"] in STUCK for one in document["problems"])  # another run would repeat that update
+    again = "" if stuck else f", then `{patience.again}` to continue"
     return BootstrapError(
         f"not healthy within {patience.timeout:.0f} s: {problems}",
         where=document["cluster"],
-        fix=f"run `bootstrap status {patience.file}` for the commands that help, then `{patience.again}` to continue",
+        fix=f"run `bootstrap status {patience.file}` for the commands that help{again}",
         code="unhealthy",
     )
 

@@ -14,6 +14,7 @@ from bootstrap import inventory
 from bootstrap.engine.apply import apply
 from bootstrap.engine.events import Event
 from bootstrap.engine.health.nodes import describe_unlisted
+from bootstrap.engine.health.volumes import volume_notes
 from bootstrap.engine.planning import diff, drift_of, list_ejectable, plan_surge, plan_up
 from bootstrap.engine.progress import Clock, SystemClock
 from bootstrap.engine.ready import ELECTION, POLL, Patience, Refusals, wait_formed, wait_healthy
@@ -28,7 +29,7 @@ from bootstrap.engine.status import (
     status_document,
     unlisted_machines,
 )
-from bootstrap.engine.trail import OURS, Step, flush, noted, read_trail, recorded
+from bootstrap.engine.trail import OURS, Step, begin, flush, noted, read_trail, recorded
 from bootstrap.engine.upgrade import outdated_engines
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.model.cluster import Cluster
@@ -52,6 +53,7 @@ from bootstrap.remote.runner import Runner
 from bootstrap.swarm.agents import SentAgentRunner, current_agent
 from bootstrap.swarm.settings import outdated_settings
 from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
+from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
 
 ENGINE_ANSWER = 5.0  # seconds to wait for the engine version that the cluster was created with
 ANSWER = 60.0  # seconds that an agent may need in addition to its timeout
@@ -109,6 +111,8 @@ class Session:
 
     def apply(self, plan: Plan, *, parallel: int = 8) -> Iterator[Event]:
         """Apply the plan. Each step yields events; failures are raised at the end."""
+        if plan:
+            begin()
         return apply(plan, parallel=parallel, ended=flush)
 
     def patience(self, timeout: float) -> Patience:
@@ -118,6 +122,7 @@ class Session:
 
     def wait_formed(self, timeout: float) -> Iterator[Event]:
         """Wait until a manager responds with a quorum. The events show the boot steps of the machines."""
+        begin()  # a wait repairs engines
         patience = self.patience(timeout)
         refusals = Refusals(self.provider, self.clock, patience.again, self._started)
         return wait_formed(self.provider, patience, self.recovery, refusals)
@@ -129,6 +134,7 @@ class Session:
 
         With `start_stopped`, machines that stop meanwhile are started.
         """
+        begin()
         recovery, patience = self.recovery if start_stopped else None, self.patience(timeout)
         refusals = Refusals(self.provider, self.clock, patience.again, self._started)
 
@@ -217,6 +223,19 @@ class Session:
         """The `nodes` of the status. Unlike there, they are never missing: see `ask`."""
         return describe_nodes(self.ask().nodes, self.instances())
 
+    def describe_volumes(self, nodes: Sequence[Mapping[str, Any]], fate: Fate | None = None) -> list[str]:
+        """A line for each of these nodes on which services have data. By default, the nodes leave the cluster."""
+        found = describe_volumes(self.ask(), nodes, fate or fate_of_leaving(self.cluster)) if nodes else []
+        return [f"{name}: {sentence}" for name, sentence in found]
+
+    def describe_shrinking(self, pool: str, size: int, plan: Plan) -> list[str]:
+        """The same for the nodes that a pool loses when it gets this size. `plan` has the changes of the pool."""
+        view = self._look()
+        if isinstance(view, Silence):
+            return []
+        nodes = [node for node in describe_nodes(view.nodes, self.instances()) if node["pool"] == pool]
+        return [f"{one.node}: {one.message}" for one in volume_notes(self.cluster, view, nodes, plan, {pool: size})]
+
     def drain(self, node_id: str, timeout: float) -> None:
         """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""
         command = ("drain", node_id, "--hold", "--timeout", f"{timeout:g}")
@@ -293,9 +312,14 @@ class Session:
         self.provider.set_size(pool, size)
 
     @contextmanager
-    def locked(self, what: str, timeout: float, node: str | None = None) -> Iterator[LockInfo]:
-        """Hold the cluster's lock and record the run in the audit trail, with the `node` that it changes."""
-        with self.lock(what, timeout) as lock, recorded(self.provider, lock, node):
+    def locked(
+        self, what: str, timeout: float, node: str | None = None, *, if_needed: bool = False
+    ) -> Iterator[LockInfo]:
+        """Hold the cluster's lock and record the run in the audit trail, with the `node` that it changes.
+
+        With `if_needed`, a run that succeeds without changing or awaiting anything is not recorded.
+        """
+        with self.lock(what, timeout) as lock, recorded(self.provider, lock, node, if_needed=if_needed):
             yield lock
 
     @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from bootstrap.engine.health import Facts, Problem, ProblemEntry, nodes, swarm
+from bootstrap.engine.health import Facts, Problem, ProblemEntry, nodes, stacks, swarm
 from bootstrap.engine.health.notes import notes
 from bootstrap.errors import BootstrapError
 from bootstrap.model import naming
@@ -223,8 +223,8 @@ CHECKS: tuple[Callable[[Facts], Iterator[Problem]], ...] = (
     nodes.labels,
     swarm.spread,
     swarm.tokens,
-    swarm.drift,
-    swarm.stacks,
+    stacks.drift,
+    stacks.services,
 )
 
 

@@ -1,4 +1,7 @@
-"""The audit trail. A run that takes the lock records its start and its end, other steps only their end."""
+"""The audit trail. A run that takes the lock records its start and its end, other steps only their end.
+
+An `up` that changes nothing records nothing, since a scheduled one would push all other events out of the trail.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +33,13 @@ class Trail:
         self._node = node
         self._kept: list[dict[str, Any]] = []
         self._epoch_of_swarm: int | None = None
+        self.begun = False
+
+    def begin(self) -> None:
+        """Write the start of the run, unless that was done."""
+        if not self.begun:
+            self.begun = True
+            self.record(BEGAN)
 
     def record(self, outcome: str, detail: str = "") -> None:
         """Write one event, after those that were kept: during a first `up` there is no store yet."""
@@ -75,17 +85,22 @@ OURS: dict[str, Trail] = {}  # the runs of this process, in any session, by the 
 
 
 @contextmanager
-def recorded(provider: Provider, lock: LockInfo, node: str | None = None) -> Iterator[None]:
-    """Record that a run started, and how it ended."""
+def recorded(provider: Provider, lock: LockInfo, node: str | None = None, *, if_needed: bool = False) -> Iterator[None]:
+    """Record that a run started, and how it ended.
+
+    With `if_needed`, the start is recorded only by `begin`. A run without it leaves an event only if it fails.
+    """
     trail = OURS[lock.id] = Trail(provider, lock, node)
-    trail.record(BEGAN)
+    if not if_needed:
+        trail.begin()
     try:
         yield
     except BaseException as error:
         trail.record(*_end(error))
         raise
     else:
-        trail.record(DONE)
+        if trail.begun:
+            trail.record(DONE)
     finally:
         del OURS[lock.id]
 
@@ -138,6 +153,12 @@ def _endless(events: Sequence[Mapping[str, Any]]) -> set[str]:
 
 def _is_of(event: Mapping[str, Any], runs: set[str]) -> bool:
     return event.get("run") in runs
+
+
+def begin() -> None:
+    """Record the start of all runs of this process, because they are about to change something."""
+    for trail in OURS.values():
+        trail.begin()
 
 
 def flush() -> None:

@@ -150,7 +150,7 @@ def _build_host(draft: Draft, group: Group, host: HostBlock, role: model.Role) -
 
 
 def _build_swarm(block: SwarmBlock) -> model.SwarmSettings:
-    return model.SwarmSettings(**block.as_map(), chosen=block.written & {"autolock", "cert_expiry"})
+    return model.SwarmSettings(**block.as_map(), chosen=frozenset(block.written))
 
 
 def _version(packages: model.Packages, written: str | None) -> str | None:

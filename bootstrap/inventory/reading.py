@@ -127,7 +127,12 @@ def _interpret(name: str, path: Path, text: str, environ: Mapping[str, str], *, 
 
 def _stack_problems(draft: Draft | None, cluster: Cluster | None) -> list[Problem]:
     """The problems in the files of all stacks, by file and line. Stacks can share files."""
-    found = dict.fromkeys(one for stack in (draft.stacks if draft else ()) for one in stack.problems(cluster))
+    if draft is None or not draft.stacks:
+        return []
+    from bootstrap.inventory.compose.checks import check_shared_ports  # noqa: PLC0415 - not always needed
+
+    check_shared_ports({one.stack.name: one.merged for one in draft.stacks})
+    found = dict.fromkeys(one for stack in draft.stacks for one in stack.problems(cluster))
     return sorted(found, key=lambda one: (one.file, one.line, one.col, one.code))
 
 

@@ -188,6 +188,9 @@ class Pool:
         return own or self.docker
 
 
+FIXED_SETTINGS = ("address_pool", "subnet_size", "data_path_port")  # a swarm keeps them for life
+
+
 @dataclass(frozen=True)
 class SwarmSettings:
     """Options of `docker swarm init`. `cert_expiry` is in seconds."""
@@ -198,7 +201,9 @@ class SwarmSettings:
     autolock: bool = False
     cert_expiry: int = 2160 * 3600
     unlock_key: Mapping[str, tuple[str, ...]] | None = None  # {"save": argv, "load": argv}
-    chosen: frozenset[str] = frozenset()  # which of autolock and cert_expiry the inventory sets: `up` changes only them
+    chosen: frozenset[str] = (
+        frozenset()
+    )  # the keys that the inventory sets: only they are compared with a running swarm
 
 
 @dataclass(frozen=True)
@@ -239,9 +244,11 @@ class Stack:
     beside: tuple[tuple[str, Secret], ...] = ()  # (name, text) of env files
     objects: tuple[StackFile, ...] = ()
     extended: tuple[str, ...] = ()  # texts of files with services that others extend
-    ports: frozenset[tuple[int, str]] = field(
-        default=frozenset(), compare=False
-    )  # published ingress ports: (80, "tcp")
+    ports: Mapping[str, tuple[tuple[int, str, bool], ...]] = field(
+        default_factory=dict
+    )  # (80, "tcp", ingress) by service
+    replicas: Mapping[str, tuple[int, str]] = field(default_factory=dict)  # by service, with its variable in `scalable`
+    scalable: tuple[str, ...] = ()  # `texts` with a variable for the `replicas` of each replicated service
     needed: frozenset[str] = field(default=frozenset(), compare=False)  # of `missing`: without them, Docker refuses it
 
 

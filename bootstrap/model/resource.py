@@ -8,6 +8,8 @@ from dataclasses import dataclass, fields
 from enum import StrEnum
 from typing import Any, ClassVar, Self
 
+from bootstrap.errors import BootstrapError
+
 
 class Action(StrEnum):
     """What happens to a resource."""
@@ -119,6 +121,7 @@ class Plan:
     unknown: tuple[str, ...] = ()
     notes: tuple[Mapping[str, str | None], ...] = ()  # in the format of the notes of `status`
     agents: tuple[Change, ...] = ()  # nodes that get the agent of this version
+    refusals: tuple[BootstrapError, ...] = ()  # why `up` does not apply it
 
     def __bool__(self) -> bool:
         return bool(self.changes)

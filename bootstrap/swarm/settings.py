@@ -68,7 +68,7 @@ def changed_options(
     if present is None:
         return [], []
     existing = SwarmOptions(cluster.name, **present, agent=leader, depends=depends)
-    chosen: dict[str, Any] = {name: getattr(cluster.swarm, name) for name in cluster.swarm.chosen}
+    chosen: dict[str, Any] = {name: getattr(cluster.swarm, name) for name in cluster.swarm.chosen & present.keys()}
     return [replace(existing, **chosen)], [existing]
 
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, ClassVar, Self
@@ -23,8 +23,8 @@ from bootstrap.swarm.agents import current_agent
 from bootstrap.swarm.view import View
 
 ROUNDS = 100_000
-# Seconds: a login may take 420, `docker stack deploy` 300 and an update 30, then the agent cleans up.
-DEPLOY_DEADLINE = 820.0
+# Seconds: a login may take 420, ports and old networks 120, `docker stack deploy` 300 and an update 30; then the cleanup.
+DEPLOY_DEADLINE = 940.0
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,7 @@ def read_logins(cluster: Cluster, say: Callable[[str], None]) -> dict[str, Login
 class SwarmStack(Resource):
     """A stack.
 
-    `hash` is the digest of its files and variables; `live` is false if its services were changed by hand. `registries`
+    `hash` is the digest of its files and variables; `live` is false if its services were changed or rolled back. `registries`
     has the fingerprint of each login with which its images are pulled.
     """
 
@@ -76,32 +76,55 @@ class SwarmStack(Resource):
     agent: Agent = field(compare=False, repr=False, kw_only=True)
     networks: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)
     lost: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)  # see `lost_variables`
+    say: Callable[[str], None] = field(default=lambda _: None, compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
         """The networks, which a stack can use as external ones."""
         return self.networks
 
+    def find_obstacle(self, old: Resource | None) -> BootstrapError | None:
+        """What this shell lacks to deploy the stack: variables, or the password of a registry."""
+        if isinstance(old, SwarmStack) and old.lost:
+            what = f"variables are not set, but were set when the stack was deployed: {', '.join(old.lost)}"
+            return unset_error(self.name, old.lost, what)
+        if self.stack is not None and self.stack.needed:
+            return unset_error(self.name, self.stack.needed)
+        return next((login.error for login in self.logins.values() if login.error), None)
+
     def create(self) -> None:
         """Run `docker stack deploy` on a manager."""
-        if self.stack is None:
-            raise AssertionError(self.name)
-        if self.lost:
-            what = f"variables are not set, but were set when the stack was deployed: {', '.join(self.lost)}"
-            fix = "set them in the environment or in the stack's `env`, then run the same command again"
-            raise BootstrapError(what, where=f"stack {self.name}", fix=fix, code="variable_not_set")
-        if errors := [login.error for login in self.logins.values() if login.error]:
-            raise errors[0]
-        document = deployment(self.stack, self.logins)
-        self.agent.call("stack-deploy", self.name, document=document, timeout=DEPLOY_DEADLINE)
+        self._deploy(None)
 
     def update(self, old: Self) -> None:
         """Deploy the stack again."""
-        replace(self, lost=old.lost).create()
+        self._deploy(old)
+
+    def _deploy(self, old: Self | None) -> None:
+        if self.stack is None:
+            raise AssertionError(self.name)
+        if error := self.find_obstacle(old):
+            raise error
+        document = deployment(self.stack, self.logins)
+        answer = self.agent.call("stack-deploy", self.name, document=document, timeout=DEPLOY_DEADLINE)
+        for remark in answer.get("remarks") or ():
+            self.say(f"warning: stack {self.name}: {remark}")
 
     def delete(self) -> None:
         """Remove the stack's services, configs, secrets and networks."""
         self.agent.call("stack-remove", self.name, timeout=DEPLOY_DEADLINE)
+
+
+def unset_error(stack: str, names: Iterable[str], what: str = "") -> BootstrapError:
+    """The error for a stack that cannot be deployed without these variables."""
+    what = what or f"it needs variables that are not set: {', '.join(sorted(names))}"
+    fix = "set them in the environment or in the stack's `env`, then run the same command again"
+    return BootstrapError(what, where=f"stack {stack}", fix=fix, code="variable_not_set")
+
+
+def claimed_ports(stack: Stack) -> dict[str, list[list[Any]]]:
+    """The published ports of a stack, by the names that its services have in the swarm."""
+    return {f"{stack.name}_{name}": [list(port) for port in ports] for name, ports in stack.ports.items()}
 
 
 def deployment(stack: Stack, logins: Mapping[str, Login] | None = None) -> dict[str, Any]:
@@ -116,6 +139,12 @@ def deployment(stack: Stack, logins: Mapping[str, Login] | None = None) -> dict[
         "beside": [{"name": name, "text": text.reveal()} for name, text in stack.beside],
         "objects": [_object(file) for file in stack.objects],
         "logins": {registry: _sent_login(login) for registry, login in (logins or {}).items()},
+        "ports": claimed_ports(stack),
+        "replicas": {
+            f"{stack.name}_{name}": {"count": count, "variable": variable}
+            for name, (count, variable) in stack.replicas.items()
+        },
+        "scalable": list(stack.scalable),
     }
 
 
@@ -216,7 +245,9 @@ def _known_hash(found: Mapping[str, Any], stack: Stack | None) -> str | None:
     return hashed
 
 
-def desired_stacks(cluster: Cluster, view: View, logins: Mapping[str, Login] | None = None) -> list[SwarmStack]:
+def desired_stacks(
+    cluster: Cluster, view: View, logins: Mapping[str, Login] | None = None, say: Callable[[str], None] = lambda _: None
+) -> list[SwarmStack]:
     """Return the stacks of the inventory. Without `logins`, those of deployed stacks are not compared."""
     networks = tuple(f"network/{network.name}" for network in cluster.networks)
     deployed = {found["name"]: found for found in view.stacks}
@@ -230,6 +261,7 @@ def desired_stacks(cluster: Cluster, view: View, logins: Mapping[str, Login] | N
             stack=stack,
             agent=current_agent(view),
             networks=networks,
+            say=say,
         )
         for stack in cluster.stacks
         for found in [deployed.get(stack.name, {})]

@@ -52,6 +52,11 @@ class View:
         """All stacks. Those that bootstrap deployed have the digest of their files and variables."""
         return list(self.document["swarm"]["stacks"])
 
+    @property
+    def services(self) -> list[dict[str, Any]]:
+        """The services that publish ports or use networks of ours. Older agents do not report them."""
+        return list(self.document["swarm"].get("services") or ())
+
 
 @dataclass(frozen=True)
 class Silence:

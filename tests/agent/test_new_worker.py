@@ -16,7 +16,7 @@ UNNEEDED = {
     f"bootstrap.agent.{name}"
     for name in (
         "aside", "backup", "capacity", "configure", "duties", "guard", "heartbeat", "lease", "nodes", "removal", "scaling",
-        "stack", "status", "store.directory", "store.key_commands", "tokens", "unlock", "upkeep", "verbs", "watch",
+        "stacks", "status", "store.directory", "store.key_commands", "tokens", "unlock", "upkeep", "verbs", "watch",
         "workload",
     )
 }  # fmt: skip

@@ -10,12 +10,14 @@ from typing import Any, cast
 
 import pytest
 
-from bootstrap.agent import registries, stack
+from bootstrap.agent import registries
 from bootstrap.agent.aws.metadata import AwsMetadata
 from bootstrap.agent.engine_api import EngineError
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.gcp.metadata import GcpMetadata
 from bootstrap.agent.metadata import Metadata, MetadataUnavailable
+from bootstrap.agent.stacks import record
+from bootstrap.agent.stacks.logins import deployed_logins, renew_logins
 from bootstrap.inventory.providers import provider_named
 from bootstrap.swarm.stack import DEPLOY_DEADLINE
 from tests.agent.fakes import FakeClock
@@ -81,15 +83,15 @@ def test_a_login_is_renewed_when_a_task_cannot_pull() -> None:
     node, renewed = machine(engine), dict[str, float]()
 
     for _ in range(3):
-        stack.renew_logins(node, renewed)
+        renew_logins(node, renewed)
     assert engine.logins == {"app": ["token-1"], "foreign": []}
 
     engine.valid = False  # it has expired, or the image does not exist
     node.clock.sleep(60)
-    stack.renew_logins(node, renewed)
+    renew_logins(node, renewed)
     assert engine.logins["app"] == ["token-1"]
     node.clock.sleep(600)
-    stack.renew_logins(node, renewed)
+    renew_logins(node, renewed)
     assert engine.logins["app"] == ["token-1", "token-2"]
 
 
@@ -104,7 +106,7 @@ def test_an_unfinished_update_is_not_continued(state: str, image: str, renewed: 
     spec = {"ContainerSpec": {"Image": f"{CLOUD}/{image}"}}
     engine.others["app"] = [{"DesiredState": "running", "Status": {"State": "running"}, "Spec": spec}]
 
-    stack.renew_logins(machine(engine), {})
+    renew_logins(machine(engine), {})
     assert bool(engine.logins["app"]) is renewed
 
 
@@ -113,10 +115,10 @@ def test_one_service_does_not_block_the_others() -> None:
     node, renewed = machine(engine), dict[str, float]()
     node.metadata.down = True
     with pytest.raises(MetadataUnavailable):
-        stack.renew_logins(node, renewed)
+        renew_logins(node, renewed)
 
     node.metadata.down = False
-    stack.renew_logins(node, renewed)
+    renew_logins(node, renewed)
     assert engine.logins == {"a": [], "b": ["token-1"]}
 
 
@@ -126,14 +128,17 @@ def test_one_service_does_not_block_the_others() -> None:
 ])  # fmt: skip
 def test_the_machine_s_identity_replaces_no_password(deployed: dict[str, str], renewed: bool, lasting: bool) -> None:
     """The machine may not be allowed to pull. `lasting`: also where a login by hand can be valid for years."""
-    records = [{"Spec": {"Labels": {stack.REGISTRIES: json.dumps(deployed)}}}, {"Spec": {"Labels": {}}}]
-    logins = stack.deployed_logins(cast("Any", SimpleNamespace(labelled=lambda *_: records)))
+    records = [
+        {"Spec": {"Labels": {record.STACK: "a", record.REGISTRIES: json.dumps(deployed)}}},
+        {"Spec": {"Labels": {record.STACK: "b"}}},
+    ]
+    logins = deployed_logins(cast("Any", SimpleNamespace(labelled=lambda *_: records)))
 
     for passwords_last, expected in ((False, renewed), (True, lasting)):
         engine = Services(app=f"{CLOUD}/app")
         node = machine(engine)
         node.metadata.passwords_last = passwords_last
-        stack.renew_logins(node, {}, logins)
+        renew_logins(node, {}, logins)
         assert bool(engine.logins["app"]) is expected
 
 

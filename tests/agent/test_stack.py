@@ -10,13 +10,21 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent import networks, stack
+from bootstrap.agent import networks
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.stacks import deploy, objects, record, report, tasks
 from tests.agent.fake_swarm import Swarm
 from tests.agent.fakes import Cluster, Host, formed_cluster
 
 EDGE = {"name": "edge", "encrypted": True, "attachable": True, "internal": False, "subnet": "10.201.0.0/24"}
-PLAIN = {"base": None, "inherited": [], "registries": {"docker.io": ""}}
+PLAIN = {
+    "base": None,
+    "inherited": [],
+    "registries": {"docker.io": ""},
+    "updating": [],
+    "rolled_back": {},
+    "scaled": {},
+}
 WEB = {"files": [{"path": "a.yml", "text": "services: {}"}], "env": {"TAG": "7"}, "hash": "h1"}
 
 
@@ -50,13 +58,17 @@ def docker(monkeypatch: pytest.MonkeyPatch, swarm: Swarm) -> list[dict[str, Any]
         calls.append({"argv": argv, "texts": texts, "modes": modes, "beside": beside, **options})
         if options["env"].get("TAG") == "bad":
             return subprocess.CompletedProcess(argv, 1, "", "services.web: Additional property is not allowed")
-        spec = {"Name": f"{argv[-1]}_web", "Labels": {stack.NAMESPACE: argv[-1]}}
+        spec = {"Name": f"{argv[-1]}_web", "Labels": {record.NAMESPACE: argv[-1]}}
         image = {"TaskTemplate": {"ContainerSpec": {"Image": options["env"]["TAG"]}, "ForceUpdate": 0}}
         swarm.services[:] = [{"ID": "svc1", "Spec": {**spec, **image}}]
         return subprocess.CompletedProcess(argv, 0, "", "image could not be accessed on a registry")
 
     monkeypatch.setattr(subprocess, "run", run)
     return calls
+
+
+def described(host: Host) -> list[dict[str, Any]]:
+    return report.describe_stacks(host.engine, host.engine.request("GET", "/services"))
 
 
 def test_a_network_is_created_once_and_removed(host: Host) -> None:
@@ -84,15 +96,13 @@ def test_a_foreign_network_is_not_changed(host: Host) -> None:
 
 
 def test_a_stack_is_deployed_and_recorded(host: Host, docker: list[dict[str, Any]]) -> None:
-    assert stack.deploy(host.context, "web", WEB) == {"deployed": True}
+    assert deploy.deploy(host.context, "web", WEB)["deployed"]
     call = docker[0]
     assert call["argv"][:4] == ["docker", "stack", "deploy", "--prune"]
     assert call["argv"][-1] == "web"
     assert (call["texts"], call["modes"], call["env"]["TAG"]) == (["services: {}"], {"0o600"}, "7")
     assert not [path for path in Path(host.context.paths.run).iterdir() if path.name.startswith("stack")]
-    assert stack.stacks(host.engine) == [
-        {"name": "web", "ours": True, "hash": "h1", "live": True, "waiting": [], **PLAIN}
-    ]
+    assert described(host) == [{"name": "web", "ours": True, "hash": "h1", "live": True, "waiting": [], **PLAIN}]
 
 
 def test_files_of_a_killed_deployment_are_deleted(host: Host, docker: list[dict[str, Any]]) -> None:
@@ -102,72 +112,70 @@ def test_files_of_a_killed_deployment_are_deleted(host: Host, docker: list[dict[
         one.mkdir(parents=True)
         (one / "0.env").write_text("PASSWORD=x")
 
-    stack.deploy(host.context, "web", WEB)
+    deploy.deploy(host.context, "web", WEB)
 
     assert (killed.exists(), running.exists()) == (False, True)
 
 
 @pytest.mark.parametrize("name", ["web", "web-", "w" * 63])
 def test_every_valid_name_can_be_recorded(host: Host, docker: list[dict[str, Any]], swarm: Swarm, name: str) -> None:
-    stack.deploy(host.context, name, WEB)
+    deploy.deploy(host.context, name, WEB)
 
-    (record,) = (one["Spec"]["Name"] for one in swarm.configs.values())
-    assert re.fullmatch(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}[a-zA-Z0-9]", record), "swarm's rule"
-    assert stack.stacks(host.engine)[0]["hash"] == "h1"
+    (config,) = (one["Spec"]["Name"] for one in swarm.configs.values())
+    assert re.fullmatch(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}[a-zA-Z0-9]", config), "swarm's rule"
+    assert described(host)[0]["hash"] == "h1"
 
 
 def test_a_service_changed_by_hand_is_detected(host: Host, docker: list[dict[str, Any]], swarm: Swarm) -> None:
-    stack.deploy(host.context, "web", WEB)
+    deploy.deploy(host.context, "web", WEB)
     swarm.services[0]["Spec"]["TaskTemplate"]["ForceUpdate"] = 3
-    assert stack.stacks(host.engine)[0]["live"]
+    assert described(host)[0]["live"]
     swarm.services[0]["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = "other"
-    assert not stack.stacks(host.engine)[0]["live"]
+    assert not described(host)[0]["live"]
 
 
 def test_a_failed_deployment_has_no_hash(host: Host, docker: list[dict[str, Any]]) -> None:
     """So the next run deploys again."""
-    stack.deploy(host.context, "web", WEB)
+    deploy.deploy(host.context, "web", WEB)
     with pytest.raises(AgentError, match="Additional property"):
-        stack.deploy(host.context, "web", {**WEB, "env": {"TAG": "bad"}, "hash": "h2"})
-    assert stack.stacks(host.engine) == [
-        {"name": "web", "ours": True, "hash": None, "live": False, "waiting": [], **PLAIN}
-    ]
+        deploy.deploy(host.context, "web", {**WEB, "env": {"TAG": "bad"}, "hash": "h2"})
+    assert described(host) == [{"name": "web", "ours": True, "hash": None, "live": False, "waiting": [], **PLAIN}]
 
 
 def test_a_failed_deployment_keeps_the_known_logins(host: Host, docker: list[dict[str, Any]]) -> None:
     """The services keep running with them, and the leader renews only logins that it knows."""
-    stack.deploy(host.context, "web", WEB)
+    deploy.deploy(host.context, "web", WEB)
     before = logins_of(host, "web")
 
     with pytest.raises(AgentError):
-        stack.deploy(host.context, "web", {**WEB, "env": {"TAG": "bad"}})
+        deploy.deploy(host.context, "web", {**WEB, "env": {"TAG": "bad"}})
 
     assert before
     assert logins_of(host, "web") == before
 
 
 def logins_of(host: Host, name: str) -> str:
-    (record,) = host.engine.labelled("configs", f"{stack.STACK}={name}")
-    return str(record["Spec"]["Labels"][stack.REGISTRIES])
+    (config,) = host.engine.labelled("configs", f"{record.STACK}={name}")
+    return str(config["Spec"]["Labels"][record.REGISTRIES])
 
 
 def test_a_foreign_stack_is_not_changed(host: Host, docker: list[dict[str, Any]], swarm: Swarm) -> None:
-    swarm.services.append({"ID": "x", "Spec": {"Name": "web_x", "Labels": {stack.NAMESPACE: "web"}}})
-    assert stack.stacks(host.engine) == [
+    swarm.services.append({"ID": "x", "Spec": {"Name": "web_x", "Labels": {record.NAMESPACE: "web"}}})
+    assert described(host) == [
         {"name": "web", "ours": False, "hash": None, "live": False, "waiting": [], **PLAIN, "registries": {}}
     ]
     with pytest.raises(AgentError, match="bootstrap did not"):
-        stack.deploy(host.context, "web", WEB)
+        deploy.deploy(host.context, "web", WEB)
     with pytest.raises(AgentError, match="bootstrap did not"):
-        stack.remove(host.context, "web")
+        deploy.remove(host.context, "web")
     assert docker == []
 
 
 def test_a_stack_is_removed_with_its_record(host: Host, docker: list[dict[str, Any]], swarm: Swarm) -> None:
-    stack.deploy(host.context, "web", WEB)
-    assert stack.remove(host.context, "web") == {"removed": True}
+    deploy.deploy(host.context, "web", WEB)
+    assert deploy.remove(host.context, "web") == {"removed": True}
     assert (swarm.services, swarm.configs) == ([], {})
-    assert stack.remove(host.context, "web") == {"removed": False}
+    assert deploy.remove(host.context, "web") == {"removed": False}
 
 
 def a_file(kind: str, text: str, **more: Any) -> dict[str, Any]:
@@ -176,9 +184,9 @@ def a_file(kind: str, text: str, **more: Any) -> dict[str, Any]:
     return {"kind": kind, "key": "site", "variable": kind.upper(), "name": None, "labels": {}, "data": data, **more}
 
 
-def names(objects: dict[str, Any]) -> list[str]:
+def names(found: dict[str, Any]) -> list[str]:
     """The swarm's configs or secrets, without the records of stacks."""
-    return sorted(one["Spec"]["Name"] for one in objects.values() if stack.STACK not in one["Spec"]["Labels"])
+    return sorted(one["Spec"]["Name"] for one in found.values() if record.STACK not in one["Spec"]["Labels"])
 
 
 @pytest.mark.parametrize("kind", ["configs", "secrets"])
@@ -186,35 +194,35 @@ def test_new_content_gets_a_new_name(host: Host, docker: list[dict[str, Any]], s
     """The old object is kept while a service may be rolled back to it."""
     there = getattr(swarm, kind)
     for text, name in (("a", "web_site"), ("a", "web_site"), ("b", "web_site-2"), ("a", "web_site")):
-        stack.deploy(host.context, "web", {**WEB, "objects": [a_file(kind, text)]})
+        deploy.deploy(host.context, "web", {**WEB, "objects": [a_file(kind, text)]})
         assert docker[-1]["env"][kind.upper()] == name
         assert names(there) == [name]
     reference = {"configs": ("Configs", "ConfigID"), "secrets": ("Secrets", "SecretID")}[kind]
     container = {reference[0]: [{reference[1]: next(key for key, one in there.items() if names({key: one}))}]}
-    before = {"ID": "s2", "Spec": {"Name": "web_b", "Labels": {stack.NAMESPACE: "web"}}}
+    before = {"ID": "s2", "Spec": {"Name": "web_b", "Labels": {record.NAMESPACE: "web"}}}
     swarm.services.append({**before, "PreviousSpec": {"TaskTemplate": {"ContainerSpec": container}}})
-    stack.delete_unused(host.engine, "web", {})
+    objects.delete_unused(host.engine, "web", {})
     assert names(there) == ["web_site"]
-    stack.remove(host.context, "web")
+    deploy.remove(host.context, "web")
     assert names(there) == []
 
 
 def test_a_name_in_the_compose_file_is_kept(host: Host, docker: list[dict[str, Any]], swarm: Swarm) -> None:
     wanted = a_file("configs", "a", name="shared", labels={"a": "b"})
-    stack.deploy(host.context, "web", {**WEB, "objects": [wanted]})
+    deploy.deploy(host.context, "web", {**WEB, "objects": [wanted]})
     (config,) = (one for one in swarm.configs.values() if one["Spec"]["Name"] == "shared")
     assert config["Spec"]["Labels"]["a"] == "b"
 
-    assert stack.create_missing(host.engine, "other", [wanted]) == {"CONFIGS": "shared"}
-    assert config["Spec"]["Labels"][stack.NAMESPACE] == "web"
+    assert objects.create_missing(host.engine, "other", [wanted]) == {"CONFIGS": "shared"}
+    assert config["Spec"]["Labels"][record.NAMESPACE] == "web"
     with pytest.raises(AgentError, match="exists with other content") as caught:
-        stack.deploy(host.context, "web", {**WEB, "objects": [{**wanted, "data": "Yg=="}]})
+        deploy.deploy(host.context, "web", {**WEB, "objects": [{**wanted, "data": "Yg=="}]})
     assert "change its `name`" in caught.value.fix
 
 
 def test_env_files_are_next_to_the_compose_files(host: Host, docker: list[dict[str, Any]]) -> None:
     wanted = {**WEB, "env": {"TAG": "7", "DOCKER_HOST": "tcp://else:1"}, "beside": [{"name": "0.env", "text": "A=1"}]}
-    stack.deploy(host.context, "web", {**wanted, "base": "b1", "inherited": ["TAG"]})
+    deploy.deploy(host.context, "web", {**wanted, "base": "b1", "inherited": ["TAG"]})
     (call,) = docker
 
     assert call["beside"] == {"0.env": "A=1"}
@@ -223,7 +231,7 @@ def test_env_files_are_next_to_the_compose_files(host: Host, docker: list[dict[s
         "unix:///var/run/docker.sock",
         "/root/.docker",
     )
-    found = stack.stacks(host.engine)[0]
+    found = described(host)[0]
     assert (found["base"], found["inherited"]) == ("b1", ["TAG"])
 
 
@@ -232,22 +240,22 @@ def test_a_new_login_keeps_the_images(host: Host, docker: list[dict[str, Any]], 
     login = {"ghcr.io": {"username": "bot", "password": "s3", "fingerprint": "f1"}}
     wanted = {**WEB, "env": {"TAG": "ghcr.io/o/app:1@sha256:0"}, "logins": login}
     for _ in range(2):
-        stack.deploy(host.context, "web", wanted)
+        deploy.deploy(host.context, "web", wanted)
     assert [call["argv"][call["argv"].index("--resolve-image") + 1] for call in docker] == ["always", "changed"]
-    assert stack.stacks(host.engine)[0]["registries"] == {"ghcr.io": "f1"}
+    assert described(host)[0]["registries"] == {"ghcr.io": "f1"}
 
-    stack.deploy(host.context, "web", {**wanted, "hash": "h2", "logins": {}})
+    deploy.deploy(host.context, "web", {**wanted, "hash": "h2", "logins": {}})
     assert docker[2]["argv"][docker[2]["argv"].index("--resolve-image") + 1] == "always"
-    assert stack.stacks(host.engine)[0]["registries"] == {"ghcr.io": ""}
+    assert described(host)[0]["registries"] == {"ghcr.io": ""}
 
 
 def test_a_deployment_waits_for_the_update(host: Host, docker: list[dict[str, Any]], swarm: Swarm) -> None:
-    stack.deploy(host.context, "web", WEB)
+    deploy.deploy(host.context, "web", WEB)
     swarm.services[0]["UpdateStatus"] = {"State": "updating"}
     before = host.context.clock.now()
-    stack._await_update(host.context, "web")
+    deploy._await_update(host.context, "web", {})
     waited = host.context.clock.now() - before
-    stack._await_update(host.context, "other")
+    deploy._await_update(host.context, "other", {})
 
     assert 30 <= waited <= 32
     assert host.context.clock.now() - before == waited
@@ -258,12 +266,12 @@ def test_an_error_of_docker_s_client_has_a_fix(host: Host, monkeypatch: pytest.M
         'time="…" level=warning msg="config.external.name is deprecated"\n'
         "Since --detach=false was not specified, tasks will be created in the background.\n"
         "In a future release, --detach=false will become the default.\n"
-        "unsupported Compose file version: 1.0\n"
+        "unsupported Compose file version: 3.13\n"
     )
     monkeypatch.setattr(subprocess, "run", lambda argv, **_: subprocess.CompletedProcess(argv, 1, "", stderr))
-    with pytest.raises(AgentError, match=r"failed: unsupported Compose file version: 1\.0$") as caught:
-        stack.deploy(host.context, "web", WEB)
-    assert 'version: "3.8"' in caught.value.fix
+    with pytest.raises(AgentError, match=r"failed: unsupported Compose file version: 3\.13$") as caught:
+        deploy.deploy(host.context, "web", WEB)
+    assert "newer Docker" in caught.value.fix
 
 
 def test_a_deployment_that_takes_too_long_has_a_fix(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -274,7 +282,7 @@ def test_a_deployment_that_takes_too_long_has_a_fix(host: Host, monkeypatch: pyt
 
     monkeypatch.setattr(subprocess, "run", run)
     with pytest.raises(AgentError, match="did not end within 300 s") as caught:
-        stack.deploy(host.context, "web", WEB)
+        deploy.deploy(host.context, "web", WEB)
     assert "registries" in caught.value.fix
 
 
@@ -313,14 +321,24 @@ def task(state: str, error: str, time: str) -> dict[str, Any]:
 
 def test_the_newest_error_is_reported() -> None:
     found = [task("failed", "old", "1"), task("rejected", "No such image: x", "3"), task("preparing", "", "4")]
-    late = stack.waiting(TaskEngine(web=found), [service("web", 1, 2)])  # type: ignore[arg-type]
+    late = tasks.waiting(TaskEngine(web=found), [service("web", 1, 2)])  # type: ignore[arg-type]
 
-    assert late == [{"name": "web", "running": 1, "desired": 2, "error": "No such image: x", "ended": []}]
+    assert late == [
+        {
+            "name": "web",
+            "running": 1,
+            "desired": 2,
+            "error": "No such image: x",
+            "ended": [],
+            "rejected": True,
+            "paused": False,
+        }
+    ]
 
 
 def test_a_task_that_fits_no_node_is_an_error() -> None:
     engine = TaskEngine(a=[task("pending", "no suitable node", "1")], b=[task("pending", "", "1")])
-    late = stack.waiting(engine, [service("a", 0, 1), service("b", 0, 1)])  # type: ignore[arg-type]
+    late = tasks.waiting(engine, [service("a", 0, 1), service("b", 0, 1)])  # type: ignore[arg-type]
 
     assert [one["error"] for one in late] == ["no suitable node", ""]
 
@@ -333,7 +351,7 @@ def test_complete_services_and_jobs_are_left_out() -> None:
         {"Spec": {"Name": "old"}},
     ]
 
-    assert stack.waiting(TaskEngine(), services) == []  # type: ignore[arg-type]
+    assert tasks.waiting(TaskEngine(), services) == []  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(("last", "wanted", "ended"), [
@@ -349,7 +367,7 @@ def test_a_task_that_has_ended_for_good_is_marked(last: str, wanted: str, ended:
     updated = {**service("migrate", 0, 1), "UpdateStatus": {"State": "paused"}}
 
     for one in (service("migrate", 0, 1), updated):
-        (late,) = stack.waiting(TaskEngine(migrate=found), [one])  # type: ignore[arg-type]
+        (late,) = tasks.waiting(TaskEngine(migrate=found), [one])  # type: ignore[arg-type]
         assert (late["ended"], "ended without an error" in late["error"]) == (["n2"] * ended, ended)
 
 
@@ -359,7 +377,7 @@ def test_a_paused_update_of_a_running_service_has_not_ended() -> None:
     found = [{**task(state, "", "1"), "DesiredState": aim, "Slot": slot} for slot, (state, aim) in enumerate(states)]
     paused = {**service("web", 1, 2), "UpdateStatus": {"State": "paused", "Message": "update paused"}}
 
-    (late,) = stack.waiting(TaskEngine(web=found), [paused])  # type: ignore[arg-type]
+    (late,) = tasks.waiting(TaskEngine(web=found), [paused])  # type: ignore[arg-type]
 
     assert (late["ended"], late["error"]) == ([], "update paused")
 
@@ -387,7 +405,7 @@ def test_a_global_service_is_counted_by_nodes() -> None:
     engine = TaskEngine(all=rejected, some=between, none=[on("n3", "failed")])
     services = [service(name, 0, 0, "Global") for name in ("all", "some", "none")]
 
-    late = stack.waiting(engine, services)  # type: ignore[arg-type]
+    late = tasks.waiting(engine, services)  # type: ignore[arg-type]
 
     assert [(one["name"], one["running"], one["desired"]) for one in late] == [("all", 0, 2), ("some", 1, 2)]
     assert late[0]["error"].startswith("rejected on n")
@@ -397,7 +415,7 @@ def test_failures_under_another_placement_do_not_count() -> None:
     old = on("n1", "failed", Spec={"Placement": {"Constraints": ["node.role==manager"]}})
     engine = TaskEngine(web=[old, on("n2", "running", "running")])
 
-    assert stack.waiting(engine, [service("web", 1, 1, "Global")]) == []  # type: ignore[arg-type]
+    assert tasks.waiting(engine, [service("web", 1, 1, "Global")]) == []  # type: ignore[arg-type]
 
 
 def test_a_failed_update_is_reported() -> None:
@@ -409,6 +427,16 @@ def test_a_failed_update_is_reported() -> None:
     ]
     engine = TaskEngine(bad=[task("rejected", "No such image: x", "1")])
 
-    late = stack.waiting(engine, services)  # type: ignore[arg-type]
-    assert late == [{"name": "bad", "running": 2, "desired": 2, "error": "No such image: x", "ended": []}]
-    assert stack.waiting(TaskEngine(bad=[]), services[:1])[0]["error"] == message  # type: ignore[arg-type]
+    late = tasks.waiting(engine, services)  # type: ignore[arg-type]
+    assert late == [
+        {
+            "name": "bad",
+            "running": 2,
+            "desired": 2,
+            "error": "No such image: x",
+            "ended": [],
+            "rejected": True,
+            "paused": True,
+        }
+    ]
+    assert tasks.waiting(TaskEngine(bad=[]), services[:1])[0]["error"] == message  # type: ignore[arg-type]

@@ -250,11 +250,16 @@ class FakeSession:
         self.world.touch(f"size {pool} {size}")
         self.world.sizes[pool] = size
 
+    def describe_shrinking(self, pool: str, size: int, plan: Plan) -> list[str]:
+        return []
+
     def sizes(self) -> Mapping[str, int]:
         return {pool.name: self.world.sizes.get(pool.name, pool.size.desired) for pool in self.cluster.groups}
 
     @contextmanager
-    def locked(self, what: str, timeout: float, node: str | None = None) -> Iterator[LockInfo]:
+    def locked(
+        self, what: str, timeout: float, node: str | None = None, *, if_needed: bool = False
+    ) -> Iterator[LockInfo]:
         self.world.touch(f"lock {what.split(maxsplit=1)[0]} {timeout:.0f}")
         if self.world.held_by is not None:
             holder = self.world.held_by

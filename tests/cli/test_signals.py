@@ -131,7 +131,7 @@ def test_the_suggested_command_has_the_options_of_the_interrupted_one(
 ) -> None:
     """Except for those that confirm it in advance."""
 
-    def stop(*_: object) -> None:
+    def stop(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
 
     for name in ("locked", "lock", "managers_only", "ask_leader"):

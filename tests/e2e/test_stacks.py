@@ -57,7 +57,7 @@ import sys
 sys.path.insert(0, "/usr/local/lib/bootstrap/agent.pyz")
 from bootstrap.agent.context import open_context
 from bootstrap.agent.metadata import Metadata
-from bootstrap.agent.stack import renew_logins
+from bootstrap.agent.stacks.logins import renew_logins
 class Identity(Metadata):
     registries = ".*"
     def registry_login(self, registry):

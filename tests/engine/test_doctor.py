@@ -5,6 +5,7 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -307,3 +308,59 @@ def test_a_lost_quorum_is_one_finding() -> None:
 
 def test_unknown_states_of_units_are_a_failure() -> None:
     assert results(web={"units": {}})["agent", "prod-web-1"][0] is Outcome.FAIL
+
+
+SLOW = {"version": "", "error": "no answer within 5 s", "slow": True}
+
+
+class Node:
+    """Runs the probe on a node with one task. `lacks` are nodes whose tasks it cannot resolve."""
+
+    def __init__(self, name: str, *, slow: int = 0, lacks: Sequence[str] = (), ends: bool = False) -> None:
+        self.name, self.slow, self.lacks, self.ends = name, slow, lacks, ends
+
+    def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
+        if not (given := json.loads(argv[-1])):  # why dockerd does not start
+            return Result(0, "{}")
+        task = {"id": self.name, "name": f"web.{self.name}", "service": "web", "network": "n1", "address": "10.0.0.2"}
+        found = answer(self.name, tasks=[] if self.ends and "tasks" in given else [task], ipsec=self.name != NAMES[3])
+        self.slow -= 1
+        found["missing"] = [one for one in given.get("look_up", ()) if one["node"] in self.lacks]
+        return Result(0, json.dumps({**found, "engine": SLOW} if self.slow >= 0 else found))
+
+
+def examined(*special: Node, can_lose: int = 1) -> dict[tuple[str, str | None], Any]:
+    nodes = {name: Node(name) for name in NAMES} | {one.name: one for one in special}
+    provider = SimpleNamespace(checks=tuple, runner=lambda machine: nodes[machine.hostname])
+    status = {
+        "swarm_id": "s1", "healthy": True, "tokens": {"published_is_live": True},
+        "nodes": [{"hostname": name, "reachability": "reachable"} for name in NAMES[:3]],
+        "quorum": {"managers": 3, "can_lose": can_lose},
+    }  # fmt: skip
+    return {(one.id, one.node): one for one in examine(MADE, provider, lambda: Survey(status, MACHINES, {}))}
+
+
+def test_an_engine_that_is_slow_at_first_is_asked_again() -> None:
+    found = examined(Node(NAMES[0], slow=1), Node(NAMES[3], slow=2))
+
+    assert [found["engine", name].result for name in (NAMES[0], NAMES[3])] == [Outcome.OK, Outcome.FAIL]
+    assert found["engine", NAMES[3]].fix.startswith("if the node is busy")
+
+
+@pytest.mark.parametrize(("can_lose", "advice"), [(1, "only one manager at a time"), (0, "the quorum needs it")])
+def test_the_restart_of_a_manager_is_advised_with_care(can_lose: int, advice: str) -> None:
+    assert advice in examined(Node(NAMES[0], slow=2), can_lose=can_lose)["engine", NAMES[0]].fix
+
+
+def test_a_node_that_lacks_names_is_named_unless_their_tasks_have_ended() -> None:
+    found = examined(Node(NAMES[3], lacks=NAMES[:2]), Node(NAMES[2], lacks=NAMES[:1]), Node(NAMES[0], ends=True))
+
+    assert [name for name in NAMES if found["names", name].result is Outcome.FAIL] == [NAMES[3]]
+    assert found["names", NAMES[3]].what.endswith(f": web on {NAMES[1]}")
+    assert f"{NAMES[3]} -- systemctl restart docker" in found["names", NAMES[3]].fix
+
+
+def test_a_kernel_without_ipsec_is_named() -> None:
+    found = examined()
+
+    assert [name for name in NAMES if found["ipsec", name].result is Outcome.WARN] == [NAMES[3]]

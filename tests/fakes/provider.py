@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Self
 from bootstrap.agent import duties, guard
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.lab.records import GroupRecord
-from bootstrap.model.cluster import Cluster, Role
+from bootstrap.model.cluster import FIXED_SETTINGS, Cluster, Role, SwarmSettings
 from bootstrap.model.finding import Finding, ok
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers.base import Instance, LockInfo, SshWay
@@ -34,6 +34,12 @@ class World:
     stacks: dict[str, dict[str, Any]] = field(default_factory=dict)
     nodes: dict[str, dict[str, Any]] = field(default_factory=dict)
     options: dict[str, Any] = field(default_factory=lambda: {"autolock": False, "cert_expiry": 7776000})
+    fixed: dict[str, Any] = field(
+        default_factory=lambda: {key: getattr(SwarmSettings(), key) for key in FIXED_SETTINGS}
+    )
+    services: list[dict[str, Any]] = field(default_factory=list)  # those with ports or networks
+    volumes: dict[str, dict[str, list[str]]] = field(default_factory=dict)  # by hostname and service
+    ipsec: bool = True
     calls: list[tuple[str, ...]] = field(default_factory=list)
     blank: bool = False  # its machines have new disks: their engines are in no swarm
     quorum: bool = True
@@ -127,6 +133,8 @@ class World:
             "options": dict(self.options),
             "networks": list(self.networks.values()),
             "stacks": list(self.stacks.values()),
+            "services": self.services,
+            "fixed": self.fixed,
         }
         self.quorum = self.quorum and 2 * len(well) > len(known)
         able = self.quorum and me.role is Role.MANAGER
@@ -138,6 +146,7 @@ class World:
             "swarm": swarm if able else None,
             "published_is_live": True,
             "disk": disk,
+            "ipsec": self.ipsec,
             **({"agent": "".join(self.agents[hostname][:1])} if self.agents else {}),
         }
 
@@ -187,6 +196,8 @@ class FakeRunner:
         if verb == "configure-swarm":
             world.options = document
             return document
+        if verb == "volumes":
+            return {"volumes": {f"n-{name}": found for name, found in world.volumes.items() if f"n-{name}" in rest}}
         if verb == "backup":
             return self._back_up(rest, document)
         if verb in {"drain", "activate"}:

@@ -103,6 +103,10 @@ def test_a_file_that_docker_or_swarm_refuses_has_one_error(tmp_path: Path, text:
     assert [one for one in places(read(tmp_path, web_yml=text)) if " E" in one] == [f"web.yml:{problem}"]
 
 
+def ingress_ports(stack):
+    return {(number, protocol) for ports in stack.ports.values() for number, protocol, ingress in ports if ingress}
+
+
 def test_all_problems_are_reported_at_once_and_each_once(tmp_path: Path):
     web = "x-a: &a {tty: 1}\nservices:\n  a: {<<: *a, image: x, networks: [b], usr: c}\n  b: {<<: *a}\n"
     reading = read(tmp_path, web_yml=web)
@@ -265,7 +269,7 @@ def test_a_service_with_profiles_is_only_deployed_if_one_is_active(tmp_path: Pat
 
     assert {name for one in documents(stack) for name in one["services"]} == set(names)
     assert "profiles" not in str(stack.texts)
-    assert stack.ports == ({(9, "tcp")} if "b" in names else set())
+    assert ingress_ports(stack) == ({(9, "tcp")} if "b" in names else set())
     assert (stack.env, bool(stack.missing)) == (environ, active is None)
 
 
@@ -278,7 +282,7 @@ def test_a_stack_whose_services_are_all_inactive_is_a_warning(tmp_path: Path):
 def test_the_ports_of_a_stack_are_those_of_the_routing_mesh(tmp_path: Path):
     ports = "[80, '53:53/udp', '$P-91:70-71', {target: 1, published: '2'}, {target: 3, published: 3, mode: host}]"
 
-    assert stack_of(service(tmp_path, f"ports: {ports}", P="90")).ports == {
+    assert ingress_ports(stack_of(service(tmp_path, f"ports: {ports}", P="90"))) == {
         (53, "udp"), (90, "tcp"), (91, "tcp"), (2, "tcp"),
     }  # fmt: skip
 
@@ -289,7 +293,7 @@ def test_values_are_checked_after_all_files_are_merged(tmp_path: Path):
     reading = read(tmp_path, TWO, None, a_yml=first, b_yml=second)
 
     assert reading.problems == ()
-    assert stack_of(reading).ports == {(80, "tcp"), (90, "tcp")}
+    assert ingress_ports(stack_of(reading)) == {(80, "tcp"), (90, "tcp")}
 
 
 def test_a_port_that_docker_loses_when_it_merges_files_is_a_warning(tmp_path: Path):
@@ -297,4 +301,12 @@ def test_a_port_that_docker_loses_when_it_merges_files_is_a_warning(tmp_path: Pa
     reading = read(tmp_path, TWO, None, a_yml=first, b_yml="services: {a: {tty: true}}")
 
     assert places(reading) == ["a.yml:1:34 W065"]
-    assert stack_of(reading).ports == {(53, "udp")}
+    assert ingress_ports(stack_of(reading)) == {(53, "udp")}
+
+
+@pytest.mark.parametrize(("mode", "problems"), [("ingress", ["b.yml:1:34 E069"]), ("host", [])])
+def test_two_stacks_can_share_a_port_only_in_host_mode(tmp_path: Path, mode: str, problems: list[str]):
+    text = "services: {a: {image: x, ports: [{target: 80, published: 80, mode: %s}]}}"
+    inventory = TWO.replace("[a.yml, b.yml]", "[a.yml]}, other: {files: [b.yml]")
+
+    assert places(read(tmp_path, inventory, None, a_yml=text % "host", b_yml=text % mode)) == problems

@@ -45,8 +45,9 @@ class Calls:
     def __init__(self) -> None:
         self.calls: list[Any] = []
 
-    def call(self, *argv: str, document: Any = None, timeout: float = 0) -> None:
+    def call(self, *argv: str, document: Any = None, timeout: float = 0) -> Any:
         self.calls.append((argv, document))
+        return {"remarks": ["image x has no recorded digest"]}
 
 
 def view(deployed: Stack, **changed: Any) -> View:

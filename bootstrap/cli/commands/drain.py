@@ -8,6 +8,7 @@ from bootstrap.cli.nodes import find_node, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.errors import BootstrapError
+from bootstrap.swarm.volumes import Fate
 
 
 @verb(examples=["bootstrap drain prod.yml prod-web-1"])
@@ -27,6 +28,8 @@ def command(run: Run, words: tuple[str, ...]) -> None:
         node = find_node(session, word)
         pool = session.cluster.pool(str(node["pool"])) or session.cluster.managers
         undrain = f"`bootstrap undrain {session.cluster.file} {node['hostname']}`"
+        for line in session.describe_volumes([node], Fate.STAYS):
+            run.say(line, level="warning")
         try:
             session.drain(node["id"], pool.timeouts.drain)
         except BootstrapError as error:

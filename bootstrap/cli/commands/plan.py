@@ -9,7 +9,9 @@ import click
 from bootstrap.cli.options import file_argument, foreign_options, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
+from bootstrap.cli.stages import require_possible
 from bootstrap.errors import EXIT_DIFFERENT
+from bootstrap.swarm.refusals import OF_THE_SHELL
 
 
 @verb(examples=["bootstrap plan prod.yml", "bootstrap plan prod.yml --detailed-exitcode"])
@@ -20,10 +22,14 @@ from bootstrap.errors import EXIT_DIFFERENT
 def command(run: Run, file: Path, foreign: str | None, detailed_exitcode: bool) -> int:
     """Show what `up` would change.
 
-    A plan changes nothing. Running machines that a new template would create differently are listed as outdated.
+    A plan changes nothing. Running machines that a new template would create differently are listed as outdated. If
+    `up` would refuse a change, the command fails with the reason.
     """
     session = run.open(file, foreign)
     run.warn(file)
     plan = session.plan_up()
+    require_possible([one for one in plan.refusals if one.code not in OF_THE_SHELL])
+    for error in plan.refusals:
+        run.say(f"warning: `up` refuses this plan in this shell: {error}", level="warning")
     run.emit(plans.document(plan), lambda: plans.text(plan, every=bool(run.verbose)))
     return EXIT_DIFFERENT if detailed_exitcode and (plan or plan.outdated) else 0

@@ -40,7 +40,8 @@ def remove_member(run: Run, file: Path, word: str) -> None:
         if member.instance is not None:  # its node's ID does not exist any more when the node is removed
             run.resume_with("remove", file, member.name)
         events = remove(session, member, parallel=run.parallel)  # raises here if too few managers would remain
-        run.say(_consequence(session, member), level="info" if run.yes else "question")
+        lines = [_consequence(session, member), *session.describe_volumes([member.node] if member.node else [])]
+        run.say("\n".join(lines), level="info" if run.yes else "question")
         run.confirm("remove it?")
         with Progress(run) as progress:
             progress.follow(events, finish=True)
@@ -58,7 +59,7 @@ def _consequence(session: Session, member: Member) -> str:
         return f"{member.name}: leaves the swarm; it has no machine in this cluster"
     if member.node is None:
         return f"{member.name}: its machine {member.instance.id} is deleted; it is not in the swarm"
-    return f"{member.name}: leaves the swarm, and its machine {member.instance.id} is deleted with all its data"
+    return f"{member.name}: leaves the swarm, and its machine {member.instance.id} is deleted with its disk"
 
 
 def _document(session: Session, member: Member) -> dict[str, Any]:

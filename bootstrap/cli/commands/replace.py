@@ -40,7 +40,8 @@ def replace_member(run: Run, file: Path, word: str) -> None:
     with session.locked(f"replace {word}", run.lock_timeout, word):
         member = find_member_to_change(session, word)
         events = replace(session, member, parallel=run.parallel)  # raises here if the node cannot be replaced now
-        run.say(_consequence(session, member), level="info" if run.yes else "question")
+        lines = [_consequence(session, member), *session.describe_volumes([member.node] if member.node else [])]
+        run.say("\n".join(lines), level="info" if run.yes else "question")
         run.confirm("replace it?")
         if member.instance is not None:  # its IDs do not exist any more when it is deleted
             in_group = not session.provider.places and not member.manager  # then the group completes the replacement
@@ -59,7 +60,7 @@ def _consequence(session: Session, member: Member) -> str:
         return f"{member.name}: leaves the swarm and joins it again; its engine and other data stay"
     if member.instance is None:
         return f"{member.name}: its machine is gone; a new machine replaces it"
-    return f"{member.name}: its machine {member.instance.id} is deleted with all its data; a new machine replaces it"
+    return f"{member.name}: its machine {member.instance.id} is deleted with its disk; a new machine replaces it"
 
 
 def _document(session: Session, member: Member) -> dict[str, Any]:

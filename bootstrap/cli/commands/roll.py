@@ -27,6 +27,7 @@ from bootstrap.engine.session import Session
 from bootstrap.errors import UsageError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance
+from bootstrap.swarm.volumes import Fate
 
 
 @verb(
@@ -64,6 +65,8 @@ def command(run: Run, file: Path, *, pool: str | None, in_place: bool, reboot: b
         require_cluster(session)
         steps = plan_roll(session, pool, way)
         name_kept_engines(run, way)
+        for line in _volumes(session, steps, way):
+            run.say(line)
         run.emit(document(session, steps, [], way), describe(steps))
     else:
         roll_cluster(run, session, file, pool, way)
@@ -128,9 +131,9 @@ def renew_outdated(
     name_kept_engines(run, way)
     if not steps:
         return steps, before
-    run.say(describe(steps), level="info" if run.yes else "question")
+    run.say("\n".join([describe(steps), *_volumes(session, steps, way)]), level="info" if run.yes else "question")
     if way is NEW_MACHINES:
-        run.confirm("replace these machines? Their data is deleted", kept="no machine was replaced")
+        run.confirm("replace these machines? Their disks are deleted", kept="no machine was replaced")
     else:
         run.confirm(
             "upgrade these machines? Containers outside the swarm stop meanwhile", kept="no engine was upgraded"
@@ -138,6 +141,13 @@ def renew_outdated(
     with progress:
         progress.follow(roll(session, pool, parallel=run.parallel, way=way), finish=True)
     return steps, before
+
+
+def _volumes(session: Session, steps: Sequence[Step], way: Way) -> list[str]:
+    """What happens to the data that services have on the machines of the steps."""
+    names = {one.name for step in steps for one in step}
+    nodes = [node for node in session.nodes() if node["hostname"] in names] if names else []
+    return session.describe_volumes(nodes, Fate.DELETED if way is NEW_MACHINES else Fate.STAYS)
 
 
 def document(session: Session, steps: Sequence[Step], replaced: Sequence[dict[str, Any]], way: Way) -> dict[str, Any]:

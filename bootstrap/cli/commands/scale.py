@@ -78,6 +78,8 @@ def scale_group(run: Run, session: Session, pool: Pool, size: int, *, wait: bool
         reach("scale.sized")
         run.say(f"{pool.name}: scaling to {size}")
         plan = _plan_of_pool(session, pool.name)
+        for line in session.describe_shrinking(pool.name, size, plan):
+            run.say(line, level="warning")
         with Progress(run) as progress:
             progress.follow(session.apply(plan, parallel=run.parallel), finish=True)
         reach("scale.applied")

@@ -36,7 +36,7 @@ def up(run: Run, file: Path, foreign: str | None, *, wait: bool, roll: bool = Fa
     run.need_consent()
     run.warn(file)
     run.resume_with("up", file)
-    with session.locked("up --roll" if roll else "up", run.lock_timeout):
+    with session.locked("up --roll" if roll else "up", run.lock_timeout, if_needed=not roll):
         progress = Progress(run)
         if roll:
             from bootstrap.cli.commands import roll as rolling  # noqa: PLC0415 - not always needed

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from bootstrap.engine.health import Facts, Note, shorten_list
-from bootstrap.engine.health.swarm import late_services
+from bootstrap.engine.health.stacks import missing_ipsec, stack_notes
 from bootstrap.model.cluster import Cluster, Packages
 from bootstrap.model.engines import NEWEST, engine_of, flaws, oldest_api, split_incompatible
 from bootstrap.model.naming import is_suspended
@@ -32,7 +32,8 @@ def notes(facts: Facts) -> Iterator[Note]:
     yield from _idle(facts)
     yield from _scaled(facts)
     yield from _reserve(facts)
-    yield from _ended(facts)
+    yield from stack_notes(facts)
+    yield from missing_ipsec(facts)
     yield from incompatible_engines({node["hostname"]: node["engine"] for node in facts.nodes})
 
 
@@ -121,14 +122,6 @@ def _reserve(facts: Facts) -> Iterator[Note]:
         late = "" if one["ready"] >= one["wanted"] else "; the others are being prepared"
         message = f"pool {pool} has {one['ready']} of {one['wanted']} machines in reserve{late}"
         yield Note("reserve", None, message, facts.wait if late else "they start when the pool grows")
-
-
-def _ended(facts: Facts) -> Iterator[Note]:
-    """Services whose tasks have ended. This is right for a migration, but not for a server."""
-    for service in late_services(facts):
-        if service.get("ended"):
-            fix = f"if it should run all the time, set `condition: any` in its `restart_policy`, then run `{facts.up}`"
-            yield Note("service_ended", None, f"service {service['name']}: {service['error']}", fix)
 
 
 def scaling_rules(cluster: Cluster) -> Iterator[Note]:

@@ -1,4 +1,4 @@
-"""Checks of the swarm as a whole: its quorum, sizes, zones, tokens, networks and stacks."""
+"""Checks of the swarm as a whole: its quorum, sizes, zones and tokens."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 from bootstrap.engine.health import Facts, Problem, doing, shorten_list
 from bootstrap.model.cluster import MANAGERS, Role
 from bootstrap.providers.base import Instance
-from bootstrap.swarm.view import Silence, View
+from bootstrap.swarm.view import Silence
 
 STEPS = ("boot", "engine", "joining", "joined")
 PHASES = {
@@ -229,40 +229,3 @@ def tokens(facts: Facts) -> Iterator[Problem]:
     who, fix = facts.by_leader("publishes the current one within a minute")
     message = f"new machines cannot join, because the published join token is not the swarm's; {who}"
     yield Problem("token_stale", None, message, fix)
-
-
-def drift(facts: Facts) -> Iterator[Problem]:
-    """Networks and stacks match the inventory."""
-    for change in facts.drift.changes:
-        if change.resource.kind in {"network", "stack"}:
-            message = (
-                f"{change.resource.kind} {change.resource.name} differs from the inventory (action: {change.action})"
-            )
-            yield Problem("drift", None, message, facts.up)
-
-
-def stacks(facts: Facts) -> Iterator[Problem]:
-    """Every service of the inventory's stacks has as many tasks as it should."""
-    for service in late_services(facts):
-        if not service.get("ended"):  # `notes` mentions these
-            yield _waiting(facts, service)
-
-
-def late_services(facts: Facts) -> Iterator[Mapping[str, Any]]:
-    """The services of the inventory's stacks that lack tasks, see `waiting` in bootstrap/agent/stack.py."""
-    ours = {stack.name for stack in facts.cluster.stacks}
-    found = facts.view.stacks if isinstance(facts.view, View) else []
-    for stack in found:
-        yield from stack.get("waiting") or () if stack["name"] in ours else ()
-
-
-def _waiting(facts: Facts, service: Mapping[str, Any]) -> Problem:
-    message = f"service {service['name']} runs {service['running']} of {service['desired']} tasks"
-    look = facts.command("ssh", facts.leader, "--", "docker", "service", "ps", "--no-trunc", service["name"])
-    if not service["error"]:
-        return Problem("stack_starting", None, message, f"{facts.wait}; `{look}` lists its tasks")
-    fix = "correct the cause"
-    if "No such image" in service["error"]:
-        up = facts.command("up")
-        fix = f"if the registry requires a login, add it to `registries` in the inventory, then run `{up}`"
-    return Problem("stack_failing", None, f"{message}: {service['error']}", f"{fix}; `{look}` lists its tasks")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_network
 
 from bootstrap.inventory.compose import scalars
@@ -119,6 +119,22 @@ def _check_ports(service: Service) -> None:
         if any((port.published or -port.target, port.protocol) not in kept for port in read_ports(node)):
             what = "Docker drops this port: when it merges a service, it keeps one port for each published number"
             node.report("W065", what, "define the ports only in the last file of the service")
+
+
+def check_shared_ports(stacks: Mapping[str, Merged]) -> None:
+    """Report ports that another stack publishes too, unless both have `mode: host`."""
+    seen: dict[tuple[int, str], list[tuple[str, Port]]] = {}
+    for name, stack in stacks.items():
+        ports, reported = [port for one in stack.services for port in one.ports if port.published], set[Node]()
+        for port in ports:
+            earlier = seen.get((port.published, port.protocol), ())
+            owner = next((other for other, first in earlier if first.ingress or port.ingress), None)
+            if owner and port.node not in reported:
+                reported.add(port.node)
+                what = f"port {port.published}/{port.protocol} of stack {name} is already published by stack {owner}"
+                port.node.refuse("E069", what, "publish another port, or remove it from one of the stacks")
+        for port in ports:
+            seen.setdefault((port.published, port.protocol), []).append((name, port))
 
 
 def _check_published_ports(services: list[Service]) -> None:

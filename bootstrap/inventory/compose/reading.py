@@ -10,7 +10,7 @@ from pathlib import Path
 from bootstrap.inventory.compose.attachments import EnvFiles, Objects
 from bootstrap.inventory.compose.checks import check_stack
 from bootstrap.inventory.compose.documents import PROFILES, Document, Extensions, apply_profiles
-from bootstrap.inventory.compose.merged import Merged, merge
+from bootstrap.inventory.compose.merged import Merged, Service, merge
 from bootstrap.inventory.compose.nodes import Aborted, File, Findings, Node
 from bootstrap.inventory.compose.passwords import check_tokens, check_urls
 from bootstrap.inventory.compose.placement import check_placement
@@ -50,22 +50,48 @@ def read_stack(
     check_stack(name, merged)
     named = variables.used - OF_THE_NODE.keys()
     inherited = {one: environ[one] for one in sorted(named) if one in environ and one not in env}
-    ports = (port for service in merged.services for port in service.ports if port.ingress and port.published)
+    roots = [root.with_entry(("version",), root.changed(f"3.{findings.version}")) for root in roots]
+    replicas = _read_replicas(merged)
     stack = Stack(
         name,
         tuple(files),
         {**inherited, **env},
         inherited=frozenset(inherited),
         missing=frozenset(named - inherited.keys() - env.keys()),
-        texts=tuple(write(root.with_entry(("version",), root.changed(f"3.{findings.version}"))) for root in roots),
+        texts=tuple(write(root) for root in roots),
         derived={variable: text for text, variable in variables.derived.items()},
         beside=tuple(reader.env_files.collected),
         objects=tuple(reader.objects.collected.values()),
         extended=tuple(reader.extensions.texts),
-        ports=frozenset((port.published, port.protocol) for port in ports),
+        ports={one.name: ports for one in merged.services if (ports := _published_ports(one))},
+        replicas=replicas,
+        scalable=tuple(write(_with_variables(root, replicas)) for root in roots),
         needed=frozenset(findings.needed),
     )
     return StackReading(stack, merged, findings)
+
+
+def _published_ports(service: Service) -> tuple[tuple[int, str, bool], ...]:
+    return tuple((one.published, one.protocol, one.ingress) for one in service.ports if one.published)
+
+
+def _read_replicas(merged: Merged) -> dict[str, tuple[int, str]]:
+    """The number of replicas of each replicated service, and a variable for it."""
+    replicated = (one for one in merged.services if one.text("deploy.mode") in {"", "replicated"})
+    written = {one.name: one.text("deploy.replicas") for one in replicated}
+    return {
+        name: (int(count) if count.isdecimal() else 1, f"BOOTSTRAP_REPLICAS_{number}")
+        for number, (name, count) in enumerate(written.items())
+    }
+
+
+def _with_variables(root: Node, replicas: Mapping[str, tuple[int, str]]) -> Node:
+    """The document with variables in place of the numbers. Docker 20.10 cannot override a number with 0 in another file."""
+    services = dict(root.entries_at("services"))
+    for name in services.keys() & replicas.keys():
+        variable = replace(root.changed(""), sent=f"${{{replicas[name][1]}}}")
+        services[name] = services[name].with_entry(("deploy", "replicas"), variable)
+    return root.with_entry(("services",), root.changed(services)) if services else root
 
 
 class _Reader:

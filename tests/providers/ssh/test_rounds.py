@@ -27,7 +27,7 @@ SIZE = 5
 MANAGERS, HOSTS = ("h0000", "h0001", "h0002"), tuple(f"h{number:04}" for number in range(SIZE))
 STATE = {*(f"{host}: state" for host in HOSTS), "h0000: status"}
 LOCKED = {*(f"{host}: lock" for host in MANAGERS), *(f"{host}: state" for host in HOSTS[3:]), "h0000: status"}
-END = {"h0000: began", "h0000: done", *(f"{host}: release" for host in MANAGERS)}
+END = {f"{host}: release" for host in MANAGERS}
 
 
 class Rounds:
@@ -135,7 +135,7 @@ def count(session: Session, *rounds: set[str]) -> Rounds:
 def test_an_up_without_changes_waits_for_two_exchanges(
     session: Session, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """One takes the lock and reads everything, and one records the end and releases the lock."""
+    """One takes the lock and reads everything, and one releases the lock. Nothing is recorded."""
     rounds = count(session, LOCKED, END)
 
     up(Run(open_session=lambda *_, **__: session, yes=True), tmp_path / "scale.yml", None, wait=True)

@@ -1,0 +1,96 @@
+"""Run `docker stack deploy`, and translate what it prints."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from typing import Any
+
+from bootstrap.agent import registries
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine_api import SOCKET, classify
+from bootstrap.agent.errors import AgentError, redact
+
+_DEADLINE = 300
+# Remarks that say nothing about a stack. `restart` does have an effect, and missing digests are read from the services.
+_NOISE = re.compile(
+    r"^.*--detach=false.*$|^Ignoring unsupported options: restart$"
+    r"|^image \S+ could not be accessed on a registry to record\n(?:.+\n){0,2}versions of the image\.$",
+    re.MULTILINE,
+)
+_TOO_OLD = re.compile(r"unsupported Compose file version|Unknown mode: \S+-job")
+PASSING = "stack_conflict"  # the code of an error that another attempt may not have
+
+
+def run_client(context: Context, name: str, wanted: dict[str, Any], resolve: str) -> list[str]:
+    """Deploy the files, and return the client's remarks. Images are resolved to digests, so that all nodes run the same.
+
+    If the registry is not reachable, the client only prints a warning. The files exist in /run only while it runs.
+    """
+    import subprocess
+
+    folder = _create_folder(context.paths.run)
+    try:
+        argv = ["docker", "stack", "deploy", "--prune", "--resolve-image", resolve, "--with-registry-auth"]
+        for one in wanted.get("beside") or ():
+            _write(os.path.join(folder, one["name"]), one["text"])
+        for number, file in enumerate(wanted["files"]):
+            argv += ["-c", _write(os.path.join(folder, f"{number}.yml"), file["text"])]
+        config = registries.client_folder()
+        if wanted.get("logins"):
+            config = os.path.join(folder, "client")
+            os.mkdir(config, mode=0o700)
+            _write(os.path.join(config, "config.json"), registries.client_config(context, wanted["logins"]))
+        environment = {**wanted.get("env", {}), **_client_environment(config)}
+        done = subprocess.run(
+            [*argv, name], env=environment, capture_output=True, text=True, timeout=_DEADLINE, check=False,
+            stdin=subprocess.DEVNULL,
+        )  # fmt: skip
+    except subprocess.TimeoutExpired:
+        what = f"docker stack deploy did not end within {_DEADLINE} s"
+        fix = "check that the managers reach the registries of its images, then run the same command again"
+        raise AgentError(what, where=name, fix=fix, code="stack_failed") from None
+    except OSError as error:
+        raise AgentError(f"docker stack deploy: {type(error).__name__}", where=name, code="stack_failed") from None
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+    lines = [redact(line) for line in _NOISE.sub("", done.stderr).splitlines() if line.strip()]
+    if done.returncode:
+        raise _explain_failure(name, lines)
+    return lines
+
+
+def _create_folder(run: str) -> str:
+    """A folder for the files of this deployment. Those of killed processes are deleted: they can contain passwords."""
+    own = str(os.getpid())
+    for name in os.listdir(run) if os.path.isdir(run) else ():
+        kind, _, pid = name.partition(".")
+        if kind == "stack" and (pid == own or not os.path.exists(f"/proc/{pid}")):
+            shutil.rmtree(os.path.join(run, name), ignore_errors=True)
+    folder = os.path.join(run, f"stack.{own}")
+    os.makedirs(folder, mode=0o700)
+    return folder
+
+
+def _explain_failure(name: str, lines: list[str]) -> AgentError:
+    """The last lines of the client's output without its warnings, as an error."""
+    tail = "\n".join([line for line in lines if "level=warning" not in line][-5:])
+    fix, code = "correct the compose file", "stack_failed"
+    if classify(tail) in ("out_of_sequence", "no_quorum"):
+        fix, code = "run the same command again", PASSING
+    elif _TOO_OLD.search(tail):
+        fix = "the file uses a key that needs a newer Docker: remove it, or upgrade the managers with `bootstrap roll`"
+    return AgentError(f"docker stack deploy failed: {tail}", where=name, fix=fix, code=code)
+
+
+def _write(path: str, text: str) -> str:
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", encoding="utf-8") as target:
+        target.write(text)
+    return path
+
+
+def _client_environment(config: str) -> dict[str, str]:
+    """The environment of docker's client: this engine, and the folder with the registry logins."""
+    path = os.environ.get("PATH", "/usr/bin:/bin")
+    return {"PATH": path, "HOME": "/root", "DOCKER_CONFIG": config, "DOCKER_HOST": f"unix://{SOCKET}"}

@@ -1,0 +1,105 @@
+"""End or await what would make a deployment fail for a moment: ports that move, and networks that are being removed."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine_api import Engine, EngineError
+from bootstrap.agent.errors import log
+
+from . import record
+from .record import Service
+
+Port = tuple[int, str, bool]  # the published number, the protocol, and whether the routing mesh serves it
+Claims = Mapping[str, Sequence[Sequence[Any]]]  # the ports of services, by name
+_RELEASE = 30.0  # seconds until swarm has freed a port
+_REMOVAL = 90.0  # seconds for the containers of a removed stack to stop
+
+
+def collide(one: Sequence[Any], other: Sequence[Any]) -> bool:
+    """Whether swarm refuses these ports for two services. It allows them if both have `mode: host`."""
+    return tuple(one[:2]) == tuple(other[:2]) and bool(one[2] or other[2])
+
+
+def published_ports(endpoint: Mapping[str, Any] | None) -> list[Port]:
+    """The ports in the EndpointSpec or Endpoint of a service that have a published number."""
+    return [_port(one) for one in (endpoint or {}).get("Ports") or () if one.get("PublishedPort")]
+
+
+def _port(raw: Mapping[str, Any]) -> Port:
+    return int(raw.get("PublishedPort") or 0), str(raw.get("Protocol") or "tcp"), raw.get("PublishMode") != "host"
+
+
+def find_blocking(held: Iterable[Port], holder: str, wanted: Claims) -> list[Port]:
+    """The ports of the service `holder` that collide with those that other services want."""
+    others: dict[int, list[Sequence[Any]]] = {}
+    for port in (port for name, ports in wanted.items() if name != holder for port in ports):
+        others.setdefault(port[0], []).append(port)
+    return [port for port in held if any(collide(port, other) for other in others.get(port[0], ()))]
+
+
+def free_ports(context: Context, wanted: Claims) -> None:
+    """Take the ports that these services want away from other services of our stacks, and wait until they are free.
+
+    The command line has checked that the inventory gives each port to one service. Without this step, the order of
+    the deployments would matter, and two services could never exchange their ports.
+    """
+    end = context.clock.now() + _RELEASE
+    while wanted and context.clock.now() < end:
+        ours = record.read_all(context.engine)
+        every = context.engine.request("GET", "/services") or []
+        holders = [one for one in every if record.stack_of(one) in ours and _holds(one, wanted)]
+        if not holders:
+            return
+        for service in holders:
+            with record.locked(context, record.stack_of(service)):
+                _release(context.engine, service, wanted)
+        context.clock.sleep(0.5)
+
+
+def _holds(service: Service, wanted: Claims) -> bool:
+    """Swarm refuses a port until it has left both the spec of the service and its state."""
+    held = [*published_ports(service["Spec"].get("EndpointSpec")), *published_ports(service.get("Endpoint"))]
+    return bool(find_blocking(held, service["Spec"]["Name"], wanted))
+
+
+def _release(engine: Engine, service: Service, wanted: Claims) -> None:
+    spec, endpoint = service["Spec"], service["Spec"].get("EndpointSpec") or {}
+    lost = find_blocking(published_ports(endpoint), spec["Name"], wanted)
+    if not lost:
+        return
+    kept = {**spec, "EndpointSpec": {**endpoint, "Ports": [one for one in endpoint["Ports"] if _port(one) not in lost]}}
+    try:
+        engine.request("POST", f"/services/{service['ID']}/update", kept, version=service["Version"]["Index"])
+    except EngineError as error:
+        if error.kind not in ("out_of_sequence", "not_found"):  # else its own stack was deployed or removed meanwhile
+            raise
+    else:
+        log(f"service {spec['Name']} has released port {', '.join(str(one[0]) for one in lost)}")
+
+
+def await_old_networks(context: Context, stack: str) -> set[str]:
+    """For a stack without services, wait until its networks are unused on this node. Returns the IDs of those left.
+
+    After `docker stack rm`, the engine lists a removed network until its containers have stopped. Docker's client then
+    does not create it, and swarm refuses the services.
+    """
+    end = context.clock.now() + _REMOVAL
+    while (left := list_networks(context.engine, stack)) and context.clock.now() < end:
+        if not any(_has_tasks(context.engine, one) for one in left):
+            break
+        context.clock.sleep(0.5)
+    return left
+
+
+def list_networks(engine: Engine, stack: str) -> set[str]:
+    """The IDs of a stack's networks."""
+    return {one["Id"] for one in engine.labelled("networks", f"{record.NAMESPACE}={stack}")}
+
+
+def _has_tasks(engine: Engine, network: str) -> bool:
+    filters = {"label": [record.NAMESPACE], "network": [network]}
+    return bool(engine.request("GET", "/containers/json", filters=json.dumps(filters)))

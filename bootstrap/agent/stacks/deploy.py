@@ -1,0 +1,186 @@
+"""Deploy and remove stacks."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from bootstrap.agent import registries
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine_api import Engine, EngineError
+from bootstrap.agent.errors import AgentError, explain, log
+
+from . import client, conflicts, objects, record
+from .record import Record, Service
+from .report import find_rollbacks
+from .tasks import update_state
+
+_KINDS = ("services", "secrets", "configs", "networks")
+_UPDATE = 30  # seconds
+_PAUSES = (2.0, 5.0, 10.0)  # seconds before each further attempt
+
+
+def deploy(context: Context, name: str, wanted: dict[str, Any]) -> dict[str, Any]:
+    """Deploy {"files": [{"path", "text"}], "env", "hash"} and record it. Returns {"deployed", "remarks"}.
+
+    Optional keys: "beside" [{"name", "text"}] are env files that the files refer to; "objects": see
+    `objects.create_missing`; "logins": see `registries.client_config`; "base" and "inherited": see `report`; "ports":
+    see `conflicts.free_ports`; "replicas" and "scalable": see `_keep_replicas`.
+    """
+    engine = context.engine
+    before = _claim(engine, name)
+    conflicts.free_ports(context, wanted.get("ports") or {})
+    with record.locked(context, name):
+        services = record.read_services(engine, name)
+        former = _former_replicas(engine, before, services, wanted)
+        resolve = "changed" if _differs_only_in_logins(before, services, wanted) else "always"
+        record.write(engine, name, _begun_record(before, wanted, former))
+        placed = objects.create_missing(engine, name, wanted.get("objects") or [])
+        remarks = _run(context, name, {**wanted, "env": {**wanted.get("env", {}), **placed}}, resolve, former)
+        services = record.read_services(engine, name)
+        done = _done_record(before, wanted, former, services)
+        _write_with_rollbacks(engine, name, done, services)
+    objects.delete_unused(engine, name, placed)
+    _await_update(context, name, done)
+    return {"deployed": True, "remarks": [*remarks, *_unpinned_images(services)]}
+
+
+def _claim(engine: Engine, name: str) -> Record:
+    """The record of the last deployment; {} after creating one for a new stack. AgentError for a foreign stack."""
+    if config := record.find_config(engine, name):
+        return dict(config["Spec"]["Labels"])
+    if record.read_services(engine, name):
+        fix = "remove it, or choose another name"
+        raise AgentError("bootstrap did not deploy the stack of that name", where=name, fix=fix, code="not_ours")
+    record.create(engine, name)
+    return {}
+
+
+def _numbers(wanted: dict[str, Any]) -> dict[str, int]:
+    return {name: one["count"] for name, one in (wanted.get("replicas") or {}).items()}
+
+
+def _former_replicas(engine: Engine, before: Record, services: list[Service], wanted: dict[str, Any]) -> dict[str, int]:
+    """The `replicas` in the files from which the running version of each service was deployed, as far as known."""
+    if record.REPLICAS not in before:  # an older agent has deployed it
+        return _numbers(wanted) if before.get(record.HASH) == wanted["hash"] else {}
+    undone = {} if record.is_live(before, services) else find_rollbacks(engine, services)
+    undone.update(record.decode(before, record.ROLLED_BACK))
+    known = {name: pair[name in undone] for name, pair in record.decode(before, record.REPLICAS).items()}
+    return {name: count for name, count in known.items() if count is not None}
+
+
+def _differs_only_in_logins(before: Record, services: list[Service], wanted: dict[str, Any]) -> bool:
+    """Whether the services are already as wanted. Then they keep their images, although a tag may have moved."""
+    same = before.get(record.HASH) == wanted["hash"] and record.is_live(before, services)
+    return same and not _unpinned_images(services)
+
+
+def _begun_record(before: Record, wanted: dict[str, Any], former: dict[str, int]) -> Record:
+    """The record while the client runs. If it fails, the leader still has to renew the present logins."""
+    return {
+        record.HASH: "", record.PRINT: "", record.BASE: wanted.get("base") or "",
+        record.INHERITED: " ".join(wanted.get("inherited") or ()),
+        record.LOGINS: registries.last_login(), record.REGISTRIES: before.get(record.REGISTRIES) or "",
+        record.REPLICAS: json.dumps({name: [count, count] for name, count in former.items()}),
+    }  # fmt: skip
+
+
+def _done_record(before: Record, wanted: dict[str, Any], former: dict[str, int], services: list[Service]) -> Record:
+    used = {registry: login["fingerprint"] for registry, login in (wanted.get("logins") or {}).items()}
+    numbers = _numbers(wanted)
+    return {
+        **_begun_record(before, wanted, former),
+        record.HASH: wanted["hash"], record.PRINT: record.fingerprint(services, numbers),
+        record.REGISTRIES: json.dumps(registries.fingerprints([one["Spec"] for one in services], used)),
+        record.REPLICAS: json.dumps({name: [count, former.get(name)] for name, count in numbers.items()}),
+    }  # fmt: skip
+
+
+def _run(context: Context, name: str, wanted: dict[str, Any], resolve: str, former: dict[str, int]) -> list[str]:
+    """Run the client, and return its remarks.
+
+    It runs again only after a conflict that has passed: each attempt replaces the version to which swarm rolls back.
+    """
+    pauses = list(_PAUSES)
+    while True:
+        services = record.read_services(context.engine, name)
+        networks = set() if services else conflicts.await_old_networks(context, name)
+        try:
+            return client.run_client(context, name, _keep_replicas(wanted, former, services), resolve)
+        except AgentError as error:
+            if not pauses or not (networks or error.code == client.PASSING):
+                raise
+            context.clock.sleep(pauses.pop(0))
+            if error.code != client.PASSING and networks <= conflicts.list_networks(context.engine, name):
+                raise
+            log(f"stack {name} is deployed again: {explain(error)}")
+
+
+def _keep_replicas(wanted: dict[str, Any], former: dict[str, int], services: list[Service]) -> dict[str, Any]:
+    """The deployment in which services that others have scaled keep their number, unless it has changed in the files.
+
+    "replicas" is {service: {"count", "variable"}}, and "scalable" has the texts of the files with these variables.
+    """
+    numbers, present = _numbers(wanted), record.count_replicas(services)
+    kept = {name: present.get(name, count) if former.get(name) == count else count for name, count in numbers.items()}
+    if kept == numbers:
+        return wanted
+    variables = {wanted["replicas"][name]["variable"]: str(count) for name, count in kept.items()}
+    return {**wanted, "files": [{"text": text} for text in wanted["scalable"]], "env": {**wanted["env"], **variables}}
+
+
+def _write_with_rollbacks(engine: Engine, name: str, done: Record, services: list[Service]) -> None:
+    record.write(engine, name, {**done, record.ROLLED_BACK: json.dumps(find_rollbacks(engine, services))})
+
+
+def _await_update(context: Context, name: str, done: Record) -> None:
+    """Wait up to 30 seconds for the services' new tasks, and record the services that swarm rolls back meanwhile."""
+    end = context.clock.now() + _UPDATE
+    while True:
+        services = record.read_services(context.engine, name)
+        states = {update_state(one) for one in services}
+        if any(state.startswith("rollback") for state in states):
+            return _write_with_rollbacks(context.engine, name, done, services)
+        if "updating" not in states or context.clock.now() >= end:
+            return None
+        context.clock.sleep(1)
+
+
+def _unpinned_images(services: list[Service]) -> list[str]:
+    """A remark for each image whose digest the registry did not name."""
+    images = {one["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] for one in services}
+    return [
+        f"image {image} has no recorded digest, because the manager cannot read it from a registry; "
+        "each node looks for it on its own, and may run another version"
+        for image in sorted(images)
+        if "@sha256:" not in image
+    ]
+
+
+def remove(context: Context, name: str) -> dict[str, Any]:
+    """Remove a stack that bootstrap deployed, and its record. Returns {"removed"}."""
+    engine = context.engine
+    config = record.find_config(engine, name)
+    if config is None:
+        if record.read_services(engine, name):
+            fix = "remove it by hand"
+            raise AgentError("bootstrap did not deploy this stack", where=name, fix=fix, code="not_ours")
+        return {"removed": False}
+    for kind in _KINDS:
+        for one in engine.labelled(kind, f"{record.NAMESPACE}={name}"):
+            _delete(context, kind, one.get("ID") or one["Id"])
+    engine.delete("configs", config["ID"])
+    return {"removed": True}
+
+
+def _delete(context: Context, kind: str, key: str) -> None:
+    """Retry for a minute: networks, configs and secrets are in use until the last task has ended."""
+    end = context.clock.now() + 60
+    while True:
+        try:
+            return context.engine.delete(kind, key)
+        except EngineError:
+            if context.clock.now() >= end:
+                raise
+        context.clock.sleep(1)

@@ -1,0 +1,95 @@
+"""The configs and secrets that a stack reads from files. They are created through the Engine API.
+
+Swarm cannot change their content. So new content gets a new name, the services are updated to it, and the old object is
+removed once no service can be rolled back to it.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from bootstrap.agent.engine_api import Engine, EngineError
+from bootstrap.agent.errors import AgentError
+
+from .record import NAMESPACE, read_services
+
+_FILE = "bootstrap.file"  # label of a config or secret that was created from a file: its key in the compose file
+_REFERENCES = {"configs": ("Configs", "ConfigID"), "secrets": ("Secrets", "SecretID")}
+
+
+def create_missing(engine: Engine, stack: str, wanted: list[dict[str, Any]]) -> dict[str, str]:
+    """Create the objects that are missing. Returns {variable: name in the swarm}: STACK_KEY, STACK_KEY-2, and so on.
+
+    `wanted` are {"kind", "key", "variable", "name" or None, "labels", "template" or None, "data" (base64)}.
+    """
+    return {one["variable"]: _create_object(engine, stack, one) for one in wanted}
+
+
+def _create_object(engine: Engine, stack: str, wanted: dict[str, Any]) -> str:
+    there = {one["Spec"]["Name"]: one for one in engine.request("GET", f"/{wanted['kind']}") or []}
+    fixed = wanted.get("name")
+    first = fixed or f"{stack}_{wanted['key']}"
+    name, number = first, 1
+    while name in there:
+        if _has_content(engine, stack, wanted, there[name]):
+            return name
+        if fixed:
+            fix = (
+                "change its `name` in the compose file, or remove it: bootstrap then chooses a new name for new content"
+            )
+            what = f"{wanted['kind'][:-1]} {name} exists with other content, and swarm cannot change it"
+            raise AgentError(what, where=stack, fix=fix, code="object_differs")
+        number += 1
+        name = f"{first}-{number}"
+    engine.request("POST", f"/{wanted['kind']}/create", _build_spec(stack, name, wanted))
+    return name
+
+
+def _has_content(engine: Engine, stack: str, wanted: dict[str, Any], found: dict[str, Any]) -> bool:
+    """Whether the object has this content. The engine knows: it refuses an update with other content."""
+    if ((found["Spec"].get("Templating") or {}).get("Name") or None) != (wanted.get("template") or None):
+        return False
+    spec, path = _build_spec(stack, found["Spec"]["Name"], wanted), f"/{wanted['kind']}/{found['ID']}/update"
+    if found["Spec"]["Labels"].get(NAMESPACE) != stack:  # it belongs to another stack and keeps its labels
+        spec["Labels"] = found["Spec"]["Labels"]
+    try:
+        engine.request("POST", path, spec, version=found["Version"]["Index"])
+    except EngineError as error:
+        if "only updates to Labels are allowed" in error.what:
+            return False
+        raise
+    return True
+
+
+def _build_spec(stack: str, name: str, wanted: dict[str, Any]) -> dict[str, Any]:
+    labels = {**(wanted.get("labels") or {}), NAMESPACE: stack, _FILE: wanted["key"]}
+    template = {"Templating": {"Name": wanted["template"]}} if wanted.get("template") else {}
+    return {"Name": name, "Labels": labels, "Data": wanted["data"], **template}
+
+
+def delete_unused(engine: Engine, stack: str, placed: dict[str, str]) -> None:
+    """Remove objects of the stack that neither its services nor their previous specs use."""
+    services = read_services(engine, stack)
+    for kind in _REFERENCES:
+        used = {
+            key for service in services for spec in ("Spec", "PreviousSpec") for key in _find_used(service, spec, kind)
+        }
+        for one in engine.labelled(kind, f"{NAMESPACE}={stack}"):
+            spec = one["Spec"]
+            if _FILE in spec["Labels"] and one["ID"] not in used and spec["Name"] not in placed.values():
+                _discard(engine, kind, one["ID"])
+
+
+def _find_used(service: dict[str, Any], spec: str, kind: str) -> set[str]:
+    container = ((service.get(spec) or {}).get("TaskTemplate") or {}).get("ContainerSpec") or {}
+    listed, key = _REFERENCES[kind]
+    return {one[key] for one in container.get(listed) or ()}
+
+
+def _discard(engine: Engine, kind: str, key: str) -> None:
+    """Delete an object. If it is still in use, the next deployment deletes it."""
+    try:
+        engine.delete(kind, key)
+    except EngineError as error:
+        if error.status != 400:
+            raise

@@ -1,0 +1,108 @@
+"""The record of a stack that bootstrap has deployed: the labels of a swarm config."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from contextlib import AbstractContextManager
+from typing import Any
+
+from bootstrap.agent.context import Context, machine_lock
+from bootstrap.agent.engine_api import Engine, encode
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.this_node import digest
+
+NAMESPACE = "com.docker.stack.namespace"  # Docker's label with the name of an object's stack
+STACK, HASH, PRINT = "bootstrap.stack", "bootstrap.hash", "bootstrap.fingerprint"
+BASE, INHERITED = "bootstrap.base", "bootstrap.inherited"
+LOGINS, REGISTRIES = "bootstrap.logins", "bootstrap.registries"  # the last `docker login`, and those of the inventory
+REPLICAS = "bootstrap.replicas"  # JSON {service: [number in the files, number in the files of the deployment before]}
+ROLLED_BACK = "bootstrap.rolled-back"  # JSON {service: error}, since swarm forgets a rollback when a service is scaled
+Record = Mapping[str, str]
+Service = dict[str, Any]  # as the engine describes it
+
+
+def locked(context: Context, stack: str) -> AbstractContextManager[None]:
+    """Hold this machine's lock for changes of a stack's services."""
+    return machine_lock(context, f"deploy-{digest(stack.encode())[:16]}")
+
+
+def read_all(engine: Engine) -> dict[str, Record]:
+    """The records by the name of their stack."""
+    return {one["Spec"]["Labels"][STACK]: one["Spec"]["Labels"] for one in engine.labelled("configs", STACK)}
+
+
+def find_config(engine: Engine, stack: str) -> dict[str, Any] | None:
+    """The config with the record of a stack, or None."""
+    return next(iter(engine.labelled("configs", f"{STACK}={stack}")), None)
+
+
+def create(engine: Engine, stack: str) -> None:
+    """Create a record without a hash, so that an aborted deployment is recognized as ours and as unfinished."""
+    body = {"Name": _record_name(stack), "Labels": {STACK: stack, HASH: "", PRINT: ""}, "Data": encode(stack)}
+    engine.request("POST", "/configs/create", body)
+
+
+def write(engine: Engine, stack: str, record: Record) -> None:
+    """Replace the record of a stack."""
+    config = find_config(engine, stack)
+    if config is None:
+        fix = "run the same command again"
+        raise AgentError("the record of the stack is missing", where=stack, fix=fix, code="stack_record")
+    spec = {**config["Spec"], "Labels": {STACK: stack, **record}}
+    engine.request("POST", f"/configs/{config['ID']}/update", spec, version=config["Version"]["Index"])
+
+
+def _record_name(stack: str) -> str:
+    """A name that swarm accepts for a config: at most 64 characters, with a letter or digit at the end."""
+    name = f"{STACK}.{stack}"
+    return name if len(name) <= 64 and name[-1].isalnum() else f"{STACK}.{digest(stack.encode())[:32]}"
+
+
+def decode(record: Record, label: str) -> dict[str, Any]:
+    """The map in a label with JSON; empty if the record does not have it."""
+    return dict(json.loads(record.get(label) or "{}"))
+
+
+def read_services(engine: Engine, stack: str) -> list[Service]:
+    """The services of a stack."""
+    return engine.labelled("services", f"{NAMESPACE}={stack}")
+
+
+def stack_of(service: Service) -> str:
+    """The name of a service's stack; "" if it has none."""
+    return str((service["Spec"].get("Labels") or {}).get(NAMESPACE) or "")
+
+
+def count_replicas(services: list[Service]) -> dict[str, int]:
+    """The present `replicas` of the replicated services, by name."""
+    modes = {one["Spec"]["Name"]: (one["Spec"].get("Mode") or {}).get("Replicated") or {} for one in services}
+    return {name: int(mode["Replicas"]) for name, mode in modes.items() if "Replicas" in mode}
+
+
+def deployed_replicas(record: Record) -> dict[str, int]:
+    """The `replicas` in the files of the last deployment, by service."""
+    return {name: numbers[0] for name, numbers in decode(record, REPLICAS).items()}
+
+
+def fingerprint(services: list[Service], replicas: Mapping[str, int]) -> str:
+    """A hash of the services as if they had these `replicas`. It ignores `service update --force` too."""
+    specs = json.loads(json.dumps(sorted((one["Spec"] for one in services), key=lambda spec: spec["Name"])))
+    for spec in specs:
+        (spec.get("TaskTemplate") or {}).pop("ForceUpdate", None)
+        if spec["Name"] in replicas and "Replicated" in (spec.get("Mode") or {}):
+            spec["Mode"]["Replicated"] = {"Replicas": replicas[spec["Name"]]}
+    return digest(json.dumps(specs, sort_keys=True).encode())[:16]
+
+
+def is_live(record: Record, services: list[Service]) -> bool:
+    """Whether the services are as they were deployed, except for their `replicas`."""
+    return not decode(record, ROLLED_BACK) and record.get(PRINT) == fingerprint(services, deployed_replicas(record))
+
+
+def add_missing_replicas(engine: Engine) -> None:
+    """Complete the records of older agents. If a stack is unchanged, its services have the numbers of its files."""
+    for stack, record in read_all(engine).items():
+        if REPLICAS not in record and is_live(record, services := read_services(engine, stack)):
+            numbers = {name: [count, count] for name, count in count_replicas(services).items()}
+            write(engine, stack, {**record, REPLICAS: json.dumps(numbers)})

@@ -1,0 +1,71 @@
+"""Describe the stacks of the swarm for `status` and `plan`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from bootstrap.agent import registries
+from bootstrap.agent.engine_api import Engine
+
+from . import record as records
+from .record import Record, Service
+from .tasks import error_of, find_newest_failure, read_tasks, update_state, waiting
+
+BY_HAND = ""  # in place of the error of a service that a person has rolled back
+
+
+def describe_stacks(engine: Engine, services: list[Service]) -> list[dict[str, Any]]:
+    """All stacks. `services` are those of the swarm, with their ServiceStatus. Each result has "name", and:
+
+    - "ours": bootstrap has deployed it. "hash" is None if its last deployment did not finish.
+    - "live": the services are as bootstrap deployed them, except for their replicas. If tasks are rejected, it is false
+      after a new registry login, because another deployment may then succeed.
+    - "waiting": see `tasks.waiting`. "updating" has the names of services whose tasks swarm is replacing.
+    - "rolled_back": see `find_rollbacks`. "scaled" is {service: [replicas in the files, present replicas]}.
+    - "inherited": the variables from the command line's environment. "base" is the hash without them.
+    - "registries": see `registries.fingerprints`.
+    """
+    known = records.read_all(engine)
+    members: dict[str, list[Service]] = {name: [] for name in known}
+    for service in services:
+        members.setdefault(records.stack_of(service), []).append(service)
+    return [_describe_stack(engine, name, known.get(name) or {}, members[name]) for name in sorted(members) if name]
+
+
+def _describe_stack(engine: Engine, name: str, record: Record, services: list[Service]) -> dict[str, Any]:
+    late, unchanged = waiting(engine, services) if record else [], records.is_live(record, services)
+    stale_login = any(one["rejected"] for one in late) and record.get(records.LOGINS) not in (
+        None,
+        registries.last_login(),
+    )
+    rollbacks = {} if unchanged or not record.get(records.HASH) else find_rollbacks(engine, services)
+    specs, deployed = [one["Spec"] for one in services], records.deployed_replicas(record)
+    counts = records.count_replicas(services)
+    return {
+        "name": name, "ours": bool(record), "hash": record.get(records.HASH) or None,
+        "live": unchanged and not stale_login, "waiting": late,
+        "updating": sorted(one["Spec"]["Name"] for one in services if update_state(one) == "updating"),
+        "rolled_back": {**rollbacks, **records.decode(record, records.ROLLED_BACK)},
+        "scaled": {key: [deployed[key], count] for key, count in counts.items() if deployed.get(key, count) != count},
+        "base": record.get(records.BASE) or None, "inherited": (record.get(records.INHERITED) or "").split(),
+        "registries": registries.fingerprints(specs, records.decode(record, records.REGISTRIES)),
+    }  # fmt: skip
+
+
+def find_rollbacks(engine: Engine, services: list[Service]) -> dict[str, str]:
+    """The services whose last update was rolled back, each with the error of its task, or with BY_HAND.
+
+    Swarm keeps the newer version as the previous one only if a person has asked for the rollback.
+    """
+    return {
+        one["Spec"]["Name"]: BY_HAND if one.get("PreviousSpec") else _find_cause(engine, one)
+        for one in services
+        if update_state(one).startswith("rollback")
+    }
+
+
+def _find_cause(engine: Engine, service: Service) -> str:
+    """The error of a task that the update has created. Swarm also rolls back if such a task only ends too soon."""
+    begun = str(service["UpdateStatus"].get("StartedAt") or "")[:19]
+    new = [one for one in read_tasks(engine, service["Spec"]["Name"]) if str(one.get("CreatedAt") or "")[:19] >= begun]
+    return error_of(find_newest_failure(new)) or "a new task ended soon after its start"

@@ -1,0 +1,175 @@
+"""Find services that do not run as wanted, and the errors of their tasks."""
+
+from __future__ import annotations
+
+import json
+from datetime import datetime
+from typing import Any
+
+from bootstrap.agent.engine_api import Engine, EngineError
+from bootstrap.agent.errors import redact
+
+from .record import Service
+
+Task = dict[str, Any]  # as the engine describes it
+WANTED = ("ready", "running")
+UPDATING = ("updating", "rollback_started")
+_PAUSED = ("paused", "rollback_paused")
+_BAD = ("failed", "rejected", "orphaned")
+_ENDED = "its task has ended without an error, and its restart policy does not start it again"
+_LONGEST = 200  # characters of an error
+_SOON = 600  # seconds within which a second failure in the same place shows that the service is the cause
+
+
+def waiting(engine: Engine, services: list[Service]) -> list[dict[str, Any]]:
+    """The services with too few running tasks or a paused update, except for jobs, whose tasks end.
+
+    `services` come from the engine with their ServiceStatus. Each result has "name", "running", "desired", and:
+
+    - "error": "" as long as swarm only starts tasks, or replaces one that was lost.
+    - "rejected": the task with this error could not be prepared. Most often, its image could not be pulled.
+    - "paused": swarm has stopped an update, and only a person can continue it.
+    - "ended": the nodes of tasks that have ended without an error and are not started again, if all missing tasks
+      have. This is intended for a migration, but not for a server that was stopped together with its engine.
+    """
+    lasting = (one for one in services if not any(mode.endswith("Job") for mode in one["Spec"].get("Mode") or {}))
+    return [late for service in lasting if (late := _describe_late(engine, service))]
+
+
+def _describe_late(engine: Engine, service: Service) -> dict[str, Any] | None:
+    name, counts, ended = service["Spec"]["Name"], service.get("ServiceStatus") or {}, list[str]()
+    running, desired = int(counts.get("RunningTasks") or 0), int(counts.get("DesiredTasks") or 0)
+    is_global, paused = "Global" in (service["Spec"].get("Mode") or {}), update_state(service) in _PAUSED
+    found = read_tasks(engine, name) if is_global or running < desired or paused else []
+    if is_global:
+        running, desired = _count_nodes(engine, service, found)
+    elif running + len(complete := _find_complete(found)) >= desired and not (paused and running):
+        ended = complete  # swarm also pauses an update if a new task ends soon
+    if running >= desired and not paused:
+        return None
+    failed = find_newest_failure(found if paused else _find_lasting(found))
+    stopped = str(service["UpdateStatus"].get("Message") or "its update failed") if paused else ""
+    return {
+        "name": name, "running": running, "desired": desired, "ended": ended,
+        "error": _ENDED if ended else error_of(failed) or stopped,
+        "rejected": not ended and _state(failed) == "rejected",
+        "paused": paused and _restart_condition(service["Spec"].get("TaskTemplate")) == "any",  # else it may yet end
+    }  # fmt: skip
+
+
+def update_state(service: Service) -> str:
+    """The state of a service's last update, such as `rollback_completed`; "" if none has begun."""
+    return str((service.get("UpdateStatus") or {}).get("State") or "")
+
+
+def _state(task: Task) -> str:
+    return str((task.get("Status") or {}).get("State") or "")
+
+
+def _time(task: Task) -> str:
+    return str((task.get("Status") or {}).get("Timestamp") or "")
+
+
+def _restart_condition(template: dict[str, Any] | None) -> str:
+    return str(((template or {}).get("RestartPolicy") or {}).get("Condition") or "any")
+
+
+def _oldest_first(tasks: list[Task]) -> list[Task]:
+    return sorted(tasks, key=lambda one: str(one.get("CreatedAt") or ""))
+
+
+def _find_lasting(tasks: list[Task]) -> list[Task]:
+    """The tasks whose errors a restart does not end. If a node dies, its tasks fail once, and their successors run."""
+    places: dict[Any, list[Task]] = {}
+    for task in _oldest_first(tasks):
+        places.setdefault(task.get("Slot") or task.get("NodeID"), []).append(task)
+    lasting = []
+    for found in (one for one in places.values() if _state(one[-1]) != "running"):
+        ended = [one for one in found if _state(one) in (*_BAD, "complete", "shutdown")]
+        lasting += [one for one in found[-1:] if _state(one) == "pending"]
+        lasting += ended[-1:] if ended and _fails_again(ended) else []
+    return lasting
+
+
+def _fails_again(ended: list[Task]) -> bool:
+    """Whether the last of the tasks that have ended in one place shows a fault of the service."""
+    last = ended[-1]
+    if _state(last) != "failed":
+        return _state(last) == "rejected"
+    if _restart_condition(last.get("Spec")) == "none":
+        return True
+    return len(ended) > 1 and _state(ended[-2]) in _BAD and _seconds_between(ended[-2], last) < _SOON
+
+
+def _seconds_between(first: Task, second: Task) -> float:
+    try:
+        begin, end = (datetime.fromisoformat(_time(one)[:19]) for one in (first, second))
+    except ValueError:
+        return 0.0
+    return (end - begin).total_seconds()
+
+
+def find_newest_failure(tasks: list[Task]) -> Task:
+    """The newest task that failed or that no node can run; {} if there is none."""
+    failed = (one for one in tasks if _state(one) in _BAD or (_state(one) == "pending" and one["Status"].get("Err")))
+    return max(failed, key=_time, default={})
+
+
+def error_of(task: Task) -> str:
+    """The error of a task in one short line, without secrets."""
+    status = task.get("Status") or {}
+    return redact(" ".join(str(status.get("Err") or status.get("Message") or _state(task)).split()))[:_LONGEST]
+
+
+def _find_complete(tasks: list[Task]) -> list[str]:
+    """The nodes of a replicated service's tasks that have ended without an error, and have no successor.
+
+    Swarm creates the successor in the same step in which it wants the old task to be shut down.
+    """
+    newest = {task.get("Slot"): task for task in _oldest_first(tasks)}
+    return [
+        str(one.get("NodeID"))
+        for one in newest.values()
+        if (_state(one), one.get("DesiredState")) == ("complete", "shutdown")
+    ]
+
+
+def read_tasks(engine: Engine, service: str) -> list[dict[str, Any]]:
+    """The tasks of a service, also those that have ended; [] if the engine does not answer."""
+    try:
+        return engine.request("GET", "/tasks", filters=json.dumps({"service": [service]})) or []
+    except EngineError:
+        return []
+
+
+def _count_nodes(engine: Engine, service: Service, tasks: list[Task]) -> tuple[int, int]:
+    """How many nodes run a task of a global service, and how many should.
+
+    Between a failed task and the next one, swarm wants no task on a node. So its own numbers are equal even if every
+    task fails. Here, a node whose newest task failed counts as one that should run a task.
+    """
+    newest: dict[str, dict[str, Any]] = {}
+    for task in _oldest_first(tasks):
+        newest[str(task.get("NodeID") or "")] = task
+    wanted = {node: task for node, task in newest.items() if task.get("DesiredState") in WANTED}
+    running = [task for task in wanted.values() if _state(task) == "running"]
+    placement = (service["Spec"].get("TaskTemplate") or {}).get("Placement")
+    failed = {
+        node
+        for node, task in newest.items()
+        if node not in wanted and _state(task) in _BAD and (task.get("Spec") or {}).get("Placement") == placement
+    }
+    return len(running), len(wanted) + (len(failed & _find_active_nodes(engine)) if failed else 0)
+
+
+def _find_active_nodes(engine: Engine) -> set[str]:
+    """The nodes that accept tasks: on others, a failed task is not replaced."""
+    try:
+        nodes = engine.nodes()
+    except EngineError:
+        return set()
+    return {
+        one["ID"]
+        for one in nodes
+        if one["Spec"].get("Availability") == "active" and (one.get("Status") or {}).get("State") == "ready"
+    }

@@ -1,0 +1,41 @@
+"""Which nodes lose their tasks by a plan, and the notes about the data on them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from bootstrap.engine.health import Note
+from bootstrap.model.cluster import Availability, Cluster
+from bootstrap.model.resource import Plan
+from bootstrap.swarm.node import Node
+from bootstrap.swarm.view import View
+from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
+
+
+def volume_notes(
+    cluster: Cluster, view: View, nodes: Sequence[Mapping[str, Any]], plan: Plan, sizes: Mapping[str, int] | None = None
+) -> Iterator[Note]:
+    """A note for each of these nodes of a status that loses its tasks and has data. `sizes` replace those of pools."""
+    for fate, emptied in _find_emptied(cluster, nodes, plan, sizes or {}).items():
+        for name, sentence in describe_volumes(view, emptied, fate):
+            yield Note("volumes", name, sentence, "copy the data first if the services need it")
+
+
+def _find_emptied(
+    cluster: Cluster, nodes: Sequence[Mapping[str, Any]], plan: Plan, sizes: Mapping[str, int]
+) -> dict[Fate, list[Mapping[str, Any]]]:
+    """The nodes by the fate of their data. A cloud's group chooses by itself which machines it deletes."""
+    removed = {one.resource.id for one in plan.changes if isinstance(one.resource, Node)}
+    staying = Counter(node["pool"] for node in nodes if node["id"] not in removed and node["instance"])
+    found: dict[Fate, list[Mapping[str, Any]]] = {}
+    for node in nodes:
+        pool = cluster.pool(node["pool"] or "")
+        if node["id"] in removed or (pool is None and node["instance"]):
+            found.setdefault(fate_of_leaving(cluster), []).append(node)
+        elif pool and node["role"] == "worker" and staying[pool.name] > sizes.get(pool.name, pool.size.maximum):
+            found.setdefault(Fate.AT_RISK, []).append(node)
+        elif pool and pool.availability is Availability.DRAIN and node["availability"] != "drain":
+            found.setdefault(Fate.STAYS, []).append(node)
+    return found

@@ -1,0 +1,321 @@
+"""Deployments into a swarm that others change too: scaled services, rollbacks, ports that move, removed stacks."""
+
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+from ruamel.yaml import YAML
+
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.stacks import deploy, record, report, tasks, volumes
+from bootstrap.inventory.compose.reading import read_stack
+from bootstrap.swarm.stack import deployment
+from tests.agent.fakes import formed_cluster
+
+NO_DIGEST = (
+    "image {0} could not be accessed on a registry to record\nits digest. Each node will access {0} independently,\n"
+    "possibly leading to different nodes running different\nversions of the image.\n\n"
+)
+
+
+class Docker:
+    """Docker's client and the services of a swarm. An update to the image `bad` is rolled back if the test says so."""
+
+    def __init__(self, cluster, monkeypatch):
+        self.host, self.swarm = cluster.leader, cluster.world.swarms[cluster.control["swarm_id"]]
+        self.clock, self.runs, self.errors, self.remarks = cluster.clock, 0, [], ""
+        self.old_network = ""  # the ID of a removed network that the engine still lists
+        self.containers = []
+        self._request = self.host.engine.request
+        monkeypatch.setattr(subprocess, "run", self._run)
+        monkeypatch.setattr(self.host.engine, "request", self._answer)
+
+    def deploy(self, text, name="app"):
+        stack = read_stack(name, [("a.yml", f"services: {text}")], {}, {}, Path("/nonexistent")).stack
+        return deploy.deploy(self.host.context, name, json.loads(json.dumps(deployment(stack))))
+
+    def report(self, name="app"):
+        return next(one for one in report.describe_stacks(self.host.engine, self.swarm.services) if one["name"] == name)
+
+    def service(self, name):
+        return next((one for one in self.swarm.services if one["Spec"]["Name"] == name), None)
+
+    def replicas(self):
+        return record.count_replicas(self.swarm.services)
+
+    def scale(self, name, count):
+        self.update({**self.service(name)["Spec"], "Mode": {"Replicated": {"Replicas": count}}})
+
+    def update(self, spec):
+        found = self.service(spec["Name"])
+        if found is None:
+            self.swarm.services.append({"ID": spec["Name"], "Version": {"Index": 1}, "Spec": spec})
+        else:
+            found.update(PreviousSpec=found["Spec"], Spec=spec, UpdateStatus=None)
+
+    def roll_back(self, name, error=None):
+        """Without an error, as `docker service rollback` does."""
+        found = self.service(name)
+        found["Spec"], found["PreviousSpec"] = found["PreviousSpec"], None if error else found["Spec"]
+        found["UpdateStatus"] = {"State": "rollback_completed", "StartedAt": "2026-01-01T10:00:00.5Z"}
+        for time, text in (("2026-01-01T09:00:00Z", "an old error"), ("2026-01-01T10:00:00.25Z", error)):
+            self.swarm.tasks.append({"CreatedAt": time, "Status": {"State": "failed", "Err": text, "Timestamp": time}})
+
+    def _answer(self, method, path, body=None, **query):
+        if path == "/containers/json":
+            return self.containers
+        if method == "POST" and path.startswith("/services/"):
+            return self.update(body)
+        return self._request(method, path, body, **query)
+
+    def _run(self, argv, env, **_):
+        self.runs += 1
+        text = re.sub(r"\$\{(\w+)\}", lambda found: env[found[1]], Path(argv[argv.index("-c") + 1]).read_text())
+        if self.old_network in self.swarm.networks:
+            self.errors.append("failed to create service app_web: network app_default not found")
+        for name, service in YAML(typ="safe").load(text)["services"].items() if not self.errors else ():
+            self._deploy_service(argv[-1], f"{argv[-1]}_{name}", service)
+        return subprocess.CompletedProcess(
+            argv, bool(self.errors), "", self.errors.pop() if self.errors else self.remarks
+        )
+
+    def _deploy_service(self, stack, name, service):
+        ports = [{"PublishedPort": int(one.partition(":")[0]), "Protocol": "tcp"} for one in service.get("ports", ())]
+        others = (one["Spec"] for one in self.swarm.services if one["Spec"]["Name"] != name)
+        if any(port in spec["EndpointSpec"]["Ports"] for spec in others for port in ports):
+            self.errors.append("port is already in use")
+            return
+        self.update({
+            "Name": name, "Labels": {record.NAMESPACE: stack}, "EndpointSpec": {"Ports": ports},
+            "Mode": {"Replicated": {"Replicas": int(service.get("deploy", {}).get("replicas", 1))}},
+            "TaskTemplate": {"ContainerSpec": {"Image": service["image"]}},
+        })  # fmt: skip
+        if service["image"] == "bad":
+            self.roll_back(name, "task: non-zero exit (3)")
+
+
+@pytest.fixture
+def docker(tmp_path, monkeypatch):
+    return Docker(formed_cluster(tmp_path, managers=1, seconds=20), monkeypatch)
+
+
+def web(image, replicas=2):
+    return f"{{web: {{image: '{image}', deploy: {{replicas: {replicas}}}}}, job: {{image: job}}}}"
+
+
+@pytest.mark.parametrize("count", [0, 5])
+def test_a_scaled_service_keeps_its_number_until_the_file_has_another(docker, count):
+    docker.deploy(web("a"))
+    docker.scale("app_web", count)
+    docker.scale("app_job", count)
+    assert (docker.report()["live"], docker.report()["scaled"]) == (
+        True,
+        {"app_web": [2, count], "app_job": [1, count]},
+    )
+
+    docker.deploy(web("b"))
+    assert (docker.replicas(), docker.report()["live"]) == ({"app_web": count, "app_job": count}, True)
+
+    docker.deploy(web("b", 3))
+    assert (docker.replicas(), docker.report()["scaled"]) == ({"app_web": 3, "app_job": count}, {"app_job": [1, count]})
+
+
+@pytest.mark.parametrize("failure", ["rollback", "error"])
+def test_a_new_number_is_set_after_its_first_deployment_has_failed(docker, failure):
+    docker.deploy(web("a"))
+    docker.scale("app_job", 7)
+    if failure == "error":
+        docker.errors.append("no")
+        with pytest.raises(AgentError):
+            docker.deploy(web("b", 3))
+    else:
+        docker.deploy(web("bad", 3))
+
+    docker.deploy(web("c", 3))
+
+    assert docker.replicas() == {"app_web": 3, "app_job": 7}
+
+
+def as_of_an_older_agent(docker):
+    labels = record.read_all(docker.host.engine)["app"]
+    kept = {key: value for key, value in labels.items() if key not in (record.REPLICAS, record.ROLLED_BACK)}
+    record.write(docker.host.engine, "app", kept)
+
+
+def test_the_record_of_an_older_agent_is_completed(docker):
+    docker.deploy(web("a"))
+    as_of_an_older_agent(docker)
+    assert docker.report()["live"]
+
+    record.add_missing_replicas(docker.host.engine)
+    docker.scale("app_web", 5)
+
+    assert (docker.report()["live"], docker.report()["scaled"]) == (True, {"app_web": [2, 5]})
+
+
+def test_a_service_that_was_scaled_under_an_older_agent_keeps_its_number(docker):
+    docker.deploy(web("a"))
+    as_of_an_older_agent(docker)
+    docker.scale("app_web", 5)
+    record.add_missing_replicas(docker.host.engine)
+
+    docker.deploy(web("a"))
+
+    assert (docker.report()["live"], docker.report()["scaled"]) == (True, {"app_web": [2, 5]})
+
+
+def test_a_rollback_is_known_until_the_next_deployment(docker):
+    """Even if it has happened before the services were read, and after swarm has forgotten it."""
+    docker.deploy(web("a"))
+    docker.deploy(web("bad"))
+    docker.scale("app_web", 4)
+    assert (docker.report()["live"], docker.report()["rolled_back"]) == (False, {"app_web": "task: non-zero exit (3)"})
+
+    docker.deploy(web("a"))
+    assert (docker.report()["live"], docker.report()["rolled_back"]) == (True, {})
+
+
+@pytest.mark.parametrize("error", ["unhealthy container", None])
+def test_a_later_rollback_is_found(docker, error):
+    docker.deploy(web("a"))
+    docker.deploy(web("b"))
+
+    docker.roll_back("app_web", error)
+
+    assert docker.report()["rolled_back"] == {"app_web": error or report.BY_HAND}
+
+
+def test_the_rollback_of_a_change_by_hand_is_no_problem(docker):
+    docker.deploy(web("a"))
+    docker.update({**docker.service("app_web")["Spec"], "TaskTemplate": {"ContainerSpec": {"Image": "other"}}})
+
+    docker.roll_back("app_web", "task: non-zero exit (1)")
+
+    assert (docker.report()["live"], docker.report()["rolled_back"]) == (True, {})
+
+
+def ports_of(docker):
+    specs = (one["Spec"] for one in docker.swarm.services)
+    return {spec["Name"]: [port["PublishedPort"] for port in spec["EndpointSpec"]["Ports"]] for spec in specs}
+
+
+def test_two_stacks_exchange_their_ports(docker):
+    docker.deploy("{web: {image: a, ports: ['80:80', '90:90']}}", "a")
+    docker.deploy("{web: {image: a, ports: ['81:80']}}", "b")
+
+    docker.deploy("{web: {image: a, ports: ['80:80']}}", "b")
+    assert ports_of(docker) == {"a_web": [90], "b_web": [80]}
+    docker.deploy("{web: {image: a, ports: ['81:80', '90:90']}}", "a")
+
+    assert (ports_of(docker), docker.runs) == ({"a_web": [81, 90], "b_web": [80]}, 4)
+    assert [docker.report(name)["live"] for name in "ab"] == [True, True]
+
+
+def test_a_port_moves_within_a_stack(docker):
+    docker.deploy("{new: {image: a}, old: {image: a, ports: ['80:80']}}")
+    docker.deploy("{new: {image: a, ports: ['80:80']}, old: {image: a}}")
+
+    assert ports_of(docker) == {"app_new": [80], "app_old": []}
+
+
+def test_a_foreign_service_keeps_its_port(docker):
+    ports = {"Ports": [{"PublishedPort": 80, "Protocol": "tcp"}]}
+    docker.update({"Name": "theirs_web", "Labels": {record.NAMESPACE: "theirs"}, "EndpointSpec": ports})
+
+    with pytest.raises(AgentError, match="already in use"):
+        docker.deploy("{web: {image: a, ports: ['80:80']}}")
+
+    assert (ports_of(docker), docker.runs) == ({"theirs_web": [80]}, 1)
+
+
+@pytest.mark.parametrize(("stopped", "removed", "runs"), [(20, 20, 1), (20, 21, 2)])
+def test_a_removed_stack_waits_for_its_old_network(docker, stopped, removed, runs):
+    docker.swarm.networks["old"] = {"Id": "old", "Labels": {record.NAMESPACE: "app"}}
+    docker.old_network, docker.containers, begun = "old", [{"Id": "stopping"}], docker.clock.now()
+
+    def remove():
+        if docker.clock.now() >= begun + stopped:
+            docker.containers = []
+        if docker.clock.now() >= begun + removed:
+            docker.swarm.networks.clear()
+
+    docker.clock.meanwhile = remove
+    docker.deploy(web("a"))
+
+    assert (docker.report()["live"], docker.runs) == (True, runs)
+
+
+def test_only_a_passing_conflict_is_retried(docker):
+    docker.swarm.networks["own"] = {"Id": "own", "Labels": {record.NAMESPACE: "app"}}
+    docker.errors.append("invalid mount config")
+    with pytest.raises(AgentError, match="invalid mount"):
+        docker.deploy(web("a"))
+    assert docker.runs == 1
+
+    docker.errors += ["rpc error: code = Unknown desc = update out of sequence"] * 5
+    with pytest.raises(AgentError, match="out of sequence") as caught:
+        docker.deploy(web("a"))
+    assert (docker.runs, caught.value.fix) == (5, "run the same command again")
+    assert docker.deploy(web("a"))["deployed"]
+
+
+def test_the_remarks_of_the_client_are_returned(docker):
+    docker.remarks = (
+        "Ignoring unsupported options: restart\n\n"
+        "Since --detach=false was not specified, tasks will be created in the background.\n"
+        f"{NO_DIGEST.format('job:latest')}a remark of a later version\n"
+    )
+
+    remarks = docker.deploy(web(f"a@sha256:{'0' * 64}"))["remarks"]
+
+    assert [one.partition(",")[0] for one in remarks] == [
+        "a remark of a later version",
+        "image job has no recorded digest",
+    ]
+
+
+def task(state, minute, error="", slot=1, **more):
+    time = f"2026-01-01T10:{minute:02}:00.5Z"
+    return {"Slot": slot, "CreatedAt": time, "Status": {"State": state, "Err": error, "Timestamp": time}, **more}
+
+
+LOST, CRASH = "task: non-zero exit (255)", "task: non-zero exit (1)"
+DENIED = "unauthorized: authentication required"  # since 29.7.0 in place of "No such image"
+
+
+@pytest.mark.parametrize(("found", "error"), [
+    ([task("failed", 1, LOST), task("preparing", 2)], ""),
+    ([task("failed", 1, LOST), task("failed", 40, LOST), task("ready", 41)], ""),
+    ([task("failed", 1, CRASH), task("failed", 2, CRASH), task("running", 3), task("assigned", 4, slot=2)], ""),
+    ([task("failed", 1, CRASH), task("failed", 2, CRASH), task("shutdown", 3), task("assigned", 4)], ""),
+    ([task("orphaned", 1), task("assigned", 2)], ""),
+    ([task("failed", 1, CRASH), task("failed", 2, CRASH), task("ready", 3)], CRASH),
+    ([task("failed", 1, CRASH, Spec={"RestartPolicy": {"Condition": "none"}})], CRASH),
+    ([task("rejected", 1, DENIED), task("ready", 2)], DENIED),
+])  # fmt: skip
+def test_only_errors_that_a_restart_does_not_end_are_reported(docker, found, error):
+    docker.swarm.tasks += found
+    service = {"Spec": {"Name": "web"}, "ServiceStatus": {"RunningTasks": 0, "DesiredTasks": 2}}
+
+    (late,) = tasks.waiting(docker.host.engine, [service])
+
+    assert (late["error"], late["rejected"]) == (error, error == DENIED)
+
+
+def test_volumes_and_data_folders_of_a_node_are_found(docker):
+    def volume(name, **driver):
+        return {"Type": "volume", "Source": name, "VolumeOptions": {"DriverConfig": driver}}
+
+    mounts = [
+        volume("data"), volume("disk", Name="local", Options={"type": "ext4"}), {"Type": "bind", "Source": "/srv/db"},
+        volume(""), volume("nfs", Options={"type": "nfs"}), volume("ebs", Name="rexray"), {"Type": "tmpfs"},
+        {"Type": "bind", "Source": "/var/run/docker.sock"}, {"Type": "bind", "Source": "/srv/conf", "ReadOnly": True},
+    ]  # fmt: skip
+    docker.update({"Name": "db"})
+    for node, service in (("n1", "db"), ("n2", "db"), ("n1", "removed")):
+        spec = {"ContainerSpec": {"Mounts": mounts}}
+        docker.swarm.tasks.append({"NodeID": node, "ServiceID": service, "DesiredState": "shutdown", "Spec": spec})
+
+    assert volumes.find_volumes(docker.host.engine, ["n1", "n3"]) == {"n1": {"db": ["/srv/db", "data", "disk"]}}
