@@ -2,6 +2,7 @@
 
 import json
 import time
+from itertools import product
 
 import pytest
 
@@ -181,14 +182,16 @@ def test_doctor_finds_a_node_that_lacks_names(face):
         return {one["node"]: one["result"] for one in checks if one["id"] == "names"}
 
     eventually("both nodes resolve names", lambda: names() == {MANAGER: "ok", WORKER: "ok"})
-    rules = "table inet cut { chain in { type filter hook input priority 0; meta l4proto {tcp, udp} th dport 7946 drop; }; }"
-    for node in (MANAGER, WORKER):
-        face.ssh(node, "nft", rules)
+
+    def firewall(verb):
+        for node, protocol in product((MANAGER, WORKER), ("tcp", "udp")):
+            face.ssh(node, "iptables", verb, "INPUT", "-p", protocol, "--dport", "7946", "-j", "DROP")
+
+    firewall("--insert")
     try:
         eventually("the names are lost", lambda: "fail" in names().values(), 300)
     finally:
-        for node in (MANAGER, WORKER):
-            face.ssh(node, "nft", "delete table inet cut")
+        firewall("--delete")
 
 
 def test_data_on_a_node_is_named(face):
