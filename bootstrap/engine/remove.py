@@ -15,7 +15,7 @@ from bootstrap.model.cluster import MANAGERS
 from bootstrap.model.naming import LABEL_HOLD
 from bootstrap.model.resource import Action, Change, Plan
 from bootstrap.providers.base import Instance
-from bootstrap.swarm.node import single_node
+from bootstrap.swarm.node import read_timer, single_node
 
 
 @dataclass(frozen=True)
@@ -52,6 +52,19 @@ class Member:
 def leads(session: Session, node: Node | None) -> bool:
     """Whether the node is the swarm's leader now. It can be elected at any time."""
     return node is not None and any(one["id"] == node["id"] and one["leader"] for one in session.ask().nodes)
+
+
+def describe_removal(session: Session, member: Member) -> list[str]:
+    """What a person should know before the member leaves: the data on it, and how long a failed manager takes."""
+    if member.node is None:
+        return []
+    lines = session.describe_volumes([member.node])
+    if member.manager and member.instance is not None and not member.works:
+        dead = read_timer(session.control(), "dead")
+        lines.append(
+            f"{member.name}: it does not respond, so this waits until it has failed for {dead:g} s (`upkeep.dead`)"
+        )
+    return lines
 
 
 def remove(session: Session, member: Member, *, parallel: int) -> Iterator[Event]:

@@ -32,7 +32,6 @@ class Node(Resource):
     host: str = field(default="", compare=False, kw_only=True)  # hostname of its machine, if known
     drain: int = field(compare=False, repr=False, kw_only=True)  # seconds
     margin: float = field(compare=False, repr=False, kw_only=True)  # seconds that the agent may need after the drain
-    failed_for: float = field(default=0.0, compare=False, repr=False, kw_only=True)  # seconds until it counts as dead
     agent: Agent = field(compare=False, repr=False, kw_only=True)
     say: Callable[[str], None] = field(compare=False, repr=False, kw_only=True)
     depends: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)
@@ -61,11 +60,6 @@ class Node(Resource):
                 where=self.host,
                 fix="repair the other managers, see `bootstrap status`; then run the same command again",
                 code="guard",
-            )
-        if self.failed_for:
-            self.say(
-                f"{self.name}: it does not respond, and can be removed once it has failed for {self.failed_for:g} s "
-                "(`upkeep.dead`); waiting for that"
             )
         arguments = ("remove", self.id, "--timeout", str(self.drain))
         answer = self.agent.call(*arguments, timeout=self.drain + self.margin)
@@ -146,7 +140,6 @@ def leaving_nodes(
             host=machine.host.name,
             drain=(cluster.pool(pool) or cluster.managers).timeouts.drain,
             margin=_margin(view),
-            failed_for=_time_to_die(view, node, machine.instance),
             agent=view.agent,
             say=say,
             depends=(machine.host.key, *machine.host.after, *behind, *chain),
@@ -169,19 +162,15 @@ def single_node(cluster: Cluster, view: View, node: Mapping[str, Any], say: Call
     return Node(node["hostname"] or node["id"], node["role"], id=node["id"], pool="", **settings)
 
 
-def _timer(view: View, name: str) -> float:
-    return timer(dict(view.document.get("control") or {}), name)
+def read_timer(control: Mapping[str, Any] | None, name: str) -> float:
+    """Return the seconds of one of the agent's timers, such as `dead`."""
+    return timer(dict(control or {}), name)
 
 
 def _margin(view: View) -> float:
     """Return the waiting times of the agent's guard: the managers must be stable, and one that is not must be dead."""
-    return DEMOTION + _timer(view, "settle") + 2 * _timer(view, "stable") + _timer(view, "dead")
-
-
-def _time_to_die(view: View, node: Mapping[str, Any], machine: Instance | None) -> float:
-    """Return for how long a manager that does not respond must have failed before it is removed; 0 for other nodes."""
-    silent = node["reachability"] == "unreachable" or (machine is not None and machine.state == "stopped")
-    return _timer(view, "dead") if node["role"] == "manager" and silent else 0.0
+    settle, stable, dead = (read_timer(view.document.get("control"), name) for name in ("settle", "stable", "dead"))
+    return DEMOTION + settle + 2 * stable + dead
 
 
 def is_manager(host: Resource) -> bool:

@@ -11,7 +11,7 @@ from bootstrap.cli.nodes import find_member_to_change, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
-from bootstrap.engine.remove import Member, remove
+from bootstrap.engine.remove import Member, describe_removal, remove
 from bootstrap.engine.session import Session
 
 
@@ -40,7 +40,7 @@ def remove_member(run: Run, file: Path, word: str) -> None:
         if member.instance is not None:  # its node's ID does not exist any more when the node is removed
             run.resume_with("remove", file, member.name)
         events = remove(session, member, parallel=run.parallel)  # raises here if too few managers would remain
-        lines = [_consequence(session, member), *session.describe_volumes([member.node] if member.node else [])]
+        lines = [_consequence(session, member), *describe_removal(session, member)]
         run.say("\n".join(lines), level="info" if run.yes else "question")
         run.confirm("remove it?")
         with Progress(run) as progress:

@@ -11,7 +11,7 @@ from bootstrap.cli.nodes import find_member_to_change, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
-from bootstrap.engine.remove import Member
+from bootstrap.engine.remove import Member, describe_removal
 from bootstrap.engine.replace import replace
 from bootstrap.engine.roll import keep_availability
 from bootstrap.engine.session import Session
@@ -40,7 +40,7 @@ def replace_member(run: Run, file: Path, word: str) -> None:
     with session.locked(f"replace {word}", run.lock_timeout, word):
         member = find_member_to_change(session, word)
         events = replace(session, member, parallel=run.parallel)  # raises here if the node cannot be replaced now
-        lines = [_consequence(session, member), *session.describe_volumes([member.node] if member.node else [])]
+        lines = [_consequence(session, member), *describe_removal(session, member)]
         run.say("\n".join(lines), level="info" if run.yes else "question")
         run.confirm("replace it?")
         if member.instance is not None:  # its IDs do not exist any more when it is deleted

@@ -13,7 +13,7 @@ from bootstrap.model.cluster import Network, Size, Stack, SwarmSettings
 from bootstrap.swarm.refusals import find_refusals
 from bootstrap.swarm.view import Silence
 from tests.cli.conftest import document
-from tests.engine.formed import after, formed
+from tests.engine.formed import after, change, formed
 from tests.fakes.provider import FakeProvider
 from tests.fakes.world import Thing
 
@@ -207,6 +207,16 @@ def test_commands_name_the_services_with_data_on_a_node(cluster, monkeypatch, wo
 
     assert f"prod-web-3: service app_db (app_data) has data on this node; this data {fate}" in output
     assert "app_mail" not in output
+
+
+@pytest.mark.parametrize("verb", ["remove", "replace"])
+def test_the_wait_for_a_manager_that_is_off_is_announced(cluster, verb):
+    """Also before the swarm has noticed the failure."""
+    change(cluster.world, "prod-managers-c-1", state="stopped")
+
+    assert (
+        "waits until it has failed for 300 s (`upkeep.dead`)" in cluster.run(verb, "prod-managers-c-1", "--yes").stderr
+    )
 
 
 def test_a_drain_works_if_the_volumes_cannot_be_read(cluster):
