@@ -24,6 +24,7 @@ from pathlib import Path
 from bootstrap.agent import control as rules
 from bootstrap.agent.store.directory import DirectoryStore
 from bootstrap.lab import paths
+from bootstrap.lab.records import HostRecord
 from tests.chaos import oracle, results
 from tests.chaos.cluster import Chaos, chaos
 from tests.chaos.election import CLAIM, PUBLISH, Candidates, candidates, reached_steps, set_checkpoints
@@ -42,7 +43,8 @@ LEASE = 240.0  # seconds; longer than the lease of a dead agent is valid
 TIMES = 100  # more often than a process reaches a checkpoint
 OTHER = "desired: 1, docker: {daemon: {log-driver: local}}}"
 KILL, POWER = "kill", "power"
-COUNT = 3
+COUNT, ROUNDS = 3, 12
+FIRST_ROUNDS = 5.0  # seconds for the leader's first rounds
 BOUND = 240.0  # seconds until healthy
 BY_HAND = {"demote": "demotion of", "remove": "removal of"}  # intended changes of healthy nodes
 LOST = ("join.take_over", "join.taken_over")  # reached only if the holder of the claim is lost
@@ -217,21 +219,31 @@ def _undisturbed(agents: Candidates) -> list[str]:
     """Return the checkpoints of a round without faults."""
     agents.restart()
     agents.settle()
-    time.sleep(5)  # for the leader's first rounds
+    time.sleep(FIRST_ROUNDS)
     assert agents.problems() == []
     return list(dict.fromkeys(step for one in agents.hosts for step in reached_steps(one)))
 
 
+def _form_until(agents: Candidates, step: str, mode: str) -> HostRecord:
+    """Form new swarms until a host reaches the checkpoint, and return it. The leader often fills a seat before its host."""
+    for _ in range(ROUNDS):
+        agents.restart(step, mode=mode)
+        agents.chaos.until(f"a host at {step}, or a swarm", lambda: agents.at(step) or agents.members(), BOUND)
+        if not agents.at(step):
+            time.sleep(FIRST_ROUNDS)
+        if found := agents.at(step):
+            return found[0]
+    raise AssertionError(f"no host has reached {step} in {ROUNDS} rounds")
+
+
 def _killed(agents: Candidates, step: str) -> Failures:
-    agents.restart(step, mode=KILL)
-    agents.wait_at(step, 1)
+    _form_until(agents, step, KILL)
     agents.settle()
     return agents.problems(lost=tuple(agents.chaos.managers()))
 
 
 def _without_power(agents: Candidates, step: str) -> Failures:
-    agents.restart(step)
-    first = agents.wait_at(step, 1)[0]
+    first = _form_until(agents, step, "hold")
     agents.release_others(first)
     agents.chaos.kill(first.hostname)
     agents.chaos.start(first.hostname)
