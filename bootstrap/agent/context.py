@@ -114,7 +114,8 @@ def open_store(config: Mapping[str, Any], engine: Any = None) -> Store:
 
         return ObjectStore(NodeDoors(Aws(config["region"]), config["cluster"], config["keys"]), config["cluster"])
     if config.get("kind") == "gcp":
-        from .gcp.doors import GcpDoors, Google
+        from .gcp.doors import GcpDoors
+        from .gcp.fetch import Google
         from .store.objects import ObjectStore
 
         return ObjectStore(GcpDoors(Google(), config), config["cluster"])
@@ -140,7 +141,7 @@ def open_metadata(config: Mapping[str, Any], store: Store | None = None) -> Meta
 
         return AwsMetadata(Aws(config["region"]))
     if config.get("kind") == "gcp":
-        from .gcp.doors import Google
+        from .gcp.fetch import Google
         from .gcp.metadata import GcpMetadata
 
         return GcpMetadata(Google(), config["project"], store=store, bucket=config["bucket"])

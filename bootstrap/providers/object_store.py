@@ -92,7 +92,7 @@ class ObjectControl(Control):
         """Delete the cluster's folder, but not the lock. If backups stay, so do the audit trail and the object."""
         folder = f"{self.name}/"
         kept = () if self.purge or not has_backups(self.bucket, self.name) else (f"{folder}backup/", f"{folder}audit/")
-        self.bucket.delete_all(folder, but=(f"{folder}lock/", f"{folder}control/", *kept))
+        self.bucket.delete_all(folder, but=(f"{folder}lock/", f"{folder}control/cluster.json", *kept))
         if kept:
             control.change(self.store, self.name, lambda now: {**now, "phase": DESTROYED, ENDED: True})
         else:
@@ -207,16 +207,14 @@ def list_events(store: ParallelStore, cluster: str, since: str) -> list[dict[str
         return store.events(since)
 
 
-def upload_agent(doors: Doors, cluster: str) -> str:
-    """Upload this program's agent, if it is missing, and return its SHA-256. User-data is too small for the agent.
+def upload_agent(doors: Doors, cluster: str, key_of: Callable[[str, str], str]) -> None:
+    """Upload this program's agent, if it is missing. `key_of` returns its key for the cluster and its SHA-256.
 
     Older agents are kept, since machines of an older template fetch theirs. A newer agent is therefore no change in a
     plan.
     """
     data = agent_zipapp()
-    digest = hashlib.sha256(data).hexdigest()
-    key = f"{cluster}/agent/{digest}.pyz"
+    key = key_of(cluster, hashlib.sha256(data).hexdigest())
     with translate_store_errors(cluster, "the agent"):
         if not doors.keys(key):
             doors.put(key, data, absent=True)
-    return digest

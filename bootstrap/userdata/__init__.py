@@ -1,21 +1,13 @@
 """Renders the shell script that configures a machine at its first boot."""
 
-from bootstrap.userdata.render import (
-    Delivery,
-    NodeTarget,
-    aws_target,
-    render,
-    render_upgrade,
-    settings_hash,
-)
+from bootstrap.userdata.render import Download, NodeTarget, render, render_upgrade, settings_hash
 from bootstrap.userdata.script import agent_settings, agent_units, check_size, sent, sizes, template_hash
 
 __all__ = [
-    "Delivery",
+    "Download",
     "NodeTarget",
     "agent_settings",
     "agent_units",
-    "aws_target",
     "check_size",
     "render",
     "render_upgrade",

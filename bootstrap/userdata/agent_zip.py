@@ -14,6 +14,8 @@ from bootstrap import __version__
 _AGENT = Path(__file__).resolve().parent.parent / "agent"
 _DOCSTRING = re.compile(r'((?<=:\n) +|\A)"""(?:[^"\\]|\\.|"(?!""))*"""\n(?=\n*\1\S)')  # if more code follows
 _COMMENT = re.compile(r"^ *# .*$|  # [^'\"\n]*$", re.MULTILINE)  # after code without quotes, as it may be in a string
+_WEB = "web.py"  # the part of the fetching program that all clouds share
+_JOINED = re.compile(r"^from (?:__future__|bootstrap\.\S+) import .*$", re.MULTILINE)  # what that part already has
 _EPOCH = (1980, 1, 1, 0, 0, 0)  # the earliest time that a zip file supports
 _STUB = '"""The agent\'s part of the package."""\n'
 _MAIN = """import sys
@@ -80,10 +82,16 @@ def release_number(version: str) -> int:
     return (major * 1000 + minor) * 1000 + patch
 
 
-def fetching_program() -> str:
-    """The source of the program that downloads the agent on a new machine."""
-    source = _without_comments((_AGENT / "aws" / "fetch.py").read_text("utf-8"))  # user-data on AWS has only 16 KiB
-    return f"# bootstrap/agent/aws/fetch.py of swarm-bootstrap\n{source}"
+@cache
+def fetching_program(folder: str) -> str:
+    """The source of the program that downloads the agent on a new machine. `folder` is the cloud's folder in the agent.
+
+    It has no comments and no empty lines, since clouds limit the size of a boot script.
+    """
+    names = (_WEB, f"{folder}/fetch.py")
+    shared, own = (_without_comments((_AGENT / name).read_text("utf-8")) for name in names)
+    lines = (line for line in (shared + _JOINED.sub("", own)).splitlines() if line)
+    return "\n".join([f"# {' and '.join(names)} in bootstrap/agent of swarm-bootstrap", *lines, ""])
 
 
 def _without_comments(text: str) -> str:

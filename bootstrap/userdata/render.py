@@ -11,14 +11,13 @@ import json
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from enum import StrEnum
 from functools import cache
-from typing import Any, Protocol, cast
+from typing import Any
 from urllib.parse import quote
 
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Hook, Hooks, OperatingSystem, Pool, Proxy, Role
-from bootstrap.model.naming import aws_key, fit
+from bootstrap.model.naming import fit
 from bootstrap.userdata.template import Shell, render_template
 
 DOCKER_REPOSITORY = "https://download.docker.com"
@@ -37,23 +36,22 @@ _SYSCTL = re.compile(r"[a-z0-9][A-Za-z0-9._/-]*")
 _URL_SAFE = ":/?#[]@!$&'()*+,;=%"  # by RFC 3986; other characters are percent-encoded
 
 
-class Delivery(StrEnum):
-    """How a machine gets the agent."""
+@dataclass(frozen=True)
+class Download:
+    """How a machine downloads the agent from the cluster's bucket, with its own identity."""
 
-    CARRIED = "carried"  # the script contains it
-    FETCHED = "fetched"  # the script downloads it from the cluster's bucket, with the machine's own credentials
+    folder: str  # in bootstrap/agent; the boot script has its `fetch.py`
+    place: str  # the argument with which that program finds the bucket
+    steps: Mapping[str, str] = field(default_factory=dict)  # definitions of shell functions to run afterwards, by name
 
 
 @dataclass(frozen=True)
 class NodeTarget:
-    """The provider's settings for its nodes: the store and the metadata service, in the format of agent.json.
-
-    With `Delivery.FETCHED`, the store must have a `region`.
-    """
+    """The provider's settings for its nodes: the store and the metadata service, in the format of agent.json."""
 
     store: Mapping[str, Any]
     metadata: Mapping[str, Any]
-    delivery: Delivery = Delivery.CARRIED
+    download: Download | None = None  # None: the script contains the agent
     sysctl: Mapping[str, str] = field(default_factory=dict)  # for the provider's images; the inventory has priority
     mtu: int | None = None  # of the network between the nodes; default: that of each node's interface
 
@@ -82,9 +80,8 @@ def render(
         "place": f' "cluster": "{cluster.name}",\n "pool": "{pool.name}",',  # these lines of it
         "manager": pool.role is Role.MANAGER,
         "invited": node.store.get("kind") == "swarm",
-        "delivery": str(node.delivery),
+        "download": node.download and _fetching(cluster, node.download),
         **_agent(agent),
-        **(_fetching(cluster, node) if node.delivery is Delivery.FETCHED else {}),
     }
     return render_template("node.sh.j2", context)
 
@@ -161,29 +158,16 @@ def _agent(zipapp: bytes | None) -> Mapping[str, Any]:
     return {"agent_sha256": hashlib.sha256(zipapp).hexdigest(), "agent_base64": agent}
 
 
-def _fetching(cluster: Cluster, node: NodeTarget) -> dict[str, Any]:
-    """The program that downloads the agent, and its arguments."""
+def _fetching(cluster: Cluster, download: Download) -> dict[str, Any]:
+    """The program that downloads the agent, its arguments, and the steps after it."""
     from bootstrap.userdata.agent_zip import fetching_program  # noqa: PLC0415 - not always needed
 
-    return {"cluster": cluster.name, "region": node.store["region"], "program": fetching_program()}
-
-
-class Settings(Protocol):
-    """The required part of the inventory's block `aws`."""
-
-    region: str
-    kms_key: str | None
-
-
-def aws_target(cluster: Cluster) -> NodeTarget:
-    """The settings for the nodes of a cluster, without its account, uid and bucket. So `render` needs no credentials.
-
-    `keys` contains the KMS key for the secrets of each role.
-    """
-    settings = cast("Settings", cluster.settings)
-    place = {"kind": "aws", "cluster": cluster.name, "region": settings.region}
-    keys = {str(role): settings.kms_key or aws_key(cluster.name, str(role)) for role in Role}
-    return NodeTarget(store={**place, "keys": keys}, metadata=place, delivery=Delivery.FETCHED)
+    return {
+        "program": fetching_program(download.folder),
+        "cluster": cluster.name,
+        "place": download.place,
+        "steps": {name: Shell(text) for name, text in download.steps.items()},
+    }
 
 
 def as_json(value: Mapping[str, Any]) -> str:

@@ -43,15 +43,26 @@ _UNIT = re.compile(r"^  put 0644 (/\S+) <<'END_OF_UNIT'\n(.*?)^END_OF_UNIT$", re
 # They all follow the units, where no text from a user is.
 _CORRECTION = re.compile(r"^ *# correction: .*?^ *# end of correction\n\n?", re.MULTILINE | re.DOTALL)
 
+# The lines that download the agent, if no step of the provider follows, and the comment at the end of such a script.
+# Running machines have hashes of scripts that carried the agent, so the hash gets the lines of those.
+_DOWNLOAD = re.compile(r"^  fetching_program\n.*\n.*\n(  chmod (?s:.*)\n)# This program fetches .*\n\Z", re.MULTILINE)
+_CARRIED = r"""  carried_agent >"$root$zipapp.new"
+  [ "$(checksum_of "$zipapp.new")" = "$(carried_hash)" ] || die "the agent in this script is damaged"
+\1# The agent: a Python zipapp in base64, and its hash. Its source is the folder bootstrap/agent of swarm-bootstrap.
+"""
+
 
 def template_hash(script: str) -> str:
     """64 hex digits that change if new machines would be configured differently.
 
     They do not depend on what `up` changes on running machines or in the swarm: the agent with its units, the engine's
-    settings, autolock and the lifetime of certificates. Nor do they depend on lines that are marked as a correction.
+    settings, autolock and the lifetime of certificates. Nor do they depend on lines that are marked as a correction, or on whether
+    the script carries or downloads the agent.
     """
-    start, units, rest = _AGENT.sub("", script, count=1).rpartition("\nplace_agent_units() {\n")
-    plain = start + units + _CORRECTION.sub("", rest)
+    plain = _AGENT.sub("", script, count=1)
+    for function, pattern, other in (("add_agent", _DOWNLOAD, _CARRIED), ("place_agent_units", _CORRECTION, "")):
+        start, head, rest = plain.rpartition(f"\n{function}() {{\n")  # hooks are before it, and can look like it
+        plain = start + head + pattern.sub(other, rest)
     for pattern in (_UNITS, *_CHANGEABLE):
         for found in [*pattern.finditer(plain)][-1:]:  # no text from a user follows the last match
             plain = plain[: found.start()] + plain[found.end() :]

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent.aws.fetch import Answer, Ask
-from bootstrap.agent.gcp import doors
-from bootstrap.agent.gcp.doors import Google
+from bootstrap.agent.gcp import fetch
+from bootstrap.agent.gcp.fetch import Google
 from bootstrap.agent.gcp.metadata import GcpMetadata, mark_of
 from bootstrap.agent.metadata import Machine
+from bootstrap.agent.web import Answer, Ask
 from tests.gcp.project import FakeGcp
 from tests.gcp.timeline import Clock
 
@@ -57,7 +57,7 @@ class GcpGroup:
     def __init__(self, now: Callable[[], float], boot: float, first: str, patched: pytest.MonkeyPatch) -> None:
         self.gcp, self.known = FakeGcp(clock=OneClock(now)), dict[str, str]()
         self.gcp.resources.pace = self.gcp.instances.boots = 0.0
-        patched.setattr(doors, "exchange", self._exchange)
+        patched.setattr(fetch, "exchange", self._exchange)
         self.leader = GcpMetadata(Manager(), "demo-project", "state")
         self._create_group()
         (self.known[first],) = self.gcp.machines()

@@ -6,11 +6,11 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from bootstrap.agent.aws.fetch import Answer, Ask
-from bootstrap.agent.gcp import doors, metadata
-from bootstrap.agent.gcp.doors import Google
+from bootstrap.agent.gcp import fetch, metadata
+from bootstrap.agent.gcp.fetch import Google
 from bootstrap.agent.gcp.metadata import GcpMetadata, silent_scopes
 from bootstrap.agent.metadata import MetadataUnavailable
+from bootstrap.agent.web import Answer, Ask
 from tests.agent.fakes import MemoryStore
 
 
@@ -63,7 +63,7 @@ def test_only_zones_of_the_own_region_matter() -> None:
 def test_there_is_no_login_without_the_consent_of_the_inventory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every node that runs the service gets the login, so it is never that of this machine."""
     answer = Answer(200, b'{"access_token": "ya29.x", "expires_in": 3599}', {})
-    monkeypatch.setattr(doors, "exchange", lambda *_: answer)
+    monkeypatch.setattr(fetch, "exchange", lambda *_: answer)
 
     for store in (None, MemoryStore()):
         with pytest.raises(MetadataUnavailable, match="names no registry"):
@@ -85,7 +85,7 @@ def test_workers_get_the_managers_token_only_in_older_clusters(
             return Answer(status, b'{"accessToken": "workers"}', {})
         return Answer(200, b'{"access_token": "managers", "expires_in": 3599}', {})
 
-    monkeypatch.setattr(doors, "exchange", exchange)
+    monkeypatch.setattr(fetch, "exchange", exchange)
     store = MemoryStore()
     store.swap({"registry_account": "w@corp.iam", "registry_fallback": fallback}, store.read()[1])
     machine = GcpMetadata(Google(), "demo-project", store=store)

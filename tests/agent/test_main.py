@@ -20,7 +20,9 @@ from bootstrap.agent.engine_api import EngineError
 from bootstrap.agent.errors import AgentError, Refused
 from bootstrap.agent.reconcile import Reconciler
 from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
+from bootstrap.userdata.script import LIMIT
 from tests.agent.fakes import Cluster, formed_cluster
+from tests.userdata.cases import full, script
 
 
 @pytest.fixture
@@ -212,9 +214,9 @@ def test_python_39_can_run_it(path: Path) -> None:
     assert not [node for node in ast.walk(tree) if type(node).__name__ in ("Match", "TryStar")]
 
 
-def test_the_zipapp_is_small() -> None:
-    """In base64 it takes at most 200 of GCP's 256 KiB of user-data; on AWS it is fetched."""
-    assert len(agent_zipapp()) < 150 * 1024
+def test_the_zipapp_fits_where_it_is_sent() -> None:
+    """On `ssh` and `local`, the boot script has it in base64, and half of the script's limit is left for hooks."""
+    assert len(script("ssh", full("manager", "docker-ce"), agent=agent_zipapp())) < LIMIT // 2
 
 
 def test_the_packed_sources_only_lack_docstrings() -> None:

@@ -17,11 +17,14 @@ from bootstrap.lab import host, paths, records
 from bootstrap.model.cluster import Cluster, Stack
 from bootstrap.model.engines import engine_of
 from bootstrap.providers import object_lock
+from bootstrap.providers.aws.context import node_target as aws_target
 from bootstrap.providers.aws.state.store import S3Lock
 from bootstrap.providers.base import LockInfo
+from bootstrap.providers.fleet import template_digest
+from bootstrap.providers.gcp.context import node_target as gcp_target
 from bootstrap.providers.ssh.provider import TARGET
 from bootstrap.swarm.stack import stack_hash
-from bootstrap.userdata import NodeTarget, aws_target, settings_hash, template_hash
+from bootstrap.userdata import NodeTarget, render, settings_hash, template_hash
 from tests.providers.machine import Machine, simulate
 from tests.providers.test_local import plan_of, provider, up
 from tests.userdata.cases import renderings
@@ -82,6 +85,7 @@ managers: {{{}}}
 pools: {{web: {{{}, labels: {{tier: web}}}}}}
 """
 AWS = (FILE + "aws: {{region: eu-central-1}}\n").format("aws", "count: 3", "min: 1, max: 3")
+GCP = (FILE + "gcp: {{project: my-project, region: europe-west3}}\n").format("gcp", "count: 3", "min: 1, max: 3")
 SSH = FILE.format("ssh", "hosts: [{address: 10.0.0.11}]", "hosts: [{address: 10.0.0.12}]")
 
 
@@ -117,6 +121,20 @@ def test_the_hashes_of_boot_scripts_are_the_same_as_in_0b4ac13() -> None:
     scripts = renderings()
 
     assert {name: template_hash(scripts[name])[:16] for name in released} == released
+
+
+def test_machines_and_templates_that_0b4ac13_created_on_gcp_are_current(tmp_path: Path) -> None:
+    """Their scripts carried the agent. The digests are in the labels of machines and the descriptions of templates."""
+    path = tmp_path / "older.yml"
+    path.write_text(GCP)
+    spec = replace(inventory.load(path), engine=lambda: "29.1.3")
+    target = gcp_target(spec)
+
+    assert [template_digest(one, render(spec, one, target)) for one in spec.groups] == [
+        "43671eab99c38a89",
+        "a749c9177255bf8e",
+    ]
+    assert [settings_hash(spec, one, target) for one in spec.groups] == ["ed2a5de1964f3ac9", "1fb007344c5334a5"]
 
 
 def test_the_digest_of_a_stack_is_the_same_as_in_48faf95() -> None:

@@ -21,8 +21,9 @@ from bootstrap.model.cluster import (
     Size,
     SwarmSettings,
 )
+from bootstrap.providers.aws.context import node_target as aws_target
 from bootstrap.providers.ssh.provider import TARGET
-from bootstrap.userdata import NodeTarget, aws_target, render, render_upgrade
+from bootstrap.userdata import Download, NodeTarget, render, render_upgrade
 
 AGENT = b"PK\x03\x04 a stand-in for the agent " * 20
 
@@ -33,7 +34,9 @@ TARGETS = {
         {"kind": "local", "url": "http://169.254.169.254"},
     ),
     "aws": aws_target(Cluster("prod", "aws", ANY, settings=AwsSettings(region="eu-west-1"))),
-    "gcp": NodeTarget({"kind": "gcs-secretmanager", "bucket": "b-prod", "project": "p"}, {"kind": "gcp"}),
+    "gcp": NodeTarget(
+        {"kind": "gcs-secretmanager", "bucket": "b-prod", "project": "p"}, {"kind": "gcp"}, Download("gcp", "b-prod")
+    ),
     "ssh": TARGET,
 }
 
@@ -73,9 +76,9 @@ def cluster(provider: str, group: Pool, **changes: Any) -> Cluster:
     return replace(Cluster("prod", provider, managers, pools), **changes)
 
 
-def script(provider: str, group: Pool, **changes: Any) -> str:
-    """The script of a machine in that pool, with a placeholder for the agent."""
-    return render(cluster(provider, group, **changes), group, TARGETS[provider], agent=AGENT)
+def script(provider: str, group: Pool, agent: bytes = AGENT, **changes: Any) -> str:
+    """The script of a machine in that pool, by default with a placeholder for the agent."""
+    return render(cluster(provider, group, **changes), group, TARGETS[provider], agent=agent)
 
 
 def full(role: str, packages: str) -> Pool:

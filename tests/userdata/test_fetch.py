@@ -20,7 +20,14 @@ from tests.userdata.machine import Machine
 pytestmark = pytest.mark.process
 
 DIGEST = hashlib.sha256(AGENT).hexdigest()
-OBJECT = f"/the-bucket/prod/agent/{DIGEST}.pyz"
+OBJECTS = {  # the agent's address, and how a request for it is authorized
+    "aws": (f"/the-bucket/prod/agent/{DIGEST}.pyz", "AWS4-HMAC-SHA256 Credential=AK/"),
+    "gcp": (f"/storage/v1/b/b-prod/o/prod%2Fcontrol%2Fagent%2F{DIGEST}.pyz?alt=media", "Bearer ya29.t"),
+}
+ADDRESSES = {  # in the script, and what replaces them
+    "aws": (r"Aws\(region\)", 'Aws(region, "{0}", "{0}")'),
+    "gcp": (r"METADATA, STORAGE = .*", 'METADATA = STORAGE = "{0}"'),
+}
 ZIPAPP = "/usr/local/lib/bootstrap/agent.pyz"
 ROLE = {"AccessKeyId": "AK", "SecretAccessKey": "sk", "Token": "t", "Expiration": "2999-01-01T00:00:00Z"}
 DIRECT = Proxy()
@@ -28,23 +35,25 @@ METADATA = {
     "/latest/meta-data/tags/instance/bootstrap:store": b"the-bucket",
     "/latest/meta-data/iam/security-credentials/": b"worker",
     "/latest/meta-data/iam/security-credentials/worker": json.dumps(ROLE).encode(),
+    "/computeMetadata/v1/instance/service-accounts/default/token": b'{"access_token": "ya29.t", "expires_in": 3599}',
 }
 
 
 class Cloud(ThreadingHTTPServer):
-    """The metadata service and S3 at one address. `objects` are the answers in order; the last one is repeated."""
+    """The metadata service and the bucket at one address. `objects` are the answers in order; the last one is repeated."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str) -> None:
         super().__init__(("127.0.0.1", 0), Answers)
-        self.objects = [AGENT]
+        self.name, self.objects = name, [AGENT]
         self.requests: list[str] = []
 
-    def body(self, path: str, signed: bool) -> bytes | None:
+    def body(self, path: str, authorization: str) -> bytes | None:
         """The answer for a path; None if it is missing or the request has no token."""
         self.requests.append(path)
         if path in METADATA:
             return METADATA[path]
-        if path != OBJECT or not signed:
+        wanted, identity = OBJECTS[self.name]
+        if path != wanted or not authorization.startswith(identity):
             return None
         return self.objects.pop(0) if len(self.objects) > 1 else self.objects[0]
 
@@ -58,8 +67,7 @@ class Answers(BaseHTTPRequestHandler):
         self._send(b"a token")
 
     def do_GET(self) -> None:
-        signed = self.headers.get("authorization", "").startswith("AWS4-HMAC-SHA256 Credential=AK/")
-        self._send(self.server.body(self.path, signed))
+        self._send(self.server.body(self.path, self.headers.get("authorization", "")))
 
     def log_message(self, *args: object) -> None:
         """Log nothing."""
@@ -71,10 +79,10 @@ class Answers(BaseHTTPRequestHandler):
         self.wfile.write(body or b"")
 
 
-@pytest.fixture
-def cloud() -> Iterator[Cloud]:
+@pytest.fixture(params=OBJECTS)
+def cloud(request: pytest.FixtureRequest) -> Iterator[Cloud]:
     """A cloud that has the agent."""
-    with Cloud() as created:
+    with Cloud(request.param) as created:
         thread = threading.Thread(target=created.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()
         yield created
@@ -94,9 +102,9 @@ def machine(tmp_path: Path) -> Machine:
 def text(cloud: Cloud, proxy: Proxy = DIRECT) -> str:
     """The script of a machine in that cloud, without pauses."""
     here = f"http://127.0.0.1:{cloud.server_port}"
-    source = script("aws", pool("worker", "image", docker=Docker(Packages.IMAGE, proxy=proxy)))
-    for pattern, other in ((r"Aws\(region\)", f'Aws(region, "{here}", "{here}")'), (r"random\.uniform\(1, 9\)", "0")):
-        source, found = re.subn(pattern, other, source)
+    source = script(cloud.name, pool("worker", "image", docker=Docker(Packages.IMAGE, proxy=proxy)))
+    for pattern, other in (ADDRESSES[cloud.name], (r"random\.uniform\(1, 9\)", "0")):
+        source, found = re.subn(pattern, other.format(here), source)
         assert found == 1, pattern
     return source
 
@@ -130,6 +138,15 @@ def test_a_file_with_another_hash_is_refused(machine: Machine, cloud: Cloud):
 
     assert done.returncode == 0, done.stderr
     assert "ERROR: wrong content" in done.stderr
+    assert machine.file(ZIPAPP).read_bytes() == AGENT
+
+
+def test_an_agent_that_is_not_readable_yet_is_waited_for(machine: Machine, cloud: Cloud):
+    cloud.objects = [None, None, AGENT]
+
+    done = machine.run(text(cloud))
+
+    assert done.stderr.count("HTTP 404") == 1
     assert machine.file(ZIPAPP).read_bytes() == AGENT
 
 

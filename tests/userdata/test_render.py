@@ -15,11 +15,11 @@ from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import Docker, Hook, Hooks, OperatingSystem, Packages, Proxy
 from bootstrap.model.engines import NEWEST
+from bootstrap.providers.aws.context import node_target
 from bootstrap.userdata import (
     agent_settings,
     agent_units,
     agent_zip,
-    aws_target,
     check_size,
     render,
     sent,
@@ -42,15 +42,38 @@ def test_the_same_inventory_gives_the_same_script():
     assert renderings() == renderings()
 
 
-@pytest.mark.parametrize("provider", ["gcp", "aws"])
+@pytest.mark.parametrize("provider", ["gcp", "aws", "local"])
 def test_a_new_agent_makes_no_machine_outdated(provider: str, monkeypatch: pytest.MonkeyPatch):
     """It is updated in place."""
     old = rendered(b"old", provider)
-    monkeypatch.setattr(agent_zip, "fetching_program", lambda: "print('another')\n")
+    monkeypatch.setattr(agent_zip, "fetching_program", lambda _: "print('another')\n")
     new = rendered(b"new" * 5000, provider)
 
     assert old != new
     assert template_hash(old) == template_hash(new)
+
+
+@pytest.mark.parametrize("provider", ["aws", "gcp"])
+def test_the_script_of_a_cloud_does_not_grow_with_the_agent(provider: str):
+    """It also leaves most of GCP's 256 KiB for hooks. For the limit of AWS, see test_renderings.py."""
+    assert len(rendered(b"x", provider)) == len(rendered(b"x" * 300_000, provider)) < 40 * 1024
+
+
+def test_downloading_the_agent_makes_no_machine_outdated():
+    """Machines that 0b4ac13 created on GCP had it in their script."""
+    carried = render(cluster("gcp", MADE), MADE, replace(TARGETS["gcp"], download=None), agent=b"x")
+
+    assert carried != rendered(b"x")
+    assert template_hash(carried) == template_hash(rendered(b"x"))
+
+
+@pytest.mark.parametrize("provider", ["aws", "gcp", "local"])
+def test_a_hook_that_looks_like_the_download_is_part_of_the_hash(provider: str):
+    def hashed(word: str) -> str:
+        hook = Hook("a", f"\nadd_agent() {{\n  fetching_program\n{word}\n\n  chmod \n# This program fetches \n")
+        return template_hash(script(provider, pool("worker", "image", hooks=Hooks(pre_join=(hook,)))))
+
+    assert hashed("one") != hashed("two")
 
 
 def test_changed_units_make_no_machine_outdated():
@@ -115,12 +138,12 @@ def test_the_cluster_s_engine_version_equals_an_explicit_one():
     assert digests[0] != digests[1] == digests[2]
 
 
-@pytest.mark.parametrize("pretended", ["gcp", "aws"])
+@pytest.mark.parametrize("pretended", ["gcp", "aws", "local"])
 @pytest.mark.parametrize("provider", ["gcp", "aws", "ssh"])
 def test_a_hook_that_looks_like_the_agent_is_part_of_the_hash(provider: str, pretended: str):
     target = TARGETS[provider]
     tail = rendered(b"x", pretended)
-    tail = tail[tail.index("place_agent_units() {") :]
+    tail = tail[tail.index("add_agent() {") :]
 
     def hashed(word: str) -> str:
         group = pool("worker", "image", hooks=Hooks(pre_join=(Hook("a", f"\n{tail}\n{word}\n{tail}"),)))
@@ -239,7 +262,7 @@ def test_the_sent_bytes_unpack_to_the_script(provider: str):
 def test_a_script_for_aws_has_no_data_of_the_account():
     theirs = AwsSettings(region="eu-west-1", kms_key="alias/mine")
     ours, own = (
-        aws_target(replace(cluster("aws", MADE), settings=one)) for one in (AwsSettings(region="eu-west-1"), theirs)
+        node_target(replace(cluster("aws", MADE), settings=one)) for one in (AwsSettings(region="eu-west-1"), theirs)
     )
 
     assert ours.metadata == {"kind": "aws", "cluster": "prod", "region": "eu-west-1"}

@@ -27,7 +27,9 @@ LINTED = (
 
 def functions(name: str) -> dict[str, str]:
     """The functions of a script by name, each with the comments and variables before it."""
-    text = SCRIPTS[name].replace(str(sh(fetching_program())), "'…'")
+    text = SCRIPTS[name]
+    for cloud in ("aws", "gcp"):
+        text = text.replace(str(sh(fetching_program(cloud))), "'…'")
     parts = re.split(r"(?<=^\}\n)\n+", text, flags=re.MULTILINE)
     found = {(re.findall(r"^(\w+)\(\) \{$", part, re.MULTILINE) or ["(call)"])[-1]: part for part in parts}
     assert "\n".join(found.values()) == text, "a name is missing or not unique"

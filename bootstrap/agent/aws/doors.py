@@ -14,8 +14,9 @@ from urllib.parse import quote
 
 from bootstrap.agent.errors import Unavailable, explain
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
+from bootstrap.agent.web import Answer, Ask
 
-from .fetch import Answer, Ask, Aws
+from .fetch import Aws
 
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element

@@ -1,64 +1,21 @@
-"""Call AWS with the role of this machine. User-data has this file to fetch the agent, so it must stand alone."""
+"""Call AWS with the role of this machine. User-data has this file to fetch the agent, so it imports only `web`."""
 
 from __future__ import annotations
 
 import hashlib
 import hmac
-import http.client
 import json
-import os
 import random
 import re
-import ssl
 import sys
 import time
-from functools import lru_cache
-from typing import NamedTuple
 from urllib.parse import quote
+
+from bootstrap.agent.web import Answer, Ask, download, exchange
 
 IMDS = "http://169.254.169.254"
 PATIENCE = 8.0  # seconds after which a call is not retried
 BUSY = re.compile(rb"Throttl|RequestLimitExceeded|TooManyRequests")
-
-
-class Ask(NamedTuple):
-    """A request. Path and query are encoded, and the query is sorted."""
-
-    method: str
-    path: str = "/"
-    query: str = ""
-    headers: dict[str, str] = {}  # noqa: RUF012 - never changed
-    body: bytes = b""
-
-
-class Answer(NamedTuple):
-    """An answer. Names of headers are in lower case."""
-
-    status: int
-    body: bytes
-    headers: dict[str, str]
-
-
-def exchange(url: str, ask: Ask, timeout: float = 5.0) -> Answer:
-    """Send one request on a new connection. Raises OSError."""
-    timeout += len(ask.body) / 1e6  # Python's limit is for the whole body, and backups are large
-    scheme, _, host = url.partition("://")
-    line = http.client.HTTPConnection(host, timeout=timeout)
-    if scheme == "https":
-        line = http.client.HTTPSConnection(host, timeout=timeout, context=_trust())
-    try:
-        line.request(ask.method, ask.path + ("?" + ask.query if ask.query else ""), ask.body or None, ask.headers)
-        answer = line.getresponse()
-        return Answer(answer.status, answer.read(), {key.lower(): value for key, value in answer.getheaders()})
-    except http.client.HTTPException as error:
-        raise OSError(type(error).__name__) from None
-    finally:
-        line.close()
-
-
-@lru_cache(maxsize=1)
-def _trust() -> ssl.SSLContext:
-    return ssl.create_default_context()
 
 
 def sign(ask: Ask, keys: dict[str, str], region: str, service: str, now: float) -> Ask:
@@ -149,24 +106,22 @@ class Aws:
         return keys
 
 
+def agent_key(cluster: str, digest: str) -> str:
+    """The object of the agent with that SHA-256."""
+    return f"{cluster}/agent/{digest}.pyz"
+
+
 def main(cluster: str, region: str, digest: str, target: str) -> None:
-    """Fetch the agent with that SHA-256. Retries forever: role, bucket and network may come later."""
-    aws, last = Aws(region), ""
-    while True:
-        try:
-            answer = aws.call("s3", Ask("GET", f"/{aws.bucket()}/{cluster}/agent/{digest}.pyz"))
-            if hashlib.sha256(answer.body).hexdigest() == digest:
-                with open(target + ".part", "wb") as file:
-                    file.write(answer.body)
-                os.replace(target + ".part", target)
-                return
-            why = "ERROR: wrong content" if answer.status == 200 else f"HTTP {answer.status} from {aws.bucket()}"
-        except (OSError, ValueError) as error:
-            why = f"{type(error).__name__}: {error}"
-        if why != last:
-            print("waiting for the agent:", why, file=sys.stderr, flush=True)
-        last = why
-        time.sleep(random.uniform(1, 9))  # noqa: S311 - jitter
+    """Download the agent with that SHA-256 into the file `target`."""
+    aws = Aws(region)
+
+    def read() -> bytes:
+        answer = aws.call("s3", Ask("GET", f"/{aws.bucket()}/{agent_key(cluster, digest)}"))
+        if answer.status != 200:
+            raise OSError(f"HTTP {answer.status} from {aws.bucket()}")
+        return answer.body
+
+    download(read, digest, target)
 
 
 if __name__ == "__main__":

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 
 from bootstrap.agent.files import read_file
 from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, Metadata, MetadataUnavailable, is_held
+from bootstrap.agent.web import Ask
 
 from .doors import RefusedError, good, query, translated
-from .fetch import Ask, Aws
+from .fetch import Aws
 
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element

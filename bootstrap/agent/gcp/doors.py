@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import base64
 import json
-import random
-import time
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import urlencode
 
-from bootstrap.agent.aws.fetch import Answer, Ask, exchange
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
+from bootstrap.agent.web import Ask
 
-METADATA = "http://169.254.169.254"
-STORAGE, SECRETS = "https://storage.googleapis.com", "https://secretmanager.googleapis.com"
-PATIENCE = 8.0  # seconds after which a call is not retried
+from .fetch import STORAGE, GcpError, Google, object_path
+
+SECRETS = "https://secretmanager.googleapis.com"
 _KEPT = 2  # versions of a secret: a node may still read the previous one
 _KEPT_UNLOCK_KEYS = 10  # a manager that was off during a rotation needs an earlier one
 
@@ -24,62 +22,6 @@ _KEPT_UNLOCK_KEYS = 10  # a manager that was off during a rotation needs an earl
 def secret_id(cluster: str, role: str, name: str) -> str:
     """The name of a secret that only this role and the managers can read."""
     return f"bootstrap-{cluster}-{role}-{name}"
-
-
-class GcpError(OSError):
-    """Google answered with an error. `status` is the HTTP status, 0 if there was no answer, 429 for too many calls."""
-
-    def __init__(self, what: str, status: int = 0) -> None:
-        super().__init__(what)
-        self.status = status
-
-
-class Google:
-    """Google's services, called with the token of this machine's service account."""
-
-    def __init__(self, metadata: str = METADATA) -> None:
-        self._metadata = metadata
-        self._token, self._until = "", 0.0
-
-    def metadata(self, path: str) -> str | None:
-        """An entry of `computeMetadata/v1/instance`, or None if it is missing. Raises OSError."""
-        ask = Ask("GET", f"/computeMetadata/v1/instance/{path}", headers={"Metadata-Flavor": "Google"})
-        answer = exchange(self._metadata, ask, 2.0)
-        if answer.status not in (200, 404):
-            raise GcpError(f"metadata server: HTTP {answer.status}", answer.status)
-        return answer.body.decode() if answer.status == 200 else None
-
-    def call(self, host: str, ask: Ask, *, once: bool = False) -> Answer:
-        """The answer to a request. Retries if Google is busy, unless `once`. Raises GcpError, also without an answer."""
-        end = time.monotonic() + PATIENCE
-        while True:
-            try:
-                authorization = f"Bearer {self.token()}"
-                answer = exchange(host, ask._replace(headers={**ask.headers, "Authorization": authorization}))
-                # Compute Engine answers 403 to too many calls.
-                status = 429 if answer.status == 403 and b"ateLimitExceeded" in answer.body else answer.status
-                error = GcpError(f"{_service(host)}: HTTP {status}", status)
-            except GcpError:
-                raise
-            except OSError as failure:  # the text of some errors contains what was sent
-                error = GcpError(f"{_service(host)}: {type(failure).__name__}")
-            if error.status and error.status < 400:
-                return answer
-            if error.status == 401:
-                self._token = ""
-            # 429: Google did nothing, since an object can only be written once a second.
-            if (once and error.status != 429) or error.status in (400, 403, 404, 409, 412) or time.monotonic() > end:
-                raise error
-            time.sleep(random.uniform(0.1, 1.5))  # noqa: S311 - jitter
-
-    def token(self) -> str:
-        """The access token of the service account, renewed five minutes before it expires. Raises OSError."""
-        if not self._token or time.monotonic() > self._until:
-            found = json.loads(self.metadata("service-accounts/default/token") or "{}")
-            if "access_token" not in found:
-                raise GcpError("this machine has no service account yet")
-            self._token, self._until = found["access_token"], time.monotonic() + float(found["expires_in"]) - 300
-        return self._token
 
 
 class GcpDoors:
@@ -141,9 +83,8 @@ class GcpDoors:
         """See Doors. If the answer is lost, it is written again: an additional version does no harm."""
         secret = self._secret(role, name)
         body = json.dumps({"payload": {"data": base64.b64encode(value.encode()).decode()}}).encode()
-        version = str(self._ask(SECRETS, Ask("POST", f"{secret}:addVersion", body=body), name)["name"]).rsplit("/", 1)[
-            1
-        ]
+        added = self._ask(SECRETS, Ask("POST", f"{secret}:addVersion", body=body), name)
+        version = str(added["name"]).rsplit("/", 1)[1]
         with suppress(StoreUnavailable):  # the new version is stored, and the next call destroys them
             self._destroy_older(secret, int(version), name)
         return version
@@ -166,11 +107,7 @@ class GcpDoors:
             raise StoreUnavailable(str(error), where=where) from None
 
     def _object(self, key: str) -> str:
-        return f"/storage/v1/b/{self._place['bucket']}/o/{quote(key, safe='')}"
+        return object_path(self._place["bucket"], key)
 
     def _secret(self, role: str, name: str) -> str:
         return f"/v1/projects/{self._place['project']}/secrets/{secret_id(self._place['cluster'], role, name)}"
-
-
-def _service(host: str) -> str:
-    return host.rpartition("/")[2].partition(".")[0]

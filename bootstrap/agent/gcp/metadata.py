@@ -7,15 +7,15 @@ import os
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import urlencode
 
-from bootstrap.agent.aws.fetch import Ask
 from bootstrap.agent.dockerd import run
 from bootstrap.agent.errors import log
 from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, Metadata, MetadataUnavailable, is_held
 from bootstrap.agent.store import Store
+from bootstrap.agent.web import Ask
 
-from .doors import STORAGE, GcpError, Google
+from .fetch import STORAGE, GcpError, Google, object_path
 
 COMPUTE, CREDENTIALS = "https://compute.googleapis.com", "https://iamcredentials.googleapis.com"
 # The narrowest scope with which images can be pulled.
@@ -183,12 +183,10 @@ class GcpMetadata(Metadata):
 
     def is_busy(self) -> bool:
         """See Metadata."""
-        key = quote(f"{self.identity().cluster}/lock/operator.json", safe="")
+        path = object_path(self._bucket, f"{self.identity().cluster}/lock/operator.json")
         with _translated("the operator lock"):
             try:
-                answer = self._google.call(
-                    STORAGE, Ask("GET", f"/storage/v1/b/{self._bucket}/o/{key}", "fields=updated")
-                )
+                answer = self._google.call(STORAGE, Ask("GET", path, "fields=updated"))
             except GcpError as error:
                 if error.status == 404:
                     return False

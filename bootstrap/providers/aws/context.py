@@ -14,7 +14,9 @@ from typing import Any
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import ECR, AwsSettings
-from bootstrap.model.cluster import Cluster
+from bootstrap.model.cluster import Cluster, Role
+from bootstrap.model.naming import aws_key
+from bootstrap.userdata import Download, NodeTarget
 
 CLUSTER, UID, NAME = "bootstrap:cluster", "bootstrap:uid", "Name"
 RESOURCE_NAME = "bootstrap:name"  # the resource's name again, since people may change the tag `Name`
@@ -39,6 +41,14 @@ _DONE = re.compile(
 )
 # For some seconds after its NAT gateway was deleted, AWS refuses to release an address, with misleading codes.
 _HELD = re.compile(r":DependencyViolation$|InUse$|^release_address:(AuthFailure|InvalidNetworkInterfaceID\.NotFound)$")
+_RESTART_SSM_AGENT = """\
+# AWS's own agent pauses for half an hour if its first call came before the machine's role worked.
+restart_ssm_agent() {
+  for unit in amazon-ssm-agent.service snap.amazon-ssm-agent.amazon-ssm-agent.service; do
+    systemctl try-restart --no-block "$unit" 2>/dev/null || :
+  done
+}
+"""
 
 Tags = list[dict[str, str]]
 
@@ -149,6 +159,18 @@ def settings_of(cluster: Cluster) -> AwsSettings:
     if not isinstance(cluster.settings, AwsSettings):
         raise TypeError("not an AWS cluster")
     return cluster.settings
+
+
+def node_target(cluster: Cluster) -> NodeTarget:
+    """How nodes find their store. It has no account, UID or bucket, so `render` needs no credentials.
+
+    `keys` contains the KMS key for the secrets of each role.
+    """
+    settings = settings_of(cluster)
+    place = {"kind": "aws", "cluster": cluster.name, "region": settings.region}
+    keys = {str(role): settings.kms_key or aws_key(cluster.name, str(role)) for role in Role}
+    download = Download("aws", settings.region, {"restart_ssm_agent": _RESTART_SSM_AGENT})
+    return NodeTarget(store={**place, "keys": keys}, metadata=place, download=download)
 
 
 @dataclass(frozen=True)

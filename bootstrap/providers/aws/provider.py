@@ -16,7 +16,7 @@ from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import fleet
 from bootstrap.providers.aws import doctor
-from bootstrap.providers.aws.context import AwsContext, settings_of
+from bootstrap.providers.aws.context import AwsContext, node_target, settings_of
 from bootstrap.providers.aws.machines import instances, limits, scaling_groups
 from bootstrap.providers.aws.machines.access import SsmAccess, open_access
 from bootstrap.providers.aws.machines.instances import Host
@@ -33,7 +33,7 @@ from bootstrap.providers.base import Instance, Refusal
 from bootstrap.providers.cloud import Access, CloudProvider, list_in_parallel, with_dependencies
 from bootstrap.providers.object_store import ParallelStore, existing_control, find_uid
 from bootstrap.remote.runner import Runner
-from bootstrap.userdata import aws_target, render
+from bootstrap.userdata import render
 
 
 @dataclass(frozen=True)
@@ -52,7 +52,7 @@ class AwsProvider(CloudProvider[Aws]):
 
     @cached_property
     def _scripts(self) -> Mapping[str, str]:
-        target = aws_target(self.cluster)
+        target = node_target(self.cluster)
         return {pool.name: render(self.cluster, pool, target) for pool in self.cluster.groups}
 
     def desired(self, surge: Mapping[str, Any] | None = None) -> Sequence[Resource]:

@@ -17,7 +17,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.gcp import GcpSettings
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.naming import fit, short_hash
-from bootstrap.userdata import NodeTarget
+from bootstrap.userdata import Download, NodeTarget
 
 CLUSTER, UID = "bootstrap-cluster", "bootstrap-uid"
 POOL, ROLE, TEMPLATE = (
@@ -160,10 +160,7 @@ def bucket_name(cluster: Cluster) -> str:
 
 
 def node_target(cluster: Cluster) -> NodeTarget:
-    """How nodes find their store. They read the cluster's UID from their metadata, so `render` needs no access to GCP.
-
-    The boot script contains the agent, since Google allows 256 KiB.
-    """
+    """How nodes find their store. They read the cluster's UID from their metadata, so `render` needs no access to GCP."""
     place = {"kind": "gcp", "project": settings_of(cluster).project}
     store = {**place, "cluster": cluster.name, "bucket": bucket_name(cluster)}
-    return NodeTarget(store=store, metadata=place, sysctl=FORWARDING)
+    return NodeTarget(store=store, metadata=place, download=Download("gcp", store["bucket"]), sysctl=FORWARDING)

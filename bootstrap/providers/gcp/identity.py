@@ -314,7 +314,7 @@ TAGS = ("roles/resourcemanager.tagAdmin", "roles/resourcemanager.tagUser")  # fo
 RULES = {"managed": "roles/compute.securityAdmin", "existing": "roles/compute.networkViewer"}  # of the firewall
 GROUPS = "serviceAccount:PROJECT_NUMBER@cloudservices.gserviceaccount.com"  # the number of gcp.project
 # What nodes may do in the cluster's bucket, and in which folder. Backups have all keys of the swarm, so workers read only
-# the control object.
+# the folder of the control object, which also has the agent.
 IN_BUCKET = {Role.WORKER: ("roles/storage.objectViewer", "control/"), Role.MANAGER: ("roles/storage.objectUser", "")}
 READER, WRITER = "roles/secretmanager.secretAccessor", "roles/secretmanager.secretVersionManager"
 

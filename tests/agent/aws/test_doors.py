@@ -13,8 +13,9 @@ from moto.s3.models import s3_backends
 from bootstrap.agent import __main__ as cli
 from bootstrap.agent.aws import fetch
 from bootstrap.agent.aws.doors import NodeDoors
-from bootstrap.agent.aws.fetch import IMDS, Answer, Aws
+from bootstrap.agent.aws.fetch import IMDS, Aws
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
+from bootstrap.agent.web import Answer
 from tests.agent.aws.wire import BUCKET, Premises, Wire
 from tests.agent.fakes import FakeClock as AgentClock
 from tests.cloud.cloud import Cloud, Fault

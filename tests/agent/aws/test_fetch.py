@@ -24,7 +24,8 @@ from hypothesis import strategies as st
 
 from bootstrap.agent.aws import fetch
 from bootstrap.agent.aws.doors import encode
-from bootstrap.agent.aws.fetch import Ask, Aws, sign
+from bootstrap.agent.aws.fetch import Aws, sign
+from bootstrap.agent.web import Ask
 
 pytestmark = pytest.mark.process
 

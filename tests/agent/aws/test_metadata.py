@@ -10,10 +10,11 @@ from moto.core.models import DEFAULT_ACCOUNT_ID
 from moto.ec2.models import ec2_backends
 
 from bootstrap.agent.aws import fetch
-from bootstrap.agent.aws.fetch import Answer, Aws
+from bootstrap.agent.aws.fetch import Aws
 from bootstrap.agent.aws.metadata import AwsMetadata, _machine
 from bootstrap.agent.context import open_metadata
 from bootstrap.agent.metadata import LASTING, RESERVE, Absence, Machine, MetadataUnavailable, list_machines
+from bootstrap.agent.web import Answer
 from tests.agent.aws.wire import BUCKET, CLUSTER, UID, Premises, Wire
 from tests.cloud.cloud import Cloud, Fault
 from tests.cloud.groups import LEAD

@@ -13,7 +13,8 @@ from botocore.compat import HTTPHeaders
 from botocore.exceptions import ConnectionClosedError
 from moto.core.models import DEFAULT_ACCOUNT_ID, botocore_stubber
 
-from bootstrap.agent.aws.fetch import IMDS, Answer, Ask
+from bootstrap.agent.aws.fetch import IMDS
+from bootstrap.agent.web import Answer, Ask
 from bootstrap.lab.metadata import Request
 from bootstrap.providers.aws.machines.reserve import arrival_hook
 from tests.cloud.cloud import FABRIC, current

@@ -8,6 +8,7 @@ from typing import Any
 
 from moto.kms.models import kms_backends
 
+from bootstrap.agent.aws.fetch import agent_key
 from bootstrap.clouds.aws import Aws
 from bootstrap.engine.apply import apply
 from bootstrap.engine.planning import diff
@@ -43,9 +44,9 @@ def find_uid(aws: Aws, spec: Cluster, *, kept: bool = False) -> str | None:
     return object_store.find_uid(open_objects(bucket, spec.name), bucket, spec.name, kept=kept)
 
 
-def upload_agent(aws: Aws, spec: Cluster) -> str:
+def upload_agent(aws: Aws, spec: Cluster) -> None:
     """Upload the agent, as a new launch template does."""
-    return object_store.upload_agent(S3Objects(cluster_bucket(aws, spec)), spec.name)
+    object_store.upload_agent(S3Objects(cluster_bucket(aws, spec)), spec.name, agent_key)
 
 
 def locked(aws: Aws, spec: Cluster, what: str, timeout: float, **given: Any) -> AbstractContextManager[LockInfo]:

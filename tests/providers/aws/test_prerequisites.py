@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime
@@ -14,6 +15,7 @@ from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers import object_lock
 from bootstrap.providers.aws.state.store import cluster_bucket
+from bootstrap.userdata.agent_zip import agent_zipapp
 from tests.cloud.cloud import Fault, current
 from tests.cloud.saved import once
 from tests.providers.aws.prerequisite_runs import (
@@ -392,10 +394,11 @@ def test_the_agent_is_uploaded_once(aws: Aws) -> None:
     """Its key contains its hash. It is not in plans, and is deleted with the cluster."""
     created(aws)
 
-    digests = {upload_agent(aws, PROD), upload_agent(aws, PROD)}
+    upload_agent(aws, PROD)
+    upload_agent(aws, PROD)
 
     found = cluster_bucket(aws, PROD).list_all("list_object_versions", "Versions", Prefix="prod/agent/")
-    assert [f"prod/agent/{one}.pyz" for one in digests] == [one["Key"] for one in found]
+    assert [f"prod/agent/{hashlib.sha256(agent_zipapp()).hexdigest()}.pyz"] == [one["Key"] for one in found]
     assert not plan(aws, PROD)
 
 

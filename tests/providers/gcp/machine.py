@@ -6,9 +6,10 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from bootstrap.agent.aws.fetch import Answer, Ask
-from bootstrap.agent.gcp import doors
-from bootstrap.agent.gcp.doors import GcpDoors, Google
+from bootstrap.agent.gcp import fetch
+from bootstrap.agent.gcp.doors import GcpDoors
+from bootstrap.agent.gcp.fetch import Google
+from bootstrap.agent.web import Answer, Ask
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp.context import node_target
 from tests.gcp.project import FakeGcp
@@ -36,6 +37,6 @@ def doors_of(gcp: FakeGcp, cluster: Cluster, pool: str, monkeypatch: pytest.Monk
                 raise ConnectionResetError from None
         return Answer(status, body, {key.lower(): value for key, value in about.items()})
 
-    others = doors.exchange
-    monkeypatch.setattr(doors, "exchange", exchange)
+    others = fetch.exchange
+    monkeypatch.setattr(fetch, "exchange", exchange)
     return GcpDoors(Google(f"http://{name}"), {key: str(value) for key, value in node_target(cluster).store.items()})

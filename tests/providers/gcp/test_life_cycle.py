@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 from collections import Counter
@@ -10,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from bootstrap.agent.gcp.fetch import agent_key
 from bootstrap.agent.gcp.metadata import GcpMetadata
 from bootstrap.agent.metadata import MetadataUnavailable
 from bootstrap.agent.store import StoreUnavailable
@@ -19,6 +21,7 @@ from bootstrap.engine.planning import diff
 from bootstrap.providers.base import Instance
 from bootstrap.providers.gcp.identity import GET_TOKENS, PULL, policies
 from bootstrap.providers.gcp.provider import GcpProvider
+from bootstrap.userdata.agent_zip import agent_zipapp
 from tests.gcp.calls import OWNER
 from tests.gcp.project import FakeGcp
 from tests.gcp.roles import grants, permission
@@ -110,11 +113,28 @@ def test_only_managers_read_the_managers_secrets(both: Project, monkeypatch: pyt
     assert worker.get("prod/control/cluster.json") is not None
 
     both.open(PROD).leave(machine(both.open(PROD), "web"), shrink=False)  # creates a new template
-    stored = [text.decode() for text in both.gcp.storage.contents.values()]
+    stored = [text.decode(errors="replace") for text in both.gcp.storage.contents.values()]
     shown = [json.dumps(both.content(), default=str), *stored, *both.said, str(refused.value)]
     assert [text for text in shown if CANARY in text] == []
     assert "startup-script" in shown[0]
     both.open(PROD).stay(machine(both.open(PROD), "web"))
+
+
+def test_workers_read_only_the_agent_and_the_control_object(both: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Both of their own cluster."""
+    manager, worker = (doors_of(both.gcp, PROD, pool, monkeypatch) for pool in ("managers", "web"))
+    digest = hashlib.sha256(agent_zipapp()).hexdigest()
+    manager.put("prod/health/a.json", b"{}")
+
+    assert worker.get(agent_key("prod", digest))[0] == agent_zipapp()
+    assert manager.keys("prod/control/") == [agent_key("prod", digest), "prod/control/cluster.json"]
+    for refused in (
+        lambda: worker.get("prod/health/a.json"),
+        lambda: worker.put(agent_key("prod", digest), b"another"),
+        lambda: doors_of(both.gcp, EU, "web", monkeypatch).get(agent_key("prod", digest)),
+    ):
+        with pytest.raises(StoreUnavailable, match="403"):
+            refused()
 
 
 def machine(provider: GcpProvider, pool: str) -> Instance:
@@ -194,6 +214,18 @@ def test_down_leaves_the_other_cluster_as_it_is(both: Project) -> None:
     both.down(EU)
 
     assert {key: one["bindings"] for key, one in both.content().items()} == {PROJECT: []}
+
+
+def test_the_agent_is_not_kept_with_backups(project: Project) -> None:
+    cluster = gcp_cluster("kept", pools={}, network={"cidr": "10.40.0.0/16"})
+    project.up(cluster)
+    bucket = project.open(cluster)._bucket
+    bucket.put("kept/backup/a", b"a backup")
+    assert len(bucket.keys("kept/control/agent/")) == 1
+
+    project.down(cluster)
+
+    assert bucket.keys("") == ["kept/backup/a", "kept/control/cluster.json"]
 
 
 def test_the_roles_that_iam_prints_are_sufficient(both: Project) -> None:

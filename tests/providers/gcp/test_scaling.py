@@ -121,7 +121,7 @@ def test_a_busy_service_is_asked_again(both: Project, leader: GcpMetadata, kind:
 def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """The pauses between two attempts, which take no time."""
     taken: list[float] = []
-    monkeypatch.setattr("bootstrap.agent.gcp.doors.time.sleep", taken.append)
+    monkeypatch.setattr("bootstrap.agent.gcp.fetch.time.sleep", taken.append)
     return taken
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, ClassVar, Self
 
+from bootstrap.agent.aws.fetch import agent_key
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.clouds.reads import read_all
 from bootstrap.errors import BootstrapError
@@ -22,6 +23,7 @@ from bootstrap.providers.aws.context import (
     STORE,
     TEMPLATE,
     AwsContext,
+    node_target,
     settings_of,
     tags_of,
 )
@@ -31,7 +33,7 @@ from bootstrap.providers.aws.network.security_groups import group_ids, group_nam
 from bootstrap.providers.aws.state.store import S3Objects, bucket_name, cluster_bucket
 from bootstrap.providers.fleet import reserve_of, template_digest
 from bootstrap.providers.object_store import upload_agent
-from bootstrap.userdata import aws_target, sent, settings_hash
+from bootstrap.userdata import sent, settings_hash
 
 HOPS = 1  # hop limit of the metadata service: containers behind a bridge cannot use the machine's role
 DISK = 20  # GiB by default: the 8 GiB of the distributions' images fill up with a few container images
@@ -175,7 +177,7 @@ def _wanted_template(
         has_public_address(cluster, pool),
         tuple(sorted(security_groups_of(cluster, pool))),
         format_tags({**context.tags, **pool.tags}),
-        settings_hash(cluster, pool, aws_target(cluster)),
+        settings_hash(cluster, pool, node_target(cluster)),
         reserve_of(pool) > 0,
         profile_name(cluster, pool.role),
         context=context,
@@ -189,7 +191,7 @@ def _template_data(
     cluster: Cluster, context: AwsContext, pool: Pool, image: Image, script: str, *, marks: Mapping[str, str]
 ) -> dict[str, Any]:
     """The template's data for EC2. Uploads the agent first, since the boot script fetches it."""
-    upload_agent(S3Objects(cluster_bucket(context.aws, cluster)), cluster.name)
+    upload_agent(S3Objects(cluster_bucket(context.aws, cluster)), cluster.name, agent_key)
     disk = {
         "VolumeSize": pool.disk.size or max(DISK, image.size),
         "VolumeType": pool.disk.type or "gp3",

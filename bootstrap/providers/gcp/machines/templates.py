@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
+from bootstrap.agent.gcp.fetch import agent_key
 from bootstrap.agent.gcp.metadata import MARK
 from bootstrap.clouds.gcp import GcpError
 from bootstrap.errors import BootstrapError
@@ -33,6 +34,8 @@ from bootstrap.providers.gcp.machines.offers import disk_of, image_url, machine_
 from bootstrap.providers.gcp.machines.reserve import find_outdated
 from bootstrap.providers.gcp.network.firewall import pool_tag
 from bootstrap.providers.gcp.network.vpc import subnetwork_of
+from bootstrap.providers.gcp.state.store import bucket_of
+from bootstrap.providers.object_store import upload_agent
 from bootstrap.userdata import sent, settings_hash
 
 LONGEST_SHUTDOWN = 21_600  # seconds that Google allows for a graceful shutdown
@@ -221,7 +224,8 @@ def _said(template: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _properties(cluster: Cluster, context: GcpContext, pool: Pool, script: str) -> dict[str, Any]:
-    """The machines' properties for Compute Engine. Google cannot migrate machines with GPUs."""
+    """The machines' properties for Compute Engine. Uploads the agent first, since the boot script fetches it."""
+    upload_agent(bucket_of(cluster, context.gcp), cluster.name, agent_key)
     kind = machine_type(context.gcp, pool.machines[0], zones_of(context.gcp, cluster, pool)[0])
     mark = {MARK: "yes"} if reserve_of(pool) else {}
     labels = context.new_labels(
@@ -241,6 +245,7 @@ def _properties(cluster: Cluster, context: GcpContext, pool: Pool, script: str) 
         **{f"bootstrap-{key}": value for key, value in about.items()},
         **mark,
     }
+    maintenance = {"onHostMaintenance": "TERMINATE"} if kind.get("accelerators") else {}  # GPUs cannot be migrated
     return {
         "machineType": pool.machines[0],
         "disks": [{"boot": True, "autoDelete": True, "initializeParams": disk}],
@@ -249,7 +254,7 @@ def _properties(cluster: Cluster, context: GcpContext, pool: Pool, script: str) 
         "labels": labels,
         "metadata": {"items": [{"key": key, "value": value} for key, value in metadata.items()]},
         "tags": {"items": [pool_tag(context.cluster, pool.name)]},
-        "scheduling": _scheduling(pool) | ({"onHostMaintenance": "TERMINATE"} if kind.get("accelerators") else {}),
+        "scheduling": _scheduling(pool) | maintenance,
     }
 
 

@@ -150,7 +150,7 @@ def _is_uniform(bucket: Mapping[str, Any]) -> bool:
 
 
 def wanted_access(cluster: Cluster, context: GcpContext, bucket: GcsBucket) -> BucketAccess:
-    """Workers read the control object. Managers write everything in the cluster's folder."""
+    """Workers read the control object and the agent. Managers write everything in the cluster's folder."""
     worker, manager = (f"serviceAccount:{account_email(cluster, role)}" for role in (Role.WORKER, Role.MANAGER))
     bindings = [
         {"role": role, "members": [member], "condition": in_folder(bucket.name, bucket.cluster, folder)}

@@ -4,7 +4,22 @@
 # keeps_settings has_agent checksum_of add_units place_agent_units reload_systemd enable_units is_enabled start_unit
 # complete_installation ensure_engine add_engine take_from_apt version_in_apt take_from_dnf fetch_key keys_in
 # hold_engine remember_engine config_of_engine run_boot_unit bring_up_engine start_engine main carried_hash
-# carried_agent (call)
+# fetching_program (call)
+
+# Install the agent, the program that talks to the Docker engine.
+add_agent() {
+  keeps_settings || place_settings
+  ! has_agent || return 0
+  zipapp=/usr/local/lib/bootstrap/agent.pyz
+  [ ! -e "$root$zipapp" ] || [ "$(checksum_of "$zipapp")" != "$(carried_hash)" ] || return 0
+  ensure_folder "${zipapp%/*}"
+  fetching_program
+  python3 -I "$root/run/bootstrap/fetch.py" prod b-prod "$(carried_hash)" "$root$zipapp.new" ||
+    die "the agent could not be fetched"
+  chmod 0644 "$root$zipapp.new"
+  mv -f "$root$zipapp.new" "$root$zipapp"
+  changed="$changed $zipapp"
+}
 
 place_settings() {
   put 0600 /etc/bootstrap/agent.json '{

@@ -1,0 +1,98 @@
+"""Call Google with this machine's service account. The boot script has this file to fetch the agent, so it imports only `web`."""
+
+from __future__ import annotations
+
+import json
+import random
+import sys
+import time
+from urllib.parse import quote
+
+from bootstrap.agent.web import Answer, Ask, download, exchange
+
+METADATA, STORAGE = "http://169.254.169.254", "https://storage.googleapis.com"
+PATIENCE = 8.0  # seconds after which a call is not retried
+
+
+class GcpError(OSError):
+    """Google answered with an error. `status` is the HTTP status, 0 if there was no answer, 429 for too many calls."""
+
+    def __init__(self, what: str, status: int = 0) -> None:
+        super().__init__(what)
+        self.status = status
+
+
+class Google:
+    """Google's services, called with the token of this machine's service account."""
+
+    def __init__(self, metadata: str = METADATA) -> None:
+        self._metadata = metadata
+        self._token, self._until = "", 0.0
+
+    def metadata(self, path: str) -> str | None:
+        """An entry of `computeMetadata/v1/instance`, or None if it is missing. Raises OSError."""
+        ask = Ask("GET", f"/computeMetadata/v1/instance/{path}", headers={"Metadata-Flavor": "Google"})
+        answer = exchange(self._metadata, ask, 2.0)
+        if answer.status not in (200, 404):
+            raise GcpError(f"metadata server: HTTP {answer.status}", answer.status)
+        return answer.body.decode() if answer.status == 200 else None
+
+    def call(self, host: str, ask: Ask, *, once: bool = False) -> Answer:
+        """The answer to a request. Retries if Google is busy, unless `once`. Raises GcpError, also without an answer."""
+        end = time.monotonic() + PATIENCE
+        while True:
+            try:
+                authorization = f"Bearer {self.token()}"
+                answer = exchange(host, ask._replace(headers={**ask.headers, "Authorization": authorization}))
+                # Compute Engine answers 403 to too many calls.
+                status = 429 if answer.status == 403 and b"ateLimitExceeded" in answer.body else answer.status
+                error = GcpError(f"{_service(host)}: HTTP {status}", status)
+            except GcpError:
+                raise
+            except OSError as failure:  # the text of some errors contains what was sent
+                error = GcpError(f"{_service(host)}: {type(failure).__name__}")
+            if error.status and error.status < 400:
+                return answer
+            if error.status == 401:
+                self._token = ""
+            # 429: Google did nothing, since an object can only be written once a second.
+            if (once and error.status != 429) or error.status in (400, 403, 404, 409, 412) or time.monotonic() > end:
+                raise error
+            time.sleep(random.uniform(0.1, 1.5))  # noqa: S311 - jitter
+
+    def token(self) -> str:
+        """The access token of the service account, renewed five minutes before it expires. Raises OSError."""
+        if not self._token or time.monotonic() > self._until:
+            found = json.loads(self.metadata("service-accounts/default/token") or "{}")
+            if "access_token" not in found:
+                raise GcpError("this machine has no service account yet")
+            self._token, self._until = found["access_token"], time.monotonic() + float(found["expires_in"]) - 300
+        return self._token
+
+
+def _service(host: str) -> str:
+    return host.rpartition("/")[2].partition(".")[0]
+
+
+def object_path(bucket: str, key: str) -> str:
+    """The path of an object in requests to Cloud Storage."""
+    return f"/storage/v1/b/{bucket}/o/{quote(key, safe='')}"
+
+
+def agent_key(cluster: str, digest: str) -> str:
+    """The object of the agent with that SHA-256.
+
+    It is in the folder that the workers of all clusters may read. Google needs minutes to apply a new permission, and a
+    command can create a template before `up` has granted one.
+    """
+    return f"{cluster}/control/agent/{digest}.pyz"
+
+
+def main(cluster: str, bucket: str, digest: str, target: str) -> None:
+    """Download the agent with that SHA-256 into the file `target`."""
+    google, ask = Google(), Ask("GET", object_path(bucket, agent_key(cluster, digest)), "alt=media")
+    download(lambda: google.call(STORAGE, ask).body, digest, target)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
