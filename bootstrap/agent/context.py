@@ -18,6 +18,7 @@ from .metadata import InventoryMetadata, LocalMetadata, Metadata
 from .service import Service, SystemdService
 from .store import Store, new_event
 
+CLOUDS = ("aws", "gcp")  # folders with `open_doors` in doors.py, and `open_metadata` in metadata.py
 _USUAL_ROOT = {"root": "/var/lib/docker", "configured": None}  # assumed if nothing is saved
 
 
@@ -100,25 +101,17 @@ def open_context(root: str = "/", *, engine_is_off: bool = False, agent: str = "
 def open_store(config: Mapping[str, Any], engine: Any = None) -> Store:
     """The store for the `store` section of agent.json.
 
-    {"kind": "directory", "path"}, {"kind": "aws", "cluster", "region", "keys"}, {"kind": "gcp", "cluster", "project",
-    "bucket"}, or {"kind": "swarm", "path"} for the swarm of `engine`, on managers also with "unlock_key".
+    {"kind": "directory", "path"}, or {"kind": "swarm", "path"} for the swarm of `engine`, on managers also with
+    "unlock_key". For one of CLOUDS, {"kind", "cluster"} and the keys of its `open_doors`.
     """
     if config.get("kind") == "directory":
         from .store.directory import DirectoryStore
 
         return DirectoryStore(config["path"])
-    if config.get("kind") == "aws":
-        from .aws.doors import NodeDoors
-        from .aws.fetch import Aws
+    if config.get("kind") in CLOUDS:
         from .store.objects import ObjectStore
 
-        return ObjectStore(NodeDoors(Aws(config["region"]), config["cluster"], config["keys"]), config["cluster"])
-    if config.get("kind") == "gcp":
-        from .gcp.doors import GcpDoors
-        from .gcp.fetch import Google
-        from .store.objects import ObjectStore
-
-        return ObjectStore(GcpDoors(Google(), config), config["cluster"])
+        return ObjectStore(import_cloud(config["kind"], "doors").open_doors(config), config["cluster"])
     if config.get("kind") == "swarm":
         from .store.swarm import SwarmStore
 
@@ -129,25 +122,25 @@ def open_store(config: Mapping[str, Any], engine: Any = None) -> Store:
 def open_metadata(config: Mapping[str, Any], store: Store | None = None) -> Metadata:
     """The metadata service for the `metadata` section of agent.json.
 
-    {"kind": "local", "url"}, {"kind": "aws", "region"}, {"kind": "gcp", "project"}, or {"kind": "inventory", "path"} on
-    ssh: there, this machine is described in a file, and all machines in the control object of `store`. On gcp, it also
-    has the `bucket` of the section `store`.
+    {"kind": "local", "url"}, or {"kind": "inventory", "path"} on ssh: there, this machine is described in a file, and
+    all machines in the control object of `store`. For one of CLOUDS, the keys of its `open_metadata`, which can also be
+    in the section `store`.
     """
     if config.get("kind") == "local":
         return LocalMetadata(config["url"])
-    if config.get("kind") == "aws":
-        from .aws.fetch import Aws
-        from .aws.metadata import AwsMetadata
-
-        return AwsMetadata(Aws(config["region"]))
-    if config.get("kind") == "gcp":
-        from .gcp.fetch import Google
-        from .gcp.metadata import GcpMetadata
-
-        return GcpMetadata(Google(), config["project"], store=store, bucket=config["bucket"])
+    if config.get("kind") in CLOUDS:
+        found: Metadata = import_cloud(config["kind"], "metadata").open_metadata(config, store)
+        return found
     if config.get("kind") == "inventory" and store is not None:
         return InventoryMetadata(config["path"], store)
     raise AgentError(f"no metadata service of kind {config.get('kind')!r}", where="agent.json", code="config")
+
+
+def import_cloud(kind: str, module: str) -> Any:
+    """A module in the folder of one of CLOUDS. A node loads only those of its own cloud."""
+    from importlib import import_module
+
+    return import_module(f"bootstrap.agent.{kind}.{module}")
 
 
 def read_document(text: TextIO) -> Any:

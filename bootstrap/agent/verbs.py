@@ -311,9 +311,10 @@ def _give_back(context: Context, _: SimpleNamespace) -> Any:
 
 
 def _handed(context: Context, given: SimpleNamespace) -> Any:
-    from .aws.doors import read_handed
+    from .context import import_cloud
 
-    sys.stdout.buffer.write(read_handed(context.config["store"], given.name, context.clock.sleep))
+    store = context.config["store"]
+    sys.stdout.buffer.write(import_cloud(store["kind"], "doors").read_handed(store, given.name, context.clock.sleep))
     return {}
 
 

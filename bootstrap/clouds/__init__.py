@@ -11,9 +11,6 @@ import sysconfig
 from importlib.util import find_spec
 from pathlib import Path
 
-BOTO3 = "boto3>=1.36"  # has S3's conditional writes; the same version as in pyproject.toml
-COMPUTE = "google-cloud-compute>=1.51"  # likewise
-
 
 def install_command(requirement: str) -> str:
     """A shell command that installs the package for this interpreter.

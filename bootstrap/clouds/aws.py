@@ -14,10 +14,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from bootstrap.clouds import BOTO3, install_command
+from bootstrap.clouds import install_command
 from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
 
+SDK = "boto3>=1.36"  # has S3's conditional writes; the same version as in pyproject.toml
 READS = ("describe_", "get_", "head_", "list_", "simulate_")  # prefixes of operations that change nothing
 COMMANDS = frozenset({"send_command", "cancel_command", "get_command_invocation"})  # they concern only one machine
 TRIES = 10  # attempts per call by botocore: about two minutes if AWS throttles
@@ -132,7 +133,7 @@ class Aws:
             from botocore.config import Config  # noqa: PLC0415 - likewise
             from botocore.session import get_session  # noqa: PLC0415 - likewise
         except ImportError as error:
-            fix = f"run `{install_command(BOTO3)}`, then {AGAIN}"
+            fix = f"run `{install_command(SDK)}`, then {AGAIN}"
             raise BootstrapError(
                 "boto3 is not installed", where="provider aws", fix=fix, code="tool_missing"
             ) from error

@@ -24,10 +24,11 @@ from inspect import signature
 from typing import Any, get_args
 
 from bootstrap.agent.gcp.metadata import silent_scopes
-from bootstrap.clouds import COMPUTE, install_command
+from bootstrap.clouds import install_command
 from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
 
+SDK = "google-cloud-compute>=1.51"  # the same version as in pyproject.toml
 TRIES = 8  # attempts per call if Google is busy: about a minute
 SLOWEST = 16.0  # seconds between two attempts
 TIMEOUT = 60.0  # seconds for one answer
@@ -454,7 +455,7 @@ def _as_message(kind: Any, body: Mapping[str, Any]) -> Any:
 
 
 def _sdk_error(what: str) -> BootstrapError:
-    fix = f"run `{install_command(COMPUTE)}`, then {AGAIN}"
+    fix = f"run `{install_command(SDK)}`, then {AGAIN}"
     return BootstrapError(what, where="provider gcp", fix=fix, code="tool_missing")
 
 

@@ -72,8 +72,8 @@ def _build_pool(draft: Draft, name: str, group: Group) -> model.Pool:
 
 
 def _managers_run_tasks(draft: Draft) -> bool:
-    """Whether managers run tasks: without worker pools, and always on `local`, which needs no protection."""
-    return not draft.file.pools or (draft.provider is not None and draft.provider.name == "local")
+    """Whether managers run tasks: without worker pools, or if the provider needs no protection for them."""
+    return not draft.file.pools or (draft.provider is not None and draft.provider.managers_run_tasks)
 
 
 def _machine_types(draft: Draft, group: Group) -> tuple[str, ...]:

@@ -88,10 +88,13 @@ class InventoryProvider:
     image_id: ClassVar[str | None] = None  # pattern for images that are not in `families`
     machine_type: ClassVar[str | None] = None  # a pattern
     default_machine: ClassVar[str | None] = None
+    default_packages: ClassVar[Packages | None] = None  # the source of the engine; None: it depends on the image
+    managers_run_tasks: ClassVar[bool] = False  # by default, even if there are worker pools
     by_hosts: ClassVar[bool] = False  # groups consist of hosts that the file lists
     measures_cpu: ClassVar[bool] = False  # groups can follow the CPU usage of their machines
     ignored_keys: ClassVar[frozenset[str]] = frozenset()  # keys of managers, pools and hosts without an effect
-    user_data_limit: ClassVar[int | None] = None  # bytes, after compression
+    user_data_limit: ClassVar[int | None] = None  # bytes as they are sent
+    compresses_user_data: ClassVar[bool] = False  # with gzip
     registries: ClassVar[str | None] = None  # pattern for registries that accept the identity of the nodes
 
     @property
@@ -155,9 +158,9 @@ def merge_docker(*layers: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def packages_of(provider: InventoryProvider | None, written: str | None, image: str | None) -> Packages:
-    """The source of the engine. Default: the image on local, the distribution on al2023, otherwise docker-ce."""
+    """The source of the engine. Default: the provider's choice, the distribution on al2023, otherwise docker-ce."""
     if written:
         return Packages(written)
-    if provider is not None and provider.name == "local":
-        return Packages.IMAGE
+    if provider is not None and provider.default_packages:
+        return provider.default_packages
     return Packages.DISTRO if image == "al2023" else Packages.DOCKER_CE

@@ -1,4 +1,4 @@
-"""Names of groups and cloud resources, and the keys of node labels."""
+"""Names of groups, and the keys of node labels."""
 
 from __future__ import annotations
 
@@ -36,23 +36,3 @@ def manager_group(cluster: str, zone: str) -> str:
 def pool_group(cluster: str, pool: str) -> str:
     """Name of the group of a worker pool."""
     return f"{cluster}-pool-{pool}"
-
-
-def aws_bucket(cluster: str, region: str, account: str) -> str:
-    """Name of a cluster's S3 bucket, which must be unique across all AWS accounts."""
-    return fit(f"bootstrap-{cluster}-{region}-{account}", 63)
-
-
-def aws_role(cluster: str, region: str, role: str) -> str:
-    """Name of the IAM role and instance profile of a role. It includes the region, because IAM is global."""
-    return fit(f"bootstrap-{cluster}-{region}-{role}", 64)
-
-
-def aws_key(cluster: str, role: str) -> str:
-    """Alias of the KMS key for secrets that only this role and the managers can read."""
-    return f"alias/bootstrap-{cluster}-{role}"
-
-
-def aws_secrets(cluster: str, role: str) -> str:
-    """Path of a role's parameters. Roles have separate paths, because read access to a path includes all below it."""
-    return f"/bootstrap-{role}/{cluster}"

@@ -15,7 +15,10 @@ if TYPE_CHECKING:
     from bootstrap.model.cluster import Cluster
     from bootstrap.providers.base import Provider
 
-PROVIDERS = {name: f"bootstrap.providers.{name}" for name in ("aws", "gcp", "local", "ssh")}
+# Modules with a function `open_provider`. Each is imported only if an inventory names it, since that is slow.
+PROVIDERS = {name: f"bootstrap.providers.{name}.provider" for name in ("aws", "gcp", "local", "ssh")}
+# Modules with a function `read_reference`, by the key with which an inventory refers to a secret in that cloud.
+SECRET_STORES = {"ssm": "bootstrap.providers.aws.references", "gsm": "bootstrap.providers.gcp.references"}
 
 
 def open_provider(cluster: Cluster, say: Callable[[str], None], *, engine: str | None = None) -> Provider:

@@ -140,6 +140,15 @@ class Reserving(Protocol):
 
 
 @runtime_checkable
+class Permitting(Protocol):
+    """A provider whose cloud has permissions, which `bootstrap iam` prints."""
+
+    def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
+        """The cluster's account or project, and the least privileges of `operator`, `manager` and `worker`."""
+        ...
+
+
+@runtime_checkable
 class Remembering(Protocol):
     """A provider whose state takes many calls to a cloud."""
 

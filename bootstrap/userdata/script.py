@@ -7,14 +7,11 @@ import hashlib
 import json
 import re
 import shlex
-from typing import Any
+from typing import Any, ClassVar, Protocol
 
 from bootstrap.errors import BootstrapError
 
-# The largest script that a provider accepts, in bytes.
-AWS_LIMIT = 16 << 10  # after compression and before base64
-GCP_LIMIT = 256 << 10  # for one metadata value, which cannot be compressed
-LIMIT = 1 << 20  # for other providers
+LIMIT = 1 << 20  # bytes of a script, if its provider has no limit
 
 # The agent, or the program that downloads it, and the call of main are the end of every script. No text from a user can
 # follow it or match this pattern.
@@ -89,19 +86,20 @@ def sizes(script: str) -> tuple[int, int]:
     return len(raw), len(gzip.compress(raw, mtime=0))
 
 
-def sent(script: str, provider: str) -> bytes:
-    """The script as bytes for the provider, compressed for AWS. BootstrapError E075 if it is too large."""
-    check_size(script, provider)
-    return gzip.compress(script.encode(), mtime=0) if provider == "aws" else script.encode()
+class Receiver(Protocol):
+    """The part of `InventoryProvider` that says how a provider accepts a script."""
+
+    name: ClassVar[str]
+    user_data_limit: ClassVar[int | None]
+    compresses_user_data: ClassVar[bool]
 
 
-def check_size(script: str, provider: str) -> None:
-    """Raise BootstrapError E075 if the script is too large for the provider."""
-    raw, packed = sizes(script)
-    size, limit = {"aws": (packed, AWS_LIMIT), "gcp": (raw, GCP_LIMIT)}.get(provider, (raw, LIMIT))
-    if size > limit:
-        raise BootstrapError(
-            f"user-data has {size} bytes ({raw} raw, {packed} with gzip), but the limit of {provider} is {limit}",
-            fix="use shorter hooks, which download what they need",
-            code="E075",
-        )
+def sent(script: str, provider: Receiver) -> bytes:
+    """The script as the provider gets it. BootstrapError E075 if it is too large."""
+    content = gzip.compress(script.encode(), mtime=0) if provider.compresses_user_data else script.encode()
+    if len(content) > (limit := provider.user_data_limit or LIMIT):
+        raw, packed = sizes(script)
+        size = f"{len(content)} bytes ({raw} raw, {packed} with gzip)"
+        fix = "use shorter hooks, which download what they need"
+        raise BootstrapError(f"user-data has {size}, but the limit of {provider.name} is {limit}", fix=fix, code="E075")
+    return content

@@ -67,8 +67,8 @@ def applied(kinds: Iterable[str] = tuple(VERBS)) -> list[str]:
 
 def kinds() -> set[str]:
     """Return all kinds of resources."""
-    for package in PROVIDERS.values():
-        import_module(f"{package}.provider")
+    for module in PROVIDERS.values():
+        import_module(module)
     return {one.kind for one in _below(Resource) if "kind" in vars(one) and one.__module__.startswith("bootstrap.")}
 
 

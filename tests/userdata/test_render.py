@@ -12,6 +12,7 @@ import pytest
 
 from bootstrap.engine.session import open_session
 from bootstrap.errors import BootstrapError
+from bootstrap.inventory.providers import provider_named
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import Docker, Hook, Hooks, OperatingSystem, Packages, Proxy
 from bootstrap.model.engines import NEWEST
@@ -20,7 +21,6 @@ from bootstrap.userdata import (
     agent_settings,
     agent_units,
     agent_zip,
-    check_size,
     render,
     sent,
     settings_hash,
@@ -241,9 +241,9 @@ def test_hooks_are_numbered_and_have_safe_names():
 def test_a_script_that_is_too_large_is_refused(provider: str, limit: int):
     noise = "".join(f"{number * 2654435761 % 2**32:08x}" for number in range(limit * 1024 // 4))
 
-    check_size("x" * 1024, provider)
+    sent("x" * 1024, provider_named(provider))
     with pytest.raises(BootstrapError) as caught:
-        check_size(noise, provider)
+        sent(noise, provider_named(provider))
 
     raw, packed = sizes(noise)
     assert caught.value.code == "E075"
@@ -255,8 +255,8 @@ def test_a_script_that_is_too_large_is_refused(provider: str, limit: int):
 def test_the_sent_bytes_unpack_to_the_script(provider: str):
     text = rendered(b"x")
 
-    assert sent(text, provider) == sent(text, provider)
-    assert (gzip.decompress if provider == "aws" else bytes)(sent(text, provider)) == text.encode()
+    assert sent(text, provider_named(provider)) == sent(text, provider_named(provider))
+    assert (gzip.decompress if provider == "aws" else bytes)(sent(text, provider_named(provider))) == text.encode()
 
 
 def test_a_script_for_aws_has_no_data_of_the_account():
@@ -277,12 +277,12 @@ def test_the_example_for_aws_is_rendered_offline():
     scripts = session.scripts()
 
     assert list(scripts) == ["managers", "web", "dmz"]
-    assert all(len(sent(text, "aws")) <= 16 * 1024 for text in scripts.values())
+    assert all(len(sent(text, provider_named("aws"))) <= 16 * 1024 for text in scripts.values())
 
 
 def test_no_script_is_close_to_a_limit():
     for name, text in renderings().items():
-        check_size(text, name.split("-")[0])
+        sent(text, provider_named(name.split("-")[0]))
 
 
 def test_agent_settings_are_read_from_a_script():

@@ -145,6 +145,11 @@ class NodeDoors:
             return json.loads(good(answer))[wanted]
 
 
+def open_doors(store: Mapping[str, Any]) -> NodeDoors:
+    """The doors for the section `store` of agent.json: {"cluster", "region", "keys"}."""
+    return NodeDoors(Aws(store["region"]), store["cluster"], store["keys"])
+
+
 def _tag(answer: Answer) -> str:
     return answer.headers.get("etag", "")
 

@@ -6,8 +6,8 @@ import base64
 import glob
 import json
 import re
-from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any
 
 from bootstrap.agent.files import read_file
 from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, Metadata, MetadataUnavailable, is_held
@@ -222,6 +222,11 @@ class AwsMetadata(Metadata):
                 state = (one.findtext("AutoScalingGroupName", ""), one.findtext("LifecycleState", ""))
                 found[one.findtext("InstanceId", "")] = state
         return found
+
+
+def open_metadata(config: Mapping[str, Any], _store: object) -> AwsMetadata:
+    """The metadata service for {"region"} of agent.json."""
+    return AwsMetadata(Aws(config["region"]))
 
 
 def _machine(item: Element) -> Machine:

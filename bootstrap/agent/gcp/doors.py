@@ -111,3 +111,8 @@ class GcpDoors:
 
     def _secret(self, role: str, name: str) -> str:
         return f"/v1/projects/{self._place['project']}/secrets/{secret_id(self._place['cluster'], role, name)}"
+
+
+def open_doors(store: Mapping[str, str]) -> GcpDoors:
+    """The doors for the section `store` of agent.json: {"cluster", "project", "bucket"}."""
+    return GcpDoors(Google(), store)

@@ -259,6 +259,11 @@ class GcpMetadata(Metadata):
                 return
 
 
+def open_metadata(config: Mapping[str, Any], store: Store | None) -> GcpMetadata:
+    """The metadata service for {"project", "bucket"} of agent.json."""
+    return GcpMetadata(Google(), config["project"], store=store, bucket=config["bucket"])
+
+
 def is_in_reserve(managed: Mapping[str, Any]) -> bool:
     """Whether a group keeps this machine for later, or deletes it from its reserve. `managed` is Google's description."""
     target, off = managed.get("targetStatus"), managed.get("instanceStatus") in _OFF

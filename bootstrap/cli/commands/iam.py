@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from importlib import import_module
 from pathlib import Path
 
 import click
@@ -11,8 +10,8 @@ import click
 from bootstrap.cli.options import file_argument, verb
 from bootstrap.cli.run import Run
 from bootstrap.errors import UsageError
+from bootstrap.providers.base import Permitting
 
-CLOUDS = {"aws": "bootstrap.providers.aws.policies", "gcp": "bootstrap.providers.gcp.identity"}
 WHOSE = {
     "operator": "for you, the user of `bootstrap`",
     "manager": "for the managers; `up` creates this, unless the inventory names existing profiles or accounts",
@@ -29,14 +28,15 @@ def command(run: Run, file: Path) -> None:
     The output has three IAM policies (aws) or lists of bindings (gcp): for you, for the managers and for the workers. AWS is
     not contacted if the inventory sets `aws.account`, and GCP is never contacted.
     """
-    cluster = run.open(file).cluster
-    if cluster.provider not in CLOUDS:
+    session = run.open(file)
+    cluster = session.cluster
+    if not isinstance(session.provider, Permitting):
         raise UsageError(
             f"provider '{cluster.provider}' has no IAM policies",
             where=cluster.name,
             fix="use an inventory with `provider: aws` or `provider: gcp`",
         )
-    account, documents = import_module(CLOUDS[cluster.provider]).policies(cluster)
+    account, documents = session.provider.policies()
     if run.json:
         run.emit({"cluster": cluster.name, "account": account, **documents}, "")
         return

@@ -9,6 +9,7 @@ import click
 from bootstrap.cli.nodes import find_pool
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
+from bootstrap.inventory.providers import provider_named
 from bootstrap.model.cluster import MANAGERS
 from bootstrap.userdata import sent
 
@@ -30,6 +31,6 @@ def command(run: Run, file: Path, pool: str, raw: bool) -> None:
     if run.json:
         run.emit({"cluster": session.cluster.name, "pool": pool, "user_data": scripts[pool]}, "")
     elif raw:
-        run.put(sent(scripts[pool], session.cluster.provider), line=False)
+        run.put(sent(scripts[pool], provider_named(session.cluster.provider)), line=False)
     else:
         run.put(scripts[pool], line=not scripts[pool].endswith("\n"))

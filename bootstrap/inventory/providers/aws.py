@@ -170,7 +170,8 @@ class Aws(InventoryProvider):
     image_id: ClassVar[str | None] = "ami-[0-9a-f]{1,17}"
     machine_type: ClassVar[str | None] = MACHINE_TYPE
     default_machine: ClassVar[str | None] = "t3.small"
-    user_data_limit: ClassVar[int | None] = 16_384
+    user_data_limit: ClassVar[int | None] = 16_384  # before base64
+    compresses_user_data: ClassVar[bool] = True
     registries: ClassVar[str | None] = ECR
 
     def zones(self, draft: Draft) -> tuple[str, ...]:

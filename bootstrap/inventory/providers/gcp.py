@@ -123,7 +123,7 @@ class Gcp(InventoryProvider):
     image_id: ClassVar[str | None] = "projects/[a-z0-9.:-]+/global/images/(family/)?[a-z0-9-]+"
     machine_type: ClassVar[str | None] = "[a-z][a-z0-9]*-[a-z0-9-]+"
     default_machine: ClassVar[str | None] = "e2-small"
-    user_data_limit: ClassVar[int | None] = 262_144
+    user_data_limit: ClassVar[int | None] = 262_144  # for one metadata value, which cannot be compressed
     registries: ClassVar[str | None] = ARTIFACT_REGISTRY
 
     def zones(self, draft: Draft) -> tuple[str, ...]:

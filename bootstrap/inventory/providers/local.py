@@ -7,6 +7,7 @@ from bootstrap.inventory.draft import Draft, InventoryProvider, Range
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.schema.blocks import Block, field
 from bootstrap.inventory.schema.value_types import Memory, SomeOf, ZoneName
+from bootstrap.model.cluster import Packages
 
 FABRICS = "10.91.0.0/16"  # local clusters use this range first, and others if it is not free
 
@@ -30,6 +31,8 @@ class Local(InventoryProvider):
     built: ClassVar[bool] = True
     families: ClassVar[tuple[str, ...]] = ("debian-13", "debian-12", "debian-sid")
     default_image: ClassVar[str | None] = "debian-13"
+    default_packages: ClassVar[Packages | None] = Packages.IMAGE
+    managers_run_tasks: ClassVar[bool] = True
     ignored_keys: ClassVar[frozenset[str]] = frozenset(
         {"machine", "machines", "tags", "spot", "warm", "public", "open", "target_groups"}
     )

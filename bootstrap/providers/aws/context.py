@@ -15,7 +15,7 @@ from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import ECR, AwsSettings
 from bootstrap.model.cluster import Cluster, Role
-from bootstrap.model.naming import aws_key
+from bootstrap.providers.aws.names import aws_key
 from bootstrap.userdata import Download, NodeTarget
 
 CLUSTER, UID, NAME = "bootstrap:cluster", "bootstrap:uid", "Name"

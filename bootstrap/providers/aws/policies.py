@@ -14,11 +14,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from bootstrap.agent.aws.doors import parameter_path
 from bootstrap.clouds.aws import Aws
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import Cluster, Role
-from bootstrap.model.naming import aws_bucket, aws_key, aws_role, aws_secrets, pool_group
+from bootstrap.model.naming import pool_group
 from bootstrap.providers.aws.context import CLUSTER, own_registries, settings_of
+from bootstrap.providers.aws.names import aws_bucket, aws_key, aws_role
 from bootstrap.providers.fleet import reserve_of
 from bootstrap.providers.object_store import SECRETS
 
@@ -93,7 +95,7 @@ class Scope:
     def parameters(self, *roles: Role) -> list[str]:
         """The ARNs of the parameters that hold these roles' secrets."""
         return [
-            self.arn("ssm", f"parameter{aws_secrets(self.cluster, role)}/{name}")
+            self.arn("ssm", f"parameter{parameter_path(self.cluster, role, name)}")
             for role in roles
             for name in SECRETS[role]
         ]

@@ -24,7 +24,7 @@ from bootstrap.providers.aws.machines.launch_templates import LaunchTemplate, ex
 from bootstrap.providers.aws.machines.refusals import LASTING
 from bootstrap.providers.aws.machines.scaling_groups import ScalingGroup, existing_groups, wanted_groups
 from bootstrap.providers.aws.network import existing_network, wanted_network
-from bootstrap.providers.aws.policies import Scope
+from bootstrap.providers.aws.policies import Scope, policies
 from bootstrap.providers.aws.roles import existing_roles, wanted_roles
 from bootstrap.providers.aws.state.bucket import existing_bucket, wanted_bucket, wanted_control
 from bootstrap.providers.aws.state.secrets import existing_keys, existing_parameters, wanted_keys, wanted_parameters
@@ -45,6 +45,10 @@ class AwsProvider(CloudProvider[Aws]):
     def checks(self) -> Iterable[Finding]:
         """Check the credentials, zones, machine types, images and the account's vCPU quota."""
         return doctor.checks(self.cluster, self.api, self.placed)
+
+    def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
+        """See Permitting."""
+        return policies(self.cluster)
 
     def scripts(self) -> Mapping[str, str]:
         """The user-data by pool name. It is the same in every account, so AWS is not contacted."""
@@ -207,6 +211,12 @@ class AwsProvider(CloudProvider[Aws]):
             return []
         managers = spread(self.cluster.managers.size.desired, self._placed.zones)
         return [Host.of(one, context=context) for one in fleet.machines_to_delete(machines, managers)]
+
+
+def open_provider(cluster: Cluster, say: Callable[[str], None]) -> AwsProvider:
+    """The provider for one inventory. boto3 is not imported and AWS is not contacted before the first call."""
+    block = settings_of(cluster)
+    return AwsProvider(cluster, say, Aws(block.region, block.profile, block.account))
 
 
 def wanted_prerequisites(

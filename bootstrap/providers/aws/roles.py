@@ -10,7 +10,6 @@ from typing import Any, ClassVar, Self
 from bootstrap.clouds.reads import call_all, read_all
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
-from bootstrap.model.naming import aws_role
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import (
     PAUSE,
@@ -22,6 +21,7 @@ from bootstrap.providers.aws.context import (
     name_taken,
     profile_of,
 )
+from bootstrap.providers.aws.names import aws_role
 from bootstrap.providers.aws.policies import Scope, digest, manager_policy, trust_policy, worker_policy
 
 POLICY = "bootstrap"  # name of its inline policy; other attached policies are not changed

@@ -10,7 +10,7 @@ from functools import cached_property, partial
 from typing import Any
 
 from bootstrap.clouds.gcp import Gcp
-from bootstrap.model.cluster import Pool, spread
+from bootstrap.model.cluster import Cluster, Pool, spread
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import fleet
@@ -18,7 +18,7 @@ from bootstrap.providers.base import Instance, Refusal
 from bootstrap.providers.cloud import CloudProvider, list_in_parallel, with_dependencies
 from bootstrap.providers.gcp import doctor
 from bootstrap.providers.gcp.context import GcpContext, node_target, settings_of
-from bootstrap.providers.gcp.identity import existing_accounts, wanted_accounts
+from bootstrap.providers.gcp.identity import existing_accounts, policies, wanted_accounts
 from bootstrap.providers.gcp.machines import groups, instances, offers
 from bootstrap.providers.gcp.machines.instances import Host
 from bootstrap.providers.gcp.machines.tags import existing_tag, wanted_tag
@@ -61,6 +61,10 @@ class GcpProvider(CloudProvider[Gcp]):
     def checks(self) -> Iterable[Finding]:
         """Check the credentials, APIs, zones, machine types, images and the quota for CPUs."""
         return doctor.checks(self.cluster, self.api, self._machines_by_pool, self.control)
+
+    def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
+        """See Permitting."""
+        return policies(self.cluster)
 
     def scripts(self) -> Mapping[str, str]:
         """The boot script by pool name. Google is not contacted."""
@@ -226,3 +230,9 @@ class GcpProvider(CloudProvider[Gcp]):
 
     def _machines_by_pool(self) -> Counter[str]:
         return Counter(one.pool for one in self.instances())
+
+
+def open_provider(cluster: Cluster, say: Callable[[str], None]) -> GcpProvider:
+    """The provider for one inventory. Google's SDK is not imported and nothing is contacted before the first call."""
+    block = settings_of(cluster)
+    return GcpProvider(cluster, say, Gcp(block.project, block.region))

@@ -288,6 +288,11 @@ class LocalProvider:
         return record
 
 
+def open_provider(cluster: Cluster, say: Callable[[str], None]) -> LocalProvider:
+    """Return the provider for one inventory. `say` prints a line before each slow step."""
+    return LocalProvider(cluster, say)
+
+
 def hostnames(cluster: str) -> list[str]:
     """Return the names of all hosts of the cluster that have a directory, even without a record."""
     return sorted(found.name for found in (paths.cluster_dir(cluster) / "hosts").glob("*/"))

@@ -333,6 +333,11 @@ class SshProvider:
         self.fleet.forget()
 
 
+def open_provider(cluster: Cluster, say: Callable[[str], None]) -> SshProvider:
+    """Return the provider for one inventory. No host is contacted yet."""
+    return SshProvider(cluster, say, Fleet(cluster, say))
+
+
 def run_shell(fleet: Fleet, name: str, way: SshWay, argv: Sequence[str]) -> int:
     """Run the user's own `ssh` and return the exit code.
 

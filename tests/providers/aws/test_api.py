@@ -22,7 +22,7 @@ from botocore.exceptions import (
 from moto import mock_aws
 
 from bootstrap import clouds
-from bootstrap.clouds.aws import INSTANCE_FIELDS, Aws, AwsError, translate_errors
+from bootstrap.clouds.aws import INSTANCE_FIELDS, SDK, Aws, AwsError, translate_errors
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.aws.state.store import cluster_bucket, open_objects
 from bootstrap.providers.control import read
@@ -57,18 +57,18 @@ def test_the_command_for_pipx(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, p
     (tmp_path / prefix / "pipx_metadata.json").touch()
     monkeypatch.setattr(sys, "prefix", str(tmp_path / prefix))
 
-    assert clouds.install_command(clouds.BOTO3) == command
+    assert clouds.install_command(SDK) == command
 
 
 def test_an_environment_without_pip(monkeypatch: pytest.MonkeyPatch) -> None:
     """Environments of uv have no pip."""
     monkeypatch.setattr(clouds, "find_spec", lambda _: None)
 
-    assert clouds.install_command(clouds.BOTO3) == f"uv pip install --python {sys.executable} 'boto3>=1.36'"
+    assert clouds.install_command(SDK) == f"uv pip install --python {sys.executable} 'boto3>=1.36'"
 
 
 def test_the_version_is_that_of_the_project() -> None:
-    assert tomllib.loads(PROJECT.read_text())["project"]["optional-dependencies"]["aws"] == [clouds.BOTO3]
+    assert tomllib.loads(PROJECT.read_text())["project"]["optional-dependencies"]["aws"] == [SDK]
 
 
 @pytest.mark.parametrize(("service", "operation"), [("s3", "list_buckets"), ("ssm", "describe_parameters")])

@@ -13,8 +13,9 @@ from bootstrap.agent.aws.fetch import agent_key
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.clouds.reads import read_all
 from bootstrap.errors import BootstrapError
+from bootstrap.inventory.providers import provider_named
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, Role
-from bootstrap.model.naming import aws_role, pool_group, short_hash
+from bootstrap.model.naming import pool_group, short_hash
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import (
     POOL,
@@ -28,6 +29,7 @@ from bootstrap.providers.aws.context import (
     tags_of,
 )
 from bootstrap.providers.aws.machines.reserve import find_outdated
+from bootstrap.providers.aws.names import aws_role
 from bootstrap.providers.aws.network import has_public_address
 from bootstrap.providers.aws.network.security_groups import group_ids, group_names, security_groups_of
 from bootstrap.providers.aws.state.store import S3Objects, bucket_name, cluster_bucket
@@ -207,10 +209,11 @@ def _template_data(
     for_agent = {POOL: pool.name, ROLE: str(pool.role), STORE: bucket_name(context.aws, cluster)}
     own = {**pool.tags, **for_agent, **marks, TEMPLATE: template_digest(pool, script)}
     tags = context.new_tags(f"{cluster.name}-{pool.name}", own)
+    user_data = sent(script, provider_named("aws"))
     return {
         "ImageId": image.id,
         "InstanceType": pool.machines[0],
-        "UserData": base64.b64encode(sent(script, "aws")).decode(),  # boto3 encodes it for instances, not for templates
+        "UserData": base64.b64encode(user_data).decode(),  # boto3 encodes it for instances, not for templates
         "IamInstanceProfile": {"Name": profile_name(cluster, pool.role)},
         "NetworkInterfaces": [card],
         "BlockDeviceMappings": [{"DeviceName": image.root, "Ebs": disk}],

@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, ClassVar, Self
 
+from bootstrap.agent.aws.doors import parameter_path
 from bootstrap.clouds.aws import AwsError
 from bootstrap.clouds.reads import call_all, read_all
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
-from bootstrap.model.naming import aws_key, aws_secrets
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import (
     AGAIN,
@@ -28,6 +28,7 @@ from bootstrap.providers.aws.context import (
     name_taken,
     tags_of,
 )
+from bootstrap.providers.aws.names import aws_key
 from bootstrap.providers.aws.policies import Document, Scope, allow, digest, document
 from bootstrap.providers.aws.roles import find_profile_roles, find_role_arn, find_roles_in_use
 from bootstrap.providers.object_store import SECRETS
@@ -300,8 +301,9 @@ class Parameter(Resource):
 
 def wanted_parameters(context: AwsContext, own_key: str | None) -> list[Parameter]:
     """One parameter for each secret, encrypted with its role's key, or with the user's key."""
+    cluster = context.cluster
     return [
-        Parameter(_path(context, role, name), context=context, key_id=own_key or aws_key(context.cluster, role))
+        Parameter(parameter_path(cluster, role, name), context=context, key_id=own_key or aws_key(cluster, role))
         for role, names in SECRETS.items()
         for name in names
     ]
@@ -331,7 +333,3 @@ def _tags(context: AwsContext, name: str) -> dict[str, Any]:
     """SSM's answer with the parameter's tags; {} if it does not exist."""
     given = {"ResourceType": "Parameter", "ResourceId": name}
     return call_or_empty(context, "ssm", "list_tags_for_resource", "InvalidResourceId", **given)
-
-
-def _path(context: AwsContext, role: Role, name: str) -> str:
-    return f"{aws_secrets(context.cluster, role)}/{name}"

@@ -19,8 +19,8 @@ from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.naming import aws_bucket
 from bootstrap.providers.aws.context import CLUSTER, UID, settings_of, tags_of
+from bootstrap.providers.aws.names import aws_bucket
 from bootstrap.providers.object_lock import StoredLock, lock_key
 from bootstrap.providers.object_store import ParallelStore, write_once
 

@@ -15,6 +15,7 @@ from bootstrap.agent.gcp.fetch import agent_key
 from bootstrap.agent.gcp.metadata import MARK
 from bootstrap.clouds.gcp import GcpError
 from bootstrap.errors import BootstrapError
+from bootstrap.inventory.providers import provider_named
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, Role
 from bootstrap.model.naming import fit, short_hash
 from bootstrap.model.resource import Resource
@@ -239,7 +240,7 @@ def _properties(cluster: Cluster, context: GcpContext, pool: Pool, script: str) 
         card["accessConfigs"] = [{"name": "external", "type": "ONE_TO_ONE_NAT"}]
     about = {"cluster": context.cluster, "uid": context.uid, "role": str(pool.role), "pool": pool.name}
     metadata = {
-        "startup-script": sent(script, "gcp").decode(),
+        "startup-script": sent(script, provider_named("gcp")).decode(),
         "enable-guest-attributes": "TRUE",  # there, the guest agent publishes the machine's host keys
         "enable-oslogin": "FALSE",  # `bootstrap` logs in with keys in the machine's metadata
         **{f"bootstrap-{key}": value for key, value in about.items()},

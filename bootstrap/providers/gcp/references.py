@@ -1,0 +1,22 @@
+"""Reads the secret that an inventory refers to with `gsm`, whichever provider the cluster has."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+
+from bootstrap.clouds.gcp import Gcp
+from bootstrap.errors import BootstrapError
+from bootstrap.inventory.providers.gcp import GcpSettings
+from bootstrap.model.secret import Secret
+
+
+def read_reference(name: str, where: str, settings: object) -> Secret:
+    """The newest version of a secret: its name, or `projects/PROJECT/secrets/NAME`."""
+    project = settings.project if isinstance(settings, GcpSettings) else ""
+    if not (project or name.startswith("projects/")):
+        fix = f"write `gsm: projects/PROJECT/secrets/{name}`"
+        raise BootstrapError("the project of the secret is not known", where=where, fix=fix, code="E053")
+    path = name if name.startswith("projects/") else f"projects/{project}/secrets/{name}"
+    gcp = Gcp(project or path.split("/")[1], "")
+    found = gcp.rest("secretmanager", "GET", f"v1/{path}/versions/latest:access").data
+    return Secret(b64decode(found["payload"]["data"]).decode())
