@@ -5,6 +5,7 @@ The functions import their modules themselves, so that `bootstrap --help` stays 
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from bootstrap.inventory.problems import InvalidInventory, Problem
@@ -57,7 +58,7 @@ def starter(provider: str) -> str:
     """A valid inventory with comments, as a starting point; UsageError for an unknown provider."""
     from bootstrap.inventory.providers import provider_named  # noqa: PLC0415 - see the docstring above
 
-    return provider_named(provider).starter_file
+    return (Path(__file__).parent / "starters" / f"{provider_named(provider).name}.yml").read_text(encoding="utf-8")
 
 
 def provider_names() -> tuple[str, ...]:

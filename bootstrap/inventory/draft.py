@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar, cast
 
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.schema.blocks import Block
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
     from bootstrap.inventory.compose.reading import StackReading
 
 Group = ManagersBlock | PoolBlock
-STARTERS = Path(__file__).parent / "starters"
-EARLY = "# Not implemented yet: `validate` (warning W080) and `render` accept this file, `up` does not.\n"
 
 
 @dataclass
@@ -63,7 +61,7 @@ class Draft:
     @property
     def zones(self) -> tuple[str, ...]:
         """Short names of the zones."""
-        return self.provider.zones(self) if self.provider and self.settings else ()
+        return self.provider.zones(self, self.settings) if self.provider and self.settings else ()
 
 
 @dataclass(frozen=True)
@@ -76,12 +74,13 @@ class Range:
 
 
 class InventoryProvider:
-    """Base class of the providers. A subclass overrides the attributes and methods that differ."""
+    """Base class of the providers. A subclass overrides the attributes and methods that differ.
+
+    The argument `block` of the methods is what the inventory has under the provider's name, as an instance of `block`.
+    """
 
     name: ClassVar[str]
-    summary: ClassVar[str]  # for the JSON schema
     block: ClassVar[type[Block]]
-    built: ClassVar[bool] = False  # False: inventories can be validated, but not deployed
 
     families: ClassVar[tuple[str, ...]] = ()
     default_image: ClassVar[str | None] = None
@@ -97,31 +96,19 @@ class InventoryProvider:
     compresses_user_data: ClassVar[bool] = False  # with gzip
     registries: ClassVar[str | None] = None  # pattern for registries that accept the identity of the nodes
 
-    @property
-    def description(self) -> str:
-        """The description for the JSON schema."""
-        return self.summary if self.built else f"{self.summary} Not implemented yet."
-
-    @property
-    def starter_file(self) -> str:
-        """The starter file, with a note below its title if the provider is not implemented yet."""
-        text = (STARTERS / f"{self.name}.yml").read_text(encoding="utf-8")
-        schema, title, rest = text.split("\n", 2)
-        return f"{schema}\n{title}\n{'' if self.built else EARLY}{rest}"
-
-    def zones(self, draft: Draft) -> tuple[str, ...]:
+    def zones(self, draft: Draft, block: Any) -> tuple[str, ...]:
         """Short names of the zones, in the file's order."""
         raise NotImplementedError
 
-    def settings(self, block: Block) -> Block:
+    def settings(self, block: Any) -> Block:
         """The provider's block with defaults, for `Cluster.settings`."""
-        return block
+        return cast("Block", block)
 
-    def check(self, draft: Draft) -> Iterator[Finding]:  # noqa: ARG002 - subclasses use it
+    def check(self, draft: Draft, block: Any) -> Iterator[Finding]:
         """Check the provider's block, and the groups for this provider."""
-        yield from ()
+        raise NotImplementedError
 
-    def ranges(self, draft: Draft) -> Iterator[Range]:  # noqa: ARG002 - subclasses use it
+    def ranges(self, draft: Draft) -> Iterator[Range]:
         """Address ranges that overlay networks must not overlap."""
         yield from ()
 

@@ -6,7 +6,7 @@ from functools import reduce
 from types import UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
-from bootstrap.inventory.providers import NAMES, every_provider
+from bootstrap.inventory.providers import NAMES
 from bootstrap.inventory.schema.blocks import REQUIRED, Block, Field, Notation, Within
 from bootstrap.inventory.schema.groups import ShortForms
 from bootstrap.inventory.validation import EXTENSION, inventory_block
@@ -23,10 +23,8 @@ def json_schema() -> Schema:
     """See `bootstrap.inventory.json_schema`."""
     definitions: dict[str, Schema] = {}
     schema = _block(inventory_block(NAMES), definitions)
-    unfinished = ", ".join(one.name for one in every_provider() if not one.built)
-    note = f" Only for `validate` and `render` so far: {unfinished}." if unfinished else ""
     names = _with_variable({"type": "string", "enum": [*NAMES]})
-    schema["properties"]["provider"] = {"description": f"Provider of the machines.{note}", **names}
+    schema["properties"]["provider"] = {"description": "Provider of the machines.", **names}
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "bootstrap inventory",

@@ -23,7 +23,7 @@ def inventory_block(names: tuple[str, ...]) -> type[Inventory]:
     """The block of a whole file that has the blocks of these providers. The others are not imported."""
     providers = {name: provider_named(name) for name in names}
     kinds = {name: providers[name].block if name in providers else None for name in NAMES}
-    keys = {name: field(default=None, description=one.description) for name, one in providers.items()}
+    keys = {name: field(default=None, description=f"Settings of the provider {name}.") for name in providers}
     other = dict.fromkeys(NAMES)
     return type("Inventory", (Inventory,), {"__doc__": Inventory.__doc__, "__annotations__": kinds, **other, **keys})
 

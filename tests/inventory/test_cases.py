@@ -7,8 +7,6 @@ from pathlib import Path
 import pytest
 
 from bootstrap import inventory
-from bootstrap.inventory.providers import every_provider, provider_named
-from bootstrap.providers import PROVIDERS
 from tests.inventory.cases import EXAMPLES, Case, cases, examples
 
 LINE = re.compile(r"[^\s:]+:[1-9]\d*:[1-9]\d*: (error|warning)\[([EW])\d{3}\]: [^;]*?\S: \S.*; \S.*")
@@ -38,17 +36,7 @@ def test_a_valid_inventory_has_only_the_expected_warnings(case, monkeypatch):
     reading = inventory.read(case.path.name, environ=case.environ)
 
     assert reading.cluster
-    shown = [str(one) for one in reading.problems]
-    if provider_named(reading.cluster.provider).built:
-        assert tuple(shown) == case.expected
-    else:
-        assert [one for one in shown if "[W080]" not in one] == [one for one in case.expected if "[W080]" not in one]
-        assert len([one for one in shown if "[W080]: provider: " in one]) == 1
-
-
-def _not_implemented(provider: str) -> list[tuple[str, str]]:
-    """Code and place of the warning about a provider that is not implemented yet."""
-    return [] if provider_named(provider).built else [("W080", "provider")]
+    assert tuple(map(str, reading.problems)) == case.expected
 
 
 @pytest.mark.parametrize("path", examples(), ids=lambda path: path.stem)
@@ -56,9 +44,7 @@ def test_an_example_has_no_problems_and_names_its_schema(path: Path):
     problems = inventory.check(path, strict=True, environ={})
     text = path.read_text(encoding="utf-8")
 
-    assert [(one.code, one.where) for one in problems] == _not_implemented(inventory.load(path, environ={}).provider)
-    assert {one.severity for one in problems} <= {"warning"}
-    assert all(one.code in text for one in problems)
+    assert problems == []
     assert text.startswith("# yaml-language-server: $schema=./bootstrap.schema.json\n")
 
 
@@ -77,13 +63,8 @@ def test_a_starter_file_has_no_problems(provider: str, tmp_path: Path):
     path.write_text(inventory.starter(provider), encoding="utf-8")
     problems = inventory.check(path, strict=True, environ={})
 
-    assert [(one.code, one.where) for one in problems] == _not_implemented(provider)
-    assert all(one.severity == "warning" and one.code in inventory.starter(provider) for one in problems)
+    assert problems == []
     assert inventory.load(path, environ={}).provider == provider
-
-
-def test_the_implemented_providers_are_those_that_can_be_deployed():
-    assert {one.name for one in every_provider() if one.built} == set(PROVIDERS)
 
 
 def test_keys_that_are_not_implemented_are_only_reported_without_errors(tmp_path: Path):

@@ -27,8 +27,3 @@ def provider_named(name: str) -> InventoryProvider:
         )
     module, _, attribute = TABLE[name].partition(":")
     return cast("InventoryProvider", getattr(import_module(module), attribute)())
-
-
-def every_provider() -> list[InventoryProvider]:
-    """All providers, in the order of the table."""
-    return [provider_named(name) for name in NAMES]

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Network, ip_network
-from typing import Annotated, Any, ClassVar, Literal, Self
+from typing import Annotated, Any, Literal, Self
 
 from bootstrap.inventory.draft import Draft, Group, InventoryProvider, Range, packages_of
 from bootstrap.inventory.problems import Finding
@@ -160,32 +160,25 @@ class AwsSettings(Block):
 class Aws(InventoryProvider):
     """Machines in EC2 Auto Scaling groups."""
 
-    name: ClassVar[str] = "aws"
-    built: ClassVar[bool] = True
-    measures_cpu: ClassVar[bool] = True
-    summary: ClassVar[str] = "Settings of the provider aws."
-    block: ClassVar[type[Block]] = AwsSettings
-    families: ClassVar[tuple[str, ...]] = ("ubuntu-24.04", "ubuntu-22.04", "debian-12", "debian-13", "al2023")
-    default_image: ClassVar[str | None] = "ubuntu-24.04"
-    image_id: ClassVar[str | None] = "ami-[0-9a-f]{1,17}"
-    machine_type: ClassVar[str | None] = MACHINE_TYPE
-    default_machine: ClassVar[str | None] = "t3.small"
-    user_data_limit: ClassVar[int | None] = 16_384  # before base64
-    compresses_user_data: ClassVar[bool] = True
-    registries: ClassVar[str | None] = ECR
+    name = "aws"
+    measures_cpu = True
+    block = AwsSettings
+    families = ("ubuntu-24.04", "ubuntu-22.04", "debian-12", "debian-13", "al2023")
+    default_image = "ubuntu-24.04"
+    image_id = "ami-[0-9a-f]{1,17}"
+    machine_type = MACHINE_TYPE
+    default_machine = "t3.small"
+    user_data_limit = 16_384  # before base64
+    compresses_user_data = True
+    registries = ECR
 
-    def zones(self, draft: Draft) -> tuple[str, ...]:
+    def zones(self, draft: Draft, block: AwsSettings) -> tuple[str, ...]:
         """Short zone names, from the list or from the subnets."""
-        block = draft.settings
-        if not isinstance(block, AwsSettings):
-            return ()
         written = block.network.zones or tuple(block.network.subnets or ()) or default_zones(block.region)
         return tuple(dict.fromkeys(short_zone(zone, block.region) for zone in written))
 
-    def settings(self, block: Block) -> Block:
+    def settings(self, block: AwsSettings) -> Block:
         """The settings with the network's defaults and short zone names."""
-        if not isinstance(block, AwsSettings):
-            return block
         net, region = block.network, block.region
         if net.vpc:
             made = {
@@ -195,11 +188,8 @@ class Aws(InventoryProvider):
             return block.changed(network=net.changed(**made))
         return block.changed(network=net.filled(region))
 
-    def check(self, draft: Draft) -> Iterator[Finding]:
+    def check(self, draft: Draft, block: AwsSettings) -> Iterator[Finding]:
         """Check the network and everything in `RULES`."""
-        block = draft.settings
-        if not isinstance(block, AwsSettings):
-            return
         loc = ("aws", "network")
         yield from check_network(block.network, loc, existing=("vpc", "subnets"), new=("cidr", "zones", "egress"))
         for key in ("zones", "subnets", "public_subnets"):

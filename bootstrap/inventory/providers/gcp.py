@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, Literal
 
 from bootstrap.inventory.draft import Draft, InventoryProvider, Range
 from bootstrap.inventory.problems import Finding
@@ -113,31 +113,24 @@ class GcpSettings(Block):
 class Gcp(InventoryProvider):
     """Machines in managed instance groups."""
 
-    name: ClassVar[str] = "gcp"
-    built: ClassVar[bool] = True
-    measures_cpu: ClassVar[bool] = True
-    summary: ClassVar[str] = "Settings of the provider gcp."
-    block: ClassVar[type[Block]] = GcpSettings
-    families: ClassVar[tuple[str, ...]] = ("debian-13", "debian-12", "ubuntu-24.04", "ubuntu-22.04")
-    default_image: ClassVar[str | None] = "debian-13"
-    image_id: ClassVar[str | None] = "projects/[a-z0-9.:-]+/global/images/(family/)?[a-z0-9-]+"
-    machine_type: ClassVar[str | None] = "[a-z][a-z0-9]*-[a-z0-9-]+"
-    default_machine: ClassVar[str | None] = "e2-small"
-    user_data_limit: ClassVar[int | None] = 262_144  # for one metadata value, which cannot be compressed
-    registries: ClassVar[str | None] = ARTIFACT_REGISTRY
+    name = "gcp"
+    measures_cpu = True
+    block = GcpSettings
+    families = ("debian-13", "debian-12", "ubuntu-24.04", "ubuntu-22.04")
+    default_image = "debian-13"
+    image_id = "projects/[a-z0-9.:-]+/global/images/(family/)?[a-z0-9-]+"
+    machine_type = "[a-z][a-z0-9]*-[a-z0-9-]+"
+    default_machine = "e2-small"
+    user_data_limit = 262_144  # for one metadata value, which cannot be compressed
+    registries = ARTIFACT_REGISTRY
 
-    def zones(self, draft: Draft) -> tuple[str, ...]:
+    def zones(self, draft: Draft, block: GcpSettings) -> tuple[str, ...]:
         """Short zone names, from the list or the region's default."""
-        block = draft.settings
-        if not isinstance(block, GcpSettings):
-            return ()
         written = block.network.zones or _default_zones(block.region)
         return tuple(dict.fromkeys(short_zone(zone, block.region) for zone in written))
 
-    def settings(self, block: Block) -> Block:
+    def settings(self, block: GcpSettings) -> Block:
         """The settings with the network's defaults and short zone names."""
-        if not isinstance(block, GcpSettings):
-            return block
         net = block.network
         zones = tuple(short_zone(zone, block.region) for zone in net.zones or _default_zones(block.region))
         made = {"zones": zones, "mtu": net.mtu or (1460 if net.name else 1500)}
@@ -145,11 +138,8 @@ class Gcp(InventoryProvider):
             made["cidr"] = net.cidr or DEFAULT_CIDR
         return block.changed(network=net.changed(**made))
 
-    def check(self, draft: Draft) -> Iterator[Finding]:
+    def check(self, draft: Draft, block: GcpSettings) -> Iterator[Finding]:
         """Check the network, the zones and the labels."""
-        block = draft.settings
-        if not isinstance(block, GcpSettings):
-            return
         loc = ("gcp", "network")
         yield from check_network(block.network, loc, existing=("name", "subnetwork"), new=("cidr",))
         yield from check_zones(block.network.zones or (), block.region, (*loc, "zones"), f"{block.region}-a")

@@ -1,7 +1,6 @@
 """The inventory's settings for `local`: Docker engines in network namespaces on one machine."""
 
 from collections.abc import Iterator
-from typing import ClassVar
 
 from bootstrap.inventory.draft import Draft, InventoryProvider, Range
 from bootstrap.inventory.problems import Finding
@@ -25,26 +24,22 @@ class LocalSettings(Block):
 class Local(InventoryProvider):
     """Simulated hosts on this machine. They boot systemd and cloud-init like cloud machines."""
 
-    name: ClassVar[str] = "local"
-    summary: ClassVar[str] = "Settings of the provider local."
-    block: ClassVar[type[Block]] = LocalSettings
-    built: ClassVar[bool] = True
-    families: ClassVar[tuple[str, ...]] = ("debian-13", "debian-12", "debian-sid")
-    default_image: ClassVar[str | None] = "debian-13"
-    default_packages: ClassVar[Packages | None] = Packages.IMAGE
-    managers_run_tasks: ClassVar[bool] = True
-    ignored_keys: ClassVar[frozenset[str]] = frozenset(
-        {"machine", "machines", "tags", "spot", "warm", "public", "open", "target_groups"}
-    )
+    name = "local"
+    block = LocalSettings
+    families = ("debian-13", "debian-12", "debian-sid")
+    default_image = "debian-13"
+    default_packages = Packages.IMAGE
+    managers_run_tasks = True
+    ignored_keys = frozenset({"machine", "machines", "tags", "spot", "warm", "public", "open", "target_groups"})
 
-    def zones(self, draft: Draft) -> tuple[str, ...]:
+    def zones(self, draft: Draft, block: LocalSettings) -> tuple[str, ...]:
         """The zones from the file, or a, b and c."""
-        return draft.settings.zones if isinstance(draft.settings, LocalSettings) else ()
+        return block.zones
 
-    def check(self, draft: Draft) -> Iterator[Finding]:
+    def check(self, draft: Draft, block: LocalSettings) -> Iterator[Finding]:
         """Check that no zone is listed twice, and that no pool depends on the CPU usage."""
         seen: dict[str, int] = {}
-        for index, zone in enumerate(self.zones(draft)):
+        for index, zone in enumerate(block.zones):
             if zone in seen:
                 first = ("local", "zones", seen[zone])
                 yield Finding(
@@ -56,6 +51,6 @@ class Local(InventoryProvider):
                 place = ("autoscale", "cpu") if pool.autoscale.tasks else ("autoscale",)
                 yield Finding("W021", ("pools", name, *place), f"'{place[-1]}' has no effect on local", "remove it")
 
-    def ranges(self, draft: Draft) -> Iterator[Range]:  # noqa: ARG002 - the range cannot be configured
+    def ranges(self, draft: Draft) -> Iterator[Range]:
         """The network of the local hosts."""
         yield Range(FABRICS, "the local hosts")

@@ -4,7 +4,7 @@ import os
 import stat
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, Literal
 
 from bootstrap.inventory.draft import Draft, InventoryProvider, Range
 from bootstrap.inventory.problems import Finding
@@ -96,25 +96,20 @@ class SshSettings(Block):
 class Ssh(InventoryProvider):
     """Existing hosts, reached over SSH."""
 
-    name: ClassVar[str] = "ssh"
-    summary: ClassVar[str] = "Settings of the provider ssh."
-    block: ClassVar[type[Block]] = SshSettings
-    built: ClassVar[bool] = True
-    by_hosts: ClassVar[bool] = True
-    ignored_keys: ClassVar[frozenset[str]] = frozenset({
+    name = "ssh"
+    block = SshSettings
+    by_hosts = True
+    ignored_keys = frozenset({
         "machine", "machines", "disk", "image", "tags", "spot", "autoscale", "public", "open", "target_groups",
         "max_unavailable", "warm",
     })  # fmt: skip
 
-    def zones(self, draft: Draft) -> tuple[str, ...]:
+    def zones(self, draft: Draft, block: SshSettings) -> tuple[str, ...]:
         """The zones of the hosts, in the file's order. Empty if no host has one."""
         return tuple(dict.fromkeys(host.zone for _, host in draft.hosts() if host.zone))
 
-    def check(self, draft: Draft) -> Iterator[Finding]:
+    def check(self, draft: Draft, block: SshSettings) -> Iterator[Finding]:
         """Check the key, the known hosts, the jump hosts and the way to root."""
-        block = draft.settings
-        if not isinstance(block, SshSettings):
-            return
         yield from check_key(block.key, draft.directory, ("ssh", "key"))
         pinned = all(host.host_key for _, host in draft.hosts())
         if block.host_keys == "strict" and "known_hosts" in block.written and not pinned:

@@ -57,7 +57,7 @@ def check_document(draft: Draft) -> Iterator[Finding]:
     yield from _check_backup(draft)
     yield from _check_registries(draft)
     if draft.provider is not None and draft.settings is not None:
-        yield from draft.provider.check(draft)
+        yield from draft.provider.check(draft, draft.settings)
 
 
 def _check_provider(draft: Draft) -> Iterator[Finding]:
@@ -181,21 +181,16 @@ def _inside(value: str, network: ipaddress.IPv4Network | ipaddress.IPv6Network) 
 
 
 def check_not_implemented(draft: Draft) -> Iterator[Finding]:
-    """Warn about a provider that is not implemented, or about each key that is not implemented yet.
+    """Warn about each key that is not implemented yet.
 
     Only called for files without errors, because errors are more important.
     """
-    provider, file = draft.provider, draft.file
-    if provider is not None and not provider.built:
-        what = f"provider '{provider.name}', so the file can only be validated and rendered"
-        yield _warning(("provider",), what, "use provider: local to try a cluster")
-        return
-    for name, pool in (file.pools or {}).items():
-        if pool.warm and provider is not None and "warm" not in provider.ignored_keys and _is_mixed(pool):
+    has_reserve = draft.provider is not None and "warm" not in draft.provider.ignored_keys
+    for name, pool in (draft.file.pools or {}).items():
+        if pool.warm and has_reserve and _is_mixed(pool):
+            what = "not implemented yet: machines in reserve of several machine types or spot machines"
             hint = "use one machine type and no spot machines, or keep the key for a later version"
-            yield _warning(
-                ("pools", name, "warm"), "machines in reserve of several machine types or spot machines", hint
-            )
+            yield Finding(LATER, ("pools", name, "warm"), what, hint)
 
 
 def _is_mixed(pool: PoolBlock) -> bool:
@@ -204,7 +199,3 @@ def _is_mixed(pool: PoolBlock) -> bool:
     AWS has no reserve of these in every region. Google does not wait until a spot machine is drained.
     """
     return len(pool.machines or ()) > 1 or bool(pool.spot and pool.spot.percent)
-
-
-def _warning(loc: Loc, what: str, hint: str) -> Finding:
-    return Finding(LATER, loc, f"not implemented yet: {what}", hint)

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from bootstrap.inventory.providers import NAMES
-from bootstrap.providers import PROVIDERS
 from tests.cli.conftest import Invoke, document
 
 KEYS = {"file", "line", "col", "code", "severity", "where", "what", "hint"}
@@ -18,16 +17,15 @@ KEYS = {"file", "line", "col", "code", "severity", "where", "what", "hint"}
 
 @pytest.mark.parametrize("provider", NAMES)
 def test_the_starter_inventory_is_valid(invoke: Invoke, tmp_path: Path, provider: str) -> None:
-    """The file that `init` writes is valid. There is a warning only if its provider is not implemented yet."""
+    """The file that `init` writes is valid."""
     path = tmp_path / "new.yml"
     written = invoke("init", "--provider", provider, path)
 
     assert written.exit_code == 0
-    assert f"next: bootstrap {'up' if provider in PROVIDERS else 'validate'} {path}" in written.stdout
+    assert f"next: bootstrap up {path}" in written.stdout
     assert f"provider: {provider}" in path.read_text()
     checked = invoke("validate", path)
-    other_warnings = [one for one in checked.stderr.splitlines() if "warning[W080]: provider: " not in one]
-    assert (checked.exit_code, checked.stdout, other_warnings) == (0, f"{path}: valid\n", [])
+    assert (checked.exit_code, checked.stdout, checked.stderr) == (0, f"{path}: valid\n", "")
 
 
 @pytest.mark.parametrize(
