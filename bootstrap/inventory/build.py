@@ -37,17 +37,9 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         upkeep={} if file.upkeep is None else file.upkeep.as_map(written=True),
         backup=model.Backup(**file.backup.as_map()) if file.backup else model.Backup(),
         protect=file.protect,
-        single_zone=_single_zone(draft),
-        allow_even=file.allow_even,
         settings=provider.settings(settings),
         path=path,
     )
-
-
-def _single_zone(draft: Draft) -> bool:
-    if draft.file.single_zone is not None:
-        return draft.file.single_zone
-    return not draft.zones
 
 
 def _build_pool(draft: Draft, name: str, group: Group) -> model.Pool:
@@ -160,6 +152,5 @@ def _version(packages: model.Packages, written: str | None) -> str | None:
 
 def _availability(settings: Mapping[str, Any], role: model.Role, *, alone: bool) -> model.Availability:
     """The availability of nodes. By default, managers accept tasks only if `alone` is true."""
-    if written := settings.get("availability"):
-        return model.Availability(written)
-    return model.Availability.PAUSE if role is model.Role.MANAGER and not alone else model.Availability.ACTIVE
+    default = model.Availability.PAUSE if role is model.Role.MANAGER and not alone else model.Availability.ACTIVE
+    return settings.get("availability") or default

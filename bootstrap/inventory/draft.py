@@ -144,10 +144,10 @@ def merge_docker(*layers: Mapping[str, Any]) -> dict[str, Any]:
     return result
 
 
-def packages_of(provider: InventoryProvider | None, written: str | None, image: str | None) -> Packages:
+def packages_of(provider: InventoryProvider | None, written: Packages | None, image: str | None) -> Packages:
     """The source of the engine. Default: the provider's choice, the distribution on al2023, otherwise docker-ce."""
     if written:
-        return Packages(written)
+        return written
     if provider is not None and provider.default_packages:
         return provider.default_packages
     return Packages.DISTRO if image == "al2023" else Packages.DOCKER_CE

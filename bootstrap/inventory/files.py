@@ -10,13 +10,13 @@ from pathlib import Path
 from bootstrap.inventory.draft import Draft
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.redaction import file_looks_secret, quoted
-from bootstrap.inventory.schema.groups import StackBlock
+from bootstrap.inventory.schema.groups import HooksBlock, StackBlock
 from bootstrap.inventory.source import MAX_BYTES, Unreadable, inside, read_text
 from bootstrap.inventory.tree import Loc
 from bootstrap.inventory.values import SECRET_HINT
 
 MAX_HOOK = 64 << 10
-MOMENTS = ("pre_docker", "pre_join", "post_join", "pre_drain")
+MOMENTS = tuple(HooksBlock.fields)
 _HOOK_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import EnumType
 from functools import reduce
 from types import UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
@@ -76,6 +77,8 @@ def _without_variable(kind: Any, definitions: dict[str, Schema]) -> Schema:
     if origin is Literal:
         choices = {"const": parts[0]} if len(parts) == 1 else {"enum": list(parts)}
         return {"type": _SCALARS[type(parts[0])], **choices}
+    if isinstance(kind, EnumType):
+        return {"type": "string", "enum": list(map(str, kind))}
     if origin is tuple:
         return {"type": "array", "items": _value(parts[0], definitions)}
     if origin is dict:

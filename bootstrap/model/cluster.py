@@ -283,8 +283,6 @@ class Cluster:
     upkeep: Mapping[str, int] = field(default_factory=dict)  # the timers that the inventory sets, in seconds
     backup: Backup = Backup()
     protect: bool = False
-    single_zone: bool = False
-    allow_even: bool = False
     foreign: str = "refuse"  # for hosts in another swarm: refuse, adopt or leave it
     settings: object = None
     path: Path | None = None

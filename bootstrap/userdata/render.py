@@ -211,12 +211,7 @@ def proxy_settings(wanted: Proxy) -> dict[str, Any]:
 
 def hook_files(wanted: Hooks) -> dict[str, list[dict[str, str]]]:
     """The hooks' files on the node, in the order in which they run, by the time when they run."""
-    moments = {
-        "pre-docker": wanted.pre_docker,
-        "pre-join": wanted.pre_join,
-        "post-join": wanted.post_join,
-        "pre-drain": wanted.pre_drain,
-    }
+    moments = {name.replace("_", "-"): scripts for name, scripts in vars(wanted).items()}
     return {moment: _hook_files(moment, scripts) for moment, scripts in moments.items()}
 
 

@@ -181,11 +181,10 @@ def test_ssh_hosts():
     )
     assert cluster.managers.size == Size.of(3)
     assert cluster.managers.hosts[2].port == 2222
-    assert (cluster.zones, cluster.single_zone) == (("a", "b", "c"), False)
+    assert cluster.zones == ("a", "b", "c")
 
 
-def test_single_zone_is_the_default_on_ssh_without_zones():
-    assert _valid("ssh-no-zones").single_zone
+def test_hosts_on_ssh_need_no_zones():
     assert _valid("ssh-no-zones").zones == ()
 
 

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -11,6 +12,10 @@ from jsonschema import Draft202012Validator
 from ruamel.yaml import YAML
 
 from bootstrap import inventory
+from bootstrap.inventory.schema.blocks import convert
+from bootstrap.inventory.schema.document import SwarmBlock, TokensBlock
+from bootstrap.inventory.schema.groups import PoolBlock, TimeoutsBlock
+from bootstrap.model.cluster import Cluster, Pool, SwarmSettings, Timeouts
 from tests.inventory.cases import EXAMPLES, HERE, cases, examples
 
 
@@ -104,3 +109,22 @@ def test_the_schema_rejects_invalid_keys_and_values(name: str):
 
 def test_the_schema_has_the_strictest_limit_of_a_list():
     assert inventory.json_schema()["$defs"]["SshSettings"]["properties"]["bastion"]["maxItems"] == 8
+
+
+@pytest.mark.parametrize(
+    ("block", "value"),
+    [
+        (TimeoutsBlock, Timeouts()),
+        (SwarmBlock, SwarmSettings()),
+        (TokensBlock, Cluster),
+        (PoolBlock, Pool),
+    ],
+    ids=lambda one: getattr(one, "__name__", ""),
+)
+def test_the_defaults_in_descriptions_are_those_of_the_model(block, value):
+    """The model has each default once, and the manual is generated from the descriptions."""
+    described = {key: re.search(r"Default: (\d+[smhd%])", one.description) for key, one in block.fields.items()}
+    written, mistakes = convert(block, {key: found[1] for key, found in described.items() if found})
+
+    assert (bool(written.written), mistakes) == (True, [])
+    assert written.as_map(written=True) == {key: getattr(value, key) for key in written.written}

@@ -8,6 +8,7 @@ from bootstrap.inventory.schema.blocks import Block, field
 from bootstrap.inventory.schema.value_types import Memory, SomeOf, ZoneName
 from bootstrap.model.cluster import Packages
 
+DEFAULT_IMAGE, DEFAULT_MEMORY = "debian-13", 1 << 30  # memory in bytes
 FABRICS = "10.91.0.0/16"  # local clusters use this range first, and others if it is not free
 
 
@@ -18,7 +19,7 @@ class LocalSettings(Block):
         default=("a", "b", "c"),
         description="Names of the simulated zones. Default: [a, b, c].",
     )
-    memory: Memory = field(default=1 << 30, description="Memory of each host. Default: 1GiB.")
+    memory: Memory = field(default=DEFAULT_MEMORY, description="Memory of each host. Default: 1GiB.")
 
 
 class Local(InventoryProvider):
@@ -27,7 +28,7 @@ class Local(InventoryProvider):
     name = "local"
     block = LocalSettings
     families = ("debian-13", "debian-12", "debian-sid")
-    default_image = "debian-13"
+    default_image = DEFAULT_IMAGE
     default_packages = Packages.IMAGE
     managers_run_tasks = True
     ignored_keys = frozenset({"machine", "machines", "tags", "spot", "warm", "public", "open", "target_groups"})

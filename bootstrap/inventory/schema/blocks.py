@@ -7,6 +7,7 @@ Modules with blocks do not import `annotations` from `__future__`: the types are
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from enum import EnumType
 from types import UnionType
 from typing import Annotated, Any, ClassVar, Literal, Self, TypeVar, Union, dataclass_transform, get_args, get_origin
 
@@ -140,6 +141,8 @@ class _Conversion:
             return composed(self, get_args(kind), value, loc)
         if scalar := _SCALARS.get(kind):
             return scalar(value)
+        if isinstance(kind, EnumType):
+            return kind(self._choice(tuple(map(str, kind)), value, loc))
         return self._data(value, loc) if kind is Any else self._block(kind, kind.long_form(value), loc)
 
     def _annotated(self, parts: tuple[Any, ...], value: object, loc: Loc) -> Any:

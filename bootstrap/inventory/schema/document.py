@@ -1,4 +1,7 @@
-"""The keys at the top of an inventory, without the blocks of the providers."""
+"""The keys at the top of an inventory, without the blocks of the providers.
+
+A block has the rules and descriptions of its keys. Defaults that a `Cluster` has too are those of `bootstrap.model`.
+"""
 
 from typing import Annotated, Any, Literal
 
@@ -21,6 +24,7 @@ from bootstrap.inventory.schema.value_types import (
     UpkeepTime,
     VariableName,
 )
+from bootstrap.model.cluster import Backup, Cluster, SwarmSettings
 
 Command = Annotated[tuple[Line, ...], Within(1, 64)]
 
@@ -38,20 +42,20 @@ class SwarmBlock(Block):
     """Options of `docker swarm init`. Only autolock and cert_expiry can be changed later."""
 
     address_pool: Cidr = field(
-        default="10.200.0.0/16", description="Address range from which overlay networks get their subnets."
+        default=SwarmSettings.address_pool, description="Address range from which overlay networks get their subnets."
     )
     subnet_size: Annotated[int, Within(16, 29)] = field(
-        default=24, description="Prefix length of the subnet of each overlay network."
+        default=SwarmSettings.subnet_size, description="Prefix length of the subnet of each overlay network."
     )
     data_path_port: int = field(
-        default=4789, description="UDP port for the traffic of overlay networks, 1024 to 49151."
+        default=SwarmSettings.data_path_port, description="UDP port for the traffic of overlay networks, 1024 to 49151."
     )
     autolock: bool = field(
         default=False,
         description="Encrypt the managers' data with an unlock key, which each engine needs at its start.",
     )
     cert_expiry: CertExpiry = field(
-        default=2160 * 3600, description="Lifetime of the nodes' certificates. Default: 2160h."
+        default=SwarmSettings.cert_expiry, description="Lifetime of the nodes' certificates. Default: 2160h."
     )
     unlock_key: UnlockKeyBlock | None = field(
         default=None, description="Commands that store and load the unlock key. Required for autolock on ssh."
@@ -62,7 +66,7 @@ class TokensBlock(Block):
     """The join tokens."""
 
     rotate_every: RotateEvery = field(
-        default=24 * 3600,
+        default=Cluster.rotate_every,
         description="Interval at which the leader rotates the join tokens, 15m to 90d, or off. Default: 24h.",
     )
 
@@ -91,7 +95,9 @@ class BackupBlock(Block):
     every: BackupEvery = field(
         default=6 * 3600, description="Interval of the scheduled backups, 15m to 30d, or off. Default: 6h."
     )
-    keep: Annotated[int, Within(1, 1000)] = field(default=28, description="Number of backups to keep. Default: 28.")
+    keep: Annotated[int, Within(1, 1000)] = field(
+        default=Backup.keep, description="Number of backups to keep. Default: 28."
+    )
     allow_downtime: bool = field(
         default=False,
         description="Allow scheduled backups that stop containers, or interrupt the quorum of one or two managers.",

@@ -30,6 +30,7 @@ from bootstrap.inventory.schema.value_types import (
     ZoneName,
     one_line,
 )
+from bootstrap.model.cluster import Availability, Packages
 
 
 class TextOrNumber(Notation):
@@ -62,7 +63,7 @@ class ProxyBlock(Block):
 class DockerBlock(Block):
     """Source and settings of the Docker engine."""
 
-    packages: Literal["docker-ce", "distro", "image"] | None = field(
+    packages: Packages | None = field(
         default=None,
         description="Source of the engine. docker-ce: Docker's repository. distro: the distribution's packages. image: "
         "the engine in the machine image. Default: image on local, distro on al2023, otherwise docker-ce.",
@@ -150,7 +151,7 @@ class Layer(Block):
     )
     hooks: HooksBlock | None = field(default=None, description="Scripts that run on the node when it joins and leaves.")
     timeouts: TimeoutsBlock | None = field(default=None, description="Timeouts, such as 90s, 15m, 6h or 2d.")
-    availability: Literal["active", "pause", "drain"] | None = field(
+    availability: Availability | None = field(
         default=None,
         description="Whether the nodes accept tasks. Default: pause for managers if there are worker pools (except on "
         "local), otherwise active.",

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from bootstrap.errors import BootstrapError, UsageError
+from bootstrap.inventory.providers.local import DEFAULT_IMAGE, DEFAULT_MEMORY
 from bootstrap.lab import disk, paths, preflight, records, state
 from bootstrap.lab.host import HostRunner
 from bootstrap.lab.records import GroupRecord, HostRecord, resize
@@ -39,8 +40,6 @@ from bootstrap.userdata import NodeTarget, render, settings_hash
 
 METADATA = "http://169.254.169.254"
 TARGET = NodeTarget(store={"kind": "directory", "path": STORE}, metadata={"kind": "local", "url": METADATA})
-DEFAULT_IMAGE = "debian-13"
-DEFAULT_MEMORY = 1 << 30  # bytes
 
 
 @dataclass(frozen=True)
