@@ -1,68 +1,28 @@
-"""A fake AWS region whose instances are real hosts on this machine, as one process.
-
-    python -m tests.cloud.region CLUSTER REGION [CIDR]
-
-The environment variable LAB_ZONES has the letters of the region's zones, such as `acd`, and BOOTSTRAP_LOCAL_DIR the
-folder for the hosts.
-
-When the region is ready, it prints one line of JSON: the `port` of its endpoints on loopback, and the `cidr` of the
-one VPC that can have hosts. On SIGTERM, or when its stdin is closed, it deletes everything and ends.
-"""
+"""A fake AWS region whose instances are real hosts on this machine, as one process: see tests.regions.process."""
 
 from __future__ import annotations
 
 import json
-import os
-import signal
 import sys
-import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
-from ipaddress import IPv4Address, IPv4Network
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from moto.core.models import DEFAULT_ACCOUNT_ID as ACCOUNT
 
-from bootstrap.lab import cgroups, fabric, image, network, paths, services, sysctl
-from bootstrap.lab.dhcp import Network
-from bootstrap.lab.dns import Forwarder
-from bootstrap.lab.metadata import Handler, MetadataServer, Response
+from bootstrap.lab import paths
+from bootstrap.lab.metadata import Handler, Response
 from bootstrap.lab.records import FabricRecord
-from bootstrap.lab.roster import Roster
 from tests.cloud.cloud import Call, Cloud, Fault, describe_call
 from tests.cloud.ec2 import have_zones
-from tests.cloud.hardware import IMAGE, Booter, Hardware
+from tests.cloud.hardware import Booter, Hardware
 from tests.cloud.metadata_service import Ec2Tree
 from tests.cloud.overlay import raised
 from tests.cloud.server import Server
 from tests.fakes.authority import issue
-
-HOSTS = 40  # that this machine can run
-
-
-class Names(dict[str, str]):
-    """Addresses by name. All names of AWS resolve to the gateway."""
-
-    def __init__(self, gateway: str, known: dict[str, str]) -> None:
-        super().__init__(known)
-        self.gateway = gateway
-
-    def __contains__(self, name: object) -> bool:
-        return super().__contains__(name) or str(name).endswith(".amazonaws.com")
-
-    def __missing__(self, name: str) -> str:
-        return self.gateway
-
-
-class Directory(Roster):
-    """The hosts of a region by the names that EC2 gives them."""
-
-    region = ""
-
-    def names(self) -> dict[str, str]:
-        hosts = {f"{one.hostname}.{self.region}.compute.internal": one.address for one in self.hosts()}
-        return Names(self.fabric().gateway, super().names() | hosts)
+from tests.regions.process import Services, beside, main, replace_services
 
 
 class Near(Handler):
@@ -73,47 +33,6 @@ class Near(Handler):
             tree: Any = self.server.trees[0]
             tree.limit(self.connection, self.server.roster.at(self.client_address[0]))
         super()._write(response, method)
-
-
-def furnish(record: FabricRecord, tree: Ec2Tree, certificate: Path) -> None:
-    """Replace the lab's services by those of a cloud."""
-    cgroups.Group(record.cluster, fabric.SERVICES).destroy()
-    directory = Directory(paths.cluster_dir(record.cluster))
-    directory.region = tree.region
-    ready = threading.Event()
-    failed: list[BaseException] = []
-
-    def inside() -> None:
-        try:
-            for serve in _opened(record, directory, tree, certificate):
-                threading.Thread(target=serve, daemon=True).start()
-        except BaseException as error:  # noqa: BLE001 - raised in the waiting thread
-            failed.append(error)
-        ready.set()
-
-    # A separate thread enters the hosts' network namespace. The other threads stay in the machine's.
-    threading.Thread(target=inside, daemon=True).start()
-    ready.wait()
-    for error in failed:
-        raise error
-
-
-def _opened(record: FabricRecord, directory: Directory, tree: Ec2Tree, certificate: Path) -> list[Callable[[], None]]:
-    outside = services.outside_sockets()
-    services.enter(str(paths.NAMESPACES / paths.fabric_namespace(record.cluster)))
-    domain = f"{tree.region}.compute.internal"
-    network = Network(IPv4Network(record.subnet), IPv4Address(record.gateway), domain)
-    dhcp, dns = services.dhcp_socket(record.gateway), services.dns_socket(record.gateway)
-    metadata = MetadataServer(directory, services.log)
-    metadata.trees = (tree,)
-    metadata.RequestHandlerClass = Near
-    endpoints = Server((record.gateway, 443), certificate=str(certificate))
-    return [
-        metadata.serve_forever,
-        endpoints.serve_forever,
-        lambda: services.serve_dhcp(dhcp, network, directory),
-        lambda: services.serve_dns(dns, outside, directory, Forwarder(services.machine_resolvers)),
-    ]
 
 
 class Ledger(list[Call]):
@@ -148,62 +67,29 @@ class Desk:
         raise NotImplementedError(path)
 
 
+def services(tree: Ec2Tree, certificate: Path) -> Services:
+    domain = f"{tree.region}.compute.internal"
+    endpoints = partial(Server, certificate=certificate)
+    return Services(".amazonaws.com", domain, lambda one: f"{one.hostname}.{domain}", {}, tree, endpoints, Near)
+
+
 @contextmanager
-def standing(cluster: str, region: str) -> Iterator[dict[str, Any]]:
-    """Run the region and yield its addresses."""
-    image.ensure(IMAGE, _log)
-    sysctl.raise_limits(HOSTS, _log)
-    record = fabric.create(cluster, "lab-cloud")
-    folder = paths.cluster_dir(cluster)
-    try:
-        authority = issue(folder, [f"*.{region}.amazonaws.com", f"*.s3.{region}.amazonaws.com", "*.amazonaws.com"])
-        hardware, tree = Hardware(cluster, record.uid, authority), Ec2Tree(ACCOUNT, region)
-        cloud = Cloud(machines=hardware, start=_beside, calls=Ledger(paths.root() / "calls.jsonl"), checked=True)
-        booter = Booter(hardware, ACCOUNT, region)
-        with raised(cloud):
-            furnish(record, tree, folder / "endpoints.pem")
-            (folder / "endpoints.pem").unlink()  # read once
-            server = Server(("127.0.0.1", 0), control=Desk(cloud, tree))
-            threading.Thread(target=server.serve_forever, daemon=True).start()
-            booter.start()
-            try:
-                yield {"port": server.server_address[1], "cidr": record.subnet}
-            finally:
-                booter.stop()
-    finally:
-        fabric.destroy(cluster)
-
-
-def _log(line: str) -> None:
-    sys.stderr.write(f"{line}\n")
-
-
-def _beside(work: Any) -> None:
-    threading.Thread(target=work, daemon=True).start()
-
-
-def _orphaned(ended: threading.Event) -> None:
-    """Whether the parent has ended, which closes stdin."""
-    sys.stdin.read()
-    ended.set()
-
-
-def main(arguments: Sequence[str]) -> int:
-    cluster, region, *cidr = arguments
-    if cidr:
-        wide = IPv4Network(cidr[0])
-        network.RANGES, network.SIZE = (wide,), wide.prefixlen
-    if letters := os.environ.get("LAB_ZONES"):
-        have_zones(region, letters)
-    ended = threading.Event()
-    signal.signal(signal.SIGTERM, lambda *_: ended.set())
-    _beside(lambda: _orphaned(ended))
-    with standing(cluster, region) as told_to:
-        sys.stdout.write(json.dumps(told_to) + "\n")
-        sys.stdout.flush()
-        ended.wait()
-    return 0
+def standing(record: FabricRecord, region: str, zones: str) -> Iterator[int]:
+    """Run the region and yield its port. Without `zones`, it has the real ones."""
+    if zones:
+        have_zones(region, zones)
+    folder = paths.cluster_dir(record.cluster)
+    authority = issue(folder, [f"*.{region}.amazonaws.com", f"*.s3.{region}.amazonaws.com", "*.amazonaws.com"])
+    hardware, tree = Hardware(record.cluster, record.uid, authority), Ec2Tree(ACCOUNT, region)
+    cloud = Cloud(machines=hardware, start=beside, calls=Ledger(paths.root() / "calls.jsonl"), checked=True)
+    with raised(cloud):
+        replace_services(record, services(tree, folder / "endpoints.pem"))
+        (folder / "endpoints.pem").unlink()  # read once
+        server = Server(("127.0.0.1", 0), control=Desk(cloud, tree))
+        server.start()
+        with Booter(hardware, ACCOUNT, region):
+            yield server.server_address[1]
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    main(standing, "lab-cloud", sys.argv[1:])

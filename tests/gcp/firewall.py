@@ -3,49 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
-from bootstrap.lab import command, paths
-from bootstrap.lab.network import UPLINK
 from tests.gcp.project import FakeGcp
 from tests.gcp.resources import Resource
+from tests.regions.firewall import accept
 
 TUNNELS = "35.235.240.0/20"  # where connections through Identity-Aware Proxy come from
-TABLE = "bridge firewall"
-HEAD = f"""\
-table {TABLE}
-delete table {TABLE}
-table {TABLE} {{
-  chain between {{
-    type filter hook forward priority 10; policy accept
-    iifname "{UPLINK}" accept
-    oifname "{UPLINK}" accept
-    ether type != ip accept
-    ip frag-off & 0x1fff != 0 accept
-    tcp flags & (syn | ack) != syn accept
-    icmp type {{ echo-reply, destination-unreachable, time-exceeded }} accept
-"""
-TAIL = "    drop\n  }\n}\n"
 
 
-class Firewall:
-    """`update` applies the present rules to the hosts of a lab's cluster."""
-
-    def __init__(self, gcp: FakeGcp, cluster: str) -> None:
-        self._gcp, self._cluster = gcp, cluster
-        self._applied = ""
-
-    def update(self) -> None:
-        machines = list(self._gcp.machines().values())
-        rules = (
-            rule for rule in self._gcp.below("firewalls") if rule["direction"] == "INGRESS" and not rule["disabled"]
-        )
-        lines = dict.fromkeys(line for rule in rules for line in _lines(rule, machines))
-        script = HEAD + "".join(f"    {line}\n" for line in lines) + TAIL
-        if script != self._applied:
-            namespace = paths.NAMESPACES / paths.fabric_namespace(self._cluster)
-            command.run(["nsenter", f"--net={namespace}", "nft", "-f", "-"], stdin=script)
-            self._applied = script
+def firewall_rules(gcp: FakeGcp) -> list[str]:
+    """The nft rules for the project's present machines and firewall rules."""
+    machines = list(gcp.machines().values())
+    rules = (rule for rule in gcp.below("firewalls") if rule["direction"] == "INGRESS" and not rule["disabled"])
+    return [line for rule in rules for line in _lines(rule, machines)]
 
 
 def tunnel(gcp: FakeGcp, name: str, port: int) -> str:
@@ -65,20 +35,12 @@ def tunnel(gcp: FakeGcp, name: str, port: int) -> str:
 
 
 def _lines(rule: Resource, machines: list[Resource]) -> Iterator[str]:
-    """Accept a rule's sources and, for UDP, the answers."""
     targets = _addresses(_targets(rule, machines))
     sources = [*rule.get("sourceRanges", []), *_addresses(_sources(rule, machines))]
     if not targets or not sources:
         return
     for allowed in rule.get("allowed", []):
-        come, protocol = f"ip saddr {_set(sources)} ip daddr {_set(targets)}", allowed["IPProtocol"].lower()
-        if protocol not in {"tcp", "udp"}:
-            yield f"{come} accept" if protocol == "all" else f"{come} ip protocol {protocol} accept"
-            continue
-        ports = f" dport {_set(allowed['ports'])}" if allowed.get("ports") else " dport 0-65535"
-        yield f"{come} {protocol}{ports} accept"
-        if protocol == "udp":
-            yield f"ip saddr {_set(targets)} ip daddr {_set(sources)} udp{ports.replace('dport', 'sport')} accept"
+        yield from accept(sources, targets, allowed["IPProtocol"].lower(), allowed.get("ports") or ["0-65535"])
 
 
 def _targets(rule: Resource, machines: list[Resource]) -> list[Resource]:
@@ -100,7 +62,3 @@ def _has(machine: Resource, tags: list[str], accounts: list[str]) -> bool:
 
 def _addresses(machines: list[Resource]) -> list[str]:
     return [one["networkInterfaces"][0]["networkIP"] for one in machines]
-
-
-def _set(values: list[Any]) -> str:
-    return f"{{ {', '.join(sorted(set(values)))} }}"

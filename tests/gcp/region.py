@@ -1,67 +1,31 @@
-"""A fake Google Cloud project whose instances are real hosts on this machine, as one process.
-
-    python -m tests.gcp.region CLUSTER REGION ZONES [CIDR]
-
-BOOTSTRAP_LOCAL_DIR is the folder for the hosts. When the project is ready, it prints one line of JSON: the `port` of its
-APIs on loopback, and the range `cidr`, whose subnetworks can have hosts. On SIGTERM, or when its stdin is closed, it
-deletes everything and ends.
-"""
+"""A fake Google Cloud project whose instances are real hosts on this machine, as one process: see tests.regions.process."""
 
 from __future__ import annotations
 
 import json
-import signal
 import sys
-import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
-from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl
 
-from bootstrap.lab import cgroups, fabric, host, image, network, paths, services, sysctl
-from bootstrap.lab.dhcp import Network
-from bootstrap.lab.dns import Forwarder
-from bootstrap.lab.metadata import MetadataServer, Request, Response
+from bootstrap.lab import host, paths
+from bootstrap.lab.metadata import Request, Response
 from bootstrap.lab.records import FabricRecord, HostRecord
 from bootstrap.lab.roster import Roster
 from tests.fakes.authority import issue
 from tests.gcp.faults import Fault
 from tests.gcp.firewall import tunnel
-from tests.gcp.hosts import IMAGE, Booter, Hosts, guest_agent
+from tests.gcp.hosts import Booter, Hosts, guest_agent
 from tests.gcp.project import Answer, FakeGcp
 from tests.gcp.server import Server
 from tests.gcp.timeline import WallClock
+from tests.regions.process import Services, main, replace_services
+from tests.regions.server import OURS
 
-HOSTS = 40  # that this machine can run
 PACE = 0.1  # factor for Google's delays
 METADATA = "169.254.169.254"
-OURS = "/lab/"  # path on loopback for commands to the project itself
-
-
-class Names(dict[str, str]):
-    """Addresses by name. All names of Google's APIs resolve to the gateway."""
-
-    gateway = ""
-
-    def __contains__(self, name: object) -> bool:
-        return super().__contains__(name) or str(name).endswith(".googleapis.com")
-
-    def __missing__(self, name: str) -> str:
-        return self.gateway
-
-
-class Directory(Roster):
-    """The hosts by the names that Google gives them."""
-
-    project = ""
-
-    def names(self) -> dict[str, str]:
-        own = {f"{one.hostname}.{one.zone}.c.{self.project}.internal": one.address for one in self.hosts()}
-        found = Names(super().names() | own | {"metadata.google.internal": METADATA, "metadata": METADATA})
-        found.gateway = self.fabric().gateway
-        return found
 
 
 class GceTree:
@@ -80,47 +44,20 @@ class GceTree:
         return Response(status, body, kind, tuple(headers.items()))
 
 
-def furnish(record: FabricRecord, gcp: FakeGcp, certificate: Path) -> None:
-    """Replace the lab's services by Google's."""
-    cgroups.Group(record.cluster, fabric.SERVICES).destroy()
-    directory = Directory(paths.cluster_dir(record.cluster))
-    directory.project = gcp.project
-    ready, failed = threading.Event(), list[BaseException]()
-
-    def inside() -> None:
-        try:
-            for serve in _opened(record, directory, gcp, certificate):
-                threading.Thread(target=serve, daemon=True).start()
-        except BaseException as error:  # noqa: BLE001 - raised in the waiting thread
-            failed.append(error)
-        ready.set()
-
-    # A separate thread enters the hosts' network namespace. The other threads stay in the machine's.
-    threading.Thread(target=inside, daemon=True).start()
-    ready.wait()
-    for error in failed:
-        raise error
-
-
-def _opened(record: FabricRecord, directory: Directory, gcp: FakeGcp, certificate: Path) -> list[Callable[[], None]]:
-    outside = services.outside_sockets()
-    services.enter(str(paths.NAMESPACES / paths.fabric_namespace(record.cluster)))
-    network = Network(IPv4Network(record.subnet), IPv4Address(record.gateway), f"c.{gcp.project}.internal")
-    dhcp, dns = services.dhcp_socket(record.gateway), services.dns_socket(record.gateway)
-    metadata = MetadataServer(directory, services.log)
-    metadata.trees = (GceTree(gcp),)
-
+def services(gcp: FakeGcp, certificate: Path) -> Services:
     def guarded(method: str, target: str, headers: dict[str, str], body: bytes) -> Answer:
         """Hosts have no permissions without a token."""
         return gcp.answer(method, target, {"authorization": "Bearer none", **headers}, body)
 
-    endpoints = Server(guarded, (record.gateway, 443), certificate)
-    return [
-        metadata.serve_forever,
-        endpoints.serve_forever,
-        lambda: services.serve_dhcp(dhcp, network, directory),
-        lambda: services.serve_dns(dns, outside, directory, Forwarder(services.machine_resolvers)),
-    ]
+    domain = f"c.{gcp.project}.internal"
+    return Services(
+        apis=".googleapis.com",
+        domain=domain,
+        full_name=lambda one: f"{one.hostname}.{one.zone}.{domain}",
+        names={"metadata.google.internal": METADATA, "metadata": METADATA},
+        tree=GceTree(gcp),
+        endpoints=lambda address: Server(guarded, address, certificate),
+    )
 
 
 class Desk:
@@ -152,55 +89,21 @@ class Desk:
 
 
 @contextmanager
-def standing(cluster: str, region: str, zones: str) -> Iterator[dict[str, Any]]:
-    """Run the project and yield its addresses."""
-    image.ensure(IMAGE, _log)
+def standing(record: FabricRecord, region: str, zones: str) -> Iterator[int]:
+    """Run the project and yield its port."""
     guest_agent()
-    sysctl.raise_limits(HOSTS, _log)
-    record = fabric.create(cluster, "lab-gcp")
-    folder = paths.cluster_dir(cluster)
-    try:
-        hosts = Hosts(cluster, record.uid, issue(folder, ["*.googleapis.com"]))
-        gcp = FakeGcp(region=region, zones=zones, clock=WallClock())
-        gcp.resources.pace = PACE
-        gcp.instances.boots, gcp.instances.stops, gcp.instances.first = 1.0, 90.0, host.FIRST
-        furnish(record, gcp, folder / "endpoints.pem")
-        (folder / "endpoints.pem").unlink()  # read once
-        server, booter = Server(Desk(gcp)), Booter(gcp, hosts)
-        server.start()
-        booter.start()
-        try:
-            yield {"port": server.server_address[1], "cidr": record.subnet}
-        finally:
-            booter.stop()
-    finally:
-        fabric.destroy(cluster)
-
-
-def _log(line: str) -> None:
-    sys.stderr.write(f"{line}\n")
-
-
-def _orphaned(ended: threading.Event) -> None:
-    """The parent has ended, which closes stdin."""
-    sys.stdin.read()
-    ended.set()
-
-
-def main(arguments: Sequence[str]) -> int:
-    ended = threading.Event()
-    signal.signal(signal.SIGTERM, lambda *_: ended.set())
-    threading.Thread(target=_orphaned, args=(ended,), daemon=True).start()
-    cluster, region, zones, *cidr = arguments
-    if cidr:
-        wide = IPv4Network(cidr[0])
-        network.RANGES, network.SIZE = (wide,), wide.prefixlen
-    with standing(cluster, region, zones) as addresses:
-        sys.stdout.write(json.dumps(addresses) + "\n")
-        sys.stdout.flush()
-        ended.wait()
-    return 0
+    folder = paths.cluster_dir(record.cluster)
+    hosts = Hosts(record.cluster, record.uid, issue(folder, ["*.googleapis.com"]))
+    gcp = FakeGcp(region=region, zones=zones, clock=WallClock())
+    gcp.resources.pace = PACE
+    gcp.instances.boots, gcp.instances.stops, gcp.instances.first = 1.0, 90.0, host.FIRST
+    replace_services(record, services(gcp, folder / "endpoints.pem"))
+    (folder / "endpoints.pem").unlink()  # read once
+    server = Server(Desk(gcp))
+    server.start()
+    with Booter(gcp, hosts):
+        yield server.server_address[1]
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    main(standing, "lab-gcp", sys.argv[1:])
