@@ -8,8 +8,33 @@ from __future__ import annotations
 import shlex
 import sys
 import sysconfig
+from collections.abc import Callable
 from importlib.util import find_spec
 from pathlib import Path
+from typing import TypeVar
+
+from bootstrap.errors import BootstrapError
+
+Answer = TypeVar("Answer")
+
+
+class CloudError(BootstrapError):
+    """A cloud refused a call or did not answer."""
+
+    @property
+    def gone(self) -> bool:
+        """Whether the resource does not exist."""
+        raise NotImplementedError
+
+
+def or_none(call: Callable[[], Answer]) -> Answer | None:
+    """The result of `call`, or None if the resource does not exist."""
+    try:
+        return call()
+    except CloudError as error:
+        if error.gone:
+            return None
+        raise
 
 
 def install_command(requirement: str) -> str:

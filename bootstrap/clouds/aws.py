@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from bootstrap.clouds import install_command
+from bootstrap.clouds import CloudError, install_command
 from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
 
@@ -42,7 +42,7 @@ _FULL = re.compile(r"LimitExceeded|Quota|InsufficientInstanceCapacity")
 _LOGIN = re.compile(r"redential|Profile|SSO|Token|Login|MFA|Config")  # botocore's errors that a login or ~/.aws solves
 
 
-class AwsError(BootstrapError):
+class AwsError(CloudError):
     """AWS refused the call or did not answer. `reason` is AWS's error code, such as `InvalidVpcID.NotFound`, or ""."""
 
     def __init__(self, what: str, *, where: str, fix: str, code: str, reason: str = "") -> None:

@@ -24,7 +24,7 @@ from inspect import signature
 from typing import Any, get_args
 
 from bootstrap.agent.gcp.metadata import silent_scopes
-from bootstrap.clouds import install_command
+from bootstrap.clouds import CloudError, install_command
 from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
 
@@ -57,7 +57,7 @@ _QUOTA = re.compile(r"quota", re.IGNORECASE)
 _DISABLED = re.compile(r"accessNotConfigured|SERVICE_DISABLED")
 
 
-class GcpError(BootstrapError):
+class GcpError(CloudError):
     """Google refused the call or did not answer.
 
     `status` is the HTTP status, 0 without an answer. `reason` is Google's code, such as `notFound` or
@@ -272,6 +272,16 @@ class Gcp:
         key = (service, method, path, repr(body), repr(sorted((query or {}).items())))
         found: Reply = self.reads.ask(key, attempt)
         return found
+
+    def rest_list(self, service: str, path: str, key: str, **query: Any) -> list[dict[str, Any]]:
+        """The items under `key` from all pages of a list of any other service. Raises GcpError."""
+        found: list[dict[str, Any]] = []
+        while True:
+            page = self.rest(service, "GET", path, query=query).data
+            found += page.get(key) or ()
+            if not page.get("nextPageToken"):
+                return found
+            query = {**query, "pageToken": page["nextPageToken"]}
 
     def _complete(self, where: str, send: Callable[[], dict[str, Any]]) -> dict[str, Any]:
         """Start an operation with `send`, and return it when it is done. It is started again if Google was too busy for it.

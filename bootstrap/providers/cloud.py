@@ -16,12 +16,13 @@ from bootstrap.clouds.reads import Reads, read_all
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.finding import Finding, Outcome
 from bootstrap.model.resource import Resource
-from bootstrap.providers import control, object_lock, object_store
+from bootstrap.providers import control, fleet, object_lock, object_store
 from bootstrap.providers.base import Instance, LockInfo, SshWay
 from bootstrap.remote import openssh
 from bootstrap.remote.connections import Connections
 from bootstrap.remote.runner import Runner
 from bootstrap.remote.ssh import SshRunner
+from bootstrap.userdata import NodeTarget, render
 
 
 class Api(object_lock.Api, Protocol):
@@ -75,7 +76,7 @@ AnyApi = TypeVar("AnyApi", bound=Api)
 
 
 @dataclass(frozen=True)
-class CloudProvider(ABC, Generic[AnyApi]):
+class CloudProvider(ABC, Generic[AnyApi, Context]):
     """The methods of `Provider` that do not depend on the cloud. A subclass has the others."""
 
     cluster: Cluster
@@ -84,18 +85,19 @@ class CloudProvider(ABC, Generic[AnyApi]):
     sleep: Callable[[float], None] = field(default=time.sleep, compare=False, repr=False)
 
     _warned: set[str] = field(default_factory=set, init=False, compare=False, repr=False)
+    _seen: dict[str, dict[str, Any]] = field(default_factory=dict, init=False, compare=False, repr=False)  # events
 
     places = False  # the group names a new machine
 
     @property
     @abstractmethod
-    def _objects(self) -> object_store.ParallelStore:
-        """The store in the cluster's bucket."""
+    def _bucket(self) -> object_store.Bucket:
+        """The bucket with the cluster's state. It may not exist yet."""
 
     @property
     @abstractmethod
-    def _objects_without_lock(self) -> ObjectStore:
-        """The same store, for events that a run records after it has lost the lock."""
+    def _target(self) -> NodeTarget:
+        """How nodes find their store. The cloud is not contacted."""
 
     @property
     @abstractmethod
@@ -106,6 +108,14 @@ class CloudProvider(ABC, Generic[AnyApi]):
     @abstractmethod
     def _access(self) -> Access:
         """The connections to machines. They stay open during a run."""
+
+    @abstractmethod
+    def _context_for(self, uid: str) -> Context:
+        """What the cloud's resources need to find and mark those of the cluster with this UID."""
+
+    @abstractmethod
+    def _mark(self, instance: Instance, word: str) -> None:
+        """Mark the machine for deletion with SHRINK or REPLACE, so that its agent sees it too; "" removes the mark."""
 
     @abstractmethod
     def update_template(self, pool: str) -> None:
@@ -120,9 +130,23 @@ class CloudProvider(ABC, Generic[AnyApi]):
         """See Remembering."""
         return self.api.reads.one_pass()
 
+    def scripts(self) -> Mapping[str, str]:
+        """The boot script by pool name. It is the same in every account, so the cloud is not contacted."""
+        return self._scripts
+
+    def leave(self, instance: Instance, *, shrink: bool) -> None:
+        """Mark the machine. A replacement is created from a new template."""
+        if not shrink:
+            self.update_template(instance.pool)
+        self._mark(instance, fleet.SHRINK if shrink else fleet.REPLACE)
+
+    def stay(self, instance: Instance) -> None:
+        """Remove the mark."""
+        self._mark(instance, "")
+
     def control(self) -> Mapping[str, Any] | None:
         """The control object in the bucket, or None."""
-        return object_store.read_control(self._objects, self.cluster.name)
+        return object_store.read_control(self._bucket, self.cluster.name)
 
     def retire(self) -> None:
         """Set the phase to DESTROYED."""
@@ -134,11 +158,17 @@ class CloudProvider(ABC, Generic[AnyApi]):
 
     def record(self, event: Mapping[str, Any]) -> bool:
         """Write the event to the bucket. Works without the lock too."""
-        return object_store.record_event(self._objects_without_lock, self.cluster.name, event)
+        store = ObjectStore(self._bucket.without_lock, self.cluster.name)
+        with control.translate_store_errors(self.cluster.name, "the audit trail"):
+            if not store.read()[0]:
+                return False
+            store.record(dict(event))
+        return True
 
     def events(self, since: str = "") -> Sequence[Mapping[str, Any]]:
         """Read the events from the bucket."""
-        return object_store.list_events(self._objects, self.cluster.name, since)
+        with control.translate_store_errors(self.cluster.name, "the audit trail"):
+            return self._objects.events(since)
 
     def backups(self) -> Sequence[str]:
         """List the backups in the bucket."""
@@ -174,6 +204,25 @@ class CloudProvider(ABC, Generic[AnyApi]):
     def force_unlock(self, lock_id: str) -> LockInfo:
         """Delete the lock object of a run that has ended."""
         return object_lock.force(self._lock_file, lock_id)
+
+    @cached_property
+    def _scripts(self) -> Mapping[str, str]:
+        return {pool.name: render(self.cluster, pool, self._target) for pool in self.cluster.groups}
+
+    @property
+    def _objects(self) -> object_store.ParallelStore:
+        return object_store.ParallelStore(self._bucket, self.cluster.name, self._seen)
+
+    @property
+    def _context(self) -> Context:
+        return self._find_context(kept=False)
+
+    def _find_context(self, *, kept: bool) -> Context:
+        """Reads the cluster's UID each time, since another run may have created it. A new cluster gets `_uid`.
+
+        With `kept`, also finds a cluster of which only backups are left.
+        """
+        return self._context_for(object_store.find_uid(self._bucket, self.cluster.name, kept=kept) or self._uid)
 
     @cached_property
     def _uid(self) -> str:

@@ -107,10 +107,20 @@ def outdated(cluster: Cluster, machines: Iterable[Machine], scripts: Mapping[str
             yield Outdated(name, "new machines get another boot script, image or disk")
 
 
+def template_name(cluster: str, pool: str) -> str:
+    """Name of the template from which a pool's machines are created. The managers of all zones share one."""
+    return f"{cluster}-{MANAGERS}" if pool == MANAGERS else pool_group(cluster, pool)
+
+
 def template_digest(pool: Pool, script: str) -> str:
     """16 hex digits that change if new machines of the pool get another boot script, image or disk."""
     parts = (template_hash(script), pool.image or "", str(pool.disk.size or ""), pool.disk.type or "")
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:16]
+
+
+def format_tags(tags: Mapping[str, str]) -> str:
+    """Tags or labels as plans show them: `cost=web, team=ops`."""
+    return ", ".join(f"{key}={value}" for key, value in sorted(tags.items()))
 
 
 def sizes(cluster: Cluster, groups: Mapping[str, int], machines: Iterable[Machine]) -> dict[str, int]:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Callable, Mapping, Sequence
+from abc import abstractmethod
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -29,8 +30,8 @@ ENDED = "ended"  # key in the object of a deleted cluster of which only backups 
 READERS = 32  # objects read in parallel
 
 
-class Bucket(Protocol):
-    """The bucket that contains the object: the cluster's own, or the user's."""
+class Bucket(Doors, Protocol):
+    """The bucket that contains the object: the cluster's own, or the user's. `BucketDoors` has a part of `Doors`."""
 
     @property
     def name(self) -> str:
@@ -40,6 +41,11 @@ class Bucket(Protocol):
     @property
     def own(self) -> bool:
         """Whether it was created for this cluster."""
+        ...
+
+    @property
+    def without_lock(self) -> Bucket:
+        """The same bucket, for changes that a run may make after it has lost the lock."""
         ...
 
     def contains(self, prefix: str) -> bool:
@@ -55,6 +61,32 @@ class Bucket(Protocol):
         ...
 
 
+class BucketDoors(Doors):
+    """The part of `Doors` that is the same for the command line on every cloud."""
+
+    @abstractmethod
+    def _write(self, key: str, body: bytes, match: str | None, *, absent: bool) -> str:
+        """Like `put`, but the cloud's SDK may have repeated the call."""
+
+    def put(self, key: str, body: bytes, *, match: str | None = None, absent: bool = False) -> str:
+        """See Doors. If a repeated call is refused because the answer to the first was lost, the content shows this."""
+        try:
+            return self._write(key, body, match, absent=absent)
+        except StaleWrite:
+            found = self.get(key)
+            if found is None or found[0] != body:
+                raise
+            return found[1]
+
+    def secret(self, role: str, name: str, version: str) -> str:
+        """Never called: no command reads a secret."""
+        raise AssertionError(role, name, version)
+
+    def set_secret(self, role: str, name: str, value: str) -> str:
+        """Never called: only managers write secrets."""
+        raise AssertionError(role, name, len(value))
+
+
 @dataclass(frozen=True)
 class ObjectControl(Control):
     """Created before everything except the bucket, and deleted after it, since it contains the cluster's UID.
@@ -64,7 +96,6 @@ class ObjectControl(Control):
 
     uid: str = field(compare=False, repr=False, kw_only=True)
     bucket: Bucket = field(compare=False, repr=False, kw_only=True)
-    objects: ObjectStore = field(compare=False, repr=False, kw_only=True)
     refuse_machines: Callable[[], None] = field(default=lambda: None, compare=False, repr=False, kw_only=True)
     purge: bool = field(default=False, compare=False, repr=False, kw_only=True)  # delete backups too
 
@@ -76,7 +107,7 @@ class ObjectControl(Control):
     @property
     def store(self) -> ObjectStore:
         """The store that the agents use."""
-        return self.objects
+        return ObjectStore(self.bucket, self.name)
 
     def create(self) -> None:
         """Write EMPTY, if there is no object or only that of a deleted cluster."""
@@ -99,13 +130,11 @@ class ObjectControl(Control):
             self.bucket.delete_all(f"{folder}control/")
 
 
-def existing_control(
-    cluster: str, uid: str, bucket: Bucket, objects: ObjectStore, *, purge: bool = False
-) -> list[ObjectControl]:
+def existing_control(cluster: str, uid: str, bucket: Bucket, *, purge: bool = False) -> list[ObjectControl]:
     """The control object of exactly this cluster. An unreadable object counts as existing."""
-    handles: dict[str, Any] = {"uid": uid, "bucket": bucket, "objects": objects, "purge": purge}
+    handles: dict[str, Any] = {"uid": uid, "bucket": bucket, "purge": purge}
     try:
-        current = control.read(objects, cluster)
+        current = control.read(ObjectStore(bucket, cluster), cluster)
     except BootstrapError:
         return [ObjectControl(cluster, 0, {}, {}, **handles)]
     if current is None or current.get("uid") != uid or (current.get(ENDED) and not purge):
@@ -113,19 +142,19 @@ def existing_control(
     return [ObjectControl(cluster, **control.existing_fields(current), **handles)]
 
 
-def read_control(objects: ObjectStore, cluster: str) -> dict[str, Any] | None:
+def read_control(bucket: Bucket, cluster: str) -> dict[str, Any] | None:
     """The current control object, or None. None as well if only backups of a deleted cluster are left."""
-    current = control.read(objects, cluster)
+    current = control.read(ObjectStore(bucket, cluster), cluster)
     return None if current is None or current.get(ENDED) else current
 
 
-def find_uid(objects: ObjectStore, bucket: Bucket, cluster: str, *, kept: bool = False) -> str | None:
+def find_uid(bucket: Bucket, cluster: str, *, kept: bool = False) -> str | None:
     """The cluster's UID from the control object, or else from the bucket's mark. None if there is no cluster.
 
     With `kept`, also finds a deleted cluster of which only backups are left.
     """
     try:
-        current = control.read(objects, cluster)
+        current = control.read(ObjectStore(bucket, cluster), cluster)
     except BootstrapError:  # damaged, so use the bucket's mark
         if (uid := _marked_uid(bucket, cluster)) is None:
             raise
@@ -152,9 +181,9 @@ class ParallelStore(ObjectStore):
     `seen` caches events, so that following the audit trail reads each one only once.
     """
 
-    def __init__(self, doors: Doors, cluster: str, seen: dict[str, dict[str, Any]] | None = None) -> None:
+    def __init__(self, doors: Doors, cluster: str, seen: dict[str, dict[str, Any]]) -> None:
         super().__init__(doors, cluster)
-        self._seen = {} if seen is None else seen
+        self._seen = seen
 
     def events(self, since: str = "") -> list[dict[str, Any]]:
         """See Provider.events. Older events are not read, since their keys begin with the time."""
@@ -175,36 +204,6 @@ class ParallelStore(ObjectStore):
                 with suppress(StoreUnavailable):
                     found[key] = self._mapping(answer[0] if answer else b"", key)
         return found
-
-
-def write_once(objects: Doors, key: str, body: bytes, write: Callable[[], str]) -> str:
-    """The tag that `write` returns.
-
-    If a repeated call is refused because the answer to the first was lost, the object's content shows that it
-    succeeded.
-    """
-    try:
-        return write()
-    except StaleWrite:
-        found = objects.get(key)
-        if found is None or found[0] != body:
-            raise
-        return found[1]
-
-
-def record_event(store: ObjectStore, cluster: str, event: Mapping[str, Any]) -> bool:
-    """Append an event to the audit trail; False if there is no cluster."""
-    with translate_store_errors(cluster, "the audit trail"):
-        if not store.read()[0]:
-            return False
-        store.record(dict(event))
-    return True
-
-
-def list_events(store: ParallelStore, cluster: str, since: str) -> list[dict[str, Any]]:
-    """The audit trail from a time on, oldest first."""
-    with translate_store_errors(cluster, "the audit trail"):
-        return store.events(since)
 
 
 def upload_agent(doors: Doors, cluster: str, key_of: Callable[[str, str], str]) -> None:

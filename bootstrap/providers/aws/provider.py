@@ -28,16 +28,16 @@ from bootstrap.providers.aws.policies import Scope, policies
 from bootstrap.providers.aws.roles import existing_roles, wanted_roles
 from bootstrap.providers.aws.state.bucket import existing_bucket, wanted_bucket, wanted_control
 from bootstrap.providers.aws.state.secrets import existing_keys, existing_parameters, wanted_keys, wanted_parameters
-from bootstrap.providers.aws.state.store import S3Bucket, S3Lock, cluster_bucket, lock_file, open_objects
+from bootstrap.providers.aws.state.store import S3Bucket, S3Lock, cluster_bucket, lock_file
 from bootstrap.providers.base import Instance, Refusal
 from bootstrap.providers.cloud import Access, CloudProvider, list_in_parallel, with_dependencies
-from bootstrap.providers.object_store import ParallelStore, existing_control, find_uid
+from bootstrap.providers.object_store import existing_control
 from bootstrap.remote.runner import Runner
-from bootstrap.userdata import render
+from bootstrap.userdata import NodeTarget
 
 
 @dataclass(frozen=True)
-class AwsProvider(CloudProvider[Aws]):
+class AwsProvider(CloudProvider[Aws, AwsContext]):
     """One cluster in one region. Its resources are found by their tags; its control object is in S3."""
 
     _updated: set[str] = field(default_factory=set, init=False, compare=False, repr=False)  # pools with a new template
@@ -49,15 +49,6 @@ class AwsProvider(CloudProvider[Aws]):
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
         """See Permitting."""
         return policies(self.cluster)
-
-    def scripts(self) -> Mapping[str, str]:
-        """The user-data by pool name. It is the same in every account, so AWS is not contacted."""
-        return self._scripts
-
-    @cached_property
-    def _scripts(self) -> Mapping[str, str]:
-        target = node_target(self.cluster)
-        return {pool.name: render(self.cluster, pool, target) for pool in self.cluster.groups}
 
     def desired(self, surge: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         """Network, bucket, control object, keys, roles, launch templates and groups. The groups create the machines."""
@@ -86,7 +77,7 @@ class AwsProvider(CloudProvider[Aws]):
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """Everything with this cluster's tags. The different kinds of resources are listed in parallel."""
-        context = self._context_with_backups if purge else self._context
+        context = self._find_context(kept=purge)
         listings: tuple[Callable[[], Iterable[Resource]], ...] = (
             lambda: self._hosts_to_delete(context),  # first, since the list of instances takes longest
             lambda: existing_groups(context, self.control),
@@ -148,15 +139,8 @@ class AwsProvider(CloudProvider[Aws]):
                 one.add_version()
         self._updated.add(pool)
 
-    def leave(self, instance: Instance, *, shrink: bool) -> None:
-        """Tag the machine, so that its agent sees it too. A replacement is created from a new template version."""
-        if not shrink:
-            self.update_template(instance.pool)
-        instances.set_leaving(self._context, instance.id, fleet.SHRINK if shrink else fleet.REPLACE)
-
-    def stay(self, instance: Instance) -> None:
-        """Remove the tag."""
-        instances.set_leaving(self._context, instance.id, "")
+    def _mark(self, instance: Instance, word: str) -> None:
+        instances.set_leaving(self._context, instance.id, word)
 
     def start(self, manager: str, argv: Sequence[str], timeout: float) -> Runner | None:
         """See Starting. Only Systems Manager supports it."""
@@ -167,12 +151,8 @@ class AwsProvider(CloudProvider[Aws]):
         return cluster_bucket(self.api, self.cluster)
 
     @property
-    def _objects(self) -> ParallelStore:
-        return open_objects(self._bucket, self.cluster.name)
-
-    @property
-    def _objects_without_lock(self) -> ParallelStore:
-        return open_objects(self._bucket.without_lock, self.cluster.name)
+    def _target(self) -> NodeTarget:
+        return node_target(self.cluster)
 
     @property
     def _lock_file(self) -> S3Lock:
@@ -182,16 +162,6 @@ class AwsProvider(CloudProvider[Aws]):
     def _access(self) -> Access:
         """Created once per run, since it keeps connections open."""
         return open_access(self.cluster, self.api, self.sleep, lambda: self._context)
-
-    @property
-    def _context(self) -> AwsContext:
-        """Reads the cluster's UID each time, since another run may have created it. A new cluster gets `_uid`."""
-        return self._context_for(find_uid(self._objects, self._bucket, self.cluster.name) or self._uid)
-
-    @property
-    def _context_with_backups(self) -> AwsContext:
-        """The same, but also finds a cluster of which only backups are left."""
-        return self._context_for(find_uid(self._objects, self._bucket, self.cluster.name, kept=True) or self._uid)
 
     def _context_for(self, uid: str) -> AwsContext:
         return AwsContext(self.api, self.cluster.name, uid, settings_of(self.cluster).tags or {}, self.sleep)
@@ -241,7 +211,7 @@ def existing_prerequisites(cluster: Cluster, context: AwsContext, *, purge: bool
     s3 = cluster_bucket(context.aws, cluster)
     listings: tuple[Callable[[], Sequence[Resource]], ...] = (
         lambda: existing_bucket(context, s3, purge=purge),
-        lambda: existing_control(cluster.name, context.uid, s3, open_objects(s3, cluster.name), purge=purge),
+        lambda: existing_control(cluster.name, context.uid, s3, purge=purge),
         lambda: existing_keys(context),
         lambda: existing_parameters(context),
         lambda: existing_roles(context),

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from bootstrap.agent.gcp.metadata import mark_of
+from bootstrap.clouds import or_none
 from bootstrap.clouds.gcp import Gcp, GcpError
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.gcp import GcpSettings
@@ -76,8 +77,7 @@ class GcpContext:
 
     def find(self, path: str) -> dict[str, Any] | None:
         """One resource of Compute Engine, or None if it does not exist."""
-        found: dict[str, Any] | None = or_none(lambda: self.gcp.get(path))
-        return found
+        return or_none(lambda: self.gcp.get(path))
 
     def insert(self, path: str, resource: Mapping[str, Any]) -> None:
         """Create a resource in a collection, with the cluster's description. An existing one of ours is kept.
@@ -115,16 +115,6 @@ class GcpContext:
             self.sleep(PAUSE)
             self.gcp.reads.forget()
         return call()
-
-
-def or_none(call: Callable[[], Any]) -> Any:
-    """The result of `call`, or None if the resource does not exist."""
-    try:
-        return call()
-    except GcpError as error:
-        if error.gone:
-            return None
-        raise
 
 
 def name_taken(kind: str, name: str) -> BootstrapError:

@@ -13,13 +13,14 @@ from functools import partial
 from typing import Any, ClassVar
 
 from bootstrap.agent.gcp.doors import secret_id
+from bootstrap.clouds import or_none
 from bootstrap.clouds.gcp import GcpError
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.gcp import ARTIFACT_REGISTRY
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.naming import fit
 from bootstrap.model.resource import Resource
-from bootstrap.providers.gcp.context import GcpContext, bucket_name, name_taken, or_none, settings_of
+from bootstrap.providers.gcp.context import GcpContext, bucket_name, name_taken, settings_of
 from bootstrap.providers.object_store import SECRETS
 
 LONGEST = 30  # characters in the ID of a service account
@@ -266,14 +267,8 @@ def account_email(cluster: Cluster, role: Role) -> str:
 
 def _own_emails(context: GcpContext) -> set[str]:
     """The addresses of the cluster's own service accounts."""
-    found: set[str] = set()
-    path, query = f"v1/projects/{context.gcp.project}/serviceAccounts", {"pageSize": "100"}
-    while True:
-        page = context.gcp.rest("iam", "GET", path, query=query).data
-        found |= {str(one["email"]) for one in page.get("accounts") or () if context.owns(one)}
-        if not page.get("nextPageToken"):
-            return found
-        query = {**query, "pageToken": str(page["nextPageToken"])}
+    every = context.gcp.rest_list("iam", f"v1/projects/{context.gcp.project}/serviceAccounts", "accounts", pageSize=100)
+    return {str(one["email"]) for one in every if context.owns(one)}
 
 
 def _refuse_hidden_accounts(cluster: Cluster, context: GcpContext, error: GcpError) -> None:

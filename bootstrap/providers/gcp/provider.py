@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
 
@@ -26,7 +26,6 @@ from bootstrap.providers.gcp.machines.templates import (
     InstanceTemplate,
     existing_templates,
     refuse_other_accounts,
-    template_name,
     wanted_template,
 )
 from bootstrap.providers.gcp.network.firewall import existing_rules, wanted_rules
@@ -41,8 +40,8 @@ from bootstrap.providers.gcp.state.bucket import (
 )
 from bootstrap.providers.gcp.state.secrets import existing_secrets, wanted_secrets
 from bootstrap.providers.gcp.state.store import GcsBucket, GcsLock, bucket_of, lock_file
-from bootstrap.providers.object_store import ParallelStore, existing_control, find_uid
-from bootstrap.userdata import render
+from bootstrap.providers.object_store import existing_control
+from bootstrap.userdata import NodeTarget
 
 # Patterns of errors that do not pass by themselves, with the fix. A missing permission may: new ones take up to ten minutes.
 LASTING = {
@@ -53,10 +52,8 @@ LASTING = {
 
 
 @dataclass(frozen=True)
-class GcpProvider(CloudProvider[Gcp]):
+class GcpProvider(CloudProvider[Gcp, GcpContext]):
     """One cluster in one region of a project. Its resources are found by their marks; its control object is in a bucket."""
-
-    _seen: dict[str, dict[str, Any]] = field(default_factory=dict, init=False, compare=False, repr=False)  # events
 
     def checks(self) -> Iterable[Finding]:
         """Check the credentials, APIs, zones, machine types, images and the quota for CPUs."""
@@ -66,11 +63,6 @@ class GcpProvider(CloudProvider[Gcp]):
         """See Permitting."""
         return policies(self.cluster)
 
-    def scripts(self) -> Mapping[str, str]:
-        """The boot script by pool name. Google is not contacted."""
-        target = node_target(self.cluster)
-        return {pool.name: render(self.cluster, pool, target) for pool in self.cluster.groups}
-
     def desired(self, surge: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         """Bucket, control object, network, accounts, secrets, templates and groups. The groups create the machines."""
         context = self._context
@@ -78,7 +70,7 @@ class GcpProvider(CloudProvider[Gcp]):
         self._warn(doctor.check_registry_roles(self.cluster, self.control()))
         base = [
             *wanted_bucket(context, self._bucket, lambda: self.control() is not None),
-            wanted_control(self.cluster, context, self._bucket, self._objects, surge),
+            wanted_control(self.cluster, context, self._bucket, surge),
             *wanted_network(self.cluster, context),
             *wanted_accounts(self.cluster, context),
             *wanted_rules(self.cluster, context),
@@ -104,11 +96,11 @@ class GcpProvider(CloudProvider[Gcp]):
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """Everything with this cluster's marks. The different kinds of resources are listed in parallel."""
-        context = self._context_with_backups if purge else self._context
+        context = self._find_context(kept=purge)
         listings: tuple[Callable[[], Iterable[Resource]], ...] = (
             lambda: self._hosts_to_delete(context),  # first, since the list of instances takes longest
             lambda: existing_bucket(context, self._bucket, purge=purge),
-            lambda: existing_control(self.cluster.name, context.uid, self._bucket, self._objects, purge=purge),
+            lambda: existing_control(self.cluster.name, context.uid, self._bucket, purge=purge),
             lambda: existing_network(context),
             lambda: existing_accounts(self.cluster, context),
             lambda: existing_rules(self.cluster, context),
@@ -163,33 +155,15 @@ class GcpProvider(CloudProvider[Gcp]):
         """Create a new template, unless the present one is the same, and let the pool's groups use it."""
         self._template(pool).create()
 
-    def leave(self, instance: Instance, *, shrink: bool) -> None:
-        """Mark the machine. A replacement is created from a new template."""
-        if not shrink:
-            self.update_template(instance.pool)
-        instances.set_leaving(self._context, instance, fleet.SHRINK if shrink else fleet.REPLACE)
-
-    def stay(self, instance: Instance) -> None:
-        """Remove the mark."""
-        instances.set_leaving(self._context, instance, "")
+    def _mark(self, instance: Instance, word: str) -> None:
+        instances.set_leaving(self._context, instance, word)
 
     @cached_property
     def _access(self) -> SshAccess:
         """Created once per run, since it keeps connections open."""
         return SshAccess(self.cluster, lambda: self._context)
 
-    @property
-    def _context(self) -> GcpContext:
-        """Reads the cluster's UID each time, since another run may have created it. A new cluster gets `_uid`."""
-        return self._context_for(kept=False)
-
-    @property
-    def _context_with_backups(self) -> GcpContext:
-        """The same, but also finds a cluster of which only backups are left."""
-        return self._context_for(kept=True)
-
-    def _context_for(self, *, kept: bool) -> GcpContext:
-        uid = find_uid(self._objects, self._bucket, self.cluster.name, kept=kept) or self._uid
+    def _context_for(self, uid: str) -> GcpContext:
         return GcpContext(self.api, self.cluster.name, uid, settings_of(self.cluster).tags or {}, self.sleep)
 
     @property
@@ -197,12 +171,8 @@ class GcpProvider(CloudProvider[Gcp]):
         return bucket_of(self.cluster, self.api)
 
     @property
-    def _objects(self) -> ParallelStore:
-        return ParallelStore(self._bucket, self.cluster.name, self._seen)
-
-    @property
-    def _objects_without_lock(self) -> ParallelStore:
-        return ParallelStore(self._bucket.without_lock, self.cluster.name)
+    def _target(self) -> NodeTarget:
+        return node_target(self.cluster)
 
     @property
     def _lock_file(self) -> GcsLock:
@@ -219,8 +189,7 @@ class GcpProvider(CloudProvider[Gcp]):
         def zones_of(pool: Pool) -> tuple[str, ...]:
             return known.get(pool.name) or offers.zones_of(self.api, self.cluster, pool)
 
-        named = partial(template_name, self.cluster.name)
-        return groups.wanted_groups(self.cluster, self._context, named, zones_of, surge)
+        return groups.wanted_groups(self.cluster, self._context, zones_of, surge)
 
     def _hosts_to_delete(self, context: GcpContext) -> list[Host]:
         """Machines to delete: those marked by `leave`, and managers in excess of the wanted number in their zone."""

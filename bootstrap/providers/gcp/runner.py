@@ -16,11 +16,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from bootstrap.clouds import or_none
 from bootstrap.clouds.gcp import GcpError
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Instance, SshWay
 from bootstrap.providers.cloud import SshConnections
-from bootstrap.providers.gcp.context import GcpContext, last_part, or_none, settings_of
+from bootstrap.providers.gcp.context import GcpContext, last_part, settings_of
 from bootstrap.providers.gcp.machines.instances import is_shutting_down, machine_path, set_metadata
 
 USER = "bootstrap"  # Google's agent creates it and allows it to use sudo

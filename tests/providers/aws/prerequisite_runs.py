@@ -19,7 +19,7 @@ from bootstrap.model.resource import Plan
 from bootstrap.providers import object_lock, object_store
 from bootstrap.providers.aws.context import AwsContext
 from bootstrap.providers.aws.provider import AwsProvider, existing_prerequisites, wanted_prerequisites
-from bootstrap.providers.aws.state.store import S3Objects, cluster_bucket, lock_file, open_objects
+from bootstrap.providers.aws.state.store import cluster_bucket, lock_file
 from bootstrap.providers.base import LockInfo
 from tests.fakes.cluster import cluster, pool
 
@@ -40,13 +40,12 @@ def opened(aws: Aws, spec: Cluster) -> AwsProvider:
 
 def find_uid(aws: Aws, spec: Cluster, *, kept: bool = False) -> str | None:
     """The cluster's UID."""
-    bucket = cluster_bucket(aws, spec)
-    return object_store.find_uid(open_objects(bucket, spec.name), bucket, spec.name, kept=kept)
+    return object_store.find_uid(cluster_bucket(aws, spec), spec.name, kept=kept)
 
 
 def upload_agent(aws: Aws, spec: Cluster) -> None:
     """Upload the agent, as a new launch template does."""
-    object_store.upload_agent(S3Objects(cluster_bucket(aws, spec)), spec.name, agent_key)
+    object_store.upload_agent(cluster_bucket(aws, spec), spec.name, agent_key)
 
 
 def locked(aws: Aws, spec: Cluster, what: str, timeout: float, **given: Any) -> AbstractContextManager[LockInfo]:

@@ -22,9 +22,10 @@ from botocore.exceptions import (
 from moto import mock_aws
 
 from bootstrap import clouds
+from bootstrap.agent.store.objects import ObjectStore
 from bootstrap.clouds.aws import INSTANCE_FIELDS, SDK, Aws, AwsError, translate_errors
 from bootstrap.errors import BootstrapError
-from bootstrap.providers.aws.state.store import cluster_bucket, open_objects
+from bootstrap.providers.aws.state.store import cluster_bucket
 from bootstrap.providers.control import read
 from tests.cli.test_root import Terminal
 from tests.cloud.overlay import Cloud, Fault, install
@@ -89,7 +90,7 @@ def test_reading_the_control_object_has_the_same_fix() -> None:
     """An error of the store has the same fix as one of a direct call."""
     clock = FakeClock()
     with install(Cloud(now=clock.now, sleep=clock.sleep)) as cloud:
-        store = open_objects(cluster_bucket(Aws("eu-central-1"), aws_cluster(bucket="ours")), "prod")
+        store = ObjectStore(cluster_bucket(Aws("eu-central-1"), aws_cluster(bucket="ours")), "prod")
         cloud.faults.add(Fault("expired"))
         with pytest.raises(BootstrapError, match=r"the control object: .*expired") as caught:
             read(store, "prod")

@@ -6,12 +6,13 @@ from dataclasses import replace
 
 import pytest
 
+from bootstrap.agent.store.objects import ObjectStore
 from bootstrap.engine.apply import apply
 from bootstrap.engine.planning import diff
 from bootstrap.model.cluster import Docker, Packages
 from bootstrap.model.engines import FIRST, NEWEST
 from bootstrap.providers import open_provider
-from bootstrap.providers.aws.state.store import cluster_bucket, open_objects
+from bootstrap.providers.aws.state.store import cluster_bucket
 from bootstrap.providers.control import change
 from tests.cloud.cloud import current
 from tests.fakes.cluster import cluster, on_aws, pool
@@ -35,7 +36,7 @@ def test_a_newer_default_changes_nothing(aws, recorded):
     spec = replace(spec, managers=managers, pools=(web,))
     then = opened(spec, recorded or FIRST)
     list(apply(planned(then)))
-    store = open_objects(cluster_bucket(then.api, spec), "prod")
+    store = ObjectStore(cluster_bucket(then.api, spec), "prod")
     assert store.read()[0]["engine"] == NEWEST
     change(store, "prod", lambda now: {**now, "engine": recorded})
 

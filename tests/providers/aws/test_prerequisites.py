@@ -424,8 +424,9 @@ def test_an_event_is_read_once(aws: Aws) -> None:
     """Following the audit trail reads it every second, and each read costs money."""
     created(aws)
     door = Recorded()
+    follower = opened(door, PROD)
     for number in (1, 2):
         opened(aws, PROD).record({"time": f"2026-01-01T00:00:0{number}Z", "id": f"{number}" * 8})
-        assert len(opened(door, PROD).events()) == number
+        assert len(follower.events()) == number
 
     assert sum(operation == "get_object" for _, operation, _ in door.calls) == 2

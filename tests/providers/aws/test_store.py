@@ -4,7 +4,8 @@ import pytest
 
 from bootstrap.agent.store.objects import ObjectStore
 from bootstrap.clouds.aws import Aws
-from bootstrap.providers.aws.state.store import cluster_bucket, open_objects
+from bootstrap.providers.aws.state.store import cluster_bucket
+from bootstrap.providers.object_store import ParallelStore
 from tests.agent.store.contract import ControlContract
 from tests.providers.aws.prerequisite_runs import aws_cluster
 
@@ -12,7 +13,7 @@ from tests.providers.aws.prerequisite_runs import aws_cluster
 @pytest.fixture
 def store(aws: Aws) -> ObjectStore:
     aws.call("s3", "create_bucket", Bucket="ours", CreateBucketConfiguration={"LocationConstraint": aws.region})
-    return open_objects(cluster_bucket(aws, aws_cluster(bucket="ours")), "prod")
+    return ParallelStore(cluster_bucket(aws, aws_cluster(bucket="ours")), "prod", {})
 
 
 class TestAwsStore(ControlContract):

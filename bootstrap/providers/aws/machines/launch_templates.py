@@ -10,12 +10,13 @@ from functools import partial
 from typing import Any, ClassVar, Self
 
 from bootstrap.agent.aws.fetch import agent_key
+from bootstrap.clouds import or_none
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.clouds.reads import read_all
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers import provider_named
-from bootstrap.model.cluster import MANAGERS, Cluster, Pool, Role
-from bootstrap.model.naming import pool_group, short_hash
+from bootstrap.model.cluster import Cluster, Pool, Role
+from bootstrap.model.naming import short_hash
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import (
     POOL,
@@ -32,8 +33,8 @@ from bootstrap.providers.aws.machines.reserve import find_outdated
 from bootstrap.providers.aws.names import aws_role
 from bootstrap.providers.aws.network import has_public_address
 from bootstrap.providers.aws.network.security_groups import group_ids, group_names, security_groups_of
-from bootstrap.providers.aws.state.store import S3Objects, bucket_name, cluster_bucket
-from bootstrap.providers.fleet import reserve_of, template_digest
+from bootstrap.providers.aws.state.store import bucket_name, cluster_bucket
+from bootstrap.providers.fleet import format_tags, reserve_of, template_digest, template_name
 from bootstrap.providers.object_store import upload_agent
 from bootstrap.userdata import sent, settings_hash
 
@@ -193,7 +194,7 @@ def _template_data(
     cluster: Cluster, context: AwsContext, pool: Pool, image: Image, script: str, *, marks: Mapping[str, str]
 ) -> dict[str, Any]:
     """The template's data for EC2. Uploads the agent first, since the boot script fetches it."""
-    upload_agent(S3Objects(cluster_bucket(context.aws, cluster)), cluster.name, agent_key)
+    upload_agent(cluster_bucket(context.aws, cluster), cluster.name, agent_key)
     disk = {
         "VolumeSize": pool.disk.size or max(DISK, image.size),
         "VolumeType": pool.disk.type or "gp3",
@@ -233,11 +234,6 @@ def profile_name(cluster: Cluster, role: Role) -> str:
     settings = settings_of(cluster)
     given = settings.iam.profiles if settings.iam else None
     return str(getattr(given, str(role))) if given else aws_role(cluster.name, settings.region, str(role))
-
-
-def template_name(cluster: str, pool: str) -> str:
-    """The managers of all zones share one template."""
-    return f"{cluster}-{MANAGERS}" if pool == MANAGERS else pool_group(cluster, pool)
 
 
 def existing_templates(context: AwsContext) -> list[LaunchTemplate]:
@@ -294,11 +290,6 @@ def _user_tags(data: Mapping[str, Any]) -> str:
     )
 
 
-def format_tags(tags: Mapping[str, str]) -> str:
-    """The tags as `cost=web, team=ops`."""
-    return ", ".join(f"{key}={value}" for key, value in sorted(tags.items()))
-
-
 @dataclass(frozen=True)
 class Image:
     """An image: its ID, and the device name and size (GiB) of its root disk."""
@@ -353,23 +344,14 @@ class Catalogue:
     def _current_image_id(self, family: str, arch: str) -> str:
         path, words = FAMILIES[family]
         name = path.format(arch=words[arch])
-        try:
-            return str(self._aws.call("ssm", "get_parameter", Name=name)["Parameter"]["Value"])
-        except AwsError as error:
-            if not error.gone:
-                raise
+        found = or_none(lambda: self._aws.call("ssm", "get_parameter", Name=name))
+        if found is None:
             fix = f"set `image` to an `ami-…`; {self._aws.region} has no parameter {name}"
-            raise BootstrapError(
-                f"there is no image {family} for {arch} in this region", fix=fix, code="image_missing"
-            ) from error
+            raise BootstrapError(f"there is no image {family} for {arch} in this region", fix=fix, code="image_missing")
+        return str(found["Parameter"]["Value"])
 
     def _describe_image(self, image: str, arch: str) -> Image:
-        try:
-            found = self._aws.call("ec2", "describe_images", ImageIds=[image])["Images"]
-        except AwsError as error:
-            if not error.gone:
-                raise
-            found = []
+        found = or_none(lambda: self._aws.call("ec2", "describe_images", ImageIds=[image])["Images"])
         if not found:
             fix = "check its ID and region, and that it is shared with this account"
             raise BootstrapError(f"there is no image {image} in this region", fix=fix, code="image_missing")

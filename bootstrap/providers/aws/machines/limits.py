@@ -13,9 +13,9 @@ from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.finding import Finding, fail, ok, warn
 from bootstrap.providers.aws.context import CLUSTER, POOL, SUBNETS, AwsContext, find_resources, settings_of, tags_of
-from bootstrap.providers.aws.machines.launch_templates import existing_templates, template_name
+from bootstrap.providers.aws.machines.launch_templates import existing_templates
 from bootstrap.providers.aws.machines.scaling_groups import ScalingGroup, find_groups, pool_of
-from bootstrap.providers.fleet import Failure, Offers, check_zones, missing_machines, suitable_zones
+from bootstrap.providers.fleet import Failure, Offers, check_zones, missing_machines, suitable_zones, template_name
 
 QUOTA = "L-1216C47A"  # "Running On-Demand Standard instances", in vCPUs: 5 in a new account
 YOUNG = 16  # vCPUs: with a quota up to this, the account may be on the Free plan

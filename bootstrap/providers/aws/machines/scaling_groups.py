@@ -16,7 +16,6 @@ from bootstrap.model.naming import manager_group, pool_group
 from bootstrap.model.resource import Resource
 from bootstrap.providers import fleet
 from bootstrap.providers.aws.context import BUSY, CLUSTER, SUBNETS, UID, AwsContext, find_names, is_owned, tags_of
-from bootstrap.providers.aws.machines.launch_templates import template_name
 from bootstrap.providers.aws.machines.refusals import LASTING
 from bootstrap.providers.aws.machines.reserve import (
     arrival_hook,
@@ -26,6 +25,7 @@ from bootstrap.providers.aws.machines.reserve import (
     lifecycle_hook,
 )
 from bootstrap.providers.aws.network import has_public_address, subnet_ids, subnet_names
+from bootstrap.providers.fleet import template_name
 
 HOOK_TIMEOUT = 600  # seconds until the hook ends without an answer; the leader asks for more time every minute
 MAX_MANAGERS = 9  # not a limit: only the desired size of a managers' group matters, and only bootstrap sets it

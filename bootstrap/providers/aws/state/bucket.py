@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from bootstrap.agent.control import TIMERS
-from bootstrap.clouds.aws import AwsError
+from bootstrap.clouds import or_none
 from bootstrap.clouds.reads import read_all
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
@@ -26,7 +26,6 @@ from bootstrap.providers.aws.state.store import (
     create_bucket,
     delete_if_unused,
     is_busy,
-    open_objects,
 )
 from bootstrap.providers.control import wanted_fields
 from bootstrap.providers.object_store import ObjectControl, has_backups, read_control
@@ -93,7 +92,7 @@ class Bucket(Resource):
 
     def _cluster(self) -> dict[str, Any] | None:
         """The control object of the cluster of this name, whatever its UID."""
-        return read_control(open_objects(self.s3, self.context.cluster), self.context.cluster)
+        return read_control(self.s3, self.context.cluster)
 
     def _is_usable(self, tags: Mapping[str, str]) -> bool:
         """Whether the bucket is this cluster's, incomplete, or left with backups of a deleted cluster of this name."""
@@ -165,12 +164,7 @@ def lifecycle_rules(cluster: str) -> list[dict[str, Any]]:
 
 def _setting(s3: S3Bucket, operation: str, key: str) -> Any:
     """One of the bucket's settings; None if it was never set."""
-    try:
-        return s3.call(operation).get(key)
-    except AwsError as error:
-        if error.gone:
-            return None
-        raise
+    return or_none(lambda: s3.call(operation).get(key))
 
 
 LIVING = ("pending", "running", "stopping", "stopped")
@@ -179,14 +173,12 @@ ENDING = 600.0  # seconds for machines to shut down
 
 def wanted_control(cluster: Cluster, context: AwsContext, surge: Mapping[str, Any] | None = None) -> ObjectControl:
     """The control object that the inventory asks for."""
-    s3 = cluster_bucket(context.aws, cluster)
     return ObjectControl(
         cluster.name,
         timers={**TIMERS, **cluster.upkeep},
         **wanted_fields(cluster, surge),
         uid=context.uid,
-        bucket=s3,
-        objects=open_objects(s3, cluster.name),
+        bucket=cluster_bucket(context.aws, cluster),
         refuse_machines=lambda: _refuse_machines(context),
     )
 

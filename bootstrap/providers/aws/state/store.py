@@ -12,9 +12,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from email.utils import parsedate_to_datetime
 from typing import Any
-from weakref import WeakKeyDictionary
 
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
+from bootstrap.clouds import or_none
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
@@ -22,7 +22,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.providers.aws.context import CLUSTER, UID, settings_of, tags_of
 from bootstrap.providers.aws.names import aws_bucket
 from bootstrap.providers.object_lock import StoredLock, lock_key
-from bootstrap.providers.object_store import ParallelStore, write_once
+from bootstrap.providers.object_store import BucketDoors
 
 AT_ONCE, SIDE_BY_SIDE = 1000, 8  # objects per delete call, and parallel calls
 TRIES, PAUSE = 60, 5.0  # attempts, and seconds between them, until the name of a deleted bucket is available
@@ -31,7 +31,7 @@ RACED = frozenset({"PreconditionFailed", "ConditionalRequestConflict", "412", "4
 
 
 @dataclass(frozen=True)
-class S3Bucket:
+class S3Bucket(BucketDoors):
     """`owner` is the account that must own the bucket, or "" for a bucket of the user.
 
     The check is needed because any AWS account can create a bucket with the name of a deleted one.
@@ -56,6 +56,28 @@ class S3Bucket:
         aws.reads = Reads()  # the lock must see the present state
         aws.before_change = lambda: None
         return replace(self, aws=aws)
+
+    def get(self, key: str) -> tuple[bytes, str] | None:
+        """See Doors."""
+        with _translate_errors(key):
+            found = or_none(lambda: self.call("get_object", Key=key))
+            return (found["Body"], found["ETag"]) if found else None
+
+    def _write(self, key: str, body: bytes, match: str | None, *, absent: bool) -> str:
+        condition = {"IfNoneMatch": "*"} if absent else {"IfMatch": match} if match is not None else {}
+        with _translate_errors(key):
+            return str(self.call("put_object", Key=key, Body=body, **SEALED, **condition)["ETag"])
+
+    def delete(self, key: str) -> None:
+        """See Doors."""
+        with _translate_errors(key):
+            self.call("delete_object", Key=key)
+
+    def keys(self, prefix: str) -> list[str]:
+        """See Doors. A bucket that does not exist has no keys."""
+        with _translate_errors(prefix):
+            found = or_none(lambda: self.list_all("list_objects_v2", "Contents", Prefix=prefix))
+            return sorted(one["Key"] for one in found or ())
 
     def tags(self) -> dict[str, str] | None:
         """The bucket's tags; None if it does not exist."""
@@ -170,65 +192,6 @@ def delete_if_unused(s3: S3Bucket) -> None:
             raise
 
 
-def open_objects(s3: S3Bucket, cluster: str) -> ParallelStore:
-    """The store without secrets, which the command line never writes."""
-    return ParallelStore(S3Objects(s3), cluster, _SEEN.setdefault(s3.aws, {}))
-
-
-_SEEN: WeakKeyDictionary[Aws, dict[str, dict[str, Any]]] = WeakKeyDictionary()  # events by key; they never change
-
-
-class S3Objects:
-    """The operations that ObjectStore needs, through boto3: see `bootstrap.agent.store.objects.Doors`."""
-
-    def __init__(self, bucket: S3Bucket) -> None:
-        self._bucket = bucket
-
-    def get(self, key: str) -> tuple[bytes, str] | None:
-        """See Doors."""
-        with _translate_errors(key):
-            try:
-                answer = self._bucket.call("get_object", Key=key)
-                return answer["Body"], answer["ETag"]
-            except AwsError as error:
-                if error.gone:
-                    return None
-                raise
-
-    def put(self, key: str, body: bytes, *, match: str | None = None, absent: bool = False) -> str:
-        """See Doors."""
-        condition = {"IfNoneMatch": "*"} if absent else {"IfMatch": match} if match is not None else {}
-
-        def write() -> str:
-            with _translate_errors(key):
-                return str(self._bucket.call("put_object", Key=key, Body=body, **SEALED, **condition)["ETag"])
-
-        return write_once(self, key, body, write)
-
-    def delete(self, key: str) -> None:
-        """See Doors."""
-        with _translate_errors(key):
-            self._bucket.call("delete_object", Key=key)
-
-    def keys(self, prefix: str) -> list[str]:
-        """See Doors. A bucket that does not exist has no keys."""
-        with _translate_errors(prefix):
-            try:
-                return sorted(one["Key"] for one in self._bucket.list_all("list_objects_v2", "Contents", Prefix=prefix))
-            except AwsError as error:
-                if error.gone:
-                    return []
-                raise
-
-    def secret(self, role: str, name: str, version: str) -> str:
-        """Never called: the command line has no permission to read secrets."""
-        raise AssertionError(role, name, version)
-
-    def set_secret(self, role: str, name: str, value: str) -> str:
-        """Never called: only managers write secrets."""
-        raise AssertionError(role, name, len(value))
-
-
 @contextmanager
 def _translate_errors(where: str) -> Iterator[None]:
     """Translate AWS's errors into those of the store. Swapping a missing object is a StaleWrite."""
@@ -249,18 +212,13 @@ class S3Lock:
 
     def read(self) -> StoredLock | None:
         """See LockFile."""
-        try:
-            answer = self.s3.call("get_object", Key=lock_key(self.cluster))
-        except AwsError as error:
-            if error.gone:
-                return self._listed()
-            raise
-        return StoredLock(answer["Body"], answer["ETag"], _age(answer, answer))
+        answer = or_none(lambda: self.s3.call("get_object", Key=lock_key(self.cluster)))
+        return StoredLock(answer["Body"], answer["ETag"], _age(answer, answer)) if answer else self._listed()
 
     def write(self, text: bytes, tag: str | None) -> str:
         """See LockFile."""
         try:
-            return S3Objects(self.s3).put(lock_key(self.cluster), text, match=tag, absent=tag is None)
+            return self.s3.put(lock_key(self.cluster), text, match=tag, absent=tag is None)
         except StoreUnavailable as error:
             answered = getattr(error.__cause__, "code", "") != "aws_unreachable"
             if answered and self.s3.owner and self.s3.tags() is None:  # the previous run has just deleted the bucket
@@ -290,12 +248,7 @@ class S3Lock:
 
         S3 may do that for some minutes after versioning was first enabled in a bucket.
         """
-        try:
-            answer = self.s3.call("list_objects_v2", Prefix=lock_key(self.cluster), MaxKeys=1)
-        except AwsError as error:
-            if error.gone:
-                return None
-            raise
+        answer = or_none(lambda: self.s3.call("list_objects_v2", Prefix=lock_key(self.cluster), MaxKeys=1)) or {}
         found = next(iter(answer.get("Contents") or ()), None)
         return StoredLock(None, found["ETag"], _age(found, answer)) if found else None
 

@@ -14,7 +14,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, spread
 from bootstrap.model.naming import fit, manager_group, pool_group
 from bootstrap.model.resource import Resource
-from bootstrap.providers.fleet import reserve_of
+from bootstrap.providers.fleet import reserve_of, template_name
 from bootstrap.providers.gcp.context import GcpContext, last_part
 from bootstrap.providers.gcp.identity import tag_key
 from bootstrap.providers.gcp.machines.backends import backends_by_group, set_backends
@@ -229,7 +229,6 @@ class InstanceGroup(Resource):
 def wanted_groups(
     cluster: Cluster,
     context: GcpContext,
-    template_of: Callable[[str], str],
     zones_of: Callable[[Pool], tuple[str, ...]],
     surge: str | None = None,
 ) -> list[InstanceGroup]:
@@ -240,14 +239,14 @@ def wanted_groups(
     return [
         *(
             InstanceGroup(manager_group(cluster.name, zone), MANAGERS, (zone,), size, size, context=context,
-                          desired=size, template=template_of(MANAGERS))
+                          desired=size, template=template_name(cluster.name, MANAGERS))
             for zone, size in zones.items()
         ),
-        *(_pool(cluster, context, pool, template_of(pool.name), zones_of(pool)) for pool in cluster.pools),
+        *(_pool(cluster, context, pool, zones_of(pool)) for pool in cluster.pools),
     ]  # fmt: skip
 
 
-def _pool(cluster: Cluster, context: GcpContext, pool: Pool, template: str, zones: tuple[str, ...]) -> InstanceGroup:
+def _pool(cluster: Cluster, context: GcpContext, pool: Pool, zones: tuple[str, ...]) -> InstanceGroup:
     rule = {} if pool.size.fixed else pool.autoscale or {}
     leader = bool(rule.get("tasks"))
     return InstanceGroup(
@@ -263,7 +262,7 @@ def _pool(cluster: Cluster, context: GcpContext, pool: Pool, template: str, zone
         preparation_time(pool.timeouts.boot) if reserve_of(pool) else 0,
         context=context,
         desired=pool.size.desired,
-        template=template,
+        template=template_name(cluster.name, pool.name),
     )
 
 
@@ -300,7 +299,7 @@ def _existing(context: GcpContext, group: Group, scaler: Mapping[str, Any] | Non
         reserve=reserve,
         preparation=preparation,
         context=context,
-        template=f"{context.cluster}-managers" if group.zone else group.name,
+        template=template_name(context.cluster, group.pool),
     )
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from bootstrap.clouds import or_none
 from bootstrap.clouds.gcp import GcpError
-from bootstrap.providers.gcp.context import GcpContext, last_part, or_none
+from bootstrap.providers.gcp.context import GcpContext, last_part
 
 LEAVING = ("DELETING", "ABANDONING")
 

@@ -7,12 +7,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from bootstrap.clouds import or_none
 from bootstrap.clouds.gcp import Gcp, GcpError
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.finding import Finding, fail, ok
 from bootstrap.providers.fleet import Offers, check_zones, missing_machines, suitable_zones
-from bootstrap.providers.gcp.context import last_part, or_none
+from bootstrap.providers.gcp.context import last_part
 
 IMAGES: Mapping[str, tuple[str, Mapping[str, str]]] = {  # project, and the family for each architecture
     "debian-12": ("debian-cloud", {"X86_64": "debian-12", "ARM64": "debian-12-arm64"}),

@@ -223,14 +223,7 @@ def _full_name(context: GcpContext, group: Mapping[str, Any]) -> str:
 
 
 def _list(context: GcpContext, kind: str, parent: str, service: str = API) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = []
-    query = {"parent": parent, "pageSize": "300"}
-    while True:
-        page = context.gcp.rest(service, "GET", f"v3/{kind}", query=query).data
-        found += page.get(kind) or ()
-        if not page.get("nextPageToken"):
-            return found
-        query = {**query, "pageToken": str(page["nextPageToken"])}
+    return context.gcp.rest_list(service, f"v3/{kind}", kind, parent=parent, pageSize=300)
 
 
 def _change(context: GcpContext, service: str, method: str, path: str, body: Mapping[str, str] | None = None) -> None:

@@ -19,7 +19,7 @@ from bootstrap.inventory.providers import provider_named
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, Role
 from bootstrap.model.naming import fit, short_hash
 from bootstrap.model.resource import Resource
-from bootstrap.providers.fleet import reserve_of, template_digest
+from bootstrap.providers.fleet import format_tags, reserve_of, template_digest, template_name
 from bootstrap.providers.gcp.context import (
     CLUSTER,
     POOL,
@@ -127,7 +127,7 @@ def wanted_template(
         f"{size} GiB {disk_type}",
         pool.public,
         bool(pool.spot),
-        format_labels({**context.labels, **pool.tags}),
+        format_tags({**context.labels, **pool.tags}),
         settings_hash(cluster, pool, node_target(cluster)),
         reserve_of(pool) > 0,
         context=context,
@@ -176,19 +176,9 @@ def refuse_other_accounts(cluster: Cluster, context: GcpContext) -> None:
             raise BootstrapError(what, where="gcp.service_accounts", fix=fix, code="network_moved")
 
 
-def template_name(cluster: str, pool: str) -> str:
-    """The managers of all zones share one template."""
-    return f"{cluster}-managers" if pool == "managers" else f"{cluster}-pool-{pool}"
-
-
 def template_url(project: str, name: str) -> str:
     """A template as groups refer to it."""
     return f"projects/{project}/global/instanceTemplates/{name}"
-
-
-def format_labels(labels: Mapping[str, str]) -> str:
-    """The labels as `cost=web, team=ops`."""
-    return ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))
 
 
 def _existing(context: GcpContext, one: Mapping[str, Any]) -> InstanceTemplate:
@@ -204,7 +194,7 @@ def _existing(context: GcpContext, one: Mapping[str, Any]) -> InstanceTemplate:
         str(said.get("disk", "")),
         bool(cards[0].get("accessConfigs")),
         (properties.get("scheduling") or {}).get("provisioningModel") == "SPOT",
-        format_labels(user),
+        format_tags(user),
         str(said.get("settings", "")),
         bool(said.get("reserve")),
         context=context,

@@ -12,7 +12,6 @@ from functools import partial
 from typing import Any, ClassVar
 
 from bootstrap.agent.control import TIMERS
-from bootstrap.agent.store.objects import ObjectStore
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.naming import short_hash
@@ -189,11 +188,7 @@ def _digest(bindings: Sequence[Mapping[str, Any]]) -> str:
 
 
 def wanted_control(
-    cluster: Cluster,
-    context: GcpContext,
-    bucket: GcsBucket,
-    objects: ObjectStore,
-    surge: Mapping[str, Any] | None = None,
+    cluster: Cluster, context: GcpContext, bucket: GcsBucket, surge: Mapping[str, Any] | None = None
 ) -> ObjectControl:
     """The control object that the inventory asks for."""
     return ObjectControl(
@@ -201,15 +196,14 @@ def wanted_control(
         timers={**TIMERS, **cluster.upkeep},
         **wanted_fields(cluster, surge),
         registry_account=account_email(cluster, Role.WORKER) if pulls_with_own_login(cluster) else None,
-        registry_fallback=_needs_fallback(cluster, objects) or None,
+        registry_fallback=_needs_fallback(cluster, bucket) or None,
         uid=context.uid,
         bucket=bucket,
-        objects=objects,
         refuse_machines=lambda: _refuse_machines(context),
     )
 
 
-def _needs_fallback(cluster: Cluster, objects: ObjectStore) -> bool:
+def _needs_fallback(cluster: Cluster, bucket: GcsBucket) -> bool:
     """Whether registry logins may be tokens of the managers as long as they get none of the workers' account.
 
     Every worker can read these logins. So this is only for clusters that an earlier version created, which already had such
@@ -217,7 +211,7 @@ def _needs_fallback(cluster: Cluster, objects: ObjectStore) -> bool:
     """
     if not (settings_of(cluster).service_accounts and pulls_with_own_login(cluster)):
         return False
-    current = read_control(objects, cluster.name)
+    current = read_control(bucket, cluster.name)
     return current is not None and ("registry_account" not in current or bool(current.get("registry_fallback")))
 
 

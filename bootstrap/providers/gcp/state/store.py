@@ -5,7 +5,6 @@ See bootstrap.providers.object_store and bootstrap.providers.object_lock.
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -14,14 +13,14 @@ from email.utils import parsedate_to_datetime
 from typing import Any
 from urllib.parse import quote
 
-from bootstrap.agent.gcp.doors import secret_id
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
+from bootstrap.clouds import or_none
 from bootstrap.clouds.gcp import Gcp, GcpError, Reply
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.providers.gcp.context import CLUSTER, UID, bucket_name, name_taken, or_none, settings_of
+from bootstrap.providers.gcp.context import CLUSTER, UID, bucket_name, name_taken, settings_of
 from bootstrap.providers.object_lock import StoredLock, lock_key
-from bootstrap.providers.object_store import write_once
+from bootstrap.providers.object_store import BucketDoors
 
 SETTINGS: dict[str, Any] = {
     "iamConfiguration": {
@@ -33,11 +32,8 @@ SETTINGS: dict[str, Any] = {
 
 
 @dataclass(frozen=True)
-class GcsBucket:
-    """A bucket: the cluster's own, or the user's, in which only the cluster's folder is used.
-
-    See the protocols `Doors` of agent.store.objects, and `Bucket` of providers.object_store.
-    """
+class GcsBucket(BucketDoors):
+    """A bucket: the cluster's own, or the user's, in which only the cluster's folder is used. See Bucket."""
 
     gcp: Gcp = field(repr=False)
     name: str
@@ -51,13 +47,11 @@ class GcsBucket:
 
     def read(self, key: str) -> Reply | None:
         """An object with its headers; None if it does not exist. Raises GcpError."""
-        found: Reply | None = or_none(lambda: self.call("GET", f"/o/{quote(key, safe='')}", alt="media"))
-        return found
+        return or_none(lambda: self.call("GET", f"/o/{quote(key, safe='')}", alt="media"))
 
     def describe_object(self, key: str) -> Reply | None:
         """An object's metadata, which has the time of its last change; None if it does not exist."""
-        found: Reply | None = or_none(lambda: self.call("GET", f"/o/{quote(key, safe='')}"))
-        return found
+        return or_none(lambda: self.call("GET", f"/o/{quote(key, safe='')}"))
 
     def call(self, method: str, path: str = "", body: Any = None, **query: Any) -> Reply:
         """One call to this bucket. Raises GcpError."""
@@ -65,8 +59,7 @@ class GcsBucket:
 
     def describe(self) -> dict[str, Any] | None:
         """The bucket's settings; None if it does not exist."""
-        found: dict[str, Any] | None = or_none(lambda: self.call("GET", projection="noAcl").data)
-        return found
+        return or_none(lambda: self.call("GET", projection="noAcl").data)
 
     def get(self, key: str) -> tuple[bytes, str] | None:
         """See Doors."""
@@ -74,16 +67,11 @@ class GcsBucket:
             found = self.read(key)
             return (found.body, found.headers["x-goog-generation"]) if found is not None else None
 
-    def put(self, key: str, body: bytes, *, match: str | None = None, absent: bool = False) -> str:
-        """See Doors."""
+    def _write(self, key: str, body: bytes, match: str | None, *, absent: bool) -> str:
         condition = {} if match is None and not absent else {"ifGenerationMatch": 0 if absent else match}
         path, query = f"upload/storage/v1/b/{self.name}/o", {"uploadType": "media", "name": key, **condition}
-
-        def write() -> str:
-            with _translate_errors(key):
-                return str(self.gcp.rest("storage", "POST", path, body, query=query).data["generation"])
-
-        return write_once(self, key, body, write)
+        with _translate_errors(key):
+            return str(self.gcp.rest("storage", "POST", path, body, query=query).data["generation"])
 
     def delete(self, key: str) -> None:
         """See Doors."""
@@ -96,26 +84,10 @@ class GcsBucket:
 
     def keys(self, prefix: str) -> list[str]:
         """See Doors. A bucket that does not exist has no keys."""
-        found: list[str] = []
-        page: dict[str, str] = {}
+        path, query = f"storage/v1/b/{self.name}/o", {"prefix": prefix, "fields": "items(name),nextPageToken"}
         with _translate_errors(prefix):
-            while True:
-                query = {"prefix": prefix, "fields": "items(name),nextPageToken", **page}
-                reply = or_none(lambda query=query: self.call("GET", "/o", **query).data)  # type: ignore[misc]
-                found += [str(one["name"]) for one in (reply or {}).get("items") or ()]
-                if not reply or not reply.get("nextPageToken"):
-                    return sorted(found)
-                page = {"pageToken": reply["nextPageToken"]}
-
-    def secret(self, role: str, name: str, version: str) -> str:
-        """See Doors. No command reads a secret."""
-        path = f"v1/projects/{self.gcp.project}/secrets/{secret_id(self.cluster, role, name)}/versions/{version}:access"
-        with _translate_errors(name):
-            return base64.b64decode(self.gcp.rest("secretmanager", "GET", path).data["payload"]["data"]).decode()
-
-    def set_secret(self, role: str, name: str, value: str) -> str:
-        """See Doors. Never called: only managers write secrets."""
-        raise AssertionError(role, name, len(value))
+            found = or_none(lambda: self.gcp.rest_list("storage", path, "items", **query))
+            return sorted(str(one["name"]) for one in found or ())
 
     def contains(self, prefix: str) -> bool:
         """Whether a key begins with the prefix."""
