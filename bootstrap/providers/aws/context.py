@@ -32,7 +32,6 @@ PAGE = 1000  # instances in one answer: the most that AWS allows
 AGAIN = 10.0  # seconds to wait for our own resource if its name is taken
 BUSY = "ScalingActivityInProgress"  # AWS's error code while it is changing a group
 OVER = frozenset({"deleting", "deleted", "failed", "rejected", "expired"})  # states of unusable resources
-_TAKEN = re.compile(r"Conflict$|Duplicate$|AlreadyExists$")
 _LATE = re.compile(r"NotFound$|:Gateway\.NotAttached$")  # a new resource is not known everywhere yet
 # The call had succeeded, but its answer was lost and botocore repeated it.
 _DONE = re.compile(
@@ -242,14 +241,6 @@ def find_ids(context: AwsContext, ec2_type: Ec2Type, names: Sequence[str]) -> li
     return list(context.wait_for(f"{ec2_type.tagged} {', '.join(names)}", find)) if names else []
 
 
-def tag_specifications(
-    context: AwsContext, ec2_type: Ec2Type, name: str, more: Mapping[str, str] | None = None
-) -> list[dict[str, str | Tags]]:
-    """`TagSpecifications` with the cluster's tags and `more`, which a resource then has from the moment it is created."""
-    tags = context.new_tags(name, {RESOURCE_NAME: name, **(more or {})})
-    return [{"ResourceType": ec2_type.tagged, "Tags": tags}]
-
-
 def list_instances(context: AwsContext) -> list[dict[str, Any]]:
     """EC2's descriptions of the cluster's instances, without those that are shutting down."""
     states = {"Name": "instance-state-name", "Values": ["pending", "running", "stopping", "stopped"]}
@@ -261,26 +252,6 @@ def list_instances(context: AwsContext) -> list[dict[str, Any]]:
 def profile_of(instance: Mapping[str, Any]) -> str:
     """The name of the instance's IAM profile; "" if it has none."""
     return str((instance.get("IamInstanceProfile") or {}).get("Arn", "")).rpartition("/")[2]
-
-
-def find_or_create(
-    context: AwsContext, where: str, find: Callable[[], list[dict[str, Any]]], operation: str, **given: Any
-) -> list[dict[str, Any]]:
-    """The result of `find`. If that is empty, call the operation first.
-
-    If the name or range is taken, the resource may be ours: botocore repeats a call whose answer was lost.
-    """
-    if not find():
-        try:
-            call_when_ready(context, operation, **given)
-        except AwsError as error:
-            if not _TAKEN.search(error.reason):
-                raise
-            try:
-                return list(context.wait_for(where, find, AGAIN))
-            except BootstrapError:  # it does not belong to the cluster
-                raise error from None
-    return list(context.wait_for(where, find))
 
 
 def call_when_ready(context: AwsContext, operation: str, **given: Any) -> dict[str, Any]:
@@ -306,16 +277,6 @@ def delete_when_unused(context: AwsContext, operation: str, **given: Any) -> Non
             raise BootstrapError(error.what, where=error.where, fix=fix, code="aws_in_use") from error
         if not error.gone and error.reason != "Gateway.NotAttached":
             raise
-
-
-def wait_until(context: AwsContext, where: str, done: Callable[[], bool]) -> None:
-    """Wait until `done` returns true. BootstrapError after SLOW seconds."""
-    for _ in range(round(SLOW / PAUSE)):
-        if done():
-            return
-        context.sleep(PAUSE)
-    fix = "run the same command again to continue"
-    raise BootstrapError(f"AWS did not finish within {SLOW / 60:.0f} minutes", where=where, fix=fix, code="aws_late")
 
 
 def _call_with_retries(

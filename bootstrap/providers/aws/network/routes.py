@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from bootstrap.errors import BootstrapError
@@ -27,13 +27,11 @@ from bootstrap.providers.aws.context import (
     delete_when_unused,
     find_ids,
     find_names,
-    find_or_create,
     find_resources,
     names_by_id,
     resource_name,
-    tag_specifications,
-    wait_until,
 )
+from bootstrap.providers.aws.network.resource import Ec2Resource
 from bootstrap.providers.aws.network.vpc import own_vpc_id, subnet_name
 
 ANYWHERE = "0.0.0.0/0"
@@ -50,25 +48,17 @@ _ATTACHMENTS = {
 
 
 @dataclass(frozen=True)
-class InternetGateway(Resource):
+class InternetGateway(Ec2Resource):
     """The cluster's only one. `attached`: to the VPC."""
 
     kind: ClassVar[str] = "internet-gateway"
+    ec2_type = INTERNET_GATEWAYS
 
     attached: bool = True
-    context: AwsContext = field(compare=False, repr=False, kw_only=True)
-
-    @property
-    def after(self) -> tuple[str, ...]:
-        """The VPC."""
-        return (f"vpc/{self.context.cluster}",)
 
     def create(self) -> None:
         """Create and attach it. Delete duplicates, which botocore creates if it repeats a call."""
-        tags = tag_specifications(self.context, INTERNET_GATEWAYS, self.name)
-        one, *copies = find_or_create(
-            self.context, self.key, self._found, "create_internet_gateway", TagSpecifications=tags
-        )
+        one, *copies = self._find_or_create("create_internet_gateway")
         for copy in copies:
             delete_when_unused(self.context, "delete_internet_gateway", InternetGatewayId=copy["InternetGatewayId"])
         if not one["Attachments"]:
@@ -89,20 +79,18 @@ class InternetGateway(Resource):
             delete_when_unused(self.context, "delete_internet_gateway", InternetGatewayId=gateway)
 
     def _found(self) -> list[dict[str, Any]]:
-        return sorted(
-            find_resources(self.context, INTERNET_GATEWAYS, self.name), key=lambda one: not one["Attachments"]
-        )
+        return sorted(super()._found(), key=lambda one: not one["Attachments"])
 
 
 @dataclass(frozen=True)
-class NatGateway(Resource):
+class NatGateway(Ec2Resource):
     """The internet access of one zone's private machines, with its elastic IP. `ready`: both exist and work."""
 
     kind: ClassVar[str] = "nat-gateway"
+    ec2_type = NAT_GATEWAYS
 
     zone: str
     ready: bool = True
-    context: AwsContext = field(compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -112,34 +100,26 @@ class NatGateway(Resource):
 
     def create(self) -> None:
         """Create address and gateway and wait one or two minutes until they work. BootstrapError if AWS fails."""
-        address, *copies = find_or_create(
-            self.context,
-            self.key,
-            self._addresses,
-            "allocate_address",
-            Domain="vpc",
-            TagSpecifications=tag_specifications(self.context, ADDRESSES, self.name),
-        )
-        wait_until(
-            self.context, self.key, lambda: "deleting" not in self._states()
-        )  # it uses the address until it is deleted
-        live = find_resources(self.context, NAT_GATEWAYS, self.name)
+        tags = self._tags(ADDRESSES)
+        address, *copies = self._ensure(self._addresses, "allocate_address", Domain="vpc", TagSpecifications=tags)
+        self._wait_until(lambda: "deleting" not in self._states())  # it uses the address until it is deleted
+        live = self._found()
         gateway = str(live[0]["NatGatewayId"]) if live else self._create_gateway(address["AllocationId"])
-        wait_until(self.context, self.key, lambda: self._works(gateway))
+        self._wait_until(lambda: self._works(gateway))
         for copy in copies:
             delete_when_unused(self.context, "release_address", AllocationId=copy["AllocationId"])
 
     def delete(self) -> None:
         """Delete the gateway, wait about a minute until it is gone, and release its address."""
-        for one in find_resources(self.context, NAT_GATEWAYS, self.name):
+        for one in self._found():
             delete_when_unused(self.context, "delete_nat_gateway", NatGatewayId=one["NatGatewayId"])
-        wait_until(self.context, self.key, lambda: self._states() <= {"deleted", "failed"})
+        self._wait_until(lambda: self._states() <= {"deleted", "failed"})
         for address in self._addresses():
             delete_when_unused(self.context, "release_address", AllocationId=address["AllocationId"])
 
     def _create_gateway(self, address: str) -> str:
         (subnet,) = find_ids(self.context, SUBNETS, [subnet_name(self.context.cluster, self.zone, public=True)])
-        tags = tag_specifications(self.context, NAT_GATEWAYS, self.name)
+        tags = self._tags(NAT_GATEWAYS)
         answer = call_when_ready(
             self.context, "create_nat_gateway", SubnetId=subnet, AllocationId=address, TagSpecifications=tags
         )
@@ -153,11 +133,6 @@ class NatGateway(Resource):
             what = f"AWS could not create it: {one.get('FailureMessage') or 'it was deleted'}"
             raise BootstrapError(what, where=self.key, fix=fix, code="aws_refused")
         return one.get("State") == "available"
-
-    def _states(self) -> set[str]:
-        return {
-            str(one["State"]) for one in find_resources(self.context, NAT_GATEWAYS, self.name, include_deleted=True)
-        }
 
     def _addresses(self) -> list[dict[str, Any]]:
         return sorted(find_resources(self.context, ADDRESSES, self.name), key=lambda one: not one.get("AssociationId"))
@@ -183,14 +158,14 @@ def existing_gateways(context: AwsContext, find_all: FindAll) -> list[Resource]:
 
 
 @dataclass(frozen=True)
-class RouteTable(Resource):
+class RouteTable(Ec2Resource):
     """`internet` is the key of the gateway for the default route, or "". Other routes are the user's and stay."""
 
     kind: ClassVar[str] = "route-table"
+    ec2_type = ROUTE_TABLES
 
     internet: str
     subnets: tuple[str, ...]
-    context: AwsContext = field(compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -200,21 +175,14 @@ class RouteTable(Resource):
 
     def create(self) -> None:
         """Create it, with its default route and its subnets."""
-        table, *_ = find_or_create(
-            self.context,
-            self.key,
-            lambda: find_resources(self.context, ROUTE_TABLES, self.name),
-            "create_route_table",
-            VpcId=own_vpc_id(self.context),
-            TagSpecifications=tag_specifications(self.context, ROUTE_TABLES, self.name),
-        )
+        table, *_ = self._find_or_create("create_route_table", VpcId=own_vpc_id(self.context))
         self._set_default_route(table)
         self._associate_subnets(table)
 
     def delete(self) -> None:
         """Detach the cluster's subnets and delete the table."""
         own = find_names(self.context, SUBNETS)
-        for table in find_resources(self.context, ROUTE_TABLES, self.name):
+        for table in self._found():
             for one in table["Associations"]:
                 if one.get("SubnetId") in own:
                     delete_when_unused(
@@ -287,16 +255,16 @@ def _subnets(table: Mapping[str, Any]) -> list[str]:
 
 
 @dataclass(frozen=True)
-class VpcEndpoint(Resource):
+class VpcEndpoint(Ec2Resource):
     """The endpoint of one service: routes in `tables`, or an address in each of `subnets`, protected by `groups`."""
 
     kind: ClassVar[str] = "vpc-endpoint"
+    ec2_type = ENDPOINTS
 
     service: str  # full name, such as com.amazonaws.eu-central-1.ssm
     tables: tuple[str, ...] = ()
     subnets: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
-    context: AwsContext = field(compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -311,33 +279,26 @@ class VpcEndpoint(Resource):
     def create(self) -> None:
         """Create it, wait until it is available, and correct what it is attached to."""
         # Only one endpoint can have the service's DNS name.
-        wait_until(self.context, self.key, lambda: "deleting" not in self._states())
-        find_or_create(
-            self.context,
-            self.key,
-            lambda: find_resources(self.context, ENDPOINTS, self.name),
-            "create_vpc_endpoint",
-            **self._arguments(),
-        )
-        wait_until(self.context, self.key, lambda: "pending" not in self._states())
+        self._wait_until(lambda: "deleting" not in self._states())
+        self._find_or_create("create_vpc_endpoint", **self._arguments())
+        self._wait_until(lambda: "pending" not in self._states())
         self._attach()
 
     def delete(self) -> None:
         """Delete it and wait until its addresses are gone, since they block the deletion of subnets and groups."""
-        for one in find_resources(self.context, ENDPOINTS, self.name):
+        for one in self._found():
             answer = self.context.aws.call("ec2", "delete_vpc_endpoints", VpcEndpointIds=[one["VpcEndpointId"]])
             for why in (refused["Error"] for refused in answer.get("Unsuccessful") or ()):
                 if not why["Code"].endswith("NotFound"):
                     fix = "solve this, then run the same command again to continue"
                     raise BootstrapError(why["Message"].rstrip("."), where=self.key, fix=fix, code="aws_refused")
-        wait_until(self.context, self.key, lambda: self._states() <= {"deleted", "failed"})
+        self._wait_until(lambda: self._states() <= {"deleted", "failed"})
 
     def _arguments(self) -> dict[str, Any]:
         given = {
             "VpcId": own_vpc_id(self.context),
             "ServiceName": self.service,
             "ClientToken": secrets.token_hex(16),  # botocore repeats it with a repeated call
-            "TagSpecifications": tag_specifications(self.context, ENDPOINTS, self.name),
         }
         if self.tables:
             return {
@@ -355,7 +316,7 @@ class VpcEndpoint(Resource):
 
     def _attach(self) -> None:
         """Attach what is missing, and detach resources of ours that should not be attached. Others' stay attached."""
-        one = self.context.wait_for(self.key, lambda: find_resources(self.context, ENDPOINTS, self.name))[0]
+        one = self.context.wait_for(self.key, self._found)[0]
         more: dict[str, list[str]] = {}
         for name, (ec2_type, key) in _ATTACHMENTS.items():
             attached, word = _ids(one, key), "SecurityGroupIds" if ec2_type is GROUPS else key
@@ -364,12 +325,6 @@ class VpcEndpoint(Resource):
             more[f"Remove{word}"] = [id_ for id_ in attached if id_ in own and id_ not in wanted]
         if given := {key: ids for key, ids in more.items() if ids}:
             call_when_ready(self.context, "modify_vpc_endpoint", VpcEndpointId=one["VpcEndpointId"], **given)
-
-    def _states(self) -> set[str]:
-        return {
-            str(one["State"]).lower()
-            for one in find_resources(self.context, ENDPOINTS, self.name, include_deleted=True)
-        }
 
 
 def offered_services(context: AwsContext, services: Sequence[str]) -> dict[str, tuple[str, list[str]]]:

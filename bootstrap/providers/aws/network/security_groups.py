@@ -18,12 +18,10 @@ from bootstrap.providers.aws.context import (
     delete_when_unused,
     find_ids,
     find_names,
-    find_or_create,
-    find_resources,
     names_by_id,
     settings_of,
-    tag_specifications,
 )
+from bootstrap.providers.aws.network.resource import Ec2Resource
 from bootstrap.providers.aws.network.vpc import own_vpc_id
 
 OUT = "all to 0.0.0.0/0"  # AWS adds this rule to a new group
@@ -34,14 +32,14 @@ _NUMBERS = {word: number for number, word in _WORDS.items()}
 
 
 @dataclass(frozen=True)
-class SecurityGroup(Resource):
+class SecurityGroup(Ec2Resource):
     """`rules` are texts: `2377/tcp from prod-nodes`. `vpc` is the ID of the user's VPC, "" for the cluster's own."""
 
     kind: ClassVar[str] = "security-group"
+    ec2_type = GROUPS
 
     rules: Mapping[str, str] = field(metadata={"by_key": True})
     vpc: str = field(default="", compare=False, repr=False, kw_only=True)
-    context: AwsContext = field(compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -55,16 +53,12 @@ class SecurityGroup(Resource):
 
     def create(self) -> None:
         """Create it if necessary, and set exactly its rules."""
-        group, *_ = find_or_create(
-            self.context,
-            self.key,
-            lambda: find_resources(self.context, GROUPS, self.name),
+        group, *_ = self._find_or_create(
             "create_security_group",
             # Unique in a VPC, so a repeated call creates no duplicate. AWS refuses names that begin with `sg-`.
             GroupName=f"bootstrap-{self.name}" if self.name.startswith("sg-") else self.name,
             Description=f"{self.name}: bootstrap removes rules that it did not make",
             VpcId=self.vpc or own_vpc_id(self.context),
-            TagSpecifications=tag_specifications(self.context, GROUPS, self.name),
         )
         current = find_rules(self.context, [group["GroupId"]], find_names(self.context, GROUPS))
         for text in sorted(self.rules.keys() - {rule.text for rule in current}):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Any, ClassVar, Self
 
@@ -17,24 +17,23 @@ from bootstrap.providers.aws.context import (
     FindAll,
     call_when_ready,
     delete_when_unused,
-    find_or_create,
     find_resources,
     resource_name,
-    tag_specifications,
 )
+from bootstrap.providers.aws.network.resource import Ec2Resource
 
 _DNS = {"enableDnsSupport": "EnableDnsSupport", "enableDnsHostnames": "EnableDnsHostnames"}  # AWS requires this order
 
 
 @dataclass(frozen=True)
-class Vpc(Resource):
+class Vpc(Ec2Resource):
     """`dns`: its machines get DNS names and a resolver, which VPC endpoints need."""
 
     kind: ClassVar[str] = "vpc"
+    ec2_type = VPCS
 
     cidr: str
     dns: bool = True
-    context: AwsContext = field(compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -43,15 +42,7 @@ class Vpc(Resource):
 
     def create(self) -> None:
         """Create it. Delete an empty duplicate, which botocore creates if it repeats a call."""
-        tags = tag_specifications(self.context, VPCS, self.name)
-        vpc, *copies = find_or_create(
-            self.context,
-            self.key,
-            lambda: find_vpcs(self.context),
-            "create_vpc",
-            CidrBlock=self.cidr,
-            TagSpecifications=tags,
-        )
+        vpc, *copies = self._find_or_create("create_vpc", CidrBlock=self.cidr)
         for copy in copies:
             delete_when_unused(self.context, "delete_vpc", VpcId=copy["VpcId"])
         for name in _DNS.values() if self.dns else ():
@@ -65,8 +56,11 @@ class Vpc(Resource):
 
     def delete(self) -> None:
         """Delete all VPCs with the cluster's tags."""
-        for one in find_vpcs(self.context):
+        for one in self._found():
             delete_when_unused(self.context, "delete_vpc", VpcId=one["VpcId"])
+
+    def _found(self) -> list[dict[str, Any]]:
+        return find_vpcs(self.context)
 
 
 def cidr_changed(old: str, new: str) -> BootstrapError:
@@ -107,39 +101,26 @@ def _has_dns(context: AwsContext, vpc: str) -> bool:
 
 
 @dataclass(frozen=True)
-class Subnet(Resource):
+class Subnet(Ec2Resource):
     """`zone` is the zone's letter. The launch template, not the subnet, decides about public addresses."""
 
     kind: ClassVar[str] = "subnet"
+    ec2_type = SUBNETS
 
     zone: str
     cidr: str
-    context: AwsContext = field(compare=False, repr=False, kw_only=True)
-
-    @property
-    def after(self) -> tuple[str, ...]:
-        """The VPC."""
-        return (f"vpc/{self.context.cluster}",)
 
     def create(self) -> None:
         """Create it."""
-        find_or_create(
-            self.context,
-            self.key,
-            lambda: find_resources(self.context, SUBNETS, self.name),
-            "create_subnet",
-            VpcId=own_vpc_id(self.context),
-            AvailabilityZone=f"{self.context.aws.region}{self.zone}",
-            CidrBlock=self.cidr,
-            TagSpecifications=tag_specifications(self.context, SUBNETS, self.name),
-        )
+        zone, vpc = f"{self.context.aws.region}{self.zone}", own_vpc_id(self.context)
+        self._find_or_create("create_subnet", VpcId=vpc, AvailabilityZone=zone, CidrBlock=self.cidr)
 
     def update(self, old: Self) -> None:
         """Does nothing: a subnet keeps its zone and its range."""
 
     def delete(self) -> None:
         """Delete it after its last machine is gone."""
-        for one in find_resources(self.context, SUBNETS, self.name):
+        for one in self._found():
             delete_when_unused(self.context, "delete_subnet", SubnetId=one["SubnetId"])
 
 

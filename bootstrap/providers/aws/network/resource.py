@@ -1,0 +1,81 @@
+"""What the resources of a cluster's network share: EC2 finds them by their tags, and lists changes with a delay."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, ClassVar
+
+from bootstrap.clouds.aws import AwsError
+from bootstrap.errors import BootstrapError
+from bootstrap.model.resource import Resource
+from bootstrap.providers.aws.context import (
+    AGAIN,
+    PAUSE,
+    RESOURCE_NAME,
+    SLOW,
+    AwsContext,
+    Ec2Type,
+    call_when_ready,
+    find_resources,
+)
+
+_TAKEN = re.compile(r"Conflict$|Duplicate$|AlreadyExists$")
+
+
+@dataclass(frozen=True)
+class Ec2Resource(Resource):
+    """A resource in the cluster's VPC."""
+
+    ec2_type: ClassVar[Ec2Type]
+
+    context: AwsContext = field(compare=False, repr=False, kw_only=True)
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """The VPC."""
+        return (f"vpc/{self.context.cluster}",)
+
+    def _found(self) -> list[dict[str, Any]]:
+        """EC2's descriptions of it. There can be duplicates, which botocore creates if it repeats a call."""
+        return find_resources(self.context, self.ec2_type, self.name)
+
+    def _states(self) -> set[str]:
+        """Its states in lower case, including those of deleted ones."""
+        every = find_resources(self.context, self.ec2_type, self.name, include_deleted=True)
+        return {str(one["State"]).lower() for one in every}
+
+    def _tags(self, ec2_type: Ec2Type) -> list[dict[str, Any]]:
+        """`TagSpecifications` with the cluster's tags, which a resource then has from the moment it is created."""
+        return [{"ResourceType": ec2_type.tagged, "Tags": self.context.new_tags(self.name, {RESOURCE_NAME: self.name})}]
+
+    def _find_or_create(self, operation: str, **given: Any) -> list[dict[str, Any]]:
+        """Its descriptions. If there are none, call the operation with its tags first."""
+        return self._ensure(self._found, operation, TagSpecifications=self._tags(self.ec2_type), **given)
+
+    def _ensure(self, find: Callable[[], list[dict[str, Any]]], operation: str, **given: Any) -> list[dict[str, Any]]:
+        """The result of `find`. If that is empty, call the operation first.
+
+        If the name or range is taken, the resource may be ours: botocore repeats a call whose answer was lost.
+        """
+        if not find():
+            try:
+                call_when_ready(self.context, operation, **given)
+            except AwsError as error:
+                if not _TAKEN.search(error.reason):
+                    raise
+                try:
+                    return list(self.context.wait_for(self.key, find, AGAIN))
+                except BootstrapError:  # it does not belong to the cluster
+                    raise error from None
+        return list(self.context.wait_for(self.key, find))
+
+    def _wait_until(self, done: Callable[[], bool]) -> None:
+        """Wait until `done` returns true. BootstrapError after SLOW seconds."""
+        for _ in range(round(SLOW / PAUSE)):
+            if done():
+                return
+            self.context.sleep(PAUSE)
+        what, fix = f"AWS did not finish within {SLOW / 60:.0f} minutes", "run the same command again to continue"
+        raise BootstrapError(what, where=self.key, fix=fix, code="aws_late")
