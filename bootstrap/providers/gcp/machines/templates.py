@@ -68,6 +68,7 @@ class InstanceTemplate(Resource):
     context: GcpContext = field(compare=False, repr=False, kw_only=True)
     depends: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)
     properties: Callable[[], dict[str, Any]] = field(default=dict, compare=False, repr=False, kw_only=True)
+    upload: Callable[[], object] = field(default=dict, compare=False, repr=False, kw_only=True)  # the agent
     use: Callable[[str], object] = field(default=len, compare=False, repr=False, kw_only=True)  # sets it in the groups
 
     @property
@@ -81,6 +82,7 @@ class InstanceTemplate(Resource):
         They also replace machines in reserve that are older.
         """
         properties = self.properties()
+        self.upload()  # first, since the boot script downloads the agent
         name = f"{fit(self.name, 54)}-{short_hash(json.dumps(properties, sort_keys=True))}"
         said = {key: getattr(self, key) for key in ("pool", "image", "disk", "settings")}
         said |= {"reserve": True} if self.reserve else {}
@@ -133,6 +135,7 @@ def wanted_template(
         context=context,
         depends=depends,
         use=use,
+        upload=lambda: upload_agent(bucket_of(cluster, context.gcp), cluster.name, agent_key),
         properties=lambda: _properties(cluster, context, pool, script),
     )
 
@@ -215,8 +218,7 @@ def _said(template: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _properties(cluster: Cluster, context: GcpContext, pool: Pool, script: str) -> dict[str, Any]:
-    """The machines' properties for Compute Engine. Uploads the agent first, since the boot script fetches it."""
-    upload_agent(bucket_of(cluster, context.gcp), cluster.name, agent_key)
+    """The machines' properties for Compute Engine. Google cannot migrate machines with GPUs."""
     kind = machine_type(context.gcp, pool.machines[0], zones_of(context.gcp, cluster, pool)[0])
     mark = {MARK: "yes"} if reserve_of(pool) else {}
     labels = context.new_labels(
@@ -236,7 +238,6 @@ def _properties(cluster: Cluster, context: GcpContext, pool: Pool, script: str) 
         **{f"bootstrap-{key}": value for key, value in about.items()},
         **mark,
     }
-    maintenance = {"onHostMaintenance": "TERMINATE"} if kind.get("accelerators") else {}  # GPUs cannot be migrated
     return {
         "machineType": pool.machines[0],
         "disks": [{"boot": True, "autoDelete": True, "initializeParams": disk}],
@@ -245,7 +246,7 @@ def _properties(cluster: Cluster, context: GcpContext, pool: Pool, script: str) 
         "labels": labels,
         "metadata": {"items": [{"key": key, "value": value} for key, value in metadata.items()]},
         "tags": {"items": [pool_tag(context.cluster, pool.name)]},
-        "scheduling": _scheduling(pool) | maintenance,
+        "scheduling": _scheduling(pool) | ({"onHostMaintenance": "TERMINATE"} if kind.get("accelerators") else {}),
     }
 
 
