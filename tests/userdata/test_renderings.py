@@ -21,6 +21,7 @@ COMPLETE = ("aws-manager-docker-ce-full", "local-worker-image", "ssh-worker-dist
 VARIANTS = [name for name in SCRIPTS if name not in COMPLETE]
 LINTED = (
     *COMPLETE,
+    "gcp-worker-docker-ce",
     "aws-worker-docker-ce-unpinned",
 )  # the last one has the lines for a version that the inventory does not set
 
