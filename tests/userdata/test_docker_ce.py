@@ -13,7 +13,7 @@ from tests.userdata.machine import DEB_KEY, DEBIAN, FEDORA, ROCKY, RPM_KEY, UBUN
 
 pytestmark = pytest.mark.process
 
-SCRIPT = script("gcp", pool("worker", "docker-ce"))
+SCRIPT = script("local", pool("worker", "docker-ce"))
 OTHER_KEY = "F" * 40
 EXACT = "5:29.1.3-1~debian.13~trixie"
 
@@ -93,7 +93,7 @@ def test_red_hat_s_family_gets_the_same_version(tmp_path: Path):
 def test_the_engine_is_installed_with_dnf5(tmp_path: Path, packages: str, engine: str):
     machine = Machine(tmp_path, FEDORA, engine=None)
 
-    done = machine.run(script("gcp", pool("worker", packages)), "bash")
+    done = machine.run(script("local", pool("worker", packages)), "bash")
 
     assert done.returncode == 0, done.stderr
     assert (machine.path / "installed" / engine).exists()
@@ -127,7 +127,7 @@ def test_dnf_takes_an_older_engine_only_at_the_end_of_life(
     machine = Machine(tmp_path, FEDORA, engine=None)
     machine.says(rpms=rpms)
 
-    done = machine.run(script("gcp", with_version(named), engine=lambda: "29.10.1"))
+    done = machine.run(script("local", with_version(named), engine=lambda: "29.10.1"))
 
     assert [path.name for path in (machine.path / "installed").glob("docker-ce-[0-9]*")] == installed
     assert done.returncode == (0 if installed else 1)
@@ -189,7 +189,7 @@ def test_every_form_of_a_version_is_found(tmp_path: Path, version: str, name: st
     machine.key(DEB_KEY)
     machine.says(madison=f" docker-ce | 5:{version}~rc.1-1~x | https://x\n docker-ce | {name} | https://x\n")
 
-    done = machine.run(script("gcp", with_version(version)))
+    done = machine.run(script("local", with_version(version)))
 
     assert done.returncode == 0, done.stderr
     assert f"docker-ce={name} docker-ce-cli={name} containerd.io" in "\n".join(machine.calls)
@@ -202,7 +202,7 @@ def test_a_distribution_at_its_end_of_life_gets_its_last_engine(tmp_path: Path, 
     machine.key(DEB_KEY)
     machine.says(madison=f" docker-ce | {last} | https://x\n docker-ce | 5:20.10.7~3-0~x | https://x\n")
 
-    done = machine.run(script("gcp", with_version(None)))
+    done = machine.run(script("local", with_version(None)))
 
     assert done.returncode == 0, done.stderr
     assert f"taking its last one, {last}" in done.stderr
@@ -212,7 +212,7 @@ def test_a_distribution_at_its_end_of_life_gets_its_last_engine(tmp_path: Path, 
 def test_a_distribution_without_the_cluster_s_version_is_an_error(machine: Machine):
     machine.says(madison=" docker-ce | 5:29.10.1-1~x | https://x\n docker-ce | 5:29.3.1-1~x | https://x\n")
 
-    done = machine.run(script("gcp", with_version(None), engine=lambda: "29.1.3"))
+    done = machine.run(script("local", with_version(None), engine=lambda: "29.1.3"))
 
     assert done.returncode == 1
     assert "whose newest is 5:29.10.1-1~x: set docker.version" in done.stderr

@@ -66,7 +66,7 @@ def boot(machine: Path, key: Key) -> subprocess.CompletedProcess[str]:
     """Run the user-data of a worker, with this key as Docker's."""
     group = pool("worker", "docker-ce")
     docker = {"repository": "file:///repository", "key_deb": key.fingerprint}
-    script = render(cluster("gcp", group), group, TARGETS["gcp"], agent=AGENT, docker=docker)
+    script = render(cluster("local", group), group, TARGETS["local"], agent=AGENT, docker=docker)
     return start(machine, script)
 
 
@@ -207,7 +207,7 @@ def test_an_engine_is_upgraded_to_exactly_the_next_version(machine: Path, keys: 
     assert boot(machine, keys[0]).returncode == 0
     group = pool("worker", "docker-ce", docker=Docker(Packages.DOCKER_CE, "29.1.4"))
     docker = {"repository": "file:///repository", "key_deb": keys[0].fingerprint}
-    script = render_upgrade(cluster("gcp", group), group, docker)
+    script = render_upgrade(cluster("local", group), group, docker)
 
     seen = start(machine, script, "look")
     fetched = start(machine, script, "fetch")

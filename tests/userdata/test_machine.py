@@ -69,7 +69,7 @@ def test_units_start_in_order_and_nothing_waits_for_the_join(machine: Machine):
 def test_a_second_run_changes_nothing(tmp_path: Path, shell: str, system: str, packages: str):
     created = Machine(tmp_path, system, engine="26.1.5" if packages == "image" else None)
     created.file("/etc/chrony.conf").write_text("# of the image\n")
-    text = script("gcp", full("worker", packages))
+    text = script("local", full("worker", packages))
     text = text.replace("command -v chronyd", "command -v sleep")  # chrony is there, on this machine too
     first = created.run(text, shell)
     assert first.returncode == 0, first.stderr
@@ -204,7 +204,7 @@ def test_a_failed_engine_pauses_even_if_clients_request_its_start(result: str, s
 
 def test_a_script_that_runs_again_keeps_an_updated_agent(machine: Machine):
     """On GCP it runs at every boot, and on ssh an older version of bootstrap can push it."""
-    text = script("gcp", pool("manager", "image"))
+    text = script("local", pool("manager", "image"))
     machine.run(text)
     program = machine.file("/usr/local/lib/bootstrap/agent.pyz")
     units = [machine.file(path) for path in agent_units(text)]
@@ -220,7 +220,7 @@ def test_a_script_that_runs_again_keeps_an_updated_agent(machine: Machine):
 
 def test_a_script_that_runs_again_keeps_changed_settings(machine: Machine):
     """Google runs it at each boot. Only a machine whose image was made from a node of another pool gets new ones."""
-    given = script("gcp", pool("worker", "image"))
+    given = script("local", pool("worker", "image"))
     machine.run(given)
     file = machine.file("/etc/bootstrap/agent.json")
     changed = {**json.loads(file.read_text()), "daemon": {"log-driver": "journald"}}

@@ -12,7 +12,7 @@ import pytest
 from tests.userdata.cases import full, script
 from tests.userdata.machine import SHELLS, Machine
 
-SCRIPT = script("gcp", full("manager", "docker-ce"))
+SCRIPT = script("local", full("manager", "docker-ce"))
 FETCHING = script("aws", full("manager", "docker-ce"))
 CALL = 'main "$@"\n'
 BODY = len(SCRIPT) - len(CALL)
