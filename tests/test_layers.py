@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import ast
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -94,3 +95,10 @@ def test_both_lists_of_developer_tools_are_equal() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 
     assert project["project"]["optional-dependencies"]["dev"] == project["dependency-groups"]["dev"]
+
+
+def test_only_the_guard_has_the_formula_of_the_quorum() -> None:
+    formula = re.compile(r"// 2 \+ 1|[<>]=? [^<>=\n]+ // 2\b|\b2 \* [^<>=\n]+ [<>]=? len\([^\n]*(manager|member|known)")
+    files = (ROOT / "bootstrap").rglob("*.py")
+
+    assert [file.name for file in files if formula.search(file.read_text(encoding="utf-8"))] == ["guard.py"]

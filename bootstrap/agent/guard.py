@@ -1,4 +1,7 @@
-"""Decide whether a manager may be removed now, so that the quorum survives it. Pure functions."""
+"""The rules of the quorum: how many managers may be down, and whether one may be removed now. Pure functions.
+
+The command line imports them too, so no other module has a formula of its own.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +30,14 @@ def majority(count: int) -> int:
     return count // 2 + 1
 
 
+def can_lose(count: int, working: int) -> int:
+    """How many more of `count` managers may fail while `working` of them work."""
+    return max(0, working - majority(count))
+
+
 def survives_stop(count: int) -> bool:
     """True if `count` managers keep their quorum while the engine of one of them is off."""
-    return count - 1 >= majority(count)
+    return can_lose(count, count) > 0
 
 
 def refuse_removal(view: View, member: str) -> str | None:
@@ -44,12 +52,7 @@ def refuse_dead(view: View, member: str) -> str | None:
         return why
     if member not in view.dead or member in view.stable:
         return "it has not failed for long enough (`upkeep.dead`)"
-    count, healthy = len(view.members), len(view.stable)
-    if healthy < majority(count):
-        return f"{healthy} of {count} managers are stable: too few to commit the change"
-    if len(view.stable - {member}) < majority(count - 1):
-        return f"the remaining managers would have no stable majority of {count - 1}"
-    return None
+    return _without_majority(view, member)
 
 
 def refuse_live(view: View, member: str) -> str | None:
@@ -75,9 +78,11 @@ def refuse_doomed(view: View, member: str) -> str | None:
     why = _always(view, member)
     if why:
         return why
+    return "it is the only manager" if len(view.members) == 1 else _without_majority(view, member)
+
+
+def _without_majority(view: View, member: str) -> str | None:
     count = len(view.members)
-    if count == 1:
-        return "it is the only manager"
     if len(view.stable) < majority(count):
         return f"{len(view.stable)} of {count} managers are stable: too few to commit the change"
     if len(view.stable - {member}) < majority(count - 1):
@@ -93,6 +98,6 @@ def _always(view: View, member: str) -> str | None:
     if not view.settled:
         return "the leader was elected only recently"
     count = len(view.members)
-    if len(view.members - view.stable) > (count - 1) // 2:
+    if len(view.members - view.stable) > can_lose(count, count):
         return f"{len(view.members - view.stable)} of {count} managers are not stable"
     return None

@@ -426,12 +426,16 @@ class Watchdog:
         """
         if not self._context.store.in_engine or self._context.role != "manager":
             return True
+        from .guard import majority  # workers do not need it
+
         me, now = self._context.metadata.identity().instance, self._context.clock.wall()
         managers = sorted({me, *(one["instance"] for one in control.get("managers", ()))})
         if managers[int(now // _TURN) % len(managers)] != me or now % _TURN >= _START:
             return False
         others = [one["address"] for one in control.get("managers", ()) if one["instance"] != me]
-        return not others or sum(self._context.service.reaches(one, enter.PORT) for one in others) > len(managers) // 2
+        return not others or sum(self._context.service.reaches(one, enter.PORT) for one in others) >= majority(
+            len(managers)
+        )
 
     def _restart_alone(self, control: Control) -> None:
         """Restart while holding the lease for membership changes, so that no two managers restart at the same time."""

@@ -14,6 +14,7 @@ from dataclasses import replace as changed
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
+from bootstrap.agent.guard import majority
 from bootstrap.checkpoint import reach
 from bootstrap.engine.events import Event, Note
 from bootstrap.engine.ready import ELECTION, POLL, grouped, wait_in_service
@@ -293,7 +294,7 @@ def _refuse_possible_quorum(session: Session, loss: Loss, *, begun: bool) -> Non
     may not have deleted those that do not respond and were given up. And the manager that it chose may already continue
     the swarm where it cannot be reached from here.
     """
-    needed = len(loss.members) // 2 + 1
+    needed = majority(len(loss.members))
     able = [one for one in loss.members if one.returns and not (begun and one.seen)]
     if len(able) >= needed or any(one.node_id == loss.begun for one in able):
         found = "; ".join(map(str, able))

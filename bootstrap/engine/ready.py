@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from bootstrap.agent.guard import majority
 from bootstrap.checkpoint import reach
 from bootstrap.engine.events import Event, Waiting
 from bootstrap.engine.health import ProblemEntry, shorten_list
@@ -352,7 +353,7 @@ def find_forming_blocker(
     control: Mapping[str, Any] | None, machines: Sequence[Instance], waited: float
 ) -> Blocker | None:
     """What prevents a first quorum. None if there may be one soon. `waited` is `WaitProgress.settled` (s)."""
-    needed = len(known_managers(control)) // 2 + 1
+    needed = majority(len(known_managers(control)))
     hurt = lacks_managers(machines, needed, waited)
     return _blocker([_fault(one) for one in hurt], [], "") if hurt else None
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from bootstrap.agent.guard import can_lose, majority
 from bootstrap.engine.health import Facts, Problem, ProblemEntry, nodes, stacks, swarm
 from bootstrap.engine.health.notes import notes
 from bootstrap.errors import BootstrapError
@@ -60,7 +61,7 @@ def status_document(
         "healthy": False,
         "problems": [],
         "notes": [],
-        "quorum": _quorum(nodes) if answered else _lost_quorum(control),
+        "quorum": _quorum(nodes) if answered else _describe_quorum(len(known_managers(control)), 0),
         "zones": _zones(cluster, nodes),
         "nodes": nodes,
         "unjoined": [_unjoined(one) for one in late if not _is_for_reserve(one, reserve or {})],
@@ -143,20 +144,16 @@ def plain_version(version: str) -> str:
 def _quorum(nodes: Sequence[Mapping[str, Any]]) -> dict[str, int]:
     # After a recovery, former managers can still have the role, but no place in the quorum.
     managers = [node for node in nodes if node["role"] == "manager" and node["reachability"] is not None]
-    reachable = sum(node["reachability"] == "reachable" for node in managers)
-    needed = len(managers) // 2 + 1
+    return _describe_quorum(len(managers), sum(node["reachability"] == "reachable" for node in managers))
+
+
+def _describe_quorum(managers: int, reachable: int) -> dict[str, int]:
     return {
-        "managers": len(managers),
+        "managers": managers,
         "reachable": reachable,
-        "needed": needed,
-        "can_lose": max(0, reachable - needed),
+        "needed": majority(managers),
+        "can_lose": can_lose(managers, reachable),
     }
-
-
-def _lost_quorum(control: Mapping[str, Any] | None) -> dict[str, int]:
-    """The quorum if no manager responds. The control object has the number of managers."""
-    managers = len(known_managers(control))
-    return {"managers": managers, "reachable": 0, "needed": managers // 2 + 1, "can_lose": 0}
 
 
 def _zones(cluster: Cluster, nodes: Sequence[Mapping[str, Any]]) -> dict[str, dict[str, int]]:

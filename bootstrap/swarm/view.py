@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from bootstrap.agent.guard import majority
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.base import Instance, Provider, Starting
@@ -138,7 +139,7 @@ def observe(
     provider's present ones. Answers about another swarm than the published one are ignored.
     """
     every = [manager for manager in instances if manager.role is Role.MANAGER]
-    needed = min(len(every), len(known_managers(control)) or len(every)) // 2 + 1
+    needed = majority(min(len(every), len(known_managers(control)) or len(every)))
     able = managers(every, leaving)
     faults = {
         manager.hostname: manager.fault.what

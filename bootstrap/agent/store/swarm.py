@@ -222,8 +222,10 @@ class SwarmStore(Store):
         Docker refuses to delete only configs that a service uses, so a script that cleans up deletes it. After an
         `eject` it stays deleted: then a manager that was off meanwhile finds no health reports of the others.
         """
+        from bootstrap.agent.guard import majority  # workers do not need it
+
         control = self.read_without_engine()
-        if control.get("phase") != "FORMED" or 2 * len(self._objects(HEALTH)) <= len(control["managers"]):
+        if control.get("phase") != "FORMED" or len(self._objects(HEALTH)) < majority(len(control["managers"])):
             return False
         if self._call(self._engine.swarm)["ID"] != control["swarm_id"]:
             return False

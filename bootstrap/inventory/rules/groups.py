@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator
 from operator import itemgetter
 
+from bootstrap.agent.guard import majority
 from bootstrap.inventory.draft import Draft, Group, InventoryProvider
 from bootstrap.inventory.problems import Finding, nearest
 from bootstrap.inventory.redaction import quoted
@@ -159,7 +160,7 @@ def _check_host_zones(draft: Draft) -> Iterator[Finding]:
 def _check_majority(draft: Draft, shares: Counter[str], place: Loc) -> Iterator[Finding]:
     used = {zone: number for zone, number in shares.items() if number}
     total, (zone, most) = sum(used.values()), max(used.items(), key=lambda one: one[1])
-    if total == 1 or most < total // 2 + 1 or draft.file.single_zone:
+    if total == 1 or most < majority(total) or draft.file.single_zone:
         return
     code = "W033" if len(used) == 2 else "E033"
     what = f"zone '{zone}' has {most} of {total} managers, so the swarm loses its quorum if the zone fails"

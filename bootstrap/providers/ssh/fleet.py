@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, cast
 
+from bootstrap.agent.guard import majority
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Cluster, Host, Role
@@ -268,7 +269,7 @@ class Fleet:
         records = [machines.get(one["instance"]) for one in nodes if one["role"] == "manager"]
         members = {record["ssh"]["address"] for record in records if record}
         known = [one.listed.address in members for one in listed if one.role is Role.MANAGER]
-        if 2 * sum(known) <= len(known):
+        if sum(known) < majority(len(known)):
             return None
         state = combine(host if one is first else replace(one, error=self._find_silence(one)) for one in listed)
         return state if state.control else None

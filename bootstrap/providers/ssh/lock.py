@@ -15,6 +15,7 @@ from dataclasses import asdict
 from functools import partial
 from operator import methodcaller
 
+from bootstrap.agent.guard import majority
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.base import LockInfo
@@ -165,7 +166,7 @@ class Locks:
         Those that did not respond at first count too, because another run may have locked them since.
         """
         sure = [beat.held and not script.ended for _, script, beat in self._held.values()]
-        needed = len(sure) if self._minority else self._fleet.cluster.managers.size.desired // 2 + 1
+        needed = len(sure) if self._minority else majority(self._fleet.cluster.managers.size.desired)
         if sum(sure) < needed:
             what = "this run has lost the cluster's lock, because it could not reach the managers in time"
             fix = "run the same command again to continue"
@@ -257,7 +258,7 @@ def _require_majority(fleet: Fleet, state: FleetState, *, minority: bool) -> Non
     With `minority`, one is enough.
     """
     able = [host for host in state.managers if host.facts is not None and host.entry is not None]
-    if len(able) > (0 if minority else fleet.cluster.managers.size.desired // 2):
+    if len(able) >= (1 if minority else majority(fleet.cluster.managers.size.desired)):
         return
     errors = [host.error for host in state.managers if host.error is not None]
     if len(errors) == 1:
