@@ -21,7 +21,7 @@ FORBIDDEN = [  # module, the line that is added to it, the import that must be r
         "import bootstrap.engine.planning",
         "bootstrap.model.naming -> bootstrap.engine.planning",
     ),
-    ("bootstrap/remote/runner.py", "import bootstrap.userdata", "bootstrap.remote.runner -> bootstrap.userdata"),
+    ("bootstrap/remote/runner.py", "import bootstrap.lab", "bootstrap.remote.runner -> bootstrap.lab"),
     ("bootstrap/misplaced.py", "", "- bootstrap.misplaced"),
     ("bootstrap/agent/guard.py", "import bootstrap.errors", "bootstrap.agent.guard -> bootstrap.errors"),
     ("bootstrap/engine/planning.py", "import bootstrap.agent", "bootstrap.engine.planning -> bootstrap.agent"),

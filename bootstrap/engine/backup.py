@@ -20,10 +20,9 @@ from bootstrap.model.resource import Action, Plan
 from bootstrap.model.secret import Secret
 from bootstrap.providers.base import Instance, Restoring
 from bootstrap.providers.control import describe_backup, read_node_key
-from bootstrap.remote.agent import Agent, lend
+from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import CommandFailed
 from bootstrap.swarm.node import is_manager
-from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
 
 STABLE = 300.0  # seconds to wait until the other managers are stable
 UNKNOWN = 2  # exit code of an agent that does not know the command
@@ -208,7 +207,7 @@ def find_new_managers(session: Session, backup: Backup) -> NewManagers:
     while True:
         found = _ready_managers(session, lost)
         if len(found) > 1 or (found and found[0].address == lost):
-            agents = [_lend(session, one) for one in found[:2]]
+            agents = [Agent(session.runner(one), one.hostname, sends=True) for one in found[:2]]
             return NewManagers(agents[0], None if found[0].address == lost else agents[1])
         booting = not session.cluster.by_hosts and any(
             one.role is Role.MANAGER and one.step != "joined" for one in session.instances()
@@ -233,11 +232,6 @@ def _ready_managers(session: Session, lost: str) -> list[Instance]:
             if Agent(session.runner(machine), machine.hostname).call("status", "--local")["state"] != "error":
                 found.append(machine)
     return found
-
-
-def _lend(session: Session, machine: Instance) -> Agent:
-    """This version's agent on a machine that may have an older one."""
-    return lend(session.runner(machine), machine.hostname, agent_zipapp(), agent_version())
 
 
 def _refuse_survivors(session: Session, created: str) -> None:

@@ -12,7 +12,6 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
-from importlib import resources
 from typing import Any
 
 from bootstrap.engine.health.notes import incompatible_engines
@@ -23,9 +22,9 @@ from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.engines import NEWEST, flaws
 from bootstrap.model.finding import Finding, Outcome, fail, find_duplicates, ok, warn
 from bootstrap.providers.base import Expecting, Instance, Provider
-from bootstrap.remote.agent import ask_dockerd, parse_answer
+from bootstrap.remote.agent import ask_dockerd, parse_answer, run_script
 from bootstrap.remote.background import ask_all
-from bootstrap.remote.runner import Runner
+from bootstrap.remote.runner import Result, Runner
 from bootstrap.swarm.network import TRY_IPSEC
 
 LISTEN = 12.0  # seconds for packets between the nodes; healthy nodes need less than two
@@ -78,7 +77,7 @@ def ask_again(
 
     def ask(one: Instance) -> Mapping[str, Any] | None:
         try:
-            return parse_answer(runner(one).run(_command(inputs[one.hostname]), timeout=DEADLINE))
+            return parse_answer(_run_probe(runner(one), inputs[one.hostname]))
         except BootstrapError:
             return None
 
@@ -98,10 +97,8 @@ def _with_slow_engines(probes: Sequence[Probe], ask: Ask) -> list[Probe]:
     ]
 
 
-def _command(given: Mapping[str, Any]) -> list[str]:
-    """Not through stdin: on some clouds that needs the store and the agent, which may be the cause of the problem."""
-    script = resources.files(__package__).joinpath("probe.py").read_text(encoding="utf-8")
-    return ["python3", "-I", "-c", script, json.dumps(given)]
+def _run_probe(runner: Runner, given: Mapping[str, Any]) -> Result:
+    return run_script(runner, "engine/probe.py", json.dumps(given), timeout=DEADLINE)
 
 
 def _refusals(probes: Sequence[Probe], runner: Callable[[Instance], Runner]) -> dict[str, str]:
@@ -183,10 +180,9 @@ def gather(
     probes: dict[str, Probe] = {}
 
     def ask(one: Instance) -> None:
-        argv = _command(probe_input(one, instances, port))
         try:
             began = now()
-            result = runner(one).run(argv, timeout=DEADLINE)
+            result = _run_probe(runner(one), probe_input(one, instances, port))
             probes[one.id] = _parsed(one, result.stdout, result.stderr, began, now())
         except BootstrapError as error:
             probes[one.id] = Probe(one, None, error.what)

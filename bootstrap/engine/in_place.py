@@ -26,7 +26,7 @@ from bootstrap.model.engines import engine_of, parsed
 from bootstrap.model.naming import is_suspended
 from bootstrap.model.resource import Action, Change, Disruption, FieldChange, Plan, Resource
 from bootstrap.providers.base import Instance
-from bootstrap.remote.agent import Agent
+from bootstrap.remote.agent import Agent, run_upgrade
 from bootstrap.remote.runner import CommandFailed, Result, Runner
 from bootstrap.userdata import render_upgrade
 
@@ -35,16 +35,6 @@ PARALLEL = 8
 BUSY = 75  # exit code of `install` while another program installs packages
 ENGINES = ("docker.io", "docker-ce", "docker", "moby-engine")  # the packages that contain dockerd
 BOOT_ID = ("cat", "/proc/sys/kernel/random/boot_id")
-# `install` runs in a unit of its own, so that it is completed if the connection or this process ends. If it is killed
-# itself, for example because memory is short, systemd starts the engine again. Systemd counts SIGTERM as a success.
-PUSH = """\
-umask 077; mkdir -p /run/bootstrap && cd /run/bootstrap && cat >upgrade.new && mv upgrade.new upgrade.sh || exit 1
-[ "$1" = install ] || exec sh upgrade.sh "$1"
-[ -z "$2" ] || : >/run/reboot-required
-systemd-run --quiet --collect --wait --property='ExecStopPost=-/bin/systemctl start docker.service' \\
-  sh -c 'trap "exit 143" TERM; sh /run/bootstrap/upgrade.sh install >/run/bootstrap/upgrade.log 2>&1' && exit
-code=$?; tail -n 20 upgrade.log >&2; exit "$code"
-"""
 
 
 class HostEngine(NamedTuple):
@@ -261,7 +251,7 @@ class Host:
     def run(self, step: str, timeout: float, *arguments: str) -> Result:
         """Run a step of the script and return its result. BootstrapError if it fails."""
         script = render_upgrade(self._cluster, self.pool)
-        result = self.find().run(["sh", "-c", PUSH, "sh", step, *arguments], stdin=script, timeout=timeout)
+        result = run_upgrade(self.find(), script, step, *arguments, timeout=timeout)
         if result.code != 0:
             raise CommandFailed(self.name, f"upgrade.sh {step}", result)
         return result

@@ -25,10 +25,9 @@ from bootstrap.model.cluster import MANAGERS, Role
 from bootstrap.model.resource import Action, Plan
 from bootstrap.model.secret import Secret
 from bootstrap.providers.base import Instance, Restoring
-from bootstrap.remote.agent import Agent, lend
+from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 from bootstrap.swarm.node import is_manager
-from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
 
 T = TypeVar("T")
 LOOK, STOP, FORCE = 90.0, 200.0, 400.0  # seconds for a step of the agent: an engine without a leader responds slowly
@@ -168,7 +167,7 @@ class _Look(NamedTuple):
 
 def _look(session: Session, known: Mapping[str, Agent]) -> _Look:
     machines = [one for one in session.instances() if one.role is Role.MANAGER]
-    agents = {**known, **_lend_agents(session, [one for one in machines if one.hostname not in known])}
+    agents = {**known, **_connect(session, [one for one in machines if one.hostname not in known])}
     answers = _ask(agents, "look", timeout=LOOK)
     return _Look(machines, {name: agents[name] for name in answers}, answers)
 
@@ -213,13 +212,13 @@ def _members(control: Mapping[str, Any]) -> dict[str, str]:
     return {node_id: instance for node_id, instance in every.items() if node_id and node_id not in removed}
 
 
-def _lend_agents(session: Session, machines: Sequence[Instance]) -> dict[str, Agent]:
-    """This version's agent on every manager that responds, by hostname."""
+def _connect(session: Session, machines: Sequence[Instance]) -> dict[str, Agent]:
+    """This version's agent for every manager that may respond, by hostname."""
     able = [one for one in machines if one.state == "running" and not (one.fault and one.fault.silent)]
 
     def start(machine: Instance) -> Agent | None:
         with suppress(BootstrapError):
-            return lend(session.runner(machine), machine.hostname, agent_zipapp(), agent_version())
+            return Agent(session.runner(machine), machine.hostname, sends=True)
         return None
 
     return {one.where: one for one in ask_all(start, able) if one is not None}

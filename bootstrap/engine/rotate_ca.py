@@ -10,7 +10,6 @@ from bootstrap.engine.health import shorten_list
 from bootstrap.engine.ready import POLL
 from bootstrap.engine.session import ANSWER, Session
 from bootstrap.errors import BootstrapError
-from bootstrap.swarm.agents import current_agent
 
 DOWN = 60.0  # seconds in which a node that is down may respond again, for example after a reboot
 # Codes of the agent's errors while the managers elect a leader.
@@ -48,7 +47,7 @@ def _ask(session: Session, *options: str) -> dict[str, Any]:
     until = session.clock.now() + DOWN
     while True:
         try:
-            return current_agent(session.ask()).call("rotate-ca", *options, timeout=ANSWER)
+            return session.ask().current_agent.call("rotate-ca", *options, timeout=ANSWER)
         except BootstrapError as error:
             if error.code not in ELECTING or session.clock.now() >= until:
                 raise

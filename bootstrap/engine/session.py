@@ -50,7 +50,6 @@ from bootstrap.providers.base import (
 )
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import Runner
-from bootstrap.swarm.agents import SentAgentRunner, current_agent
 from bootstrap.swarm.settings import outdated_settings
 from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
 from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
@@ -212,8 +211,7 @@ class Session:
     def ask_leader(self) -> Agent:
         """The leader's agent, in this version. Waits for an election; BootstrapError if the quorum is lost."""
         view = self.ask()
-        leader = find_leader(self.provider, view, self.instances())
-        return leader if current_agent(view) is view.agent else replace(leader, runner=SentAgentRunner(leader.runner))
+        return find_leader(self.provider, view, self.instances()).up_to_date(view.document.get("agent"))
 
     def managers_only(self) -> AbstractContextManager[None]:
         """For commands that need only a manager: while the block runs, the other machines are not contacted."""

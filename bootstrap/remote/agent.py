@@ -1,34 +1,66 @@
-"""Calls to the agent on a node: arguments in, one JSON document out. Questions to dockerd need no agent there."""
+"""Runs our code on a node: arguments in, one JSON document out. This module chooses how the code gets there.
+
+- The installed agent is the fastest way, and the default.
+- A sent agent travels with each call. It is for commands that an older agent lacks, and for installing a new one.
+- A script needs only Python or a shell on the node. It is for checks and repairs while the agent may be the problem.
+"""
 
 from __future__ import annotations
 
-import base64
 import json
-from collections.abc import Callable, Mapping
-from contextlib import suppress
-from dataclasses import dataclass
+from base64 import b64encode
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from importlib import resources
 from typing import Any
 
-from bootstrap.errors import BootstrapError
+from bootstrap.errors import EXIT_USAGE, BootstrapError
 from bootstrap.remote.runner import CommandFailed, Early, Result, Runner, Stoppable
+from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
 
 COMMAND = ("python3", "-IS", "/usr/local/lib/bootstrap/agent.pyz")
 STATUS = (*COMMAND, "status", "--json")
+_PYTHON = ("python3", "-I", "-c")
 STATUS_DEADLINE = 40.0  # seconds: an engine without a quorum needs up to 25 to answer
 ADVICE = "run the same command again; if it fails again, `bootstrap logs FILE NODE` shows the agent's log"
 DOCKERD_DEADLINE = 300.0  # seconds: on a busy machine, each of up to two checks by dockerd takes up to a minute
-# $1: the file, which is complete as soon as it exists.
-LEND = 'umask 077; [ -e "$1" ] || { mkdir -p "${1%/*}" && base64 -d >"$1.$$" && mv "$1.$$" "$1"; }'
+# Runs the agent from /run, which is in memory.
+_RUN_SENT = """\
+import base64, io, json, os, runpy, sys, tempfile
+given = json.load(sys.stdin)
+os.makedirs("/run/bootstrap", 0o700, exist_ok=True)
+handle, path = tempfile.mkstemp(".pyz", dir="/run/bootstrap")
+try:
+    with open(handle, "wb") as file:
+        file.write(base64.b64decode(given["agent"]))
+    sys.stdin = io.StringIO(given["stdin"])
+    runpy.run_path(path, run_name="__main__")
+finally:
+    os.unlink(path)
+"""
+# `install` runs in a unit of its own, so that it is completed if the connection or this process ends. If it is killed
+# itself, for example because memory is short, systemd starts the engine again. Systemd counts SIGTERM as a success.
+PUSH = """\
+umask 077; mkdir -p /run/bootstrap && cd /run/bootstrap && cat >upgrade.new && mv upgrade.new upgrade.sh || exit 1
+[ "$1" = install ] || exec sh upgrade.sh "$1"
+[ -z "$2" ] || : >/run/reboot-required
+systemd-run --quiet --collect --wait --property='ExecStopPost=-/bin/systemctl start docker.service' \\
+  sh -c 'trap "exit 143" TERM; sh /run/bootstrap/upgrade.sh install >/run/bootstrap/upgrade.log 2>&1' && exit
+code=$?; tail -n 20 upgrade.log >&2; exit "$code"
+"""
 
 
 @dataclass(frozen=True)
 class Agent:
-    """The agent of one node. `where` is the node's name in error messages."""
+    """The agent of one node. `where` is the node's name in error messages. With `sends`, this version is sent to it."""
 
     runner: Runner
     where: str
-    command: tuple[str, ...] = COMMAND
+    sends: bool = False
+
+    def up_to_date(self, installed: str | None) -> Agent:
+        """Return an agent that has this version, on a node with the `installed` one. None counts as this version."""
+        return self if installed in {None, agent_version()} else replace(self, sends=True)
 
     def status(self) -> dict[str, Any]:
         """Return the node's state, the control object and, on a manager with a quorum, the state of the swarm."""
@@ -45,13 +77,28 @@ class Agent:
         The agent's own errors are raised as BootstrapError.
         """
         stdin = "" if document is None else json.dumps(document)
-        return self.read(argv[0], self.runner.run([*self.command, *argv, "--json"], stdin=stdin, timeout=timeout))
+        command: Sequence[str] = COMMAND
+        if self.sends:
+            command, stdin = (
+                (*_PYTHON, _RUN_SENT),
+                json.dumps({"agent": b64encode(agent_zipapp()).decode(), "stdin": stdin}),
+            )
+        return self.read(argv[0], self.runner.run([*command, *argv, "--json"], stdin=stdin, timeout=timeout))
+
+    def call_or_send(self, *argv: str, document: Mapping[str, Any], timeout: float) -> dict[str, Any]:
+        """Do the same as `call` on a node with an unknown version. If its agent lacks the command, this one is sent."""
+        try:
+            return self.call(*argv, document=document, timeout=timeout)
+        except CommandFailed as error:
+            if error.result.code != EXIT_USAGE:
+                raise
+        return replace(self, sends=True).call(*argv, document=document, timeout=timeout)
 
     def call_early(self, verb: str, make: Callable[[], Mapping[str, Any]], timeout: float = 60.0) -> dict[str, Any]:
         """Do the same as `call`, but start the command before `make` returns the document, if the runner can do this."""
-        if not isinstance(self.runner, Early):
+        if self.sends or not isinstance(self.runner, Early):
             return self.call(verb, document=make(), timeout=timeout)
-        argv = [*self.command, verb, "--json"]
+        argv = [*COMMAND, verb, "--json"]
         return self.read(verb, self.runner.run_early(argv, lambda: json.dumps(make()), timeout=timeout))
 
     def read(self, verb: str, result: Result) -> dict[str, Any]:
@@ -70,15 +117,6 @@ class Agent:
         )
 
 
-def lend(runner: Runner, where: str, program: bytes, version: str) -> Agent:
-    """Return the agent in `program` on a machine that may have an older one installed. It is gone after a reboot."""
-    path = f"/run/bootstrap/lent-{version}.pyz"
-    result = runner.run(["sh", "-c", LEND, "sh", path], stdin=base64.encodebytes(program).decode())
-    if result.code != 0:
-        raise CommandFailed(where, "base64 -d", result)
-    return Agent(runner, where, ("python3", "-I", path))
-
-
 def parse_answer(result: Result) -> dict[str, Any] | None:
     """Return the JSON document that the agent printed, or None."""
     try:
@@ -88,16 +126,21 @@ def parse_answer(result: Result) -> dict[str, Any] | None:
     return answer if isinstance(answer, dict) else None
 
 
-def ask_dockerd(runner: Runner, verb: str, settings: Mapping[str, Any] | None = None) -> Mapping[str, Any]:
-    """Run a command of bootstrap/agent/dockerd.py on the machine and return its answer, or {} if the script fails.
+def run_script(runner: Runner, path: str, *arguments: str, timeout: float) -> Result:
+    """Run a file of this package that imports only the standard library, such as `engine/probe.py`.
 
-    The script is sent along, so the machine may have an older agent.
+    It is not sent through stdin: on some clouds that needs the store and the agent.
     """
-    script = resources.files("bootstrap").joinpath("agent/dockerd.py").read_text(encoding="utf-8")
+    script = resources.files("bootstrap").joinpath(path).read_text(encoding="utf-8")
+    return runner.run([*_PYTHON, script, *arguments], timeout=timeout)
+
+
+def ask_dockerd(runner: Runner, verb: str, settings: Mapping[str, Any] | None = None) -> Mapping[str, Any]:
+    """Run a command of the agent's dockerd.py as a script and return its answer, or {} if the script fails."""
     given = json.dumps(dict(settings or {}))
-    result = runner.run(["python3", "-I", "-c", script, verb, given], timeout=DOCKERD_DEADLINE)
-    with suppress(ValueError):
-        answer = json.loads(result.stdout)
-        if isinstance(answer, dict):
-            return answer
-    return {}
+    return parse_answer(run_script(runner, "agent/dockerd.py", verb, given, timeout=DOCKERD_DEADLINE)) or {}
+
+
+def run_upgrade(runner: Runner, script: str, step: str, *arguments: str, timeout: float) -> Result:
+    """Run a step of the shell script that upgrades the engine."""
+    return runner.run(["sh", "-c", PUSH, "sh", step, *arguments], stdin=script, timeout=timeout)

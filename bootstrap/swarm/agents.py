@@ -1,12 +1,7 @@
-"""The agents of the nodes. `up` replaces older ones in place, and restarts nothing except the agent's own service.
-
-A command that needs this version's agent on a node with another one sends it along.
-"""
+"""The agents of the nodes. `up` replaces older ones in place, and restarts nothing except the agent's own service."""
 
 from __future__ import annotations
 
-import json
-from base64 import b64encode
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
@@ -16,26 +11,13 @@ from bootstrap.agent.install import release
 from bootstrap.agent.nodes import recorded_versions
 from bootstrap.model.resource import Resource
 from bootstrap.providers.base import Instance, Provider
-from bootstrap.remote.agent import COMMAND, Agent
-from bootstrap.remote.runner import Result, Runner
+from bootstrap.remote.agent import Agent
+from bootstrap.remote.runner import Runner
 from bootstrap.swarm.view import Silence, View
 from bootstrap.userdata import agent_units
-from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
+from bootstrap.userdata.agent_zip import agent_version
 
 PATIENCE = 300.0  # seconds for one node: the agent may first complete a change of the node's membership
-# Runs the agent from /run, which is in memory.
-_PROGRAM = """\
-import base64, io, json, os, runpy, sys, tempfile
-given = json.load(sys.stdin)
-handle, path = tempfile.mkstemp(".pyz", dir="/run/bootstrap")
-try:
-    with open(handle, "wb") as file:
-        file.write(base64.b64decode(given["agent"]))
-    sys.stdin = io.StringIO(given["stdin"])
-    runpy.run_path(path, run_name="__main__")
-finally:
-    os.unlink(path)
-"""
 
 
 @dataclass(frozen=True)
@@ -63,7 +45,7 @@ class NodeAgent(Resource):
     def update(self, old: Self) -> None:
         """Install this version's agent."""
         del old
-        agent = Agent(SentAgentRunner(self.runner), self.name)
+        agent = Agent(self.runner, self.name, sends=True)
         answer = agent.call("install", document={"units": dict(self.units())}, timeout=PATIENCE)
         self.manager.call("record-agent", answer["agent"], self.id, timeout=PATIENCE)
 
@@ -91,7 +73,7 @@ def outdated_agents(
             NodeAgent(machine.hostname, present, id=node["id"], runner=runner, units=units, manager=view.agent)
         )
     if view.agent.where not in {one.name for one in found}:
-        found = [replace(one, manager=current_agent(view)) for one in found]
+        found = [replace(one, manager=view.current_agent) for one in found]
     return [replace(one, version=agent_version()) for one in found], found
 
 
@@ -114,25 +96,3 @@ def _versions(node: Mapping[str, Any]) -> list[str]:
 
 def _units(scripts: Callable[[], Mapping[str, str]], pool: str) -> Mapping[str, str]:
     return agent_units(scripts().get(pool, ""))
-
-
-@dataclass(frozen=True)
-class SentAgentRunner:
-    """A runner that sends the agent with each command."""
-
-    runner: Runner
-
-    def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-        """Run a command of the agent."""
-        given = json.dumps({"agent": b64encode(agent_zipapp()).decode(), "stdin": stdin})
-        return self.runner.run(["python3", "-I", "-c", _PROGRAM, *argv[len(COMMAND) :]], stdin=given, timeout=timeout)
-
-
-def current_agent(view: View) -> Agent:
-    """Return the agent that gave the view if it has this version, otherwise this version's agent on the same node."""
-    known = view.document.get("agent")
-    return (
-        view.agent
-        if known in {None, agent_version()}
-        else replace(view.agent, runner=SentAgentRunner(view.agent.runner))
-    )

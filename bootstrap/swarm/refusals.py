@@ -10,7 +10,6 @@ from bootstrap.agent.stacks.conflicts import find_blocking
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import FIXED_SETTINGS, Cluster
 from bootstrap.model.resource import Action, Change, Resource, shown_fields
-from bootstrap.swarm.agents import current_agent
 from bootstrap.swarm.stack import SwarmStack, claimed_ports, unset_error
 from bootstrap.swarm.view import Silence, View
 
@@ -42,7 +41,7 @@ def _fixed_settings(cluster: Cluster, view: View, changes: Sequence[Change]) -> 
         keys.append("data_path_port")
     if not keys:
         return
-    present = view.document["swarm"].get("fixed") or (current_agent(view).status()["swarm"] or {}).get("fixed") or {}
+    present = view.document["swarm"].get("fixed") or (view.current_agent.status()["swarm"] or {}).get("fixed") or {}
     for key in keys:
         if key in present and getattr(cluster.swarm, key) not in (present[key], *str(present[key]).split(", ")):
             yield _fixed_error(cluster, key, present[key])

@@ -19,7 +19,6 @@ from bootstrap.model.cluster import Cluster, Stack, StackFile
 from bootstrap.model.resource import Resource
 from bootstrap.model.secret import Secret
 from bootstrap.remote.agent import Agent
-from bootstrap.swarm.agents import current_agent
 from bootstrap.swarm.view import View
 
 ROUNDS = 100_000
@@ -259,7 +258,7 @@ def desired_stacks(
             _known_logins(found) if logins is None else _wanted_logins(found, logins),
             logins=logins or {},
             stack=stack,
-            agent=current_agent(view),
+            agent=view.current_agent,
             networks=networks,
             say=say,
         )

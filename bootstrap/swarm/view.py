@@ -39,6 +39,11 @@ class View:
     agent: Agent = field(compare=False)
 
     @property
+    def current_agent(self) -> Agent:
+        """The agent of the manager that answered, in this version."""
+        return self.agent.up_to_date(self.document.get("agent"))
+
+    @property
     def nodes(self) -> list[dict[str, Any]]:
         """All nodes of the swarm, including those whose machine does not exist any more."""
         return list(self.document["swarm"]["nodes"])

@@ -8,7 +8,6 @@ from typing import Any
 
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.swarm.agents import current_agent
 from bootstrap.swarm.view import View
 
 
@@ -32,7 +31,7 @@ def describe_volumes(view: View, nodes: Iterable[Mapping[str, Any]], fate: Fate)
     """
     names = {str(node["id"]): str(node["hostname"]) for node in nodes}
     try:
-        found = current_agent(view).call("volumes", *names)["volumes"] if names else {}
+        found = view.current_agent.call("volumes", *names)["volumes"] if names else {}
     except BootstrapError as error:
         unknown = f"it is unknown whether services have data on this node ({error.what}); if so, {fate}"
         return [(name, unknown) for name in sorted(names.values())]

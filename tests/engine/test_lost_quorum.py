@@ -96,18 +96,17 @@ class EngineRunner:
     other: Runner
 
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-        if argv[0] == "sh":
-            return Result(0)
-        if argv[3] != "recover":
+        if list(argv[4:5]) != ["recover"]:
             return self.other.run(argv, stdin=stdin, timeout=timeout)
+        step, document = argv[5], json.loads(json.loads(stdin)["stdin"])  # the agent is sent with it
         if self.engines.logs.get(self.name, {}).get("mute"):
             raise BootstrapError("no response", where=self.name, code="unreachable")
-        if argv[4] in {"check-key", "force"} and self.engines.key != json.loads(stdin)["key"]:
+        if step in {"check-key", "force"} and self.engines.key != document["key"]:
             return Result(1, json.dumps({"error": {"code": "no_key", "what": "no unlock key is right"}}))
-        if argv[4] == "force" and self.engines.returned:
+        if step == "force" and self.engines.returned:
             self.engines.steps.append(f"force {self.name}")
             return Result(1, json.dumps({"error": {"code": "quorum", "what": "the managers have a quorum again"}}))
-        return Result(0, json.dumps(self.engines.run(self.name, argv[4], json.loads(stdin))))
+        return Result(0, json.dumps(self.engines.run(self.name, step, document)))
 
 
 @dataclass(frozen=True)
@@ -465,4 +464,4 @@ def test_every_checkpoint_of_recover_is_tested() -> None:
 
 @pytest.fixture(autouse=True)
 def _small_agent(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bootstrap.engine.lost_quorum.agent_zipapp", lambda: b"")
+    monkeypatch.setattr("bootstrap.remote.agent.agent_zipapp", lambda: b"")

@@ -19,7 +19,6 @@ from bootstrap.model.secret import Secret
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import Result
 from bootstrap.swarm import stack
-from bootstrap.swarm.agents import current_agent
 from bootstrap.swarm.stack import Login, deployment, desired_stacks, existing_stacks, read_logins, stack_hash
 from bootstrap.swarm.view import View
 from bootstrap.userdata.agent_zip import agent_version
@@ -44,6 +43,9 @@ class Calls:
 
     def __init__(self) -> None:
         self.calls: list[Any] = []
+
+    def up_to_date(self, installed: str | None) -> Calls:
+        return self
 
     def call(self, *argv: str, document: Any = None, timeout: float = 0) -> Any:
         self.calls.append((argv, document))
@@ -203,12 +205,12 @@ def view_of(runner: Any, version: str | None) -> View:
 def test_an_agent_of_the_same_version_is_used(tmp_path: Path) -> None:
     for known in (None, agent_version()):
         seen = view_of(Here(tmp_path), known)
-        assert current_agent(seen) is seen.agent
+        assert seen.current_agent is seen.agent
 
 
 @pytest.mark.process
 def test_an_agent_of_another_version_is_sent_with_the_call(tmp_path: Path) -> None:
-    agent = current_agent(view_of(Here(tmp_path), "0123456789ab"))
+    agent = view_of(Here(tmp_path), "0123456789ab").current_agent
 
     with pytest.raises(BootstrapError) as caught:
         agent.call("--root", str(tmp_path), "stack-deploy", "web", document={"files": []})

@@ -6,7 +6,6 @@ import sys
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -17,13 +16,11 @@ from bootstrap.cli.options import complete_words, default_file, file_and, is_fil
 from bootstrap.cli.run import Run
 from bootstrap.engine.lost_quorum import NO_KEY
 from bootstrap.engine.session import Session
-from bootstrap.errors import EXIT_USAGE, BootstrapError, FailedTogether
+from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.cluster import Role
 from bootstrap.model.secret import Secret
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
-from bootstrap.remote.runner import CommandFailed
-from bootstrap.swarm.agents import SentAgentRunner
 
 ANSWER = 300.0  # seconds: several keys may be tried, and over SSH a command of the user loads them
 UNLOCKED, OPEN = "unlocked", "was not locked"
@@ -102,14 +99,7 @@ def _without_key(machines: Sequence[Instance], results: dict[str, str | Bootstra
 def _unlock_one(key: Secret | None, agent: Agent) -> str | BootstrapError:
     document = {"key": key.reveal() if key else ""}
     try:
-        try:
-            answer = agent.call("unlock", document=document, timeout=ANSWER)
-        except CommandFailed as error:
-            if error.result.code != EXIT_USAGE:
-                raise
-            # The machine's agent is older than this command.
-            sent = replace(agent, runner=SentAgentRunner(agent.runner))
-            answer = sent.call("unlock", document=document, timeout=ANSWER)
+        answer = agent.call_or_send("unlock", document=document, timeout=ANSWER)
     except BootstrapError as error:
         return error
     return UNLOCKED if answer["unlocked"] else OPEN

@@ -24,7 +24,7 @@ from bootstrap.providers.ssh.control import FleetStore
 from bootstrap.providers.ssh.fleet import TAKE_OUT, Fleet
 from bootstrap.providers.ssh.scripts import DOWN, LEAVE, LEAVE_FOREIGN, PREPARE, REVIVE
 from bootstrap.providers.ssh.state import DAEMON, Facts, HostState
-from bootstrap.remote.agent import Agent, ask_dockerd, parse_answer
+from bootstrap.remote.agent import COMMAND, Agent, ask_dockerd, parse_answer
 from bootstrap.remote.runner import CommandFailed, Result, Runner
 
 FOUNDING = 20  # seconds
@@ -225,7 +225,7 @@ class WantedHost(SshHost):
         """
         agent = Agent(self.fleet.runner(self.seen.way), self.name)
         found = ("found", "--timeout", f"{FOUNDING}")
-        result = self._prepare(machine, [*agent.command, *found, "--json"])
+        result = self._prepare(machine, [*COMMAND, *found, "--json"])
         created = agent.read("found", result) if result else agent.call(*found, timeout=self.patience[0])
         self.fleet.forget()
         if created:

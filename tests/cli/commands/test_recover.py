@@ -57,7 +57,7 @@ def test_a_person_chooses_the_survivor_and_types_the_name(
     answer: str, chosen: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The default is the manager with the newest data."""
-    monkeypatch.setattr("bootstrap.engine.lost_quorum.agent_zipapp", lambda: b"")
+    monkeypatch.setattr("bootstrap.remote.agent.agent_zipapp", lambda: b"")
     one, engines = lost(5, off=OFF)
     engines.logs[A] = {"log": {"term": 2, "index": 36, "led": "10:01"}}
 
@@ -70,7 +70,7 @@ def test_a_person_chooses_the_survivor_and_types_the_name(
 
 
 def test_another_name_changes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bootstrap.engine.lost_quorum.agent_zipapp", lambda: b"")
+    monkeypatch.setattr("bootstrap.remote.agent.agent_zipapp", lambda: b"")
     one, engines = lost()
 
     result = typed(one, answer="staging\n", terminal=True)
@@ -81,7 +81,7 @@ def test_another_name_changes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_question_without_an_answer_changes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     """For example after Ctrl-D."""
-    monkeypatch.setattr("bootstrap.engine.lost_quorum.agent_zipapp", lambda: b"")
+    monkeypatch.setattr("bootstrap.remote.agent.agent_zipapp", lambda: b"")
     one, engines = lost(5, off=OFF)
 
     result = typed(one, terminal=True)
@@ -91,7 +91,7 @@ def test_a_question_without_an_answer_changes_nothing(monkeypatch: pytest.Monkey
 
 
 def test_a_survivor_can_be_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bootstrap.engine.lost_quorum.agent_zipapp", lambda: b"")
+    monkeypatch.setattr("bootstrap.remote.agent.agent_zipapp", lambda: b"")
     one, engines = lost(5, off=OFF)
 
     assert typed(one, "--survivor", C, "--confirm", "prod").exit_code == 1
@@ -102,7 +102,7 @@ def test_a_survivor_can_be_named(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_survivor_must_be_named_if_the_newest_data_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a terminal, there is no default then."""
-    monkeypatch.setattr("bootstrap.engine.lost_quorum.agent_zipapp", lambda: b"")
+    monkeypatch.setattr("bootstrap.remote.agent.agent_zipapp", lambda: b"")
     one, engines = lost(5, off=OFF)
     engines.logs[B] = {"log": {"term": 0, "index": 0, "led": "", "written": "2026-01-01T00:00:00Z"}}
 
@@ -117,7 +117,7 @@ def test_a_survivor_must_be_named_if_the_newest_data_is_unknown(monkeypatch: pyt
 
 
 def test_an_unlock_key_that_is_not_stored_is_entered_before_anything_changes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bootstrap.engine.lost_quorum.agent_zipapp", lambda: b"")
+    monkeypatch.setattr("bootstrap.remote.agent.agent_zipapp", lambda: b"")
     one, engines = lost()
     engines.key = "SWMKEY-1-right"
 
@@ -129,7 +129,7 @@ def test_an_unlock_key_that_is_not_stored_is_entered_before_anything_changes(mon
 
 def test_an_interrupted_recovery_is_not_continued_with_another_manager(monkeypatch: pytest.MonkeyPatch) -> None:
     """The first one already continues the swarm, so there would be two."""
-    monkeypatch.setattr("bootstrap.engine.lost_quorum.agent_zipapp", lambda: b"")
+    monkeypatch.setattr("bootstrap.remote.agent.agent_zipapp", lambda: b"")
     one, engines = lost(5, off=OFF)
     with pytest.raises(KilledError), killed_at("quorum.fenced"):
         recover(one)
@@ -152,7 +152,7 @@ def test_options_that_a_backup_does_not_use_are_refused(invoke: Invoke, running:
 
 def test_a_backup_is_not_restored_if_a_manager_returns_while_a_person_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
     """The data on its disk are newer."""
-    monkeypatch.setattr("bootstrap.engine.lost_quorum.agent_zipapp", lambda: b"")
+    monkeypatch.setattr("bootstrap.remote.agent.agent_zipapp", lambda: b"")
     one, engines = lost(off=())
     engines.world.quorum = False
     engines.logs = {name: {"has_log": False, "state": "inactive"} for name in (A, B, C)}

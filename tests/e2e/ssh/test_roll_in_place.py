@@ -15,10 +15,10 @@ from typing import Any
 
 import pytest
 
-from bootstrap.engine.in_place import PUSH
 from bootstrap.lab import image, state
 from bootstrap.lab.host import HostRunner
 from bootstrap.lab.records import HostRecord
+from bootstrap.remote.agent import PUSH
 from tests.chaos.replace import Quorum
 from tests.e2e.face import DEADLINE, Face
 from tests.e2e.machine import Watcher
