@@ -94,7 +94,7 @@ def _wait_for_invitation(context: Context, wake: Event) -> None:
     If it has joined and has no hooks, it rests first: while a cluster is created, its other nodes may need the CPU.
     """
     from . import admit, this_node  # noqa: F401 - admit is loaded before the invitation arrives
-    from .membership import POST_JOIN, find_hooks
+    from .hooks import POST_JOIN, find_hooks
 
     if wake.wait(_INVITED) and not find_hooks(context, POST_JOIN):
         # This write waits for the disk, so that a power failure cannot undo the rename of the join's last file.

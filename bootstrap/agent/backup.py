@@ -28,8 +28,9 @@ from .checkpoint import reach
 from .configure import restart_engine
 from .context import Context, machine_lock
 from .errors import RETRYABLE, AgentError, Refused, explain, log
-from .files import read_file, replace_file
+from .files import replace_file
 from .nodes import Node, is_suspended
+from .state_copy import copy_path, wish_path
 from .store import Control, StoreUnavailable
 from .this_node import Local, observe
 from .tokens import parse_stamp, seconds_since
@@ -40,7 +41,6 @@ DEFAULTS = {"every": None, "keep": 28, "allow_downtime": False}  # the settings 
 _PATIENCE = 1800.0  # seconds after which another manager gets a scheduled backup that was not made
 _AGAIN = 6 * 3600.0  # the same after an attempt that may have restarted an engine, since the next one could fail too
 _STABLE = 120.0  # seconds to wait until the other managers are stable
-_UNNEEDED = re.compile(r"worker(/.*)?|raft/.*\.tmp")  # this machine's own tasks, and files for future log entries
 
 
 class Place(NamedTuple):
@@ -92,7 +92,7 @@ def make(context: Context, *, downtime: bool = False, timeout: float = _STABLE) 
 
 def _copy_state(context: Context, timeout: float) -> bytes:
     """Restart the engine, and return the copy that `agent boot` made meanwhile."""
-    wish, copy = _wish_path(context), _copy_path(context)
+    wish, copy = wish_path(context), copy_path(context)
     if os.path.exists(copy):
         os.unlink(copy)
     replace_file(wish, "", lasting=False)
@@ -109,38 +109,6 @@ def _copy_state(context: Context, timeout: float) -> bytes:
         for path in (wish, copy):
             if os.path.exists(path):
                 os.unlink(path)
-
-
-def copy_state(context: Context) -> None:
-    """Copy the swarm's state for `make`. Called while the engine is off, which any error would keep off."""
-    copy, pid = _copy_path(context), read_file(context.paths.at("/run/docker.pid"))
-    try:
-        os.unlink(_wish_path(context))
-        if pid and read_file(context.paths.at(f"/proc/{pid}/comm")) == "dockerd\n":
-            log("no backup: the engine still runs")
-            return
-        _archive(context.swarm_dir, f"{copy}.part")
-        os.replace(f"{copy}.part", copy)
-    except (*RETRYABLE, tarfile.TarError) as error:
-        log(f"no backup: {explain(error)}")
-        with contextlib.suppress(OSError):  # an incomplete copy may have filled the disk, and the engine starts now
-            os.unlink(f"{copy}.part")
-
-
-def _archive(folder: str, path: str) -> None:
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with open(descriptor, "wb") as file, tarfile.open(fileobj=file, mode="w:gz", compresslevel=1) as archive:
-        for name in sorted(os.listdir(folder)):
-            every = os.path.join(folder, name)
-            archive.add(every, name, filter=lambda one: None if _UNNEEDED.fullmatch(one.name) else one)
-
-
-def _wish_path(context: Context) -> str:
-    return os.path.join(context.paths.run, "backup")
-
-
-def _copy_path(context: Context) -> str:
-    return os.path.join(context.paths.state, ARCHIVE)
 
 
 def _describe(control: Control, local: Local, archive: bytes, created: str, *, autolock: bool) -> dict[str, Any]:

@@ -91,9 +91,9 @@ def _prepare_again(context: Context) -> None:
     except RETRYABLE as error:
         log(f"the swarm's data was not compared with the control object: {explain(error)}")
     if os.path.exists(os.path.join(context.paths.run, "backup")):
-        from . import backup  # rarely needed
+        from .state_copy import copy_state  # rarely needed
 
-        backup.copy_state(context)
+        copy_state(context)
 
 
 def identify_machine(context: Context, me: Machine) -> None:

@@ -3,37 +3,22 @@
 from __future__ import annotations
 
 import contextlib
-import os
-from typing import TYPE_CHECKING, Callable, NamedTuple
+from typing import Callable, NamedTuple
 
 from . import control as rules
-from . import daemon, enter, mtu, steps, this_node
+from . import daemon, enter, hooks, mtu, steps, this_node
 from .checkpoint import reach
 from .context import Context, membership_lock
 from .engine_api import EngineError
 from .errors import RETRYABLE, AgentError, Refused, explain, log
-from .files import read_file, replace_file
 from .metadata import GONE, RESERVE, Machine, list_machines
 from .store import Control
 from .this_node import Local, observe
-
-if TYPE_CHECKING:
-    from threading import Thread
+from .watchdog import Watchdog
 
 # Seconds. If the store is on this machine, a waiting node reads it more often and continues when it changes.
 _POLL, _GLANCE, _ALARM = 1.0, 0.2, 900.0
 _FIRST, _CAP = 2.0, 60.0  # limits of the random pause after a refused join, in seconds
-PRE_JOIN, POST_JOIN, PRE_DRAIN = "pre-join", "post-join", "pre-drain"
-_HOOK_DEADLINE = 600  # seconds for one script
-_INTERNAL = ("state", "waits")  # facts about the machine that are not passed to scripts
-PREPARED = "/var/lib/bootstrap/prepared"  # written by the boot script at its end
-_LONGEST = 7200.0  # seconds for which a group waits for a new machine at most
-_RARELY = 600.0  # the longest pause between two answers to a group that does not wait
-_PATIENCE = 60.0  # minimum number of seconds without a response before the engine is restarted
-_VOID = 10.0  # the same for a node that was removed from the swarm: it has nothing to lose
-_SELDOM = 1800.0  # seconds between two restarts of the engine: if one restart does not help, more do not either
-_TURN = 300.0  # seconds of each manager's turn on ssh, in which no other one restarts its engine
-_START = 120.0  # seconds after the beginning of its turn in which it may restart: that takes up to three minutes
 _SEARCH = 300.0  # seconds in which an engine finds a manager of its swarm, if there is one
 _LOOK = 10.0  # seconds between two looks into the engine's log
 
@@ -225,7 +210,7 @@ class Membership:
         this_node.progress(self._context, this_node.JOINING)
         mtu.create_gateway(self._context)
         if not self._hooked:
-            run_hooks(self._context, PRE_JOIN, me)
+            hooks.run_hooks(self._context, hooks.PRE_JOIN, me)
             self._hooked = True
 
     def _unlock(self, observed: Observation) -> None:
@@ -291,172 +276,3 @@ class Membership:
         if self._context.clock.now() - self._waiting_since >= _ALARM:
             self._waiting_since = self._context.clock.now()
             log(f"ALARM: still not a member of the swarm after {int(_ALARM / 60)} more minutes: {text}")
-
-
-def run_hooks(context: Context, moment: str, me: Machine) -> None:
-    """Run the scripts for a moment, sorted by name. Raises AgentError for the first that fails."""
-    for path in find_hooks(context, moment):
-        _script(path, moment, me)
-
-
-def start_hooks(context: Context, moment: str, me: Machine) -> Thread:
-    """Run the scripts in a thread, because a manager must keep reporting its health and leading. Errors are logged."""
-    from threading import Thread
-
-    def run() -> None:
-        try:
-            run_hooks(context, moment, me)
-        except RETRYABLE as error:
-            log(f"{moment} hook: {explain(error)}")
-
-    thread = Thread(target=run, daemon=True)
-    thread.start()
-    return thread
-
-
-def find_hooks(context: Context, moment: str) -> list[str]:
-    """The paths of the scripts for a moment, sorted by name."""
-    folder = os.path.join(context.paths.hooks, moment)
-    return [os.path.join(folder, name) for name in sorted(os.listdir(folder))] if os.path.isdir(folder) else []
-
-
-def _script(path: str, moment: str, me: Machine) -> None:
-    import subprocess
-
-    environment = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
-    facts = {f"BOOTSTRAP_{key.upper()}": value for key, value in me._asdict().items() if key not in _INTERNAL}
-    log(f"hook {moment}: {os.path.basename(path)}")
-    try:
-        done = subprocess.run(
-            [path],
-            env={**environment, **facts},
-            stdin=subprocess.DEVNULL,
-            stdout=2,
-            timeout=_HOOK_DEADLINE,
-            check=False,
-        )  # the script's output goes to the journal, because stdout is for the verb's answer
-        code = str(done.returncode)
-    except (OSError, subprocess.TimeoutExpired) as error:
-        code = type(error).__name__
-    if code != "0":
-        raise AgentError(
-            f"the script ended with {code}", where=path, fix="see its output in the journal", code="hook_failed"
-        )
-
-
-class Arrival:
-    """Ends the wait of a group that has started this machine.
-
-    Some groups have stopped machines in reserve, and start them first when their pool grows. For the reserve, a machine
-    installs everything that a node needs, without joining the swarm. Then its group stops it.
-
-    Groups on AWS wait for each new machine: until it is prepared for the reserve, or until it has joined the swarm. If
-    the machine does not end this wait, the group continues after `timeouts.boot`.
-    """
-
-    def __init__(self, context: Context) -> None:
-        self._context, self._end = context, context.clock.now() + _LONGEST
-        self._due, self._pause = float("-inf"), _FIRST
-
-    def prepare(self, me: Machine) -> None:
-        """For a machine that may be in reserve. Its pre-join hooks run now too, because they can download images."""
-        if not os.path.exists(self._context.paths.at(PREPARED)):
-            return
-        if not this_node.recall(self._context).get("prepared"):
-            run_hooks(self._context, PRE_JOIN, me)
-            this_node.remember(self._context, prepared=True)
-        self.report(me)
-
-    def report(self, me: Machine) -> None:
-        """Let the group continue, once per boot. If it does not wait yet, later calls try again after growing pauses.
-
-        After a reboot, no group waits. If all machines then asked all the time, the cloud would refuse the leader's calls.
-        """
-        note, now = os.path.join(self._context.paths.run, "arrived"), self._context.clock.now()
-        if read_file(note) == me.state or not self._due <= now < self._end:
-            return
-        self._due, self._pause = now + self._pause, min(_RARELY, 2 * self._pause)
-        if self._context.metadata.arrive():
-            replace_file(note, me.state, lasting=False)
-
-
-class Watchdog:
-    """Is informed after each request whether the engine responded.
-
-    On ssh, the engine has the control object. If it does not respond, only a copy can be read, and a manager cannot take
-    a lease. So each manager has its own times there, and does not restart if the others have no quorum without it.
-    """
-
-    def __init__(self, context: Context) -> None:
-        self._context = context
-        self._silent_since: float | None = None
-
-    def answered(self) -> None:
-        """The engine responded."""
-        self._silent_since = None
-
-    def silent(self) -> None:
-        """The engine did not respond. Errors of a restart are logged, and the next call tries again."""
-        now = self._context.clock.now()
-        self._silent_since = now if self._silent_since is None else self._silent_since
-        if now - self._silent_since < _VOID:
-            return
-        try:
-            self._restart_if_due(self._context.store.read_without_engine(), now - self._silent_since)
-        except RETRYABLE as error:
-            log(f"the engine does not respond and cannot be restarted: {explain(error)}")
-
-    def _restart_if_due(self, control: Control, silence: float) -> None:
-        void = this_node.recall(self._context).get("node_id") in control.get("removed", [])
-        pause, patience = (_PATIENCE, _VOID) if void else (_SELDOM, max(_PATIENCE, rules.timer(control, "dead")))
-        if silence < patience or self._last() < pause or self._context.service.state() == "inactive":
-            return  # inactive: an operator stopped it on purpose
-        if not void and not self._has_turn(control):
-            return
-        log(f"no response from the engine for {silence:.0f} s: restarting it" + (", its old identity is void" * void))
-        if void or self._context.store.in_engine or self._context.role != "manager":
-            self._restart()
-        else:
-            self._restart_alone(control)
-
-    def _has_turn(self, control: Control) -> bool:
-        """Whether this machine may restart its engine now: on ssh, managers take turns by the clock.
-
-        An engine can vote although it does not answer requests.
-        """
-        if not self._context.store.in_engine or self._context.role != "manager":
-            return True
-        from .guard import majority  # workers do not need it
-
-        me, now = self._context.metadata.identity().instance, self._context.clock.wall()
-        managers = sorted({me, *(one["instance"] for one in control.get("managers", ()))})
-        if managers[int(now // _TURN) % len(managers)] != me or now % _TURN >= _START:
-            return False
-        others = [one["address"] for one in control.get("managers", ()) if one["instance"] != me]
-        return not others or sum(self._context.service.reaches(one, enter.PORT) for one in others) >= majority(
-            len(managers)
-        )
-
-    def _restart_alone(self, control: Control) -> None:
-        """Restart while holding the lease for membership changes, so that no two managers restart at the same time."""
-        from .lease import Lease, held  # rarely needed
-
-        me = self._context.metadata.identity().instance
-        formed = control.get("phase") == rules.FORMED
-        with held(Lease(self._context, me, me)) if formed else contextlib.nullcontext():
-            self._restart()
-
-    def _restart(self) -> None:
-        replace_file(self._note(), str(self._context.clock.now()), lasting=False)
-        self._silent_since = None
-        self._context.service.restart()
-
-    def _last(self) -> float:
-        """Seconds since the last restart in this boot."""
-        try:
-            return self._context.clock.now() - float(read_file(self._note()))
-        except ValueError:
-            return float("inf")
-
-    def _note(self) -> str:
-        return os.path.join(self._context.paths.run, "restarted")

@@ -102,7 +102,7 @@ class Metadata:
         """End the wait of the group that will terminate this machine: it has left the swarm."""
 
     def arrive(self) -> bool:
-        """End the wait of the group that has started this machine: see membership.Arrival. False if the group does not wait yet.
+        """End the wait of the group that has started this machine: see member/arrival.py. False if the group does not wait yet.
 
         Raises MetadataUnavailable.
         """

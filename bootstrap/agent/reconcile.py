@@ -8,15 +8,17 @@ from typing import TYPE_CHECKING
 
 from . import control as rules
 from . import this_node
+from .arrival import Arrival
 from .checkpoint import reach
 from .context import Context
 from .errors import RETRYABLE, Attempts, explain
-from .membership import POST_JOIN, Arrival, Membership, Observation, find_hooks, start_hooks
+from .hooks import POST_JOIN, find_hooks, start_hooks
+from .membership import Membership, Observation
 from .metadata import RESERVE, Machine
 from .steps import DONE
 
 if TYPE_CHECKING:
-    from .removal import OwnDeparture
+    from .departures import OwnDeparture
     from .upkeep import Upkeep
 
 _PERIOD = 15.0
@@ -87,7 +89,7 @@ class Reconciler:
         if not me.taken_by:
             return
         if self._departure is None:
-            from .removal import OwnDeparture
+            from .departures import OwnDeparture
 
             self._departure = OwnDeparture(self._context)
         self._departure.prepare(me)

@@ -13,6 +13,7 @@ from . import control as rules
 from .checkpoint import reach
 from .context import Context, membership_lock
 from .daemon import resend_description
+from .departures import ROUND, Departures
 from .duties import LabelChange
 from .errors import RETRYABLE, Attempts, log
 from .files import read_file, replace_file
@@ -21,7 +22,6 @@ from .lease import LeaseBreaker
 from .membership import Observation, Turn
 from .metadata import list_machines
 from .nodes import Machines, Node, identify, named_instances
-from .removal import Departures
 from .store import Control
 from .tokens import StoredSecrets, publish
 from .watch import Watch
@@ -184,7 +184,7 @@ class Upkeep:
             return
         now = self._context.clock.now()
         orphans = duties.orphans(control, found, machines, watch.history, now)
-        while orphans and self._context.clock.now() < now + removal.ROUND:
+        while orphans and self._context.clock.now() < now + ROUND:
             node, *orphans = self._oldest_attempt_first(orphans)
             self._attempts.run(partial(removal.demote_and_remove, self._context, node, mine, lambda: None, duty="reap"))
 

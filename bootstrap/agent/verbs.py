@@ -155,7 +155,7 @@ def _rotate_ca(context: Context, given: SimpleNamespace) -> Any:
 
 
 def _leave(context: Context, given: SimpleNamespace) -> Any:
-    from . import membership, removal
+    from . import hooks, removal
     from .this_node import observe, recall, set_left
 
     with membership_lock(context):
@@ -165,7 +165,7 @@ def _leave(context: Context, given: SimpleNamespace) -> Any:
             fix = "demote it with `remove` on another manager, or use --force, which loses its raft seat"
             raise AgentError("this node is a manager", fix=fix, code="is_manager")
         set_left(context, True)
-        membership.run_hooks(context, membership.PRE_DRAIN, context.metadata.identity())
+        hooks.run_hooks(context, hooks.PRE_DRAIN, context.metadata.identity())
         removal.demote_self(context)
         _leave_swarm(context)
     return {"left": True}

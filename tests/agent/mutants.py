@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent import boot, duties, enter, guard, removal, steps
+from bootstrap.agent import boot, departures, duties, enter, guard, steps
 from bootstrap.agent import control as rules
 from bootstrap.agent.errors import Refused
 from bootstrap.agent.heartbeat import Heartbeats
@@ -215,4 +215,4 @@ def no_others(patch: pytest.MonkeyPatch) -> None:
 
 def no_farewell(patch: pytest.MonkeyPatch) -> None:
     """A group may terminate its machine at once."""
-    patch.setattr(removal, "_nodes_of", lambda machine, found: [])
+    patch.setattr(departures, "_nodes_of", lambda machine, found: [])

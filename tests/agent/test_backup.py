@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent import backup, checkpoint
+from bootstrap.agent import backup, checkpoint, state_copy
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError, Refused
 from bootstrap.agent.store import StoreUnavailable
@@ -119,7 +119,7 @@ def test_a_failed_copy_does_not_keep_the_engine_off(
         Path(path).touch()
         raise error
 
-    monkeypatch.setattr(backup, "_archive", fail)
+    monkeypatch.setattr(state_copy, "_archive", fail)
     host = follower(cluster)
 
     with pytest.raises(AgentError, match="was not copied"):

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent import membership, removal
+from bootstrap.agent import departures, hooks
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.metadata import Machine, MetadataUnavailable
@@ -72,7 +72,7 @@ def test_many_machines_that_leave_at_once_do_not_stop_the_other_duties(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each call to the cloud takes time. If one round made all of them, the leader's samples would be too far apart."""
-    monkeypatch.setattr(removal, "ROUND", 3.0)
+    monkeypatch.setattr(departures, "ROUND", 3.0)
     cluster = formed_cluster(tmp_path, managers=1, workers=8)
     leader, began = cluster.leader, cluster.clock.now()
     keep, workers = leader.metadata.keep, sorted(set(cluster.hosts) - {leader.instance})
@@ -134,7 +134,7 @@ def test_a_manager_that_the_quorum_needs_stays(cluster: Cluster) -> None:
 
 def test_the_only_manager_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its group is asked to wait, but not forever."""
-    monkeypatch.setattr(removal, "_LONGEST", 1000.0)
+    monkeypatch.setattr(departures, "_LONGEST", 1000.0)
     cluster = formed_cluster(tmp_path, managers=1)
     cluster.take("i-01")
     cluster.run(1000)
@@ -198,10 +198,10 @@ def scripts(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
 
     def run(context: Context, moment: str, me: Machine) -> None:
         ran.append((moment, me.instance))
-        if moment == membership.PRE_DRAIN:
+        if moment == hooks.PRE_DRAIN:
             raise AgentError("the script ended with 1")
 
-    monkeypatch.setattr(membership, "run_hooks", run)
+    monkeypatch.setattr(hooks, "run_hooks", run)
     return ran
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from bootstrap.agent import control as rules
-from bootstrap.agent import membership, steps
+from bootstrap.agent import hooks, steps
 from bootstrap.agent.membership import Membership
 from tests.agent.fakes import Cluster
 from tests.agent.interruption import KilledError, interrupted, kill
@@ -57,7 +57,7 @@ def test_the_first_manager_can_be_frozen_at_any_call(tmp_path: Path, calls: int)
 def test_slow_hooks_do_not_cost_the_claim(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """For example hooks that download images. They run before the claim, so no other manager has to take it over."""
     cluster = Cluster(tmp_path, managers=3)
-    monkeypatch.setattr(membership, "run_hooks", lambda *_: cluster.clock.sleep(2 * cluster.timers["takeover"]))
+    monkeypatch.setattr(hooks, "run_hooks", lambda *_: cluster.clock.sleep(2 * cluster.timers["takeover"]))
 
     _forms(cluster)
 
@@ -110,9 +110,9 @@ def test_without_a_wipe_the_frozen_manager_never_joins(tmp_path: Path, monkeypat
 
 def test_two_processes_of_the_first_manager_run_the_hooks_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first, ran = Cluster(tmp_path, managers=1).hosts["i-01"], list[str]()
-    monkeypatch.setattr(membership, "run_hooks", lambda _context, moment, _me: ran.append(moment))
+    monkeypatch.setattr(hooks, "run_hooks", lambda _context, moment, _me: ran.append(moment))
 
     Membership(first.context).turn()
     Membership(first.context).run()
 
-    assert ran.count(membership.PRE_JOIN) == 1
+    assert ran.count(hooks.PRE_JOIN) == 1

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.process
 UNNEEDED = {
     f"bootstrap.agent.{name}"
     for name in (
-        "aside", "backup", "capacity", "configure", "duties", "guard", "heartbeat", "lease", "nodes", "removal", "scaling",
+        "aside", "backup", "capacity", "configure", "departures", "duties", "guard", "heartbeat", "lease", "nodes", "removal", "scaling",
         "stacks", "status", "store.directory", "store.key_commands", "tokens", "unlock", "upkeep", "verbs", "watch",
         "workload",
     )

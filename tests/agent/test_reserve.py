@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap.agent import checkpoint, membership
-from bootstrap.agent.membership import PREPARED
+from bootstrap.agent.arrival import PREPARED, Arrival
 from bootstrap.agent.metadata import RESERVE, Machine
 from tests.agent.fakes import Cluster, Host, formed_cluster
 from tests.agent.interruption import KilledError
@@ -26,7 +26,7 @@ def hooks(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
     def run(_context: object, moment: str, me: Machine) -> None:
         ran.append((moment, me.state))
 
-    monkeypatch.setattr(membership, "run_hooks", run)
+    monkeypatch.setattr("bootstrap.agent.hooks.run_hooks", run)
     return ran
 
 
@@ -101,7 +101,7 @@ def test_a_group_that_never_waits_is_called_less_and_less_often(formed: Cluster)
     host, calls = formed.hosts["i-04"], list[float]()
     Path(host.context.paths.run, "arrived").unlink()
     vars(host.metadata)["arrive"] = lambda: bool(calls.append(formed.clock.now()))
-    arrival = membership.Arrival(host.context)
+    arrival = Arrival(host.context)
     for _ in range(2000):
         arrival.report(host.metadata.identity())
         formed.clock.sleep(5)
