@@ -12,7 +12,7 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).parents[1]))  # this checkout, also if `bootstrap` is not installed
 
-from bootstrap.agent import capacity, workload
+from bootstrap.agent.leader import capacity, workload
 
 NODES, TASKS, GIB = 500, 5000, 1 << 30
 SHARES = {"none waits": 0.0, "half of them wait": 0.5, "all wait": 1.0}

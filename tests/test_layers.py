@@ -22,6 +22,11 @@ FORBIDDEN = [  # module, the line that is added to it, the import that must be r
         "bootstrap.model.naming -> bootstrap.engine.planning",
     ),
     ("bootstrap/remote/runner.py", "import bootstrap.lab", "bootstrap.remote.runner -> bootstrap.lab"),
+    (
+        "bootstrap/agent/swarm/nodes.py",
+        "import bootstrap.agent.leader",
+        "bootstrap.agent.swarm.nodes -> bootstrap.agent.leader",
+    ),
     ("bootstrap/misplaced.py", "", "- bootstrap.misplaced"),
     ("bootstrap/agent/guard.py", "import bootstrap.errors", "bootstrap.agent.guard -> bootstrap.errors"),
     ("bootstrap/engine/planning.py", "import bootstrap.agent", "bootstrap.engine.planning -> bootstrap.agent"),

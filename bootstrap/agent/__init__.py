@@ -2,4 +2,18 @@
 
 It runs as one zipapp on the node; the command line and the tests import it as a package. It imports nothing else of
 `bootstrap`. Modules that are rarely needed are imported inside functions, to save memory and start time.
+
+Each line imports only from those below it:
+
+__main__, reconcile  one command, or the main loop
+commands/            what the command line runs on a node
+recovery/            backups, restoring them, and a lost quorum
+leader/              labels, removals, tokens and scaling
+member/, stacks/     this node's boot, settings and membership; compose stacks
+swarm/               nodes, their health, networks, and the lease for changes
+this_node, context   what this machine remembers; its engine, store and metadata service
+aws/, gcp/           each cloud's store and metadata service
+metadata, store/     their interfaces, the other stores, and the control object
+engine/              Docker's API and unit
+guard                the rules of the quorum
 """

@@ -13,8 +13,8 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Callable, TextIO
 
 from .context import Context, open_context, read_document
+from .engine.service import SystemdService
 from .errors import RETRYABLE, AgentError, explain, log
-from .service import SystemdService
 
 if TYPE_CHECKING:
     from threading import Event
@@ -24,7 +24,7 @@ _REST = 15.0  # seconds between the join of a new worker and its main loop
 
 
 def _boot(context: Context, _: SimpleNamespace) -> Any:
-    from . import boot
+    from .member import boot
 
     boot.run(context)
     return {"ready": True}
@@ -32,14 +32,14 @@ def _boot(context: Context, _: SimpleNamespace) -> Any:
 
 def _join(context: Context, _: SimpleNamespace) -> Any:
     from . import this_node
-    from .membership import Membership
+    from .member.membership import Membership
 
     this_node.set_left(context, False)
     return {"ended": Membership(context).run()}
 
 
 def _admit(context: Context, given: SimpleNamespace) -> Any:
-    from .admit import admit
+    from .member.admit import admit
 
     return admit(context, read_document(given.input))
 
@@ -58,8 +58,8 @@ def _stay(context: Context, version: str) -> None:
     """Run as the resident agent, which also takes commands. `found` and `admit` wake it when this node has joined."""
     import threading
 
-    from . import boot
-    from .resident import listen, notify_ready
+    from .commands.resident import listen, notify_ready
+    from .member import boot
 
     wake = threading.Event()
 
@@ -93,8 +93,9 @@ def _wait_for_invitation(context: Context, wake: Event) -> None:
 
     If it has joined and has no hooks, it rests first: while a cluster is created, its other nodes may need the CPU.
     """
-    from . import admit, this_node  # noqa: F401 - admit is loaded before the invitation arrives
-    from .hooks import POST_JOIN, find_hooks
+    from . import this_node
+    from .member import admit  # noqa: F401 - admit is loaded before the invitation arrives
+    from .member.hooks import POST_JOIN, find_hooks
 
     if wake.wait(_INVITED) and not find_hooks(context, POST_JOIN):
         # This write waits for the disk, so that a power failure cannot undo the rename of the join's last file.
@@ -111,7 +112,7 @@ def _parse(argv: list[str]) -> SimpleNamespace:
     words = [word for word in argv if word != "--json"]
     if len(words) == 1 and words[0] in _VERBS:
         return SimpleNamespace(verb=words[0], json=len(argv) > 1, root="/", once=False)
-    from .verbs import parse
+    from .commands.verbs import parse
 
     return parse(argv)
 
@@ -119,7 +120,7 @@ def _parse(argv: list[str]) -> SimpleNamespace:
 def _find(verb: str) -> Callable[[Context, SimpleNamespace], Any]:
     if verb in _VERBS:
         return _VERBS[verb]
-    from .verbs import VERBS
+    from .commands.verbs import VERBS
 
     return VERBS[verb]
 

@@ -11,11 +11,11 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TextIO
 
-from .engine_api import SOCKET, Engine
+from .engine.api import SOCKET, Engine
+from .engine.service import Service, SystemdService
 from .errors import RETRYABLE, AgentError, explain, log
 from .files import Paths, read_json, replace_file
 from .metadata import InventoryMetadata, LocalMetadata, Metadata
-from .service import Service, SystemdService
 from .store import Store, new_event
 
 CLOUDS = ("aws", "gcp")  # folders with `open_doors` in doors.py, and `open_metadata` in metadata.py

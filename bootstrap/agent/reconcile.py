@@ -6,20 +6,20 @@ import threading
 from functools import partial
 from typing import TYPE_CHECKING
 
-from . import control as rules
 from . import this_node
-from .arrival import Arrival
 from .checkpoint import reach
 from .context import Context
 from .errors import RETRYABLE, Attempts, explain
-from .hooks import POST_JOIN, find_hooks, start_hooks
-from .membership import Membership, Observation
+from .member.arrival import Arrival
+from .member.hooks import POST_JOIN, find_hooks, start_hooks
+from .member.membership import Membership, Observation
+from .member.steps import DONE
 from .metadata import RESERVE, Machine
-from .steps import DONE
+from .store import control as rules
 
 if TYPE_CHECKING:
-    from .departures import OwnDeparture
-    from .upkeep import Upkeep
+    from .leader.departures import OwnDeparture
+    from .leader.upkeep import Upkeep
 
 _PERIOD = 15.0
 
@@ -37,7 +37,7 @@ class Reconciler:
         self.upkeep = self._load_upkeep() if context.role == "manager" else None
 
     def _load_upkeep(self) -> Upkeep:
-        from .upkeep import Upkeep
+        from .leader.upkeep import Upkeep
 
         return Upkeep(self._context, self._attempts)
 
@@ -89,7 +89,7 @@ class Reconciler:
         if not me.taken_by:
             return
         if self._departure is None:
-            from .departures import OwnDeparture
+            from .leader.departures import OwnDeparture
 
             self._departure = OwnDeparture(self._context)
         self._departure.prepare(me)

@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from .context import Context, save_docker_root
-from .engine_api import classify
+from .engine.api import classify
 from .files import read_file, replace_file
 from .store import Control
 
@@ -28,7 +28,7 @@ def recall(context: Context) -> dict[str, Any]:
     """The known facts, of: instance, epoch, uid, swarm_id, node_id, hooked, prepared, told, theirs, checked, proven, mtu,
     mtu_asked.
 
-    Those from `told` on are about daemon.json: see daemon.py and mtu.py.
+    Those from `told` on are about daemon.json: see member/daemon.py and member/mtu.py.
     """
     try:
         known = json.loads(read_file(_memory(context)))

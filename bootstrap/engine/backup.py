@@ -89,7 +89,7 @@ def record_kept(session: Session, made: Mapping[str, Any], size: int) -> None:
 
 @dataclass(frozen=True)
 class Backup:
-    """A backup of this cluster. `described` is explained in bootstrap/agent/backup.py."""
+    """A backup of this cluster. `described` is explained in bootstrap/agent/recovery/backup.py."""
 
     described: Mapping[str, Any]
     content: bytes = field(repr=False)

@@ -1,7 +1,7 @@
 """Restore a lost quorum on a surviving manager.
 
 `find_loss` proves that the managers cannot get a quorum without it, `restore_quorum` does the rest.
-bootstrap/agent/recover.py explains why this never leads to two swarms.
+bootstrap/agent/recovery/recover.py explains why this never leads to two swarms.
 """
 
 from __future__ import annotations

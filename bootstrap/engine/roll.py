@@ -261,7 +261,7 @@ def keep_availability(session: Session, members: Sequence[Member]) -> None:
         for one in members
         if one.instance and one.node and (availability := _set_by_hand(one.node))
     }
-    if held:  # see agent/duties.py
+    if held:  # see agent/leader/duties.py
         session.provider.change_control(lambda now: {**now, "held": {**(now.get("held") or {}), **held}})
 
 

@@ -43,7 +43,7 @@ def rotate_ca(session: Session, document: dict[str, Any]) -> Iterator[Event]:
 
 
 def _ask(session: Session, *options: str) -> dict[str, Any]:
-    """The state of the rotation from a manager: see bootstrap/agent/swarm_settings.py. Asks again during an election."""
+    """The state of the rotation from a manager: see bootstrap/agent/leader/swarm_settings.py. Asks again during an election."""
     until = session.clock.now() + DOWN
     while True:
         try:

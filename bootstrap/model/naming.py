@@ -12,7 +12,7 @@ LABEL_HOLD = "bootstrap.hold"
 
 
 def is_suspended(labels: Mapping[str, str]) -> bool:
-    """Whether a node is drained for an upgrade of its engine, according to its labels: see agent/upgrade.py."""
+    """Whether a node is drained for an upgrade of its engine, according to its labels: see agent/commands/upgrade.py."""
     return labels.get(LABEL_HOLD, "").partition(":")[0] == "upgrade"
 
 

@@ -9,9 +9,9 @@ from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.control import DESTROYED, new, swap
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.store import ControlStore
+from bootstrap.agent.store.control import DESTROYED, new, swap
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Backup, Cluster, Pool
 from bootstrap.model.engines import NEWEST
@@ -32,7 +32,7 @@ class Control(Resource):
     pools: Mapping[str, Any]
     timers: Mapping[str, int]
     rotate_every: int | None = None  # seconds between two rotations of the join tokens; None: never
-    backup: Mapping[str, Any] | None = None  # see bootstrap.agent.backup.settings; None: the defaults
+    backup: Mapping[str, Any] | None = None  # see bootstrap.agent.recovery.backup.settings; None: the defaults
     surge: Mapping[str, Any] | None = None  # the manager that is being replaced, while there is one more for it
     registry_account: str | None = None  # on gcp: the service account whose tokens are the logins to its registries
     registry_fallback: bool | None = None  # on gcp: whether a login may be the managers' own token instead
@@ -138,8 +138,8 @@ def change_existing(
 
 
 def describe_backup(content: bytes, where: str) -> Mapping[str, Any]:
-    """The description of a backup (bootstrap/agent/backup.py). BootstrapError if it is damaged."""
-    from bootstrap.agent.backup import unpack  # noqa: PLC0415 - rarely needed
+    """The description of a backup (bootstrap/agent/recovery/backup.py). BootstrapError if it is damaged."""
+    from bootstrap.agent.recovery.backup import unpack  # noqa: PLC0415 - rarely needed
 
     try:
         return unpack(content)[0]
@@ -149,7 +149,7 @@ def describe_backup(content: bytes, where: str) -> Mapping[str, Any]:
 
 def read_node_key(content: bytes) -> str:
     """The key of the node that made a backup. It is encrypted if the swarm was autolocked."""
-    from bootstrap.agent.backup import read_state, unpack  # noqa: PLC0415 - rarely needed
+    from bootstrap.agent.recovery.backup import read_state, unpack  # noqa: PLC0415 - rarely needed
 
     return read_state(unpack(content)[1], "certificates/swarm-node.key")
 

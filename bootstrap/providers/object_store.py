@@ -15,9 +15,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from bootstrap.agent.control import DESTROYED
-from bootstrap.agent.enter import TOKEN, UNLOCK_KEY
+from bootstrap.agent.member.enter import TOKEN, UNLOCK_KEY
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
+from bootstrap.agent.store.control import DESTROYED
 from bootstrap.agent.store.objects import Doors, ObjectStore
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role

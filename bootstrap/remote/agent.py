@@ -138,7 +138,7 @@ def run_script(runner: Runner, path: str, *arguments: str, timeout: float) -> Re
 def ask_dockerd(runner: Runner, verb: str, settings: Mapping[str, Any] | None = None) -> Mapping[str, Any]:
     """Run a command of the agent's dockerd.py as a script and return its answer, or {} if the script fails."""
     given = json.dumps(dict(settings or {}))
-    return parse_answer(run_script(runner, "agent/dockerd.py", verb, given, timeout=DOCKERD_DEADLINE)) or {}
+    return parse_answer(run_script(runner, "agent/engine/dockerd.py", verb, given, timeout=DOCKERD_DEADLINE)) or {}
 
 
 def run_upgrade(runner: Runner, script: str, step: str, *arguments: str, timeout: float) -> Result:

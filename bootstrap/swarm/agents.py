@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.install import release
-from bootstrap.agent.nodes import recorded_versions
+from bootstrap.agent.commands.install import release
+from bootstrap.agent.swarm.nodes import recorded_versions
 from bootstrap.model.resource import Resource
 from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import Agent

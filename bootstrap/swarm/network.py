@@ -6,7 +6,7 @@ import time
 from dataclasses import dataclass, field
 from typing import ClassVar, Self
 
-from bootstrap.agent.networks import TRY_IPSEC as TRY_IPSEC  # noqa: PLC0414 - `doctor` runs it without the agent
+from bootstrap.agent.swarm.networks import TRY_IPSEC as TRY_IPSEC  # noqa: PLC0414 - `doctor` runs it without the agent
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Resource

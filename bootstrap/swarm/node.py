@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.control import timer
+from bootstrap.agent.store.control import timer
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.naming import LABEL_INSTANCE, LABEL_POOL

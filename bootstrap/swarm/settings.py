@@ -24,7 +24,7 @@ RESTART = 300.0  # seconds for an engine to stop, start and rejoin the swarm
 READY = 60.0  # seconds until the managers see the node with its new settings
 POLL = 0.5  # seconds
 SURE = 3  # consecutive successful checks
-Service = Mapping[str, Any]  # a service that lacks tasks, see `waiting` in bootstrap/agent/stack.py
+Service = Mapping[str, Any]  # a service that lacks tasks, see `waiting` in bootstrap/agent/stacks/tasks.py
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.registries import OWN
+from bootstrap.agent.stacks.registries import OWN
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Stack, StackFile
 from bootstrap.model.resource import Resource

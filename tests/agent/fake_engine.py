@@ -9,7 +9,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
-from bootstrap.agent.engine_api import EngineError
+from bootstrap.agent.engine.api import EngineError
 from tests.agent.fake_manager import FakeManager
 from tests.agent.fake_swarm import Swarm, World, copy_of
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from bootstrap.agent.engine_api import Engine, EngineError
+from bootstrap.agent.engine.api import Engine, EngineError
 from tests.agent.fake_swarm import Swarm, World
 
 # As measured on 26.1, in answer to every change of the spec.

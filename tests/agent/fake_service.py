@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from bootstrap.agent import boot, this_node
+from bootstrap.agent import this_node
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.member import boot
 from bootstrap.agent.reconcile import Reconciler
 from tests.agent.fake_engine import FakeEngine
 from tests.agent.fakes import Host

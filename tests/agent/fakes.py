@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from bootstrap.agent import control as rules
 from bootstrap.agent.context import Clock, Context
 from bootstrap.agent.files import Paths
 from bootstrap.agent.metadata import RESERVE, Machine, MetadataUnavailable
 from bootstrap.agent.reconcile import Reconciler
 from bootstrap.agent.store import ABSENT, Control, Generation, StaleWrite, Store, StoreUnavailable
+from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import observe
 from tests.agent.fake_engine import FakeEngine
 from tests.agent.fake_swarm import World, copy_of

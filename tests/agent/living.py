@@ -11,12 +11,13 @@ from typing import Any, ClassVar
 
 import pytest
 
-from bootstrap.agent import boot, heartbeat
-from bootstrap.agent import control as rules
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine_api import EngineError
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.member import boot
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.reconcile import Reconciler
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import heartbeat
 from tests.agent.fake_swarm import Swarm
 from tests.agent.fakes import TIMERS, Cluster, Host
 from tests.agent.memory_files import MemoryFiles, MemoryPath

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
-from bootstrap.agent import control as rules
+from bootstrap.agent.store import control as rules
 from tests.agent.machine import CALL, HOST, OUTCOMES, Machine
 
 MOST = 8  # maximum number of machines in one run

@@ -5,9 +5,9 @@ from __future__ import annotations
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
-from bootstrap.agent import control as rules
-from bootstrap.agent import removal
-from bootstrap.agent.lease import TERM
+from bootstrap.agent.leader import removal
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm.lease import TERM
 from tests.agent.living import INFINITY
 from tests.agent.machine import CALL, HOST, Machine
 from tests.agent.removal_judge import RemovalJudge

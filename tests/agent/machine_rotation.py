@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
 from bootstrap.agent.context import Context
+from bootstrap.agent.leader.tokens import Wish, rotate
 from bootstrap.agent.this_node import fingerprint
-from bootstrap.agent.tokens import Wish, rotate
 from tests.agent.living import ROUND
 from tests.agent.machine import CALL, HOST, Machine
 

@@ -12,7 +12,9 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent import boot, context, files, upkeep  # with `upkeep`, all modules that an agent loads later
+from bootstrap.agent import context, files  # with `upkeep`, all modules that an agent loads later
+from bootstrap.agent.leader import upkeep  # with `upkeep`, all modules that an agent loads later
+from bootstrap.agent.member import boot  # with `upkeep`, all modules that an agent loads later
 
 
 class MemoryFiles:

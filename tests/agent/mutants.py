@@ -7,15 +7,17 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent import boot, departures, duties, enter, guard, steps
-from bootstrap.agent import control as rules
+from bootstrap.agent import guard
 from bootstrap.agent.errors import Refused
-from bootstrap.agent.heartbeat import Heartbeats
-from bootstrap.agent.membership import Membership, Observation
+from bootstrap.agent.leader import departures, duties
+from bootstrap.agent.leader.upkeep import Upkeep
+from bootstrap.agent.member import boot, enter, steps
+from bootstrap.agent.member.membership import Membership, Observation
 from bootstrap.agent.store import Control, StaleWrite, StoreUnavailable
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm.heartbeat import Heartbeats
+from bootstrap.agent.swarm.watch import History, Watch
 from bootstrap.agent.this_node import Local, fingerprint, root_digest
-from bootstrap.agent.upkeep import Upkeep
-from bootstrap.agent.watch import History, Watch
 from tests.agent.oracle import AFTER
 
 AFTER_RELEASE = {**AFTER, "CLAIMED": {*AFTER["CLAIMED"], "EMPTY"}}  # what the judge allows `release_others_lock`

@@ -15,7 +15,7 @@ import sys
 
 from bootstrap.agent import __main__ as cli
 from bootstrap.agent import context as contexts
-from bootstrap.agent.engine_api import Engine, EngineError
+from bootstrap.agent.engine.api import Engine, EngineError
 
 ROOT, TOKEN = sys.argv[1], f"SWMTKN-1-{'a' * 50}-{'b' * 25}"
 PEM = f"-----BEGIN CERTIFICATE-----\n{base64.b64encode(b'CA').decode()}\n-----END CERTIFICATE-----\n"
@@ -89,14 +89,15 @@ def main():
 
     assert cli._parse(["reconcile"]).verb == "reconcile"
     context = contexts.open_context(ROOT)._replace(service=OneService())
-    from bootstrap.agent import boot, resident  # noqa: F401 - as the agent does
+    from bootstrap.agent.commands import resident  # noqa: F401 - as the agent does
+    from bootstrap.agent.member import boot
 
     assert boot.is_new(context)
     boot.prepare_running_engine(context)
     ready = report(context.engine, syncs)
 
     assert cli._parse(["admit", "--json"]).json
-    from bootstrap.agent.admit import admit
+    from bootstrap.agent.member.admit import admit
 
     assert admit(context, {"control": CONTROL, "token": TOKEN, "nodes": ["n1"]})["step"] == "done"
     joined = report(context.engine, syncs)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from bootstrap.agent import control as rules
-from bootstrap.agent import recover as steps
+from bootstrap.agent.recovery import recover as steps
 from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
 from tests.agent.living import LivingCluster, LivingHost
 from tests.agent.oracle import Oracle
 from tests.agent.process import Process

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from bootstrap.agent.context import Clock, Context
-from bootstrap.agent.engine_api import Engine
+from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import RETRYABLE
 from tests.agent.interruption import KilledError
 

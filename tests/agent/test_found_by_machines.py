@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.agent import nodes
-from bootstrap.agent.engine_api import EngineError
-from bootstrap.agent.membership import Membership
-from bootstrap.agent.watch import History
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.member.membership import Membership
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.watch import History
 from tests.agent.fakes import Cluster, formed_cluster
 
 

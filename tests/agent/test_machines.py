@@ -72,7 +72,7 @@ def test_a_blind_publication_is_corrected_by_the_leader(monkeypatch: pytest.Monk
 
 
 def test_a_programming_error_that_the_agent_survives_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bootstrap.agent.upkeep.Upkeep.report_health", lambda self, turn: turn.missing)
+    monkeypatch.setattr("bootstrap.agent.leader.upkeep.Upkeep.report_health", lambda self, turn: turn.missing)
     with pytest.raises(AssertionError, match=r"programming error: .*AttributeError"):
         machines.run("election", 5, 1, shrink=False)
 

@@ -15,10 +15,13 @@ from typing import Any
 import pytest
 
 from bootstrap.agent import __main__ as cli
-from bootstrap.agent import backup, resident, this_node, tokens, verbs
-from bootstrap.agent.engine_api import EngineError
+from bootstrap.agent import this_node
+from bootstrap.agent.commands import resident, verbs
+from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, Refused
+from bootstrap.agent.leader import tokens
 from bootstrap.agent.reconcile import Reconciler
+from bootstrap.agent.recovery import backup
 from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
 from bootstrap.userdata.script import LIMIT
 from tests.agent.fakes import Cluster, formed_cluster

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.agent import control as rules
 from bootstrap.agent.metadata import LASTING, Absence, Machine, is_held
+from bootstrap.agent.store import control as rules
 from tests.agent.fakes import Cluster, FakeClock, Host, formed_cluster
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -15,9 +16,8 @@ pytestmark = pytest.mark.process
 UNNEEDED = {
     f"bootstrap.agent.{name}"
     for name in (
-        "aside", "backup", "capacity", "configure", "departures", "duties", "guard", "heartbeat", "lease", "nodes", "removal", "scaling",
-        "stacks", "status", "store.directory", "store.key_commands", "tokens", "unlock", "upkeep", "verbs", "watch",
-        "workload",
+        "commands.status", "commands.verbs", "guard", "leader", "member.aside", "member.configure", "member.state_copy",
+        "member.unlock", "recovery", "stacks", "store.directory", "store.key_commands", "swarm",
     )
 }  # fmt: skip
 SLOW = {"argparse", "email", "http", "shutil", "ssl", "subprocess", "tempfile", "urllib"}  # each takes 4 to 30 ms
@@ -35,12 +35,16 @@ def steps(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
 
 
 def test_it_loads_no_module_of_managers(steps):
+    assert all(map(find_spec, UNNEEDED))
     assert UNNEEDED & set(steps["member"]["modules"]) == set()
     assert SLOW & set(steps["member"]["modules"]) == set()
 
 
 def test_it_loads_few_modules_before_it_is_ready(steps):
-    later = {f"bootstrap.agent.{name}" for name in ("admit", "enter", "membership", "reconcile", "steps")}
+    later = {
+        f"bootstrap.agent.{name}"
+        for name in ("member.admit", "member.enter", "member.membership", "member.steps", "reconcile")
+    }
     assert later & set(steps["ready"]["modules"]) == set()
     assert later <= set(steps["member"]["modules"])
 

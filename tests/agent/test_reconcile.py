@@ -9,10 +9,11 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent import control as rules
-from bootstrap.agent import nodes, upkeep
 from bootstrap.agent.errors import Attempts
+from bootstrap.agent.leader import upkeep
 from bootstrap.agent.metadata import Absence
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import nodes
 from bootstrap.agent.this_node import fingerprint
 from tests.agent.fake_swarm import copy_of
 from tests.agent.fakes import Cluster, formed_cluster

@@ -114,7 +114,7 @@ def test_the_zipapp_runs_from_the_folder_and_keeps_compiled_files(run: Path) -> 
 
     assert "configuration" in done.stderr, done.stderr
     compiled = {path.name.split(".")[0] for path in (run / f"agent-{agent_version()}").rglob("*.pyc")}
-    assert {"__main__", "context", "engine_api"} <= compiled
+    assert {"__main__", "context", "api"} <= compiled
 
 
 # The zipapp as it is, except that its folder is not the machine's own.

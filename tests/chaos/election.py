@@ -21,9 +21,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bootstrap.agent import control as rules
-from bootstrap.agent.engine_api import EngineError
+from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.files import replace_file
+from bootstrap.agent.store import control as rules
 from bootstrap.agent.store.directory import DirectoryStore
 from bootstrap.lab import paths, state
 from bootstrap.lab.records import HostRecord

@@ -14,7 +14,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from bootstrap.agent import engine_api, nodes
+from bootstrap.agent.engine import api
+from bootstrap.agent.swarm import nodes
 from bootstrap.agent.this_node import ca_digests
 from bootstrap.lab import paths, records, state
 from bootstrap.lab.records import HostRecord
@@ -195,10 +196,10 @@ def root_of(record: HostRecord) -> str:
     return " ".join(digest[:12] for digest in found)
 
 
-def engine_of(record: HostRecord, patience: float = PATIENCE) -> engine_api.Engine | None:
+def engine_of(record: HostRecord, patience: float = PATIENCE) -> api.Engine | None:
     """Return the host's engine, or None if the host is off."""
     pid = state.init_pid(record)
-    return engine_api.Engine(f"/proc/{pid}/root/run/docker.sock", patience) if pid else None
+    return api.Engine(f"/proc/{pid}/root/run/docker.sock", patience) if pid else None
 
 
 def ask(record: HostRecord) -> Engine | None:
@@ -206,7 +207,7 @@ def ask(record: HostRecord) -> Engine | None:
     engine = engine_of(record)
     try:
         swarm = engine.info()["Swarm"] if engine else None
-    except (engine_api.EngineError, KeyError):
+    except (api.EngineError, KeyError):
         return None
     if swarm is None:
         return None
@@ -219,10 +220,10 @@ def ask(record: HostRecord) -> Engine | None:
     )
 
 
-def _seats(engine: engine_api.Engine) -> tuple[Seat, ...] | None:
+def _seats(engine: api.Engine) -> tuple[Seat, ...] | None:
     try:
         found = nodes.read(engine)
-    except engine_api.EngineError:
+    except api.EngineError:
         return None
     return tuple(
         Seat(one.id, one.role, one.state, one.member, one.reachability == "reachable", one.leader) for one in found

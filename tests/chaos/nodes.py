@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from bootstrap.agent import control as rules
+from bootstrap.agent.store import control as rules
 from bootstrap.agent.store.directory import DirectoryStore
 from bootstrap.lab import paths
 from bootstrap.lab.records import HostRecord

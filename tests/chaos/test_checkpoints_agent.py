@@ -12,9 +12,12 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent import boot, checkpoint, duties, nodes, removal, swarm_settings, tokens
-from bootstrap.agent import control as rules
+from bootstrap.agent import checkpoint
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.leader import duties, removal, swarm_settings, tokens
+from bootstrap.agent.member import boot
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import nodes
 from tests.agent.fakes import Cluster, Host
 from tests.agent.interruption import KilledError
 from tests.chaos.checkpoints import on_a_node
@@ -26,9 +29,9 @@ LONG = 200.0  # longer than the lease of a dead agent is valid
 CALLS = ("read", "swap", "read_secret", "write_secret")
 # Engines are not restarted here. This file tests these checkpoints on real ones.
 ELSEWHERE = {
-    "backup.restart": "tests/agent/test_backup.py",
-    "backup.restarted": "tests/agent/test_backup.py",
-    "backup.saved": "tests/agent/test_backup.py",
+    "backup.restart": "tests/agent/recovery/test_backup.py",
+    "backup.restarted": "tests/agent/recovery/test_backup.py",
+    "backup.saved": "tests/agent/recovery/test_backup.py",
     "configure.begin": "tests/chaos/nodes.py",
     "configure.config": "tests/chaos/nodes.py",
     "configure.daemon": "tests/chaos/nodes.py",
@@ -36,11 +39,11 @@ ELSEWHERE = {
     "configure.restarted": "tests/chaos/nodes.py",
     **dict.fromkeys(
         (f"recover.{step}" for step in ("noted", "begun", "forced", "published", "force", "detached", "aside")),
-        "tests/agent/test_recover.py",
+        "tests/agent/recovery/test_recover.py",
     ),
-    "scaling.decided": "tests/agent/test_scaling.py",
-    "scaling.resized": "tests/agent/test_scaling.py",
-    "scaling.terminated": "tests/agent/test_scaling.py",
+    "scaling.decided": "tests/agent/leader/test_scaling.py",
+    "scaling.resized": "tests/agent/leader/test_scaling.py",
+    "scaling.terminated": "tests/agent/leader/test_scaling.py",
 }
 
 

@@ -26,7 +26,7 @@ from moto.moto_api._internal.models import moto_api_backend
 from moto.s3.exceptions import MissingBucket
 from moto.s3.models import s3_backends
 
-from bootstrap.agent import control
+from bootstrap.agent.store import control
 from bootstrap.model.cluster import Role
 from bootstrap.model.naming import LABEL_POOL
 from bootstrap.providers.aws.context import CLUSTER, POOL, ROLE, STORE, UID

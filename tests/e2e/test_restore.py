@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent import control as rules
+from bootstrap.agent.store import control as rules
 from bootstrap.lab import host, power
 from bootstrap.lab.records import HostRecord
 from bootstrap.providers.local.control import open_store

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent.control import swap
+from bootstrap.agent.store.control import swap
 from bootstrap.agent.store.directory import DirectoryStore
 from bootstrap.lab import paths
 from tests.e2e.face import Face, by_role, eventually, leader

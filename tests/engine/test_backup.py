@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent.backup import pack
+from bootstrap.agent.recovery.backup import pack
 from bootstrap.engine.backup import _refuse_survivors, check_loss, find_new_managers, read_backup
 from bootstrap.engine.lost_quorum import find_loss
 from bootstrap.engine.session import Session

@@ -10,7 +10,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent import duties, guard
+from bootstrap.agent import guard
+from bootstrap.agent.leader import duties
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.lab.records import GroupRecord
 from bootstrap.model.cluster import FIXED_SETTINGS, Cluster, Role, SwarmSettings

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import Any
 from urllib.parse import urlencode
 
-from bootstrap.agent.dockerd import run
+from bootstrap.agent.engine.dockerd import run
 from bootstrap.agent.errors import log
 from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, Metadata, MetadataUnavailable, is_held
 from bootstrap.agent.store import Store

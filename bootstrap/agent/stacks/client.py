@@ -7,10 +7,11 @@ import re
 import shutil
 from typing import Any
 
-from bootstrap.agent import registries
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine_api import SOCKET, classify
+from bootstrap.agent.engine.api import SOCKET, classify
 from bootstrap.agent.errors import AgentError, redact
+
+from . import registries
 
 _DEADLINE = 300
 # Remarks that say nothing about a stack. `restart` does have an effect, and missing digests are read from the services.

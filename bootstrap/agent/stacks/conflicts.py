@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine_api import Engine, EngineError
+from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import log
 
 from . import record

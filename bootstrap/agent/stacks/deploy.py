@@ -5,12 +5,11 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from bootstrap.agent import registries
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine_api import Engine, EngineError
+from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, explain, log
 
-from . import client, conflicts, objects, record
+from . import client, conflicts, objects, record, registries
 from .record import Record, Service
 from .report import find_rollbacks
 from .tasks import update_state

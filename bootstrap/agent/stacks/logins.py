@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from typing import Any
 
-from bootstrap.agent import registries
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine_api import Engine
+from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import log
 
-from . import record
+from . import record, registries
 from .tasks import UPDATING, WANTED, read_tasks, update_state, waiting
 
 _RENEWED = 600.0  # seconds until a service whose tasks are still rejected gets another login

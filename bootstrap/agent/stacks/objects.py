@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from bootstrap.agent.engine_api import Engine, EngineError
+from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError
 
 from .record import NAMESPACE, read_services

@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager
 from typing import Any
 
 from bootstrap.agent.context import Context, machine_lock
-from bootstrap.agent.engine_api import Engine, encode
+from bootstrap.agent.engine.api import Engine, encode
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.this_node import digest
 

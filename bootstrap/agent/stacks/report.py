@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from bootstrap.agent import registries
-from bootstrap.agent.engine_api import Engine
+from bootstrap.agent.engine.api import Engine
 
 from . import record as records
+from . import registries
 from .record import Record, Service
 from .tasks import error_of, find_newest_failure, read_tasks, update_state, waiting
 

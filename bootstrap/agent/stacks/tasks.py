@@ -6,7 +6,7 @@ import json
 from datetime import datetime
 from typing import Any
 
-from bootstrap.agent.engine_api import Engine, EngineError
+from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import redact
 
 from .record import Service

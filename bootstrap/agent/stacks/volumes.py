@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from bootstrap.agent.engine_api import Engine
+from bootstrap.agent.engine.api import Engine
 
 _ON_A_DISK = ("", "none", "bind", "btrfs", "ext2", "ext3", "ext4", "xfs", "zfs")  # `type` of a local volume
 _OF_THE_SYSTEM = ("/dev/", "/etc/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/lib/docker/", "/var/log/", "/var/run/")  # noqa: S108

@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
-from bootstrap.agent.engine_api import Engine, EngineError, encode
+from bootstrap.agent.engine.api import Engine, EngineError, encode
 from bootstrap.agent.errors import Refused, log
 from bootstrap.agent.files import read_file, replace_file
 

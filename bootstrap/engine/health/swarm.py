@@ -175,7 +175,7 @@ def _short(facts: Facts, pool: str, have: int, wanted: int) -> Problem:
 
 
 def _replacement(facts: Facts, name: str) -> str:
-    """What the leader does about machines that do not join (bootstrap/agent/unjoined.py)."""
+    """What the leader does about machines that do not join (bootstrap/agent/leader/unjoined.py)."""
     pool = facts.cluster.pool(name)
     if pool is None or not pool.follows_tasks or not facts.upkeep:
         return ""

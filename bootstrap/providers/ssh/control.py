@@ -12,9 +12,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, TypeVar
 
-from bootstrap.agent.control import FORMED, TIMERS
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.store import ABSENT, Event, Generation, StaleWrite, StoreUnavailable
+from bootstrap.agent.store.control import FORMED, TIMERS
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers import control as shared

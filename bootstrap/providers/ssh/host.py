@@ -12,9 +12,9 @@ from functools import partial
 from itertools import chain
 from typing import Any, ClassVar
 
-from bootstrap.agent import control as rules
-from bootstrap.agent.steps import DONE, LOSE_SEAT, TAKE_SEAT
+from bootstrap.agent.member.steps import DONE, LOSE_SEAT, TAKE_SEAT
 from bootstrap.agent.store import StoreUnavailable
+from bootstrap.agent.store import control as rules
 from bootstrap.checkpoint import reach
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from bootstrap.agent.control import RECOVERING
+from bootstrap.agent.store.control import RECOVERING
 from bootstrap.agent.store.swarm import COPY
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role

@@ -144,7 +144,7 @@ def test_a_replacement_that_was_not_confirmed_is_not_continued_with_up(
 
 
 def test_the_successor_of_a_drained_node_stays_drained(pair: tuple[Session, World], say: Say) -> None:
-    """The leader sees to this, also if the run is killed: see agent/duties.py."""
+    """The leader sees to this, also if the run is killed: see agent/leader/duties.py."""
     say("drain", "prod.yml", "prod-web-1")
     before = pair[1].machines["prod-web-1"].id
 

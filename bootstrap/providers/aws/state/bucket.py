@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
-from bootstrap.agent.control import TIMERS
+from bootstrap.agent.store.control import TIMERS
 from bootstrap.clouds import or_none
 from bootstrap.clouds.reads import read_all
 from bootstrap.errors import BootstrapError

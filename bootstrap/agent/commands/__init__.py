@@ -1,0 +1,1 @@
+"""The commands that the command line runs on a node. `verbs` lists them."""

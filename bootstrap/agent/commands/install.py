@@ -1,0 +1,83 @@
+"""Replace the agent of this node by the one that runs this code, which the command line has sent.
+
+Only the agent's service is restarted. An interruption does no harm: the program is written before its units, and an
+older unit can start a newer agent.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Mapping
+from typing import Any, Optional
+
+from bootstrap.agent.context import Context, membership_lock
+from bootstrap.agent.errors import AgentError, log
+from bootstrap.agent.files import replace_file
+
+PROGRAM = "/usr/local/lib/bootstrap/agent.pyz"
+COMPLETE = "/usr/local/lib/bootstrap/installed"  # the boot script then keeps the agent: see agent.sh.j2
+_Files = dict[str, Optional[bytes]]
+
+
+def release(version: str) -> int:
+    """The number of the release in `3-5273ebd1e0c3`. It is 0 for the first release, whose versions had no number."""
+    number, _, build = version.partition("-")
+    return int(number) if build and number.isdigit() else 0
+
+
+def version_of(path: str) -> str:
+    """The version of the agent in that file; "" if there is none."""
+    import zipfile
+
+    try:
+        with zipfile.ZipFile(path) as archive:
+            found = re.search(r"^version, names = '([^']*)'", archive.read("__main__.py").decode(), re.MULTILINE)
+    except (OSError, KeyError, ValueError, zipfile.BadZipFile):
+        return ""
+    return found[1] if found else ""
+
+
+def install(context: Context, source: str, units: Mapping[str, str]) -> dict[str, Any]:
+    """Install the agent in the file `source`, and `units` by path. Returns {"agent": the version that is installed now}.
+
+    The agent of a newer release is kept. If the new one does not start, the previous one is restored.
+    """
+    program, version = context.paths.at(PROGRAM), version_of(source)
+    with membership_lock(context):
+        present = version_of(program)
+        if release(present) > release(version):
+            return {"agent": present}
+        wanted: _Files = {program: _read(source)}
+        wanted.update({context.paths.at(path): text.encode() for path, text in units.items()})
+        before = {path: _read(path) for path in wanted}
+        changed = [path for path in wanted if wanted[path] != before[path]]
+        try:
+            _write({path: wanted[path] for path in changed})
+            context.service.restart_agent(version, [path for path in changed if path != program])
+        except AgentError as error:
+            _write({path: before[path] for path in reversed(changed)})
+            with contextlib.suppress(AgentError):
+                context.service.restart_agent(present, [path for path in changed if path != program])
+            what = f"the new agent does not start, so the previous one was restored: {error.what}"
+            raise AgentError(what, where=error.where, fix=error.fix, code=error.code) from None
+        replace_file(context.paths.at(COMPLETE), "yes\n", 0o644)
+    log(f"installed agent {version} in place of {present or 'none'}")
+    return {"agent": version}
+
+
+def _read(path: str) -> bytes | None:
+    try:
+        with open(path, "rb") as file:
+            return file.read()
+    except FileNotFoundError:
+        return None
+
+
+def _write(files: _Files) -> None:
+    for path, content in files.items():
+        if content is None:
+            os.unlink(path)
+        else:
+            replace_file(path, content, 0o644)

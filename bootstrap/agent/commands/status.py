@@ -1,0 +1,162 @@
+"""Report what this node knows in one document, quickly even if parts of the cluster are down."""
+
+from __future__ import annotations
+
+import socket
+from typing import Any
+
+from bootstrap.agent import this_node
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.leader import duties, swarm_settings
+from bootstrap.agent.member.steps import DONE, JOIN, next_step
+from bootstrap.agent.metadata import Machine, list_machines
+from bootstrap.agent.stacks.conflicts import published_ports
+from bootstrap.agent.stacks.record import stack_of
+from bootstrap.agent.stacks.report import describe_stacks
+from bootstrap.agent.store import ABSENT, Control
+from bootstrap.agent.swarm import networks, nodes
+from bootstrap.agent.swarm.heartbeat import is_full, room
+from bootstrap.agent.swarm.nodes import Machines, identify, is_foreign
+from bootstrap.agent.swarm.watch import load_recent
+from bootstrap.agent.this_node import Local, observe
+
+# Seconds per call to the engine, which may not answer for half a minute during an election. After the first answer, a
+# late one only means that the engine is busy.
+_FIRST, _LATER = 2.0, 5.0
+
+
+def report(context: Context, version: str, local_only: bool = False) -> dict[str, Any]:
+    """The status document. With `local_only`, neither the store nor the other managers are asked."""
+    problems: list[dict[str, str]] = []
+    context.engine.deadline = _FIRST
+    seen = _try(problems, lambda: observe(context))
+    if any(one["code"] == "engine_slow" for one in problems) and context.service.fails_to_start():
+        problems = [_describe_problem(EngineError("the engine does not start", kind="down"))]
+    context.engine.deadline = _LATER
+    local = seen or Local("error")
+    control, generation = ({}, ABSENT) if local_only else _try(problems, context.store.read) or ({}, ABSENT)
+    me = _try(problems, context.metadata.identity)
+    if seen and me and control and not local_only:  # without the engine's state, the next step is not known
+        _explain(problems, control, local, me)
+    swarm, alive = None, None
+    if local.control_available and not local_only:
+        machines = list_machines(context.metadata) if me else None  # a service that just failed is not asked again
+        swarm, alive = _describe_swarm(context, problems, control, machines)
+    own = next((one for one in (swarm or {}).get("nodes", []) if one["id"] == local.node_id), None)
+    encrypts = any(one["encrypted"] for one in (swarm or {}).get("networks", []))
+    return {
+        "agent": version,
+        "instance": me.instance if me else this_node.recall(context).get("instance"),
+        "hostname": socket.gethostname(),
+        "role": context.role,
+        "state": local.state,
+        "node_id": local.node_id or None,
+        "leader": bool(own and own["leader"]),
+        "control_available": local.control_available,
+        "control": control or None,
+        "generation": generation,
+        "published_is_live": alive,
+        "swarm": swarm,
+        "ipsec": networks.has_ipsec(context.paths.run) if encrypts else None,
+        "disk": _measure_disk(context),
+        "health": _describe_health(context, problems, control, swarm) if control else {},
+        "problems": problems,
+    }
+
+
+def _describe_swarm(
+    context: Context, problems: list[dict[str, str]], control: Control, machines: Machines
+) -> tuple[Any, bool | None]:
+    """The swarm as the managers see it; (None, None) without a quorum."""
+    engine = context.engine
+    try:
+        found, swarm = identify(control, nodes.read(engine), machines), engine.swarm()
+        services = engine.request("GET", "/services", status="true") or []
+        overlays = networks.read(engine, context.config["cluster"])
+        document = {
+            "id": swarm["ID"],
+            "created_at": swarm.get("CreatedAt"),
+            "options": swarm_settings.options(swarm),
+            "fixed": swarm_settings.fixed(swarm),
+            "nodes": [_describe_node(one) for one in sorted(found, key=lambda one: one.hostname)],
+            "networks": overlays,
+            "stacks": describe_stacks(engine, services),
+            "services": _describe_services(services, [one for one in overlays if one["ours"]]),
+        }
+    except EngineError as error:
+        problems.append(_describe_problem(error))
+        return None, None
+    same = bool(control) and control.get("swarm_id") == swarm["ID"]
+    return document, duties.tokens_are_live(control, swarm) if same else None
+
+
+def _describe_services(services: list[Any], ours: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """[{"name", "stack", "ports", "networks"}] of the services that publish ports or use our networks."""
+    described = (
+        {
+            "name": one["Spec"]["Name"],
+            "stack": stack_of(one),
+            "ports": published_ports(one["Spec"].get("EndpointSpec")),
+            "networks": [network["name"] for network in ours if networks.is_used(network, one)],
+        }
+        for one in services
+    )
+    return [one for one in described if one["ports"] or one["networks"]]
+
+
+def _describe_health(context: Context, problems: list[dict[str, str]], control: Control, swarm: Any) -> dict[str, Any]:
+    """The last health report of each manager, by instance. `ailing` is why it is unhealthy, "", or None if unknown.
+
+    The age of a report can only be judged over time, so `ailing` comes from this node's reconciler.
+    """
+    reports = _try(problems, context.store.beats) or {}
+    seen, found = load_recent(context), {}
+    names = {one["instance"]: one["hostname"] for one in (swarm or {}).get("nodes", [])}
+    for instance in sorted(one["instance"] for one in control.get("managers", []) if one["instance"] in reports):
+        facts, ailing = reports[instance], seen["ailing"].get(instance, "") if seen else None
+        found[instance] = {**facts, "ailing": ailing}
+        free, total = int(facts.get("disk_free") or 0), int(facts.get("disk_total") or 0)
+        if is_full(free, total) and "silent" not in (ailing or ""):
+            problems.append(_describe_full_disk(names.get(instance, instance), free, total))
+    return found
+
+
+def _describe_full_disk(hostname: str, free: int, total: int) -> dict[str, str]:
+    what = f"the disk is full: {free >> 20} of {total >> 20} MiB are free"
+    fix = "free disk space, for example with `docker system prune` on that node; the node then recovers by itself"
+    return {"code": "disk_full", "what": what, "where": hostname, "fix": fix}
+
+
+def _describe_node(node: nodes.Node) -> dict[str, Any]:
+    left_out = ("created", "claim", "sure", "version", "agent")
+    kept = {key: value for key, value in node._asdict().items() if key not in left_out}
+    return {**kept, "described_as": node.claim if is_foreign(node) else None, "agents": nodes.agent_versions(node)}
+
+
+def _explain(problems: list[dict[str, str]], control: Control, local: Local, me: Machine) -> None:
+    step = next_step(control, local, me)
+    if step.action == JOIN:
+        step = step._replace(why="it has left the swarm, or never joined")
+    if step.action != DONE:
+        problems.append(
+            {"code": "not_joined", "what": f"{step.action}: {step.why}", "where": me.hostname, "fix": step.fix}
+        )
+
+
+def _try(problems: list[dict[str, str]], look: Any) -> Any:
+    try:
+        return look()
+    except AgentError as error:
+        problems.append(_describe_problem(error))
+        return None
+
+
+def _describe_problem(error: AgentError) -> dict[str, str]:
+    return {"code": error.code, "what": error.what, "where": error.where, "fix": error.fix}
+
+
+def _measure_disk(context: Context) -> dict[str, int]:
+    free, total = room(context)
+    return {"free_bytes": free, "total_bytes": total}

@@ -1,0 +1,111 @@
+"""Take a node out of service while its engine is upgraded, and return it to service: `drain` and `activate --upgrade`."""
+
+from __future__ import annotations
+
+from typing import Any, Callable
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.errors import RETRYABLE, AgentError, explain
+from bootstrap.agent.leader import duties
+from bootstrap.agent.stacks import tasks
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.nodes import APPLIED, HOLD, UPGRADE, Node, is_suspended
+from bootstrap.agent.swarm.watch import Watch
+from bootstrap.agent.this_node import observe
+
+_MOMENT = 60.0  # seconds to wait for a service whose tasks fail: it may lack them for another reason
+
+
+def suspend(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
+    """Drain a node, and wait until its engine may stop: it has no tasks, and all other managers are stable.
+
+    Before that, the services get the tasks back that an earlier drain has moved. Raises AgentError after `timeout`
+    seconds; the node then stays drained until `resume`.
+    """
+    end, watch = context.clock.now() + timeout, Watch(context, context.store.read()[0])
+    _wait(context, end, _missing_tasks(context))
+    nodes.change(context.engine, node_id, _drain)
+    _wait(context, end, lambda: _find_obstacle(context, watch, node_id))
+    nodes.barrier(context.engine, observe(context).node_id)
+    return {"drained": True}
+
+
+def _drain(spec: dict[str, Any]) -> None:
+    labels, now = dict(spec.get("Labels") or {}), spec["Availability"]
+    if not is_suspended(labels):  # the leader may not have labelled an operator's change yet
+        by_hand = HOLD in labels or labels.get(APPLIED, now) != now
+        labels[HOLD] = f"{UPGRADE}:{now}" if by_hand else UPGRADE
+    spec["Labels"], spec["Availability"] = labels, "drain"
+
+
+def resume(context: Context, node_id: str) -> dict[str, Any]:
+    """Return a node to service, with the availability that it had before `suspend`."""
+    control, _ = context.store.read()
+
+    def edit(spec: dict[str, Any]) -> None:
+        labels = spec["Labels"] = dict(spec.get("Labels") or {})
+        if not is_suspended(labels):
+            return
+        by_hand = labels.pop(HOLD).partition(":")[2]
+        if by_hand:
+            labels[HOLD] = "by-hand"
+        else:
+            labels.pop(APPLIED, None)  # so that the leader applies the pool's availability again
+        wish = duties.wanted_availability(control, labels.get(nodes.POOL, ""), labels.get(nodes.INSTANCE, ""))
+        spec["Availability"] = by_hand or wish
+
+    nodes.change(context.engine, node_id, edit)
+    return {"activated": True}
+
+
+def _wait(context: Context, end: float, reason: Callable[[], str]) -> None:
+    """Wait until there is no reason to wait any more. Without an answer, as during an election, continue to wait."""
+    while True:
+        try:
+            why = reason()
+        except RETRYABLE as error:
+            why = explain(error)
+        if not why:
+            return
+        if context.clock.now() >= end:
+            raise AgentError(why, fix="see `bootstrap status`, then run the same command again", code="not_ready")
+        context.clock.sleep(1)
+
+
+def _missing_tasks(context: Context) -> Callable[[], str]:
+    """Why the next node must not be drained yet: a service lacks tasks that may run on the previous one again."""
+    patience = context.clock.now() + _MOMENT
+
+    def reason() -> str:
+        late = [one for one in tasks.waiting(context.engine, _read_services(context.engine)) if not one["ended"]]
+        names = [one["name"] for one in late if not one["error"] or context.clock.now() < patience]
+        return f"these services lack tasks: {', '.join(names)}" if names else ""
+
+    return reason
+
+
+def _read_services(engine: Engine) -> list[dict[str, Any]]:
+    return list(engine.request("GET", "/services", status="true") or [])
+
+
+def _find_obstacle(context: Context, watch: Watch, node_id: str) -> str:
+    """Why the node's engine must not stop yet, or ""."""
+    found = watch.sample()
+    node = nodes.find(found, node_id)
+    if node is not None and node.member:
+        others = {one.id for one in found if one.member} - {node_id}
+        stable = watch.history.stable(context.clock.now())
+        late = sorted(_describe(one, watch) for one in found if one.id in others - stable)
+        if late:
+            return f"these managers are not stable: {', '.join(late)}"
+    if node is None or node.state == "down":  # swarm shows its last tasks as running for a day
+        return ""
+    tasks = nodes.running_tasks(context.engine, node_id)
+    return f"{tasks} tasks still run on it" if tasks else ""
+
+
+def _describe(node: Node, watch: Watch) -> str:
+    """The node's hostname, with its problem if it reports one."""
+    problem = watch.ailing.get(node.instance or "")
+    return f"{node.hostname} ({problem})" if problem else node.hostname

@@ -1,0 +1,334 @@
+"""The arguments of all verbs, and the functions of those that are not in `__main__`."""
+
+from __future__ import annotations
+
+import argparse
+import base64
+import contextlib
+import sys
+from types import SimpleNamespace
+from typing import Any, Callable
+
+from bootstrap.agent.context import Context, membership_lock, read_document
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import AgentError, log
+
+ROLES = ("worker", "manager")
+_Argument = tuple[str, dict[str, Any]]  # its name, and the options of `add_argument`
+
+
+def parse(argv: list[str]) -> SimpleNamespace:
+    """The verb and its arguments. If they are wrong, print the usage and exit."""
+    known: dict[str, tuple[str, tuple[_Argument, ...]]] = {}
+
+    def verb(name: str, text: str, *arguments: _Argument) -> None:
+        known[name] = (text, arguments)
+
+    _add_verbs(verb)
+    first = next((word for word in argv if word != "--json"), "")
+    parser = argparse.ArgumentParser(prog="agent", description="Manage this node of a Docker Swarm.")
+    parser.add_argument("--json", action="store_true", help="print one JSON document on stdout")
+    parser.add_argument("--root", default="/", help=argparse.SUPPRESS)
+    verbs = parser.add_subparsers(dest="verb", required=True, metavar="VERB")
+    for name in [first] if first in known else known:  # the parsers of all verbs take 10 ms
+        text, arguments = known[name]
+        sub = verbs.add_parser(name, help=text)
+        sub.add_argument("--json", action="store_true", default=argparse.SUPPRESS, help=argparse.SUPPRESS)
+        for argument, options in arguments:
+            sub.add_argument(argument, **options)
+    return parser.parse_args(argv, SimpleNamespace())
+
+
+def _add_verbs(verb: Callable[..., None]) -> None:
+    """Each verb with its help text and its arguments."""
+    flag = {"action": "store_true"}
+    seconds = ("--timeout", {"type": float, "default": 900.0, "help": "seconds"})
+    node, name = ("node", {"metavar": "NODE_ID"}), ("name", {"metavar": "NAME"})
+    verb("boot", "identify this machine and write daemon.json, before the engine starts")
+    verb("join", "join the swarm, or create it on the first manager")
+    verb("reconcile", "keep this node in the swarm; on the leader, also maintain the cluster", ("--once", flag))
+    old = ("--if-older-than", {"type": float, "default": 0.0, "metavar": "SECONDS", "help": "rotate only older tokens"})
+    role = ("--role", {"choices": (*ROLES, "all", "unlock"), "default": "all", "help": "unlock: the unlock key"})
+    due = ("--if-due", {**flag, "help": "rotate only on the leader, and only if the inventory's period is over"})
+    verb("rotate", "rotate the join tokens and publish them", role, old, due)
+    verb("unlock", "unlock the engine with the key in the JSON on stdin, or with a stored one")
+    verb("configure-swarm", "change autolock and the lifetime of certificates; JSON on stdin")
+    verb("rotate-ca", "print the state of the root CA's rotation; --begin starts one", ("--begin", flag))
+    choose = ("--choose", {**flag, "help": "only print which manager should make the backup"})
+    downtime = ("--downtime", {**flag, "help": "allow it if the swarm has no quorum meanwhile"})
+    give = ("--give", {**flag, "help": "print the backup instead of storing it"})
+    kept = ("--kept", {**flag, "help": "only record that the command line keeps a backup; JSON on stdin"})
+    verb("backup", "back up the swarm's state; the engine restarts", choose, downtime, give, kept, seconds)
+    verb("restore", "restore the swarm from a backup; JSON on stdin", ("step", {"choices": ("create", "inherit")}))
+    verb("leave", "leave the swarm and stay out of it until `join` or the next boot", ("--force", flag))
+    verb("status", "print what this node knows about itself and the swarm", ("--local", flag))
+    verb("drain", "move all tasks off a node", node, ("--hold", flag), ("--upgrade", flag), seconds)
+    verb("activate", "give a node the availability that the inventory sets for it", node, ("--upgrade", flag))
+    verb("remove", "drain, demote and remove a node", node, seconds)
+    verb("volumes", "print the services that have data on nodes", ("nodes", {"nargs": "+", "metavar": "NODE_ID"}))
+    _add_install_verbs(verb)
+    verb("configure", "change the engine's settings and restart it; JSON on stdin", seconds)
+    verb("network-create", "create an overlay network; JSON on stdin")
+    verb("network-remove", "remove an overlay network that bootstrap created", name)
+    verb("stack-deploy", "deploy a stack; JSON on stdin", name)
+    verb("stack-remove", "remove a stack that bootstrap deployed", name)
+    verb("found", "create the swarm; the answer contains the join tokens", seconds)
+    verb("invite", "print what a host needs to join in a role, with the join token", ("role", {"choices": ROLES}))
+    verb("admit", "join with an invitation; JSON on stdin")
+    verb("control", "print the control object; --swap replaces it; JSON on stdin", ("--swap", flag))
+    verb("recover", "a step of restoring a lost quorum; JSON on stdin", ("step", {"metavar": "STEP"}))
+    verb("give-back", "restore the host's own daemon.json")
+    verb("handed", "print a file that the command line left for this machine in the bucket", name)
+
+
+def _add_install_verbs(verb: Callable[..., None]) -> None:
+    """Install an agent on this node, and record on a manager what runs on which node."""
+    verb("record-machine", "label workers with their machines", ("pairs", {"nargs": "+", "metavar": "NODE INSTANCE"}))
+    verb(
+        "record-agent",
+        "label a node with the version of its agent",
+        ("recorded", {"metavar": "VERSION"}),
+        ("node", {"metavar": "NODE_ID"}),
+    )
+    verb("install", "install this agent and its units in place of an older one; JSON on stdin")
+
+
+def _rotate(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.leader.tokens import Wish, rotate
+
+    roles = ROLES if given.role == "all" else (given.role,)
+    try:
+        return rotate(context, Wish(roles, given.if_older_than, given.if_due))
+    finally:
+        if given.if_due:  # the timer's run, which also makes the scheduled backups, even if no token can be stored
+            from bootstrap.agent.recovery.backup import run_scheduled
+
+            run_scheduled(context)
+
+
+def _backup(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.recovery import backup
+
+    if given.choose:
+        node, tasks, downtime = backup.choose(context)
+        return {"node": node.id, "hostname": node.hostname, "tasks": tasks, "downtime": downtime}
+    if given.kept:
+        document = read_document(given.input)
+        return {"last_backup": backup.publish(context, document, int(document["size"]))["last_backup"]}
+    if not given.give:
+        return backup.back_up(context, downtime=given.downtime, timeout=given.timeout)
+    described, content = backup.make(context, downtime=given.downtime, timeout=given.timeout)
+    return {**described, "content": base64.b64encode(content).decode()}
+
+
+def _restore(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.recovery import restore
+
+    document = read_document(given.input)
+    if given.step == "inherit":
+        return restore.inherit(context, document)
+    return restore.restore(context, base64.b64decode(document["backup"]), str(document.get("key") or ""))
+
+
+def _unlock(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.member import unlock
+    from bootstrap.agent.this_node import observe
+
+    key = str(read_document(given.input).get("key") or "")
+    with membership_lock(context):  # the join service may be trying the stored keys
+        if observe(context).state != "locked":
+            return {"unlocked": False}
+        unlock.unlock(context, context.store.read()[0], key)
+    return {"unlocked": True}
+
+
+def _configure_swarm(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.leader import swarm_settings
+
+    return swarm_settings.configure(context, read_document(given.input))
+
+
+def _rotate_ca(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.leader import swarm_settings
+
+    return swarm_settings.rotate_ca(context, begin=given.begin)
+
+
+def _leave(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.leader import removal
+    from bootstrap.agent.member import hooks
+    from bootstrap.agent.this_node import observe, recall, set_left
+
+    with membership_lock(context):
+        if not context.metadata.rejoins and not {"uid", "epoch"} & recall(context).keys():
+            return {"left": False}  # a host on ssh that never was in the cluster's swarm, but can be in another one
+        if not given.force and observe(context).control_available:  # without a quorum, the engine answers late
+            fix = "demote it with `remove` on another manager, or use --force, which loses its raft seat"
+            raise AgentError("this node is a manager", fix=fix, code="is_manager")
+        set_left(context, True)
+        hooks.run_hooks(context, hooks.PRE_DRAIN, context.metadata.identity())
+        removal.demote_self(context)
+        _leave_swarm(context)
+    return {"left": True}
+
+
+def _leave_swarm(context: Context) -> None:
+    """Leave the swarm. If the engine cannot stop its manager, restart it and try again.
+
+    After a lost quorum, Docker 26.1 can refuse each request to leave until it is restarted.
+    """
+    try:
+        context.engine.leave()
+    except EngineError as error:
+        if error.kind != "no_quorum":
+            raise
+        log(f"the engine is restarted, because it cannot leave the swarm: {error.what}")
+        context.service.restart()
+        context.engine.leave()
+
+
+def _status(context: Context, given: SimpleNamespace) -> Any:
+    from .status import report
+
+    return report(context, given.version, given.local)
+
+
+def _drain(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.leader import removal
+
+    from . import upgrade
+
+    if given.upgrade:
+        return upgrade.suspend(context, given.node, given.timeout)
+    removal.drain(context, given.node, given.timeout, given.hold)
+    return {"drained": True}
+
+
+def _activate(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.leader import duties
+    from bootstrap.agent.swarm import nodes
+
+    from . import upgrade
+
+    if given.upgrade:
+        return upgrade.resume(context, given.node)
+    control, _ = context.store.read()
+    node = nodes.parse(context.engine.request("GET", f"/nodes/{given.node}"))
+    wish = duties.wanted_availability(control, node.labels.get(nodes.POOL, ""), node.labels.get(nodes.INSTANCE, ""))
+    nodes.set_availability(context.engine, given.node, wish, hold=False)
+    return {"activated": True}
+
+
+def _record_machine(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.swarm import nodes
+
+    if len(given.pairs) % 2:
+        raise AgentError("the last node has no machine", where=given.pairs[-1], code="usage")
+    for node, instance in zip(given.pairs[::2], given.pairs[1::2]):
+        nodes.record_machine(context.engine, node, instance)
+    return {"recorded": True}
+
+
+def _record_agent(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.stacks.record import add_missing_replicas
+    from bootstrap.agent.swarm import nodes
+
+    nodes.ask_leader(context.clock, lambda: nodes.record_agent(context.engine, given.node, given.recorded))
+    with contextlib.suppress(EngineError):  # the update of another node's agent does the same at this moment
+        add_missing_replicas(context.engine)
+    return {"recorded": True}
+
+
+def _install(context: Context, given: SimpleNamespace) -> Any:
+    from .install import install
+
+    return install(context, sys.argv[0], read_document(given.input)["units"])
+
+
+def _remove(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.leader import removal
+
+    return removal.remove(context, given.node, given.timeout)
+
+
+def _configure(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.member.configure import configure
+
+    return configure(context, read_document(given.input), given.timeout)
+
+
+def _network(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.swarm import networks
+
+    cluster = context.config["cluster"]
+    if given.verb == "network-create":
+        return networks.create(context.engine, cluster, read_document(given.input))
+    return networks.remove(context.engine, cluster, given.name)
+
+
+def _stack(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.stacks.deploy import deploy, remove
+
+    if given.verb == "stack-deploy":
+        return deploy(context, given.name, read_document(given.input))
+    return remove(context, given.name)
+
+
+def _volumes(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.stacks.volumes import find_volumes
+
+    return {"volumes": find_volumes(context.engine, given.nodes)}
+
+
+def _found(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.member.admit import create_swarm
+
+    return create_swarm(context, given.timeout)
+
+
+def _invite(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.member.admit import invitation
+
+    return invitation(context, given.role)
+
+
+def _control(context: Context, given: SimpleNamespace) -> Any:
+    if given.swap:
+        wanted = read_document(given.input)
+        with membership_lock(context):
+            return {"generation": context.store.swap(wanted["control"], wanted["generation"])}
+    control, generation = context.store.read()
+    return {"control": control, "generation": generation}
+
+
+def _recover(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.recovery import recover
+
+    if given.step not in recover.STEPS:
+        raise AgentError(f"there is no step {given.step}", where="recover", code="usage")
+    return recover.STEPS[given.step](context, read_document(given.input))
+
+
+def _give_back(context: Context, _: SimpleNamespace) -> Any:
+    from bootstrap.agent.member import daemon
+
+    daemon.give_back(context)
+    return {"given": True}
+
+
+def _handed(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.context import import_cloud
+
+    store = context.config["store"]
+    sys.stdout.buffer.write(import_cloud(store["kind"], "doors").read_handed(store, given.name, context.clock.sleep))
+    return {}
+
+
+VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
+    "rotate": _rotate, "unlock": _unlock, "configure-swarm": _configure_swarm, "rotate-ca": _rotate_ca, "backup": _backup,
+    "restore": _restore, "leave": _leave, "status": _status, "drain": _drain, "activate": _activate, "remove": _remove,
+    "record-machine": _record_machine, "record-agent": _record_agent, "install": _install, "configure": _configure,
+    "network-create": _network, "network-remove": _network, "stack-deploy": _stack, "stack-remove": _stack,
+    "found": _found, "invite": _invite, "control": _control, "recover": _recover, "give-back": _give_back,
+    "handed": _handed, "volumes": _volumes,
+}  # fmt: skip

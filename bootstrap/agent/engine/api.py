@@ -1,0 +1,187 @@
+"""A client for Docker's Engine API on the unix socket, with a deadline for every call and typed errors."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+import socket
+from typing import Any
+
+from bootstrap.agent.errors import AgentError
+
+from . import unix_http
+
+SOCKET = "/var/run/docker.sock"
+NEWEST = "1.52"  # newest version of the API that this client was tested with
+DEADLINE = 25.0  # seconds; swarm's slowest answer takes 20
+REMOVAL = 5.0  # additional seconds per container: before `leave` answers, the engine removes them one by one
+
+# Parts of the engine's messages, and our names for them. The first match counts.
+KINDS = (
+    ("A valid join token is necessary", "stale_token"),
+    ("remote CA does not match fingerprint", "wrong_ca"),
+    ("invalid join token", "bad_token"),
+    ("reachable external CA corresponding to the current CA certificate", "no_ca_key"),
+    ("Timeout was reached before node", "pending"),
+    ("already part of a swarm", "in_swarm"),
+    ("could not connect to prospective new cluster member", "dial_back"),
+    ("result in a loss of quorum", "quorum_guard"),
+    ("must be demoted to worker before removal", "demote_first"),
+    ("is not down and can't be removed", "not_down"),
+    ("update out of sequence", "out_of_sequence"),
+    ("no space left on device", "disk"),
+    ("Swarm is encrypted and needs to be unlocked", "locked"),
+    ("not valid after", "expired"),  # the node's own certificate, when the engine starts
+    ("certificates have expired", "expired"),
+    ("certificate has expired or is not yet valid", "clock"),
+    ("does not have a leader", "no_quorum"),
+    ("DeadlineExceeded", "no_quorum"),
+    ("context deadline exceeded", "no_quorum"),
+    ("not part of a swarm", "not_in_swarm"),
+    ("not a swarm manager", "not_manager"),
+    ("connection refused", "unreachable"),
+    ("no route to host", "unreachable"),
+    ("Unavailable", "unreachable"),
+)
+_FIXES = {
+    "dial_back": "let the managers reach TCP 2377 of this machine, and check its advertised address",
+    "wrong_ca": "check that the store belongs to this cluster: its `ca_digest` is not that of the managers' CA",
+    "bad_token": "the join token in the store is damaged: run `bootstrap rotate-tokens FILE`",
+    "disk": "free disk space",
+    "clock": "correct the clock of this machine, and of the managers: start chrony or systemd-timesyncd",
+    "no_quorum": "start the managers that are down: more than half of them must run",
+}
+
+# Timeouts of a connection or an answer. Before Python 3.10, socket.timeout is not a TimeoutError.
+_LATE = (TimeoutError, socket.timeout)
+
+
+class EngineError(AgentError):
+    """The engine refused, failed or did not answer. `kind` names the reason; `status` is the HTTP status or 0.
+
+    A timeout has the kind "down" too, because the agent reacts in the same way. Only `code` differs, for people.
+    """
+
+    def __init__(self, message: str, *, status: int = 0, kind: str = "", where: str = "docker", code: str = "") -> None:
+        self.kind = kind or classify(message, status)
+        self.status = status
+        super().__init__(message, where=where, fix=_FIXES.get(self.kind, ""), code=code or f"engine_{self.kind}")
+
+
+def classify(message: str, status: int = 0) -> str:
+    """The kind of an error message of the engine."""
+    found = next((kind for text, kind in KINDS if text in message), "")
+    return found or ("not_found" if status == 404 else "unknown")
+
+
+class Engine:
+    """A connection to the engine. Every method raises EngineError; requests and answers are the API's own JSON."""
+
+    def __init__(self, path: str = SOCKET, deadline: float = DEADLINE) -> None:
+        self._path = path
+        self.deadline = deadline
+        self._version = ""
+
+    def request(self, method: str, path: str, body: Any = None, *, login: str = "", **query: Any) -> Any:
+        """Send a request. Returns the answer's JSON, or None if it is empty. `query` values of None are left out.
+
+        `login`: see `registries.auth_header`.
+        """
+        if not self._version:
+            self._version = _negotiated(self._send("GET", "/_ping", None)[1])
+        text = "&".join(f"{key}={_quoted(value)}" for key, value in query.items() if value is not None)
+        raw, _ = self._send(method, f"/v{self._version}{path}" + (f"?{text}" if text else ""), body, login)
+        try:
+            return json.loads(raw) if raw.strip() else None
+        except ValueError:
+            raise EngineError("the engine's answer is not valid JSON", kind="down") from None
+
+    def _send(self, method: str, url: str, body: Any, login: str = "") -> tuple[bytes, str]:
+        content = None if body is None else json.dumps(body)
+        try:
+            answer = unix_http.send(self._path, method, url, content, self.deadline, login=login)
+        except OSError as error:
+            self._version = ""  # the engine may be upgraded before the next request
+            raise _unanswered(error, self.deadline) from None
+        if answer.status >= 400:
+            raise EngineError(_message(answer.body), status=answer.status)
+        return answer.body, answer.headers.get("api-version", "")
+
+    def info(self) -> dict[str, Any]:
+        """GET /info."""
+        return _dict(self.request("GET", "/info"))
+
+    def swarm(self) -> dict[str, Any]:
+        """GET /swarm, with the join tokens. Works only on managers, and only with a quorum."""
+        return _dict(self.request("GET", "/swarm"))
+
+    def leave(self) -> None:
+        """Leave the swarm, if this node is in one.
+
+        The engine first stops its tasks and removes their containers, so the deadline depends on their number.
+        """
+        usual, containers = self.deadline, self.labelled("containers/json", "com.docker.swarm.node.id")
+        self.deadline = usual + REMOVAL * len(containers)
+        try:
+            self.request("POST", "/swarm/leave", force="1")
+        except EngineError as error:
+            if error.kind != "not_in_swarm":
+                raise
+        finally:
+            self.deadline = usual
+
+    def nodes(self) -> list[dict[str, Any]]:
+        """GET /nodes."""
+        return list(self.request("GET", "/nodes") or [])
+
+    def labelled(self, kind: str, label: str, **query: Any) -> list[dict[str, Any]]:
+        """Objects with a label (`key` or `key=value`). `kind` is their path, such as services or containers/json."""
+        return list(self.request("GET", f"/{kind}", filters=json.dumps({"label": [label]}), **query) or [])
+
+    def tasks(self, node_id: str) -> list[dict[str, Any]]:
+        """All tasks of a node, including finished ones."""
+        return list(self.request("GET", "/tasks", filters=json.dumps({"node": [node_id]})) or [])
+
+    def delete(self, kind: str, name: str, **query: Any) -> None:
+        """Delete an object, if it exists."""
+        try:
+            self.request("DELETE", f"/{kind}/{_quoted(name)}", **query)
+        except EngineError as error:
+            if error.status != 404:
+                raise
+
+
+def _quoted(value: object) -> str:
+    """A value for a URL. urllib.parse would take 5 ms of each start of the agent."""
+    return re.sub(rb"[^\w.~-]", lambda found: b"%%%02X" % found[0][0], str(value).encode()).decode()
+
+
+def encode(data: str) -> str:
+    """Encode text for the data of a config."""
+    return base64.b64encode(data.encode()).decode()
+
+
+def _unanswered(error: Exception, deadline: float) -> EngineError:
+    if isinstance(error, _LATE):
+        return EngineError(f"no answer from the engine within {deadline:g} s", kind="down", code="engine_slow")
+    reason = getattr(error, "strerror", None) or type(error).__name__
+    return EngineError(f"no answer from the engine: {reason}", kind="down")
+
+
+def _negotiated(theirs: str) -> str:
+    """The newest version that both support. A newer engine also answers in the format of older versions."""
+    return min(theirs or "1.41", NEWEST, key=lambda version: [int(part) for part in version.split(".")])
+
+
+def _message(raw: bytes) -> str:
+    text = raw.decode("utf-8", "replace").strip()
+    try:
+        found: str | None = json.loads(text).get("message")
+    except (ValueError, AttributeError):
+        found = None
+    return found or text or "no message"
+
+
+def _dict(value: Any) -> dict[str, Any]:
+    return value if isinstance(value, dict) else {}

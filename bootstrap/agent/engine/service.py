@@ -1,0 +1,200 @@
+"""Control the engine's systemd unit."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Callable, Protocol
+
+from bootstrap.agent.ask import takes_commands
+from bootstrap.agent.errors import RETRYABLE, AgentError
+from bootstrap.agent.files import read_file
+
+from . import dockerd, unix_http
+from .api import SOCKET
+
+if TYPE_CHECKING:
+    import subprocess
+
+UNIT, AGENT = dockerd.UNIT, "bootstrap-agent.service"
+_PID = "/run/docker.pid"
+_PING = 2.0  # seconds in which a running engine answers
+_FAILURES = 2
+_TRIES = 60  # seconds in which an agent that has started takes commands
+_DEADLINE = 180.0  # seconds: an engine with many containers needs time to stop
+_REMOVED = ("desc = node not found", "was removed from swarm")  # answers of the leader and of other managers
+_SEARCH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+class Service(Protocol):
+    """The engine as a service. Methods raise AgentError."""
+
+    def state(self) -> str:
+        """systemd's state: active, activating, deactivating, inactive (an operator stopped it) or failed."""
+        ...
+
+    def restart(self) -> None:
+        """Restart the engine and wait until it is ready. This also resets its count of failures."""
+        ...
+
+    def stop(self) -> None:
+        """Stop the engine and its socket, which would start it again."""
+        ...
+
+    def reload(self) -> None:
+        """Reload the settings that need no restart."""
+        ...
+
+    def begin_upkeep(self, *, manager: bool) -> None:
+        """Let the resident agent maintain this node, which has just joined."""
+        ...
+
+    def restart_agent(self, version: str, units: Sequence[str]) -> None:
+        """Restart the resident agent and wait until it takes commands. `units` are the paths of its changed units."""
+        ...
+
+    def check(self, text: str) -> str:
+        """Why the engine refuses this daemon.json with the flags of its unit, or ""."""
+        ...
+
+    def program(self) -> str:
+        """Identifies the installed dockerd and changes with each upgrade; "" if there is none."""
+        ...
+
+    def failure(self) -> str:
+        """Why the engine failed to start several times in a row, or ""."""
+        ...
+
+    def fails_to_start(self) -> bool:
+        """Whether the engine fails at each start. Its socket then still accepts requests, which time out."""
+        ...
+
+    def is_refused(self, node_id: str) -> bool:
+        """Whether managers answer the engine that this node was removed from the swarm."""
+        ...
+
+    def reaches(self, address: str, port: int) -> bool:
+        """Whether another machine accepts connections on this port."""
+        ...
+
+
+class SystemdService:
+    """docker.service of this machine. `wake` wakes the resident agent, if this is its process."""
+
+    def __init__(self, wake: Callable[[], None] | None = None) -> None:
+        self._wake = wake
+
+    def state(self) -> str:
+        """See Service."""
+        return _run("systemctl", "show", "--property=ActiveState", "--value", UNIT).stdout.strip()
+
+    def restart(self) -> None:
+        """See Service."""
+        _run("systemctl", "daemon-reload")  # the unit may have changed
+        _run("systemctl", "reset-failed", *dockerd.FAIL_TOGETHER)
+        done = _run("systemctl", "restart", UNIT)
+        if done.returncode:
+            raise AgentError(
+                "the engine does not start", where=UNIT, fix="see `journalctl -u docker`", code="engine_down"
+            )
+
+    def stop(self) -> None:
+        """See Service."""
+        _run("systemctl", "stop", "docker.socket")  # fails if the engine's package has none
+        done = _run("systemctl", "stop", UNIT)
+        if done.returncode:
+            raise AgentError("the engine does not stop", where=UNIT, fix="see `journalctl -u docker`", code="engine_up")
+
+    def reload(self) -> None:
+        """See Service. The signal is what `systemctl reload` sends; it needs no other processes."""
+        pid = read_file(_PID)
+        if read_file(f"/proc/{pid}/comm") == "dockerd\n" and _has_started():
+            os.kill(int(pid), signal.SIGHUP)
+        else:
+            _run("systemctl", "reload", UNIT)
+
+    def begin_upkeep(self, *, manager: bool) -> None:
+        """See Service. Another process restarts it, because it may run an older agent, and starts a manager's timer."""
+        if self._wake is not None:
+            self._wake()
+        else:
+            timer = ("bootstrap-rotate.timer",) if manager else ()
+            _run("systemctl", "restart", "--no-block", AGENT, *timer)
+
+    def restart_agent(self, version: str, units: Sequence[str]) -> None:
+        """See Service."""
+        names = [os.path.basename(path) for path in units if not path.endswith(".conf")]  # without settings of units
+        if names:
+            _run("systemctl", "enable", "--quiet", "--no-reload", *names)  # has an effect on new ones
+        if units:
+            _run("systemctl", "daemon-reload")
+        # Without the last option, this would wait as long as an engine fails at each start.
+        timers = [name for name in names if name.endswith(".timer")]
+        done = _run("systemctl", "restart", AGENT, *timers, "--job-mode=ignore-dependencies")
+        for _ in range(_TRIES if done.returncode == 0 else 0):
+            if takes_commands(version):
+                return
+            time.sleep(1)
+        fix = f"see `journalctl -u {AGENT}`"
+        raise AgentError("the agent does not start", where=AGENT, fix=fix, code="agent_failed")
+
+    def check(self, text: str) -> str:
+        """See Service."""
+        return dockerd.refusal_of(text)
+
+    def program(self) -> str:
+        """See Service."""
+        return dockerd.program()
+
+    def failure(self) -> str:
+        """See Service. An engine that crashes while it runs has another exit status."""
+        unit = dockerd.show("Result", "ExecMainStatus", "NRestarts")
+        failed = (unit.get("Result"), unit.get("ExecMainStatus")) == ("exit-code", "1")
+        if not failed or int(unit.get("NRestarts") or 0) < _FAILURES:
+            return ""
+        return dockerd.last_start_error() or "it does not start with this configuration"
+
+    def fails_to_start(self) -> bool:
+        """See Service."""
+        unit = dockerd.show("ActiveState", "NRestarts")
+        return unit.get("ActiveState") != "active" and int(unit.get("NRestarts") or 0) >= _FAILURES
+
+    def is_refused(self, node_id: str) -> bool:
+        """See Service. The engine asks a manager every few seconds, and only its log has the answers.
+
+        Containers can log to the journal too, but not in this way.
+        """
+        argv = ("journalctl", f"--unit={UNIT}", "--since=-30s", "--output=cat", "--no-pager", "_TRANSPORT=stdout")
+        lines = [line for line in _run(*argv).stdout.splitlines() if node_id in line]
+        return any(answer in line for line in lines for answer in _REMOVED)
+
+    def reaches(self, address: str, port: int) -> bool:
+        """See Service."""
+        import socket  # rarely needed
+
+        with contextlib.suppress(OSError), socket.create_connection((address, port), _PING):
+            return True
+        return False
+
+
+def _has_started() -> bool:
+    """Whether the engine answers. One that is still starting has a PID file, but the signal would end it."""
+    try:
+        return unix_http.send(SOCKET, "GET", "/_ping", None, _PING).status == 200
+    except RETRYABLE:
+        return False
+
+
+def _run(*argv: str) -> subprocess.CompletedProcess[str]:
+    import subprocess
+
+    try:
+        return subprocess.run(
+            argv, env={**os.environ, "PATH": _SEARCH, "LC_ALL": "C"}, stdin=subprocess.DEVNULL, capture_output=True,
+            text=True, timeout=_DEADLINE, check=False,
+        )  # fmt: skip
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise AgentError(f"{argv[0]}: {type(error).__name__}", where=UNIT, code="engine_down") from None

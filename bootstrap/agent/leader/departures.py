@@ -1,0 +1,147 @@
+"""Machines that the cloud is about to terminate: the leader removes their nodes first, and each prepares itself."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Callable
+
+from bootstrap.agent.context import Context, membership_lock
+from bootstrap.agent.errors import Refused, log
+from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.member import hooks
+from bootstrap.agent.metadata import SPOT, Machine
+from bootstrap.agent.store import Control
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.nodes import Machines, Node
+from bootstrap.agent.swarm.watch import Watch
+
+from .removal import demote_and_remove
+
+if TYPE_CHECKING:
+    import threading
+
+_DRAIN = 900.0  # seconds for the tasks of a pool that sets no `timeouts.drain`
+_LONGEST = 3600.0  # seconds for which the group is asked to wait; then it terminates the machine in any case
+_AGAIN = 60.0  # seconds between two such requests
+ROUND = 10.0  # seconds after which a round handles no further machine
+_SPOT = 60.0  # seconds for the hooks of a spot worker, which has two minutes in all
+
+
+class Departures:
+    """The machines that groups will terminate once the leader allows it. Each round does the next step for each."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._since: dict[str, float] = {}
+        self._requested: dict[str, float] = {}
+        self._handled: dict[str, float] = {}
+
+    def current(self, machines: Machines) -> list[Machine]:
+        """These machines now. If the provider does not answer, the list is empty."""
+        if machines is None:  # the times of the machines known so far are kept
+            return []
+        now, departing = self._context.clock.now(), [one for one in machines.values() if one.taken_by]
+        self._since = {one.instance: self._since.get(one.instance, now) for one in departing}
+        self._requested = {key: when for key, when in self._requested.items() if key in self._since}
+        self._handled = {key: when for key, when in self._handled.items() if key in self._since}
+        return departing
+
+    def actions(
+        self, control: Control, found: list[Node], mine: str, watch: Watch | None, machines: Machines
+    ) -> Iterator[Callable[[], object]]:
+        """The actions of this round. `watch` is None while the leader is new: then nothing in the swarm is changed."""
+        departing, end = self.current(machines), self._context.clock.now() + ROUND
+        for machine in sorted(departing, key=lambda one: self._handled.get(one.instance, 0.0)):
+            if self._context.clock.now() >= end:  # hundreds may leave at once, and the other duties must not wait
+                break
+            self._handled[machine.instance] = self._context.clock.now()
+            own = [] if machine.state == "terminated" else _nodes_of(machine, found)
+            if own:
+                yield partial(self._keep, control, machine)
+            if watch:
+                yield partial(self._empty, control, own, mine, machine, end) if own else partial(self._release, machine)
+        if watch:
+            yield partial(self._demote, control, found, mine, watch, departing)
+
+    def _keep(self, control: Control, machine: Machine) -> None:
+        """Ask the group to wait, so that a timeout does not cost the quorum."""
+        now, key = self._context.clock.now(), machine.instance
+        longest = max(_LONGEST, _time_to_drain(control, machine))
+        if now - self._since[key] < longest and now - self._requested.get(key, -_AGAIN) >= _AGAIN:
+            self._context.metadata.keep(machine)
+            self._requested[key] = now
+
+    def _release(self, machine: Machine) -> None:
+        log(f"{machine.taken_by} may terminate {machine.hostname}: it has no node any more")
+        self._context.metadata.release(machine)
+
+    def _empty(self, control: Control, own: list[Node], mine: str, machine: Machine, end: float) -> None:
+        """Drain the machine's nodes, and remove those that are empty and not managers."""
+        for node in own:
+            if node.state != "down" and node.availability != "drain":
+                log(f"drain {node.hostname}: {machine.taken_by} is about to terminate it")
+                nodes.set_availability(self._context.engine, node.id, "drain")
+            elif not node.member and self._context.clock.now() < end and self._is_empty(control, node, machine):
+                demote_and_remove(self._context, node, mine, lambda: None, force=True)
+
+    def _demote(self, control: Control, found: list[Node], mine: str, watch: Watch, departing: list[Machine]) -> None:
+        """Remove one empty manager, this one last. Raises Refused if the quorum would not survive it."""
+        every = [(node, machine) for machine in departing for node in _nodes_of(machine, found) if node.member]
+        why = ""
+        for node, machine in sorted(every, key=lambda one: one[0].id == mine):
+            if self._is_empty(control, node, machine):
+                gate = partial(watch.refusal, control, node.id, frozenset[str](), doomed=True)
+                against = gate()
+                if against is None:
+                    demote_and_remove(self._context, node, mine, gate, force=True)
+                    return
+                why = f"{machine.taken_by} is about to terminate {node.hostname}, which must stay for now: {against}"
+        if why:
+            raise Refused(why)
+
+    def _is_empty(self, control: Control, node: Node, machine: Machine) -> bool:
+        """Whether the node is down, or drained and without tasks, or drained for as long as its pool allows."""
+        late = self._context.clock.now() - self._since[machine.instance] >= _time_to_drain(control, machine)
+        drained = node.availability == "drain" and (late or not nodes.running_tasks(self._context.engine, node.id))
+        return drained or node.state == "down"
+
+
+def _time_to_drain(control: Control, machine: Machine) -> float:
+    """Seconds that the tasks of the machine's pool have to end."""
+    return float(control["pools"].get(machine.pool, {}).get("drain", _DRAIN))
+
+
+def _nodes_of(machine: Machine, found: list[Node]) -> list[Node]:
+    """All nodes of the machine. A node that was not identified is matched by its address."""
+    return [
+        node for node in found
+        if node.instance == machine.instance or (node.instance is None and node.address == machine.address)
+    ]  # fmt: skip
+
+
+class OwnDeparture:
+    """Prepares this machine for its termination: runs the pre-drain hooks; a spot worker also leaves the swarm."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._scripts: threading.Thread | None = None
+
+    def prepare(self, me: Machine) -> None:
+        """Prepare this machine for its termination. Raises the engine's errors; the next tick tries again."""
+        self._begin(me)
+        if me.taken_by == SPOT and me.role == "worker":  # its tasks move at once; there is no time for a drain
+            if self._scripts:
+                self._scripts.join(_SPOT)
+            log("this spot instance will be terminated: it leaves the swarm")
+            with membership_lock(self._context):
+                self._context.engine.leave()
+
+    def _begin(self, me: Machine) -> None:
+        """Run the hooks once per boot."""
+        note = os.path.join(self._context.paths.run, "farewell")
+        if read_file(note):
+            return
+        replace_file(note, me.taken_by, lasting=False)
+        self._scripts = hooks.start_hooks(self._context, hooks.PRE_DRAIN, me)

@@ -1,0 +1,272 @@
+"""Decide what the leader has to do, from the state of the swarm, the store and the provider. Pure functions.
+
+All nodes were identified before: see `nodes.identify`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from bootstrap.agent.metadata import GONE, Machine
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm.nodes import (
+    APPLIED,
+    HOLD,
+    INSTANCE,
+    POOL,
+    POOL_KEYS,
+    ZONE,
+    Machines,
+    Node,
+    holders,
+    is_suspended,
+    machine_of,
+    proven_gone,
+)
+from bootstrap.agent.swarm.watch import History
+from bootstrap.agent.this_node import fingerprint, root_digest
+
+_TOO_MANY = 0.4  # of all machines: if swarm and provider disagree about more, one of them has wrong information
+
+
+class LabelChange(NamedTuple):
+    """The labels and the availability that a node should have."""
+
+    node: Node
+    labels: dict[str, str]
+    availability: str
+
+
+def managers(nodes: list[Node]) -> list[dict[str, str]]:
+    """The managers as the control object lists them."""
+    found = [{"instance": one.instance or "", "node_id": one.id, "address": one.address} for one in nodes if one.member]
+    return sorted(found, key=lambda one: one["node_id"])
+
+
+def published_facts(control: Control, nodes: list[Node], swarm: dict[str, Any]) -> dict[str, Any]:
+    """What is published besides managers and secrets. `established` never becomes false again."""
+    established = control["established"] or sum(node.state == "ready" for node in nodes) > 1
+    held = {"held": awaited_successors(control, [node.labels for node in nodes])} if control.get("held") else {}
+    return {"ca_digest": root_digest(swarm) or control["ca_digest"], "established": established, **held}
+
+
+def is_published(control: Control, nodes: list[Node], swarm: dict[str, Any], live: Mapping[str, Any]) -> bool:
+    """True if the control object is up to date; `live` is the result of `enter.live_secrets`."""
+    published = {key: (control["secrets"].get(key) or {}).get("fp") for key in live}
+    return (
+        published == {key: secret.fp for key, secret in live.items()}
+        and rules.refresh(control, managers(nodes), published_facts(control, nodes, swarm)) == control
+    )
+
+
+def tokens_are_live(control: Control, swarm: dict[str, Any]) -> bool:
+    """True if both published join tokens are valid in the swarm."""
+    live = {role: fingerprint(swarm["JoinTokens"][role.title()]) for role in ("worker", "manager")}
+    return all((control["secrets"].get(role) or {}).get("fp") == fp for role, fp in live.items())
+
+
+def stale_seats(control: Control, nodes: list[Node], machines: Machines) -> dict[str, Any]:
+    """Seats to free: their node is gone or belongs to another machine, or their machine is gone before it joined.
+
+    Instance -> node ID or None.
+    """
+    present, held = {node.id for node in nodes}, holders(control, machines or {})
+    stale = {}
+    for instance, seat in control["seats"].items():
+        gone = machines is not None and (instance not in machines or machines[instance].state == "terminated")
+        others = machines is not None and held.get(seat["node_id"], instance) != instance
+        if others or (gone if seat["node_id"] is None else seat["node_id"] not in present):
+            stale[instance] = seat["node_id"]
+    return stale
+
+
+def started_machines(control: Control, nodes: list[Node], machines: Machines) -> list[str]:
+    """The instances that wait for permission to join and are not for the reserve of their group."""
+    if machines is None:
+        return list(control.get("started", ()))
+    joined = {node.instance for node in nodes if node.state != "down"}  # else it may have to join again
+    return sorted(key for key, one in machines.items() if one.waits and one.state not in GONE and key not in joined)
+
+
+def label_changes(control: Control, nodes: list[Node], machines: Machines) -> list[LabelChange]:
+    """Nodes whose labels or availability have to change. A new node is only included when it is ready."""
+    found, awaited = [], awaited_successors(control, [node.labels for node in nodes])
+    # A worker leaves before its successor joins. While it is there, new machines of its pool are additional ones.
+    workers = [node for node in nodes if node.role == "worker" and _state_of(node, machines) not in ("", *GONE)]
+    for worker in workers:
+        if POOL in worker.labels:
+            awaited.pop(worker.labels.get(INSTANCE, ""), None)
+    for node in nodes:
+        machine = machine_of(node, machines)
+        # Without a pool, only its ID is known, because the provider's list lacks it: see metadata.Absence.
+        if machine is None or not machine.pool or machine.state in GONE:
+            continue
+        if POOL not in node.labels and node.state != "ready":
+            continue
+        wish = wanted_availability(control, machine.pool, machine.instance)
+        availability, marks = _choose_availability(control, node, wish)
+        if POOL not in node.labels and (kept := _find_kept(nodes, machine, awaited)):
+            availability, marks = kept[0], {APPLIED: wish, HOLD: kept[1]}
+        wanted = {**_merge_labels(node, machine, _labels_of_pool(control, machine)), **marks}
+        if (wanted, availability) != (node.labels, node.availability):
+            found.append(LabelChange(node, wanted, availability))
+    return found
+
+
+def _find_kept(nodes: Iterable[Node], machine: Machine, awaited: dict[str, dict[str, str]]) -> tuple[str, str] | None:
+    """(availability, value of the label HOLD) that a new node keeps, because an operator has set it, or None.
+
+    The machine has joined again, or it is an awaited successor. An upgrade returns only the former node to service.
+    """
+    former = [one for one in nodes if POOL in one.labels and one.labels.get(INSTANCE) == machine.instance]
+    last = max(former, key=lambda one: one.created, default=None)
+    if last and HOLD in last.labels and not is_suspended(last.labels):
+        return last.availability, last.labels[HOLD]
+    rejoins = machine.instance in awaited  # its former node is removed
+    old = machine.instance if rejoins else predecessor(awaited, machine.hostname, machine.pool)
+    return (awaited.pop(old)["availability"], f"by-hand:{old}") if old else None
+
+
+def awaited_successors(control: Control, labels: Iterable[Mapping[str, str]]) -> dict[str, dict[str, str]]:
+    """The machines whose availability was set by an operator, and whose successor has not joined.
+
+    Instance -> {"place", "availability"}. `roll` adds those that it replaces. `place` is the successor's hostname, or its
+    pool if its group chooses the name. The leader adds those of `find_held`, without a place: only the same machine
+    succeeds them. `labels` are those of all nodes. The successor gets the availability, and its label HOLD names the
+    instance.
+    """
+    labels = list(labels)
+    made = {one.get(HOLD, "").partition(":")[2] for one in labels}
+    # The operator has changed their mind. On ssh, new nodes get the label INSTANCE before the leader labels them.
+    released = {one.get(INSTANCE) for one in labels if POOL in one and HOLD not in one}
+    return {old: held for old, held in (control.get("held") or {}).items() if old not in made | released}
+
+
+def find_held(node: Node) -> dict[str, dict[str, str]]:
+    """The node's machine, as in `awaited_successors`, if an operator has set its availability; else {}."""
+    instance = node.labels.get(INSTANCE)
+    if not instance or HOLD not in node.labels or is_suspended(node.labels):
+        return {}
+    return {instance: {"place": "", "availability": node.availability}}
+
+
+def predecessor(awaited: Mapping[str, Mapping[str, str]], hostname: str, pool: str) -> str | None:
+    """The machine that a new one replaces, if its successor is awaited."""
+    return next((old for old, held in awaited.items() if held["place"] in (hostname, pool)), None)
+
+
+def wanted_availability(control: Control, pool: str, instance: str) -> str:
+    """The availability that the inventory sets for a machine, else for its pool, else "active"."""
+    own = (control.get("machines") or {}).get(instance, {}).get("availability")
+    return str(own or control.get("pools", {}).get(pool, {}).get("availability", "active"))
+
+
+def _labels_of_pool(control: Control, machine: Machine) -> dict[str, str]:
+    own = (control.get("machines") or {}).get(machine.instance, {}).get("labels", {})
+    return {**control["pools"].get(machine.pool, {}).get("labels", {}), **own}
+
+
+def _choose_availability(control: Control, node: Node, wish: str) -> tuple[str, dict[str, str]]:
+    """The node's availability, and the labels that record it.
+
+    The availability of the inventory is applied once. If an operator changes it afterwards, or had set it before the
+    swarm was adopted, the node gets the label `bootstrap.hold` and keeps it.
+    """
+    if HOLD in node.labels:
+        # After a machine has joined again, this label names the machine itself. If it stayed so, the machine would
+        # count as its own successor when it is replaced.
+        own = node.labels.get(INSTANCE)
+        rejoined = node.labels[HOLD] == f"by-hand:{own}" and own not in (control.get("held") or {})
+        return node.availability, {HOLD: "by-hand"} if rejoined else {}
+    if node.id in control.get("adopted", ()) and APPLIED not in node.labels:
+        return node.availability, {APPLIED: wish, **({} if node.availability == wish else {HOLD: "by-hand"})}
+    if node.labels.get(APPLIED) != wish:
+        return wish, {APPLIED: wish}
+    return node.availability, {} if node.availability == wish else {HOLD: "by-hand"}
+
+
+def _merge_labels(node: Node, machine: Machine, pool: dict[str, str]) -> dict[str, str]:
+    before = set(filter(None, node.labels.get(POOL_KEYS, "").split(",")))
+    kept = {key: value for key, value in node.labels.items() if key not in before - set(pool) and key != POOL_KEYS}
+    ours = {POOL: machine.pool, ZONE: machine.zone, INSTANCE: machine.instance}
+    keys = {POOL_KEYS: ",".join(sorted(pool))} if pool else {}
+    return {**kept, **pool, **ours, **keys}
+
+
+def orphans(control: Control, nodes: list[Node], machines: Machines, history: History, now: float) -> list[Node]:
+    """Orphaned nodes: no raft seat, down, and their machine will not return as this node.
+
+    They are removed after a while, or at once if their machine is already in service as a later node, or another one has
+    its address, as after a reinstallation on ssh. Until the machine's new node is labelled, they stay, because it gets
+    their drain by hand: see `_find_kept`.
+    """
+    if too_many_doubtful(control, nodes, machines):
+        return []
+    down = [node for node in nodes if node.state == "down" and not node.member]
+    limit = rules.timer(control, "dead")
+    gone = proven_gone(control, nodes, machines) | (_find_seatless(control, nodes) if machines is not None else set())
+    ready = [one for one in nodes if one.sure and one.state == "ready"]
+    back = {key: one.created for one in ready for key in (one.instance, one.address)}
+    new = {one.instance for one in ready if POOL not in one.labels}
+    return [
+        one for one in down
+        if one.id in gone and one.instance not in new
+        and ((one.sure and max(back.get(one.instance, ""), back.get(one.address, "")) > one.created)
+             or history.bad_for(one.id, now) >= limit)
+    ]  # fmt: skip
+
+
+def too_many_doubtful(control: Control, nodes: list[Node], machines: Machines) -> bool:
+    """True if swarm and provider disagree about so many machines that one of them must have wrong information.
+
+    They disagree if a node is down but its machine runs, or if a node is up but its machine is gone. If both say that
+    many machines are gone, that is true: an autoscaler may terminate most of a cluster in one night.
+    """
+    gone, every = proven_gone(control, nodes, machines), {_name_of(node) for node in nodes}
+    off = {node.id for node in nodes if _state_of(node, machines) in ("stopped", "terminating")}
+    up = {_name_of(node) for node in nodes if node.state != "down"}
+    out = gone | off | _find_seatless(control, nodes)
+    missing = {_name_of(node) for node in nodes if node.state == "down" and node.id not in out} - up
+    unlisted = {_name_of(node) for node in nodes if node.state != "down" and node.id in gone}
+    return len(missing | unlisted) > max(1, _TOO_MANY * len(every))
+
+
+def _name_of(node: Node) -> str:
+    return node.instance or node.id
+
+
+def to_promote(control: Control, nodes: list[Node], machines: Machines) -> list[Node]:
+    """Demoted managers to promote again, while there are too few managers: demoted by hand or by an aborted removal."""
+    lost = _find_half_removed(control, nodes)
+    if control.get("change") or sum(node.member for node in nodes) >= control["managers_target"]:
+        return []
+    return [one for one in nodes if one.id in lost and one.state == "ready" and _is_manager(one, machines)]
+
+
+def _is_manager(node: Node, machines: Machines) -> bool:
+    machine = machine_of(node, machines)
+    return machine is not None and (machine.role, machine.state) == ("manager", "running") and HOLD not in node.labels
+
+
+def _find_half_removed(control: Control, nodes: list[Node]) -> set[str]:
+    """Managers that were demoted but not removed, because the process that did it failed."""
+    return _find_seatless(control, nodes) & {node.id for node in nodes if node.role == "worker"}
+
+
+def _find_seatless(control: Control, nodes: list[Node]) -> set[str]:
+    """Nodes with a seat in the control object but none in raft. Nodes that an operator holds are excluded."""
+    seats = {seat["node_id"] for seat in control["seats"].values()}
+    return {node.id for node in nodes if node.id in seats and not node.member and HOLD not in node.labels}
+
+
+def dead_managers(nodes: list[Node], machines: Machines, history: History) -> list[Node]:
+    """Managers that do not respond, for the guard to judge. The command line removes those that it terminates."""
+    bad = [node for node in nodes if node.member and history.is_bad(node.id)]
+    return [node for node in bad if _state_of(node, machines) != "terminating"]
+
+
+def _state_of(node: Node, machines: Machines) -> str:
+    machine = (machines or {}).get(node.instance or "")
+    return machine.state if machine else ""

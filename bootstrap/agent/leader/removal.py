@@ -1,0 +1,254 @@
+"""Drain, demote and remove nodes, one at a time. A manager is only removed if the guard allows it."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Set
+from typing import Any, Callable, Optional
+
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
+from bootstrap.agent.metadata import list_machines
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.lease import Lease, held
+from bootstrap.agent.swarm.nodes import HOLD, Node, identify, named_instances, proven_gone
+from bootstrap.agent.swarm.watch import Watch
+from bootstrap.agent.this_node import observe
+
+_TRIES = 5
+_RETURN = 30.0  # seconds in which a node that lost its connection returns
+_ROLE_DEADLINE = 30.0  # seconds that a demotion may take
+Gate = Callable[[], Optional[str]]
+
+
+def drain(context: Context, node_id: str, timeout: float, hold: bool = False) -> None:
+    """Drain a node and wait until no task is left. Raises AgentError after `timeout` seconds."""
+    nodes.set_availability(context.engine, node_id, "drain", True if hold else None)
+    end = context.clock.now() + timeout
+    while True:
+        left = _count_tasks(context, node_id)
+        if not left:
+            return
+        if context.clock.now() >= end:
+            fix = "run `docker node ps` to see which tasks do not stop, or allow more time with `timeouts.drain`"
+            what = f"{left} tasks still run after {timeout:g} s"
+            raise AgentError(what, where=node_id, fix=fix, code="drain_timeout")
+        context.clock.sleep(1)
+
+
+def _count_tasks(context: Context, node_id: str) -> int:
+    """Return how many tasks run on a node. Waits for an election, and for a node that has lost its connection.
+
+    A node that stays down has none, although swarm shows its last tasks as running for a day.
+    """
+
+    def look() -> tuple[bool, int]:
+        node = nodes.parse(context.engine.request("GET", f"/nodes/{node_id}"))
+        return node.state == "down", nodes.running_tasks(context.engine, node_id)
+
+    end = context.clock.now() + _RETURN
+    while True:
+        try:
+            down, left = nodes.ask_leader(context.clock, look)
+        except EngineError as error:
+            if error.kind != "not_found":  # else the leader has removed the node meanwhile
+                raise
+            return 0
+        if not down or not left or context.clock.now() >= end:
+            return 0 if down else left
+        context.clock.sleep(1)
+
+
+def remove(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
+    """Drain, demote and remove a node; can be repeated. Returns {"removed", "emptied"}.
+
+    Raises Refused if the guard forbids it.
+    """
+    mine = observe(context).node_id
+    if node_id == mine:
+        raise Refused("a node cannot remove itself", where=node_id, fix="run it on another manager", code="self")
+    nodes.barrier(context.engine, mine)
+    control, _ = context.store.read()
+    watch = Watch(context, control)
+    found = watch.sample()
+    node = nodes.find(found, node_id)
+    if node is None:
+        rules.swap(context.store, lambda now: rules.forget(now, node_id), node_id)
+        return {"removed": False, "emptied": True}
+    machines = list_machines(context.metadata, named_instances(control, found))
+    proven = proven_gone(control, identify(control, found, machines), machines)
+    try:
+        emptied = _remove_guarded(context, watch, node, proven, timeout)
+    except AgentError as error:  # also the swarm's own refusals
+        if node.member and _is_demoted_by_leader(context, node_id, error):
+            return remove(context, node_id, timeout)
+        _give_back(context, node)
+        raise
+    return {"removed": True, "emptied": emptied}
+
+
+def _remove_guarded(context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float) -> bool:
+    """Returns whether the node had no tasks left."""
+    if node.member:
+        _wait_for_guard(context, watch, watch.control, node.id, proven)
+    emptied = node.state != "ready" or _empty(context, node.id, timeout)
+    if node.member:  # the samples may have become too old during the drain
+        _wait_for_guard(context, watch, watch.control, node.id, proven)
+    mine = observe(context).node_id
+    demote_and_remove(context, node, mine, lambda: watch.refusal(context.store.read()[0], node.id, proven), force=True)
+    return emptied
+
+
+def _is_demoted_by_leader(context: Context, node_id: str, error: AgentError) -> bool:
+    """Whether a refusal only means that the leader was faster: it removes a dead manager at the same moment."""
+    if not isinstance(error, Refused):
+        return False
+    end = context.clock.now() + _ROLE_DEADLINE
+    with contextlib.suppress(*RETRYABLE):
+        while (context.store.read()[0].get("change") or {}).get("node_id") == node_id and context.clock.now() < end:
+            context.clock.sleep(0.5)
+    return _is_demoted(context, node_id)
+
+
+def _give_back(context: Context, node: Node) -> None:
+    """Restore the availability of a node that is not removed after all.
+
+    During a long drain, the leader may have labelled the node as drained by hand.
+    """
+
+    def edit(spec: dict[str, Any]) -> None:
+        labels = dict(spec.get("Labels") or {})
+        if HOLD not in node.labels:
+            labels.pop(HOLD, None)
+        spec["Availability"], spec["Labels"] = node.availability, labels
+
+    try:
+        nodes.change(context.engine, node.id, edit)
+    except RETRYABLE as error:
+        log(f"{node.hostname} stays drained: {explain(error)}")
+
+
+def demote_and_remove(
+    context: Context, node: Node, mine: str, gate: Gate, *, force: bool = False, duty: str = "remove"
+) -> None:
+    """Demote a manager, wait until it is a worker, remove the node and free its seat.
+
+    `gate` returns a reason against the demotion or None; it is asked immediately before. If this node is the leader,
+    it only demotes itself, since it then no longer sees the other nodes. The next leader removes it.
+    """
+    if not node.member:
+        _delete(context, node, mine, force, duty)
+        return
+    with held(Lease(context, mine, node.instance or "", node.id)) as lease:
+        reach("reconcile.leased")
+        nodes.barrier(context.engine, mine)
+        _demote(context, node, lease, gate)
+        reach("reconcile.demoting")
+        if node.id != mine:
+            _wait_demoted(context, node)
+        context.record("demote", node=node.hostname, detail=node.id)
+        reach("reconcile.demoted")
+        if node.id == mine:
+            return
+        lease.check()  # without the lease, another manager may have promoted the node again
+        _delete(context, node, mine, force, duty)
+
+
+def _demote(context: Context, node: Node, lease: Lease, gate: Gate) -> None:
+    """Read the node's version, then check the lease, then ask the gate: swarm/lease.py explains why this order is safe."""
+    for _ in range(_TRIES):
+        version = nodes.version_of(context.engine, node.id)
+        lease.check()
+        why = gate()
+        if why:
+            context.record("demote", node=node.hostname, outcome="refused", detail=why)
+            raise Refused(why, where=node.hostname, fix="see `bootstrap status`", code="guard")
+        log(f"demote {node.hostname} ({node.id})")
+        reach("reconcile.demote")
+        if lease.demote(version):
+            return
+    raise Refused(
+        "another process keeps changing the node",
+        where=node.hostname,
+        fix="run the same command again",
+        code="demote_timeout",
+    )
+
+
+def _delete(context: Context, node: Node, mine: str, force: bool, duty: str) -> None:
+    nodes.barrier(context.engine, mine)
+    log(f"{duty} node {node.hostname} ({node.id})")
+    reach("reconcile.delete")
+    context.engine.delete("nodes", node.id, force="1" if force else None)
+    reach("reconcile.deleted")
+    control, _ = rules.swap(context.store, lambda now: rules.forget(now, node.id), mine)
+    context.record(duty, node=node.hostname, epoch=control["epoch"], detail=node.id)
+    reach("reconcile.forgotten")
+
+
+def _wait_demoted(context: Context, node: Node) -> None:
+    end = context.clock.now() + _ROLE_DEADLINE
+    while not _is_demoted(context, node.id):
+        if context.clock.now() >= end:
+            what = "the demotion takes too long"
+            raise AgentError(what, where=node.hostname, fix="run the same command again", code="demote_timeout")
+        context.clock.sleep(0.5)
+
+
+def demote_self(context: Context) -> None:
+    """Demote this manager before it leaves, if there is a quorum that can commit it.
+
+    If two of three managers leave without this, the third has no quorum, and its engine may hang when it leaves (26.1).
+    """
+    mine = observe(context)
+    if not mine.control_available:
+        return
+    try:
+        nodes.change(context.engine, mine.node_id, lambda spec: spec.update(Role="worker"))
+    except EngineError as error:
+        log(f"this node leaves without being demoted: {error.what}")
+        return
+    end = context.clock.now() + _ROLE_DEADLINE
+    while observe(context).control_available and context.clock.now() < end:
+        context.clock.sleep(0.2)
+
+
+def _is_demoted(context: Context, node_id: str) -> bool:
+    """Whether the node is a worker or gone. False during an election, as the node may have been the leader."""
+    try:
+        node = nodes.find(nodes.read(context.engine), node_id)
+    except EngineError:
+        return False
+    return node is None or (not node.member and node.role == "worker")
+
+
+def _wait_for_guard(context: Context, watch: Watch, control: Control, node_id: str, proven: Set[str]) -> None:
+    """Take samples until the guard allows the removal. Raises Refused if it still does not after two full windows.
+
+    If the manager only has not failed for long enough, the wait continues until it has.
+    """
+    watch.load_leader()
+    settle = rules.timer(control, "settle") - watch.history.leader_age(context.clock.now())
+    end = context.clock.now() + max(settle, watch.history.pause * 7) + watch.history.pause * 7
+    latest = end + rules.timer(control, "dead") + _RETURN  # swarm needs that time to notice a failure
+    while why := watch.refusal(control, node_id, proven):
+        if watch.is_failing(node_id) and end <= context.clock.now() < latest:
+            why = watch.refusal_once_dead(control, node_id)
+        if why and (context.clock.now() >= end or not watch.is_member(node_id)):
+            raise Refused(why, where=node_id, fix="see `bootstrap status`", code="guard")
+        context.clock.sleep(watch.history.pause)
+
+
+def _empty(context: Context, node_id: str, timeout: float) -> bool:
+    try:
+        drain(context, node_id, timeout)
+    except AgentError as error:
+        if error.code != "drain_timeout":
+            raise
+        log(f"{node_id}: {error.what}; continuing")
+        return False
+    return True

@@ -1,0 +1,358 @@
+"""Change the sizes of pools with `autoscale: {tasks: true}`: more machines for waiting tasks, fewer if nodes are idle.
+
+One shortage leads to one decision: each round compares the tasks with the machines that exist or have been requested.
+A lost answer, a dead leader or a slow boot therefore does not start more machines.
+
+A machine is removed if its node was not needed for the pool's whole `idle` time, and the pool did not grow in that time.
+If the pool grows again soon after that, the next removal waits twice as long, up to a day. So a load that comes and goes
+does not start and stop machines all the time.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import AgentError, explain, log
+from bootstrap.agent.metadata import GONE, Machine
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.nodes import HOLD, POOL, Machines, Node
+
+from . import capacity, duties, workload
+from .capacity import Pool
+from .unjoined import GAP, Unjoined
+from .workload import State
+
+AGAIN = 300.0  # seconds in which an equal decision is the same one
+REBOOT = 120.0  # seconds after which a node that is down is not expected back
+AT_ONCE = 10  # machines of a pool that one round removes at most
+LONGEST = 86400.0  # seconds that a node must be idle at most, however often its pool grows again
+# Tasks that use room. Ready: it starts after a delay. Complete: that of a job. Attachment: a container that is no task of
+# a service, in a network of the swarm.
+_TASKS = {"desired-state": ["ready", "running", "complete"], "runtime": ["container", "", "attachment"]}
+_CERTAIN = {"node.role": "worker", "node.platform.os": "linux"}  # of the first machine of a pool
+_OWN = ("node.id", "node.hostname", "node.ip", "node.labels.", "engine.labels.bootstrap.")  # not those of a new one
+
+
+class Candidate(NamedTuple):
+    """A node that could be removed, with its machine."""
+
+    node: Node
+    machine: Machine
+
+
+class Round(NamedTuple):
+    """What the leader knows in one round. `machines` are the provider's; `mine` is the leader's node ID.
+
+    `settled`: the leader has not changed lately.
+    """
+
+    control: Control
+    mine: str
+    machines: Mapping[str, Machine]
+    candidates: dict[str, Candidate]  # by node ID
+    settled: bool
+
+
+class Scaling:
+    """Runs on the leader, once a round. Its memory of the past is lost with the leader, which only delays removals."""
+
+    def __init__(self, context: Context) -> None:
+        self._context, self._now = context, context.clock.now()
+        self._last = self._now  # when the last complete round began
+        self._read = self._now  # when the tasks were read
+        self._awaited: dict[str, list[float]] = {}  # pool -> since when each of its missing machines is awaited
+        self._down: dict[str, float] = {}  # node ID -> since when the node is down
+        self._spare: dict[str, float] = {}  # node ID -> since when the node is not needed
+        self._grown: dict[str, tuple[int, float]] = {}  # pool -> its last size, and when it last grew
+        self._waits: dict[str, float] = {}  # pool -> seconds that a node must be idle
+        self._removed: dict[str, float] = {}  # pool -> when its last machine was removed
+        self._decided: set[str] = set()  # pools whose size this round changes
+        self._unjoined = Unjoined()
+
+    def run(self, control: Control, found: list[Node], mine: str, machines: Machines, settled: bool) -> None:
+        """Decide and change sizes. Three calls to the engine, whatever the number of nodes and tasks.
+
+        After a change of the leader, nodes look worse than they are. Those that are down count as machines that will
+        join, so the pool does not grow for them. But no machine is removed then.
+        """
+        if machines is None or not any(pool.get("scale") for pool in control["pools"].values()):
+            return
+        self._begin_round(found)
+        sizes, loads, engine = self._context.metadata.sizes(), self._context.metadata.loads(), self._context.engine
+        listed = engine.nodes()
+        control = self._note_new_types(control, listed, mine)
+        self._unjoined.update(machines, found, self._now)
+        tasks, self._read = engine.request("GET", "/tasks", filters=json.dumps(_TASKS)), self._context.clock.now()
+        state = workload.read_state(listed, tasks or (), engine.request("GET", "/services") or ())
+        pools = [
+            self._pool(
+                control, name, sizes[name], self._count_machines(name, pool["scale"], found, machines), listed
+            )._replace(load=loads.get(name, 0))
+            for name, pool in control["pools"].items()
+            if pool.get("scale") and name in sizes
+        ]
+        now = Round(control, mine, machines, _find_candidates(pools, found, machines), settled)
+        able = [one for one in pools if duties.wanted_availability(control, one.name, "") == "active"]
+        growth = capacity.grow(state, able)
+        self._record_stuck(growth.stuck, mine)
+        growing = [one for one in pools if one.name in growth.sizes]
+        grown = [self._grow(one, growth.sizes[one.name], growth.reasons[one.name], mine) for one in growing]
+        if not any(grown) and not any(self._replace_failed(now, pool) for pool in pools):
+            self._shrink(now, state, pools)
+        self._clear_failures(control, mine)
+        self._last = self._now
+
+    def _begin_round(self, found: Iterable[Node]) -> None:
+        """Forget the past if no round was completed lately: a node may have been used in the meantime."""
+        self._now, self._decided = self._context.clock.now(), set()
+        if self._now - self._last > GAP:
+            self._awaited, self._spare, self._grown, self._waits, self._removed = {}, {}, {}, {}, {}
+            self._down = {}
+        self._down = {one.id: self._down.get(one.id, self._now) for one in found if one.state == "down"}
+
+    def _count_machines(
+        self, pool: str, limits: Mapping[str, Any], found: Iterable[Node], machines: Mapping[str, Machine]
+    ) -> tuple[int, int]:
+        """The number of the pool's machines that are ready and stay, and of those that run but do not work.
+
+        The latter have not joined in time, or their node has been down for too long. Machines that a group terminates
+        are not counted, because it starts others.
+        """
+        leaving = {one.instance for one in machines.values() if one.state in GONE}
+        ours = [one for one in found if one.labels.get(POOL) == pool and one.instance not in leaving]
+        ready = {one.instance or one.id for one in ours if one.state in workload.PRESENT}
+        down = {one.instance for one in ours if self._now - self._down.get(one.id, self._now) >= REBOOT}
+        late = self._unjoined.count_late(pool, limits["boot"], machines)
+        return len(ready), len((down & set(machines)) - ready) + late
+
+    def _note_new_types(self, control: Control, listed: list[Any], mine: str) -> Control:
+        """Record when the inventory has other machine types for a pool. Returns the new control object."""
+        newest = dict(sorted((one["CreatedAt"], _pool_of(one))[::-1] for one in listed))  # the last one counts
+        if _with_types(control, newest) == control:
+            return control
+        return rules.swap(self._context.store, lambda now: _with_types(now, newest), mine)[0]
+
+    def _pool(self, control: Control, name: str, size: int, present: tuple[int, int], listed: list[Any]) -> Pool:
+        limits, lost = control["pools"][name]["scale"], present[1]
+        coming = self._count_coming(name, size, limits, sum(present))
+        known = _describe_machine(control, name, [one for one in listed if _pool_of(one) == name])
+        late = len(self._awaited[name]) - coming + lost
+        return Pool(name, limits["max"], size, coming, known["facts"], known["resources"], late)
+
+    def _count_coming(self, name: str, size: int, limits: Mapping[str, Any], present: int) -> int:
+        """How many machines of the pool will still join. One that takes longer than `boot` is not expected any more."""
+        now, before = self._context.clock.now(), self._awaited.get(name, [])
+        missing = max(0, size - present)
+        since = [*before[len(before) - min(missing, len(before)) :], *[now] * (missing - len(before))]
+        self._awaited[name] = since
+        coming = sum(now - one < limits["boot"] for one in since)
+        last, grown = self._grown.get(name, (size, now))
+        if size > last:
+            self._double_wait(name, limits["idle"])
+        self._grown[name] = size, now if coming or size > last else grown
+        return coming
+
+    def _double_wait(self, name: str, idle: float) -> None:
+        """The pool grows. If a machine was removed shortly before, that was too early."""
+        wait, removed = self._waits.get(name, idle), self._removed.pop(name, None)
+        if removed is not None:
+            early = self._context.clock.now() - removed < 2 * wait
+            self._waits[name] = min(LONGEST, 2 * wait) if early else idle
+
+    def _replace_failed(self, now: Round, pool: Pool) -> bool:
+        """Remove a machine that did not join. At the pool's minimum, another one is started first, one round earlier."""
+        limits = now.control["pools"][pool.name]["scale"]
+        machine = self._unjoined.find_failed(pool.name, limits["boot"], now.machines)
+        if machine is None or limits["min"] == limits["max"] or not self._may_remove(now):
+            return False
+        why = f"{machine.hostname} runs, but has not joined the swarm"
+        if pool.size <= limits["min"]:
+            return self._grow(pool, pool.size + 1, why, now.mine)
+        self._decide(pool, pool.size - 1, why, now.mine)
+        if not self._terminate(pool, [machine], now.mine):
+            return False  # the next round tries again
+        self._unjoined.restart()
+        return True
+
+    def _shrink(self, now: Round, state: State, pools: list[Pool]) -> None:
+        """Remove all nodes that were idle for long enough, or else one whose tasks fit on others."""
+        limits, time = {one.name: now.control["pools"][one.name]["scale"] for one in pools}, self._context.clock.now()
+        # Machines that do not work do not count towards the minimum.
+        most = {one.name: one.size - one.late - max(limits[one.name]["min"], one.load) for one in pools}
+        able = [key for key, one in now.candidates.items() if most[one.machine.pool] > 0]
+        spare = capacity.find_spare(state, able, self._spare)
+        self._spare = {key: self._spare.get(key, time) for key in spare}
+        emptying = any(one.taken_by or one.state == "terminating" for one in now.machines.values())
+        for pool in pools:
+            since = time - max(limits[pool.name]["idle"], self._waits.get(pool.name, 0.0))
+            ours = [key for key in spare if now.candidates[key].machine.pool == pool.name]
+            due = [key for key in ours if self._spare[key] <= since]
+            if not due or self._grown[pool.name][1] > since:
+                continue
+            idle = [key for key in due if not spare[key]]
+            if idle:
+                self._remove(now, pool, idle, most[pool.name], "no tasks on {}")
+            elif not emptying:
+                emptying = True
+                self._remove(now, pool, due, 1, "the tasks of {} fit elsewhere")
+
+    def _remove(self, now: Round, pool: Pool, due: list[str], most: int, why: str) -> None:
+        """Remove up to `most` of these nodes with their machines."""
+        if not self._may_remove(now):
+            return
+        every = _sort_by_zone([now.candidates[key] for key in due], now.candidates.values())
+        leaving = every[: min(most, AT_ONCE)]
+        names = ", ".join(one.node.hostname for one in leaving)
+        self._decide(pool, pool.size - len(leaving), why.format(names), now.mine)
+        self._removed[pool.name] = self._context.clock.now()
+        self._terminate(pool, [one.machine for one in leaving], now.mine)
+
+    def _terminate(self, pool: Pool, leaving: list[Machine], mine: str) -> bool:
+        """Let the cloud terminate exactly these machines. It waits until the leader has drained and removed each node.
+
+        Returns whether no call failed.
+
+        If this process was frozen since it read the tasks, new ones may run there, and the next round decides again.
+        """
+        failure = ""
+        for one in leaving:
+            if self._context.clock.now() - self._read > GAP:
+                break
+            try:
+                self._context.metadata.terminate(one)
+                reach("scaling.terminated")
+            except AgentError as error:
+                failure = explain(error)  # the others are terminated all the same
+        self._note_failure(pool.name, failure, mine)
+        return not failure
+
+    def _may_remove(self, now: Round) -> bool:
+        """Whether machines may be removed: not right after an election, and not while the cluster is changed.
+
+        Raises EngineError without a quorum, since this manager then does not see new tasks.
+        """
+        changing = now.control.get("surge") or now.control.get("change")
+        if not now.settled or changing or self._context.metadata.is_busy():
+            return False
+        nodes.barrier(self._context.engine, now.mine)
+        return True
+
+    def _grow(self, pool: Pool, size: int, why: str, mine: str) -> bool:
+        """Let the provider start machines. False if it refuses: then other pools can still shrink."""
+        self._decide(pool, size, why, mine)
+        failure = ""
+        try:
+            self._context.metadata.resize(pool.name, size)
+            reach("scaling.resized")
+        except AgentError as error:
+            failure = explain(error)
+        self._note_failure(pool.name, failure, mine)
+        return not failure
+
+    def _note_failure(self, pool: str, failure: str, mine: str, **more: str) -> None:
+        """Record why the provider does not change the pool's size, "" if it does."""
+        known = (self._context.store.read()[0].get("scaled") or {}).get(pool) or {}
+        if known.get("failure", "") == failure:
+            return
+        if failure:
+            log(f"the size of pool {pool} cannot be changed: {failure}")
+        new = {**known, "failure": failure, "at": rules.stamp(self._context.clock.wall()), **more}
+        rules.swap(self._context.store, lambda now: {**now, "scaled": {**now["scaled"], pool: new}}, mine)
+
+    def _clear_failures(self, control: Control, mine: str) -> None:
+        """Forget changes that failed and are not wanted any more. Without a time, `status` does not show them."""
+        for pool, known in (control.get("scaled") or {}).items():
+            if known.get("failure") and pool not in self._decided:
+                self._note_failure(pool, "", mine, at="")
+
+    def _decide(self, pool: Pool, size: int, why: str, mine: str) -> None:
+        """Record the new size with its reason, in the control object for `status` and once in the audit trail."""
+        self._decided.add(pool.name)
+        machine = {"facts": pool.facts, "resources": pool.resources}
+        wall, known = self._context.clock.wall(), self._context.store.read()[0].get("scaled") or {}
+        before = known.get(pool.name) or {}
+        same = (before.get("from"), before.get("size")) == (pool.size, size)
+        if same and (before.get("failure") or before["at"] > rules.stamp(wall - AGAIN)):
+            return  # the same decision as a moment ago: its call failed, or its leader died
+        log(f"pool {pool.name}: {pool.size} -> {size} machines: {why}")
+        new = {"from": pool.size, "size": size, "why": why, "machine": machine, "at": rules.stamp(wall)}
+        rules.swap(
+            self._context.store, lambda now: {**now, "scaled": {**(now.get("scaled") or {}), pool.name: new}}, mine
+        )
+        self._context.record(f"scale {pool.name}={size}", detail=f"from {pool.size}: {why}")
+        reach("scaling.decided")
+
+    def _record_stuck(self, stuck: dict[str, str], mine: str) -> None:
+        """Record the services whose tasks no pool can run, for `status`."""
+        if stuck != (self._context.store.read()[0].get("stuck") or {}):
+            rules.swap(self._context.store, lambda now: {**now, "stuck": stuck}, mine)
+
+
+def _pool_of(raw: Mapping[str, Any]) -> str:
+    return str(((raw.get("Spec") or {}).get("Labels") or {}).get(POOL, ""))
+
+
+def _with_types(control: Control, newest: Mapping[str, str]) -> Control:
+    """The control object with the present machine types of each pool.
+
+    If they have changed, nodes that are not newer than `newest` do not show any more what a new machine is like.
+    """
+    types, scaled = dict(control.get("types") or {}), dict(control.get("scaled") or {})
+    for name, pool in control["pools"].items():
+        wanted, known = (pool.get("scale") or {}).get("machines"), types.get(name)
+        if wanted is None or (known and known["machines"] == wanted):
+            continue
+        types[name] = {"machines": wanted, "after": newest.get(name, "") if known else ""}
+        if known and name in scaled:
+            scaled[name] = {**scaled[name], "machine": None}
+    return {**control, "types": types, "scaled": scaled} if types != (control.get("types") or {}) else control
+
+
+def _describe_machine(control: Control, pool: str, listed: list[Any]) -> dict[str, Any]:
+    """The facts that all nodes of the pool share, and the least resources; those of its last node if it has none now.
+
+    Only nodes with the present machine types count.
+    """
+    after = (control.get("types") or {}).get(pool, {}).get("after", "")
+    listed = [one for one in listed if one["CreatedAt"] > after]
+    known = (control.get("scaled") or {}).get(pool, {}).get("machine") or {"facts": {}, "resources": None}
+    if listed:
+        every = [workload.resources_of(one) for one in listed]
+        least = {name: min(one.get(name, 0) for one in every) for name in every[0]}
+        common = set.intersection(*(set(workload.facts_of(one).items()) for one in listed))
+        known = {"facts": dict(one for one in common if not one[0].startswith(_OWN)), "resources": least}
+    labels = {**control["pools"][pool].get("labels", {}), POOL: pool}
+    own = {f"node.labels.{key}": value for key, value in labels.items()}
+    return {**known, "facts": {**_CERTAIN, **known["facts"], **own}}
+
+
+def _find_candidates(
+    pools: Iterable[Pool], found: Iterable[Node], machines: Mapping[str, Machine]
+) -> dict[str, Candidate]:
+    """The nodes of these pools that may be removed. A node that a person drained or paused stays."""
+    names, able = {pool.name for pool in pools}, {}
+    for node in found:
+        machine = nodes.machine_of(node, dict(machines))
+        if machine and machine.pool in names and machine.state == "running" and HOLD not in node.labels:
+            able[node.id] = Candidate(node, machine)
+    return able
+
+
+def _sort_by_zone(leaving: list[Candidate], every: Iterable[Candidate]) -> list[Candidate]:
+    """Sort the nodes so that removing the first ones keeps the zones of their pool equally large. New ones come first."""
+    pools = {one.machine.pool for one in leaving}
+    sizes = Counter(one.machine.zone for one in every if one.machine.pool in pools)
+    ordered, left = [], sorted(leaving, key=lambda one: one.node.created, reverse=True)
+    while left:
+        chosen = max(left, key=lambda one: sizes[one.machine.zone])
+        sizes[chosen.machine.zone] -= 1
+        left.remove(chosen)
+        ordered.append(chosen)
+    return ordered

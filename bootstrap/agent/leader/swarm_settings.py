@@ -1,0 +1,128 @@
+"""Change the whole swarm: whether its managers are locked, the lifetime of node certificates, and its root CA."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
+from bootstrap.agent.member import enter
+from bootstrap.agent.metadata import list_machines
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.nodes import named_instances
+from bootstrap.agent.this_node import observe
+
+from .tokens import ROLES, publish
+
+_TRIES = 5
+
+
+def options(swarm: dict[str, Any]) -> dict[str, Any]:
+    """{"autolock", "cert_expiry" in seconds} from the answer of GET /swarm."""
+    spec = swarm.get("Spec") or {}
+    expiry = (spec.get("CAConfig") or {}).get("NodeCertExpiry") or 0
+    return {
+        "autolock": bool((spec.get("EncryptionConfig") or {}).get("AutoLockManagers")),
+        "cert_expiry": int(expiry) // 1_000_000_000,
+    }
+
+
+def fixed(swarm: dict[str, Any]) -> dict[str, Any]:
+    """The settings that a swarm has for life, from the answer of GET /swarm. Empty values mean Docker's defaults."""
+    return {
+        "address_pool": ", ".join(swarm.get("DefaultAddrPool") or ["10.0.0.0/8"]),
+        "subnet_size": swarm.get("SubnetSize") or 24,
+        "data_path_port": swarm.get("DataPathPort") or 4789,
+    }
+
+
+def configure(context: Context, document: Any) -> dict[str, Any]:
+    """Apply {"autolock", "cert_expiry"}, and store the unlock key. If that fails, autolock is turned off again."""
+    if not isinstance(document, dict) or set(document) != {"autolock", "cert_expiry"}:
+        raise AgentError('stdin is not {"autolock": …, "cert_expiry": …}', code="usage")
+    mine = _find_own_id(context)
+    turned_on = document["autolock"] and not options(context.engine.swarm())["autolock"]
+    reach("swarm.configure")
+    enter.apply_spec(context, document)
+    reach("swarm.configured")
+    try:
+        _publish(context, mine)
+    except RETRYABLE as error:
+        if not turned_on:
+            raise
+        enter.apply_spec(context, {**document, "autolock": False})
+        what = f"autolock stays off, because the unlock key cannot be stored: {explain(error)}"
+        raise AgentError(what, where=getattr(error, "where", ""), code="key_not_stored",
+                         fix="correct this, then run the same command again") from None  # fmt: skip
+    return options(context.engine.swarm())
+
+
+def rotate_ca(context: Context, *, begin: bool) -> dict[str, Any]:
+    """The state of the rotation of the root CA; `begin` starts one, unless one is in progress.
+
+    {"rotating", "nodes": number of nodes, "late": [{"id", "state"}], "published_version"}. The late nodes do not use the
+    new CA yet, and the swarm waits for them. At the end it also has new join tokens, which are published here.
+    """
+    mine = _find_own_id(context)
+    nodes.barrier(context.engine, mine)
+    swarm = context.engine.swarm()
+    if begin and not swarm.get("RootRotationInProgress"):
+        swarm = _begin_rotation(context, swarm)
+    found = context.engine.nodes()
+    late = [node for node in found if not _is_renewed(node, swarm)]
+    rotating = bool(swarm.get("RootRotationInProgress"))
+    if not rotating:
+        _publish(context, mine)
+    secrets = context.store.read()[0]["secrets"]
+    version = max(int(secrets[role]["version"]) for role in ROLES)
+    states = [{"id": node["ID"], "state": node["Status"]["State"]} for node in late]
+    return {"rotating": rotating, "nodes": len(found), "late": states, "published_version": version}
+
+
+def _begin_rotation(context: Context, swarm: dict[str, Any]) -> dict[str, Any]:
+    """Start a rotation. Returns the new answer of GET /swarm. If an answer is lost, the swarm itself shows the outcome."""
+    before = _count_rotations(swarm)
+    last: AgentError = AgentError("the swarm does not rotate its root CA")
+    for _ in range(_TRIES):
+        ca = {**(swarm["Spec"].get("CAConfig") or {}), "ForceRotate": before + 1}
+        reach("ca.begin")
+        try:
+            context.engine.request(
+                "POST", "/swarm/update", {**swarm["Spec"], "CAConfig": ca}, version=swarm["Version"]["Index"]
+            )
+        except EngineError as error:
+            last = error
+        swarm = context.engine.swarm()
+        if _count_rotations(swarm) != before:
+            log("the swarm rotates its root CA")
+            context.record("rotate", detail="root CA")
+            reach("ca.begun")
+            return swarm
+    raise last
+
+
+def _count_rotations(swarm: dict[str, Any]) -> int:
+    """Each change of this number starts a rotation."""
+    return int((swarm["Spec"].get("CAConfig") or {}).get("ForceRotate") or 0)
+
+
+def _is_renewed(node: dict[str, Any], swarm: dict[str, Any]) -> bool:
+    """Whether a node has a certificate of the newest CA and, after the rotation, trusts only this CA."""
+    theirs, wanted = node["Description"].get("TLSInfo") or {}, swarm["TLSInfo"]
+    return all(theirs.get(key) == wanted.get(key) for key in ("CertIssuerPublicKey", "TrustRoot"))
+
+
+def _find_own_id(context: Context) -> str:
+    """This manager's node ID. Raises Refused if it is not a manager of the published swarm."""
+    local, (control, _) = observe(context), context.store.read()
+    if not local.control_available or control.get("swarm_id") != local.swarm_id:
+        what = "this node is not a manager of the published swarm"
+        raise Refused(what, fix="run it on a manager", code="not_manager")
+    return local.node_id
+
+
+def _publish(context: Context, mine: str) -> None:
+    control = context.store.read()[0]
+    publish(context, mine, list_machines(context.metadata, named_instances(control)))

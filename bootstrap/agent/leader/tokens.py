@@ -1,0 +1,321 @@
+"""Publish the swarm's secrets, CA and managers in the control object, where booting machines find them; rotate secrets.
+
+After a rotation, the old token stops working at once. Until the new one is published, a joining machine is refused and
+tries again. If the process is killed in between, the leader's reconciler publishes the new tokens. Two rotations at the
+same time do no harm, because a pointer is only changed if it still is as it was read. The lease only avoids a second,
+unnecessary rotation.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Mapping, Sequence, Set
+from functools import partial
+from typing import Any, NamedTuple
+
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
+from bootstrap.agent.member import enter, unlock
+from bootstrap.agent.metadata import list_machines
+from bootstrap.agent.store import Control, StoreUnavailable
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.nodes import Machines, identify, named_instances
+from bootstrap.agent.this_node import Local, observe
+
+from . import duties
+
+_TRIES = 5
+_TOKENS = {"worker", "manager"}
+ROLES = ("worker", "manager")
+UNLOCK = "unlock"  # the unlock key, which is rotated in the same way
+_FLAGS = {"worker": "rotateWorkerToken", "manager": "rotateManagerToken", UNLOCK: "rotateManagerUnlockKey"}
+PATIENCE = 10.0  # seconds after which another holder's unchanged lease is taken over: a rotation takes one or two
+_SKEW = 300.0  # seconds by which two clocks may differ
+_KEY_CHECK, _TOKEN_CHECK = 3600.0, 60.0  # seconds between two checks of a stored secret
+
+
+class _Moved(AgentError):  # noqa: N818 - reads as what it is
+    """Another manager published in the meantime, so the values that were read are outdated."""
+
+
+def publish(context: Context, mine: str, machines: Machines, again: str = "") -> dict[str, Any]:
+    """Publish the current state of the swarm. Returns the new pointers by role. `mine` is this manager's node ID.
+
+    The tokens are always read from the swarm after a committed write. A pointer that another manager has changed in the
+    meantime is never changed back. The secret `again` is stored even if it is already published.
+    """
+    for _ in range(_TRIES):
+        try:
+            return _publish(context, mine, machines, again)
+        except _Moved as error:  # noqa: PERF203 - read again: there may be nothing left to publish
+            last = error
+    raise last
+
+
+def _publish(context: Context, mine: str, machines: Machines, again: str) -> dict[str, Any]:
+    nodes.barrier(context.engine, mine)  # a leader without a quorum must not publish outdated values
+    control, _ = context.store.read()
+    swarm, found = context.engine.swarm(), nodes.read(context.engine)
+    if swarm.get("ID") != control.get("swarm_id"):
+        raise AgentError("this manager is not in the published swarm", code="other_swarm")
+    reach("publish.secrets")
+    known = {key: pointer for key, pointer in control["secrets"].items() if key != again}
+    pointers = enter.write_secrets(context, swarm, known)
+    new = set(pointers)
+    if again in pointers and (earlier := control["secrets"].get(again)) and earlier["fp"] == pointers[again]["fp"]:
+        pointers[again]["at"] = earlier.get("at", pointers[again]["at"])  # the secret is not younger now
+        new.remove(again)
+    if machines is not None and not machines.keys() >= control["seats"].keys():
+        # A manager may have reserved its seat after the list was made, and a cloud's list may lack a new machine.
+        machines = list_machines(context.metadata, named_instances(control, found))
+    stale = duties.stale_seats(control, found, machines)
+    rotated = {"rotated_at": rules.stamp(context.clock.wall())} if _TOKENS & new else {}
+
+    def change(now: Control) -> Control:
+        _must_not_have_moved(now, control, pointers)
+        facts = {**duties.published_facts(now, found, swarm), "secrets": pointers, **rotated}
+        seen = duties.managers(identify(now, found, machines))
+        return rules.refresh(rules.drop_seats(now, stale), seen, facts)
+
+    reach("publish.pointer")
+    after, _ = rules.swap(context.store, change, mine)
+    if after != control:  # otherwise another manager has already published it
+        _record(context, control, pointers)
+    return pointers
+
+
+def _must_not_have_moved(now: Control, before: Control, pointers: dict[str, Any]) -> None:
+    for key, pointer in pointers.items():
+        if now["secrets"].get(key) not in (before["secrets"].get(key), pointer):
+            raise _Moved(f"another manager published the {key} token", code="moved")
+
+
+def _record(context: Context, control: Control, pointers: dict[str, Any]) -> None:
+    what = ", ".join(f"{key} version {pointer['version']} ({pointer['fp']})" for key, pointer in pointers.items())
+    log("published " + (what or "the managers"))
+    context.record("publish", epoch=control["epoch"], detail=what or "the managers")
+
+
+class StoredSecrets:
+    """Finds published secrets that the store has lost, for example because a person has deleted them.
+
+    Each check is a call to the store. So join tokens are only checked while a machine has not joined.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._checked: dict[str, float] = {}
+
+    def find_lost(self, control: Control, live: Mapping[str, enter.LiveSecret], late: Set[str]) -> str:
+        """The key of a lost secret, or "". `late` are the roles of machines that have not joined."""
+        now = self._context.clock.now()
+        for key in [key for key in live if key == UNLOCK or key in late]:
+            pause = _KEY_CHECK if key == UNLOCK else _TOKEN_CHECK
+            if now - self._checked.get(key, float("-inf")) < pause:
+                continue
+            self._checked[key] = now  # also if the check fails: it must not end or delay every round
+            if not self._is_stored(control, key, live[key]):
+                self._checked[key] += _TOKEN_CHECK - pause  # check again soon whether it is stored
+                return key
+        return ""
+
+    def _is_stored(self, control: Control, key: str, secret: enter.LiveSecret) -> bool:
+        store = self._context.store
+        try:
+            if key == UNLOCK:
+                return unlock.is_stored(self._context, control, secret.value)
+            return store.read_secret(secret.tree, secret.name, control["secrets"][key]["version"]) == secret.value
+        except StoreUnavailable:
+            if store.in_engine:
+                raise
+            return False  # it may be deleted, and storing it again does no harm
+
+
+class Wish(NamedTuple):
+    """What to rotate: the tokens of `roles`, or the UNLOCK key, if they are older than `older_than` seconds.
+
+    `scheduled`: the timer runs this. Then only the leader rotates, after the inventory's period, unless upkeep is
+    paused.
+    """
+
+    roles: Sequence[str] = ROLES
+    older_than: float = 0.0
+    scheduled: bool = False
+
+
+def rotate(context: Context, wish: Wish) -> dict[str, Any]:
+    """Rotate on any manager. Returns {"rotated": roles, "published_version": the highest version of the wished roles}.
+
+    Raises Refused without a published swarm, AgentError if there is no quorum or no store. The result has no token.
+    """
+    local, (control, _) = observe(context), context.store.read()
+    if wish.scheduled:
+        wish = _by_schedule(context, wish, control, local)
+    elif not local.control_available or control.get("swarm_id") != local.swarm_id or not local.swarm_id:
+        raise Refused(
+            "this node is not a manager of the published swarm", fix="run it on a manager", code="not_manager"
+        )
+    if UNLOCK in wish.roles and UNLOCK not in enter.live_secrets(context, context.engine.swarm()):
+        fix = "set `swarm.autolock: true` in the inventory and run `bootstrap up`"
+        raise Refused("the swarm has no unlock key, because autolock is off", fix=fix, code="not_autolocked")
+    rotated = _find_old(context, wish, control) if wish.roles else []
+    if rotated:
+        rotated = _rotate_with_lease(context, wish, local.node_id)
+    return _report(context.store.read()[0], wish.roles, rotated)
+
+
+def _by_schedule(context: Context, wish: Wish, control: Control, local: Local) -> Wish:
+    every = float(control.get("rotate_every") or 0)
+    due = every and control.get("reconcile", True) and control.get("phase") == rules.FORMED
+    if not due or not local.control_available or local.swarm_id != control["swarm_id"]:
+        return wish._replace(roles=())
+    own = nodes.find(nodes.read(context.engine), local.node_id)
+    return wish._replace(older_than=every) if own and own.leader else wish._replace(roles=())
+
+
+def _find_old(context: Context, wish: Wish, control: Control) -> list[str]:
+    if not wish.older_than:
+        return list(wish.roles)
+    swarm, now = context.engine.swarm(), context.clock.wall()
+    return [role for role in wish.roles if age(control, role, swarm, now) >= wish.older_than]
+
+
+def _rotate_with_lease(context: Context, wish: Wish, mine: str) -> list[str]:
+    lease = {"id": os.urandom(8).hex(), "instance": context.metadata.identity().instance}
+    _take(context, lease)
+    reach("rotate.leased")
+    try:
+        control = context.store.read()[0]
+        roles = _find_old(
+            context, wish, control
+        )  # another manager may have rotated while this one waited for the lease
+        if roles:
+            _rotate(context, roles, mine, control)
+    except RETRYABLE:
+        _give_back(context, lease, mine)
+        raise
+    _give_back(context, lease, mine)
+    return roles
+
+
+def _give_back(context: Context, lease: dict[str, str], mine: str) -> None:
+    try:
+        rules.swap(context.store, lambda now: rules.end_rotation(now, lease["id"]), mine)
+    except RETRYABLE as error:
+        log(f"the lease of this rotation could not be ended; the next rotation takes it over: {explain(error)}")
+
+
+def _take(context: Context, lease: dict[str, str]) -> None:
+    """Wait for the lease. If it does not change for ten seconds, its holder counts as dead.
+
+    Raises Refused if the cluster is not FORMED, for example after an interrupted recovery.
+    """
+    seen, since = "", context.clock.now()
+    while True:
+        held = (context.store.read()[0].get("rotation") or {}).get("id", "")
+        if held != seen:
+            seen, since = held, context.clock.now()
+        if not held or context.clock.now() - since >= PATIENCE:
+            try:
+                rules.swap(
+                    context.store, partial(rules.begin_rotation, lease=lease, instead_of=seen), lease["instance"]
+                )
+            except Refused as error:
+                if error.code != "rotation_in_flight":  # the cluster is not FORMED, and waiting does not change that
+                    raise
+                continue  # another process was faster
+            return
+        context.clock.sleep(context.random.uniform(0.3, 0.7))
+
+
+def _rotate(context: Context, roles: list[str], mine: str, control: Control) -> None:
+    detail, epoch = ", ".join(roles), int(control["epoch"])
+    context.record("rotate", epoch=epoch, outcome="began", detail=detail)
+    try:
+        nodes.barrier(context.engine, mine)
+        if UNLOCK in roles:  # prove that the store takes a key: the managers use the new one before it is stored
+            publish(context, mine, list_machines(context.metadata, named_instances(control)), again=UNLOCK)
+        _rotate_in_swarm(context, roles)
+        reach("rotate.rotated")
+        _publish_rotated(context, mine, control)
+    except AgentError as error:
+        context.record("rotate", epoch=epoch, outcome="failed", detail=f"{detail}: {error.what}")
+        raise
+    context.record("rotate", epoch=epoch, detail=detail)
+    log(f"rotated: {detail}")
+
+
+def _rotate_in_swarm(context: Context, roles: list[str]) -> None:
+    """Rotate until the secrets differ from before. The engine's answers may be lost, so they are ignored."""
+    before = _read_fingerprints(context, context.engine.swarm())
+    last: AgentError = AgentError("the swarm does not rotate its tokens")
+    for _ in range(_TRIES):
+        swarm = context.engine.swarm()
+        now = _read_fingerprints(context, swarm)
+        left = [role for role in roles if now[role] == before[role]]
+        if not left:
+            return
+        flags = {_FLAGS[role]: "true" for role in left}
+        reach("rotate.update")
+        try:
+            context.engine.request("POST", "/swarm/update", swarm["Spec"], version=swarm["Version"]["Index"], **flags)
+        except EngineError as error:
+            last = error
+    now = _read_fingerprints(context, context.engine.swarm())
+    if any(now[role] == before[role] for role in roles):
+        raise last
+
+
+def _publish_rotated(context: Context, mine: str, control: Control) -> None:
+    """Publish, then check against the swarm: a CA rotation that ends now changes both tokens once more."""
+    machines = list_machines(context.metadata, named_instances(control))
+    for _ in range(_TRIES):
+        publish(context, mine, machines)
+        reach("rotate.published")
+        published = context.store.read()[0]["secrets"]
+        live = _read_fingerprints(context, context.engine.swarm())
+        if all((published.get(key) or {}).get("fp") == fp for key, fp in live.items()):
+            return
+    raise AgentError("the tokens change faster than they can be published", code="unpublished",
+                     fix="nothing to do: the leader publishes the valid tokens")  # fmt: skip
+
+
+def _read_fingerprints(context: Context, swarm: dict[str, Any]) -> dict[str, str]:
+    return {key: secret.fp for key, secret in enter.live_secrets(context, swarm).items()}
+
+
+def _report(control: Control, roles: Sequence[str], rotated: list[str]) -> dict[str, Any]:
+    versions = [(control.get("secrets") or {}).get(role) or {} for role in roles or ROLES]
+    numbers = [int(one["version"]) for one in versions if str(one.get("version", "")).isdigit()]
+    return {"rotated": rotated, "published_version": max(numbers, default=None)}
+
+
+def age(control: Control, role: str, swarm: dict[str, Any], now: float) -> float:
+    """The age of a role's token in seconds; `now` is in seconds since 1970.
+
+    It counts from the pointer's own time, else from the last rotation, else from the creation of the swarm. A time in
+    the future comes from a wrong clock. The age is then unknown, and the token counts as old.
+    """
+    pointer = control["secrets"].get(role) or {}
+    last = control.get("rotated_at") if role in _TOKENS else None
+    return seconds_since(pointer.get("at") or last or swarm.get("CreatedAt"), now)
+
+
+def seconds_since(stamp: Any, now: float) -> float:
+    """The seconds from a time stamp until `now`; infinite if it is unknown or in the future."""
+    since = parse_stamp(stamp)
+    return now - since if since is not None and since <= now + _SKEW else float("inf")
+
+
+def parse_stamp(stamp: Any) -> float | None:
+    """A time stamp in seconds since 1970, or None."""
+    from calendar import timegm
+
+    try:
+        return float(timegm(time.strptime(str(stamp)[:19], "%Y-%m-%dT%H:%M:%S")))
+    except ValueError:
+        return None

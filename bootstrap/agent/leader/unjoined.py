@@ -1,0 +1,53 @@
+"""Find machines of a pool that run, but have not joined the swarm.
+
+For a cloud's health checks, such a machine works. So the leader replaces it, as Kubernetes' cluster autoscaler does after
+15 minutes. If most machines of a pool fail, their replacements would fail too, and there would be no logs to read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from bootstrap.agent.metadata import GONE, Machine
+from bootstrap.agent.swarm.nodes import Node
+
+PATIENCE = 1800.0  # seconds that each machine gets at least
+GAP = 60.0  # seconds without a round after which the past is not known: another manager may have led
+
+
+class Unjoined:
+    """Since when each machine has been running without a node. A change of the leader only delays a replacement."""
+
+    def __init__(self) -> None:
+        self._since: dict[str, float] = {}
+        self._last = float("-inf")
+
+    def update(self, machines: Mapping[str, Machine], found: Iterable[Node], now: float) -> None:
+        """Take note of the machines in this round."""
+        every = list(found)
+        joined, unknown = {one.instance for one in every}, [one.address for one in every if one.instance is None]
+        without = [
+            one.instance
+            for one in machines.values()
+            if one.state == "running" and one.instance not in joined and not any(map(one.has, unknown))
+        ]
+        before = self._since if now - self._last <= GAP else {}
+        self._since, self._last = {key: before.get(key, now) for key in without}, now
+
+    def count_late(self, pool: str, boot: float, machines: Mapping[str, Machine]) -> int:
+        """How many machines of the pool have been running for longer than `boot` without joining."""
+        late = [key for key, since in self._since.items() if self._last - since >= boot]
+        return sum(machines[key].pool == pool for key in late)
+
+    def find_failed(self, pool: str, boot: float, machines: Mapping[str, Machine]) -> Machine | None:
+        """The machine to replace: one at a time, and none if most of the pool's machines fail. `boot` is its timeout."""
+        every = [one for one in machines.values() if one.pool == pool and one.state != "terminated"]
+        patience = max(PATIENCE, 2 * boot)
+        failed = [one for one in every if self._last - self._since.get(one.instance, self._last) >= patience]
+        if not failed or 2 * len(failed) > len(every) or any(one.state in GONE for one in every):
+            return None
+        return min(failed, key=lambda one: self._since[one.instance])
+
+    def restart(self) -> None:
+        """Give all machines the full time again, since one is being replaced."""
+        self._since = dict.fromkeys(self._since, self._last)

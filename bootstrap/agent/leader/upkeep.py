@@ -1,0 +1,338 @@
+"""A manager's part of the main loop: it reports its health, and maintains the cluster while it leads."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator, Set
+from functools import partial
+from typing import TYPE_CHECKING, Any, Callable
+
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context, membership_lock
+from bootstrap.agent.errors import RETRYABLE, Attempts, log
+from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.member import aside, enter, unlock
+from bootstrap.agent.member.daemon import resend_description
+from bootstrap.agent.member.membership import Observation, Turn
+from bootstrap.agent.metadata import list_machines
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.heartbeat import Heartbeat
+from bootstrap.agent.swarm.lease import LeaseBreaker
+from bootstrap.agent.swarm.nodes import Machines, Node, identify, named_instances
+from bootstrap.agent.swarm.watch import Watch
+
+from . import duties, removal
+from .departures import ROUND, Departures
+from .duties import LabelChange
+from .tokens import StoredSecrets, publish
+
+if TYPE_CHECKING:
+    from .scaling import Scaling
+
+_AGAIN = 900.0  # seconds for which the attempts to change a node are remembered
+_PATIENCE = 30.0  # seconds with a wrong description: usually the engine opens a new session before that
+_RESENT = 300.0  # seconds between two attempts to correct it; the engine looks for changes every 20 s
+
+
+class Upkeep:
+    """The duties of one manager.
+
+    If the control object has `reconcile: false`, the leader pauses them: it publishes no tokens, labels no new nodes,
+    and promotes, removes and rotates nothing. Managers still report their health.
+    """
+
+    def __init__(self, context: Context, attempts: Attempts) -> None:
+        self._context, self._attempts = context, attempts
+        self._heartbeat = Heartbeat(context)
+        self._watch: Watch | None = None
+        self._due = context.clock.now()
+        self._removed_nodes = RemovedNodes(context)
+        self._description = Description(context)
+        self._breaker = LeaseBreaker(context)
+        self._departures = Departures(context)
+        self._scaling: Scaling | None = None
+        self._stored = StoredSecrets(context)
+        self._tried: dict[str, float] = {}  # node ID -> time of the last attempt to change its membership
+        self._renewed: dict[str, float] = {}  # service -> time of the last attempt to renew its registry login
+
+    def report_health(self, turn: Turn) -> None:
+        """Report this manager's health after a turn, even if its swarm has removed it."""
+        if turn.observed is not None:
+            control, local, me = turn.observed
+            self._heartbeat.observe(me.instance, local, rules.timer(control, "stable"))
+        else:  # the last turn failed, so whether there is a leader has to be checked separately
+            self._heartbeat.note_quorum(self._has_leader())
+        self._heartbeat.beat()
+
+    def _has_leader(self) -> bool:
+        """Whether the engine gets answers from a leader with a quorum."""
+        try:
+            return bool(nodes.read(self._context.engine))
+        except RETRYABLE:
+            return False
+
+    def run(self, observed: Observation, period: float) -> float:
+        """Sample the managers, and maintain the cluster if this one leads. Returns the seconds until the next sample."""
+        control, mine = observed.control, observed.local.node_id
+        if self._watch is None or self._watch.history.window != rules.timer(control, "stable"):
+            self._watch = Watch(self._context, control, self._heartbeat)
+        self._watch.control = control
+        found = self._watch.sample()
+        self._watch.save()
+        self._attempts.run(partial(self._removed_nodes.detect, control, found))
+        own = nodes.find(found, mine)
+        self._attempts.run(partial(self._description.correct, own, observed.me.instance))
+        self._attempts.run(partial(unlock.keep_node_key, self._context, control))
+        if all(node.is_healthy for node in found if node.member):
+            self._attempts.run(partial(aside.delete_old, self._context))
+        if own and own.leader:
+            self._as_leader(control, found, mine, period)
+        return self._watch.history.pause
+
+    def _as_leader(self, control: Control, found: list[Node], mine: str, period: float) -> None:
+        now, new = self._context.clock.now(), any(_is_new(node) for node in found)
+        due, paused = now >= self._due, not control.get("reconcile", True)
+        if due:
+            self._due = now + period * 0.9
+            self._attempts.run(partial(self._breaker.check, control, mine))
+        if self._watch is None or not (due or (new and not paused)):
+            return
+        machines = list_machines(self._context.metadata, named_instances(control, found))
+        if paused:
+            self._warn_of_departures(machines)
+            return
+        found = identify(control, found, machines)
+        if due:
+            self._run_duties(control, found, mine, self._watch, machines)
+        else:  # a new node gets no tasks until it is labelled, so it does not wait for the next round
+            self._label_all(control, found, machines, only_new=True)
+
+    def _run_duties(self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines) -> None:
+        """Run all duties. Samples continue between them: after a gap, the leader would count as a new one.
+
+        On a busy machine or with a slow cloud, every round would have such a gap, and nothing would ever be removed.
+        """
+        for duty in self._duties(control, found, mine, watch, machines):
+            self._attempts.run(duty)
+            if watch.history.is_due(self._context.clock.now()):
+                self._attempts.run(watch.sample)
+
+    def _duties(
+        self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines
+    ) -> Iterator[Callable[[], object]]:
+        yield partial(self._publish, control, found, mine, machines)
+        yield partial(self._admit, control, found, mine, machines)
+        yield partial(self._removed_nodes.publish, control, found, mine)
+        yield partial(self._label_all, control, found, machines)
+        yield partial(watch.delete_old_reports, machines)
+        yield self._renew_logins
+        settled = watch.history.leader_age(self._context.clock.now()) >= rules.timer(control, "settle")
+        if settled:  # after a change of the leader, nodes look worse than they are
+            yield partial(self._repair_managers, control, found, mine, watch, machines)
+            yield partial(self._remove_orphans, control, found, mine, watch, machines)
+        yield partial(self._scale, control, found, mine, machines, settled)
+        yield from self._departures.actions(control, found, mine, watch if settled else None, machines)
+
+    def _admit(self, control: Control, found: list[Node], mine: str, machines: Machines) -> None:
+        """Let machines join that cannot ask their group whether they are for its reserve."""
+        started = duties.started_machines(control, found, machines)
+        if started != control.get("started", []):
+            rules.swap(self._context.store, lambda now: {**now, "started": started}, mine)
+
+    def _renew_logins(self) -> None:
+        if self._context.metadata.registries:
+            from bootstrap.agent.stacks.logins import deployed_logins, renew_logins
+
+            renew_logins(self._context, self._renewed, deployed_logins(self._context.engine))
+
+    def _scale(self, control: Control, found: list[Node], mine: str, machines: Machines, settled: bool) -> None:
+        """Adapt the pools to their tasks, if a pool has this rule."""
+        rule = any(pool.get("scale") for pool in control["pools"].values())
+        if not rule or duties.too_many_doubtful(control, found, machines):
+            return
+        if self._scaling is None:
+            from .scaling import Scaling
+
+            self._scaling = Scaling(self._context)
+        self._scaling.run(control, found, mine, machines, settled)
+
+    def _warn_of_departures(self, machines: Machines) -> None:
+        for machine in self._departures.current(machines):
+            self._attempts.log_once(
+                f"reconcile is off: {machine.hostname} is not drained, and {machine.taken_by} will terminate it"
+            )
+
+    def _label_all(self, control: Control, found: list[Node], machines: Machines, *, only_new: bool = False) -> None:
+        for change in duties.label_changes(control, found, machines):
+            if not only_new or _is_new(change.node):
+                self._attempts.run(partial(self._label_and_activate, change))
+
+    def _repair_managers(
+        self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines
+    ) -> None:
+        """Remove one dead manager, else promote a demoted one."""
+        removed = self._remove_dead_manager(control, found, mine, watch, machines)
+        if not removed and duties.to_promote(control, found, machines):
+            self._promote(mine, machines)
+
+    def _remove_orphans(self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines) -> None:
+        """Remove orphaned nodes one by one until the round ends: a cloud may take back many machines at once."""
+        if duties.too_many_doubtful(control, found, machines):
+            self._attempts.log_once(
+                "swarm and provider disagree about too many machines, so no node is removed: check the network"
+            )
+            return
+        now = self._context.clock.now()
+        orphans = duties.orphans(control, found, machines, watch.history, now)
+        while orphans and self._context.clock.now() < now + ROUND:
+            node, *orphans = self._oldest_attempt_first(orphans)
+            self._attempts.run(partial(removal.demote_and_remove, self._context, node, mine, lambda: None, duty="reap"))
+
+    def _oldest_attempt_first(self, found: list[Node]) -> list[Node]:
+        """Sort by time of the last attempt, oldest first. So a node that cannot be changed does not block others."""
+        now, turn = self._context.clock.now(), sorted(found, key=lambda node: self._tried.get(node.id, 0.0))
+        self._tried = {key: when for key, when in self._tried.items() if now - when < _AGAIN}
+        self._tried.update({node.id: now for node in turn[:1]})
+        return turn
+
+    def _promote(self, mine: str, machines: Machines) -> None:
+        nodes.barrier(self._context.engine, mine)
+        control, _ = self._context.store.read()
+        found = identify(control, nodes.read(self._context.engine), machines)
+        for node in self._oldest_attempt_first(duties.to_promote(control, found, machines))[:1]:
+            log(f"promote {node.hostname} ({node.id}) again")
+            reach("reconcile.promote")
+            nodes.change(
+                self._context.engine, node.id, lambda spec: spec.update(Role="manager"), version=node.version
+            )  # the version protects a node that was demoted on purpose in the meantime
+            self._context.record("promote", node=node.hostname, detail=node.id)
+            reach("reconcile.promoted")
+
+    def _publish(self, control: Control, found: list[Node], mine: str, machines: Machines) -> None:
+        swarm = self._context.engine.swarm()
+        live = enter.live_secrets(self._context, swarm)
+        known = duties.is_published(control, found, swarm, live)
+        joined = {node.instance for node in found}
+        late = {one.role for one in (machines or {}).values() if one.state == "running" and one.instance not in joined}
+        lost = self._stored.find_lost(control, live, late) if known else ""
+        if lost or not known or duties.stale_seats(control, found, machines):
+            reach("reconcile.publish")
+            publish(self._context, mine, machines, again=lost)
+            reach("reconcile.published")
+
+    def _label_and_activate(self, change: LabelChange) -> None:
+        def edit(spec: dict[str, Any]) -> None:
+            seen = (spec.get("Labels") or {}, spec.get("Availability"))
+            if seen == (change.node.labels, change.node.availability):  # else it changed: wait for the next round
+                spec["Labels"], spec["Availability"] = change.labels, change.availability
+
+        log(f"label {change.node.hostname}" + ("" if nodes.POOL in change.node.labels else " (new)"))
+        reach("reconcile.mark")
+        nodes.change(self._context.engine, change.node.id, edit)
+        reach("reconcile.marked")
+
+    def _remove_dead_manager(
+        self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines
+    ) -> bool:
+        """Remove at most one dead manager. Returns whether one was removed."""
+        proven = nodes.proven_gone(control, found, machines)
+        for node in self._oldest_attempt_first(duties.dead_managers(found, machines, watch.history)):
+            if node.id == mine or self._keeps_seat(node, proven, machines):
+                continue  # this node is the leader, and another manager has to lead before it can be removed
+            # Not by the rule for live managers, which lets a spare manager go after a short failure.
+            gate = partial(watch.refusal, control, node.id, proven, dead_only=True)
+            why = gate()
+            if why:
+                self._attempts.log_once(f"manager {node.hostname} does not respond and is not removed: {why}")
+                continue
+            # It may join again, and must then stay drained.
+            held = duties.find_held(node)
+            rules.swap(self._context.store, partial(rules.keep_availability, held=held), mine)
+            # Forced if it is certainly gone: with a broken raft log a node looks ready, and swarm keeps ready nodes.
+            removal.demote_and_remove(
+                self._context, node, mine, gate, force=node.id in proven or watch.reports_failure(node)
+            )
+            return True
+        return False
+
+    def _keeps_seat(self, node: Node, proven: Set[str], machines: Machines) -> bool:
+        """Whether a dead manager keeps its seat: on ssh, a machine that still runs cannot rejoin without `up`.
+
+        Without a list of the machines, it may still run.
+        """
+        if self._context.metadata.rejoins or node.id in proven:
+            return False
+        listed = (machines or {}).get(node.instance or "")
+        return machines is None or (listed is not None and listed.state == "running")
+
+
+def _is_new(node: Node) -> bool:
+    """A ready node without the pool label, which the leader gives to every node."""
+    return node.state == "ready" and nodes.POOL not in node.labels
+
+
+class RemovedNodes:
+    """The nodes that this manager has seen in the swarm, kept in a file. Node IDs are never used twice.
+
+    Each has the result of `duties.find_held`, because the machine of a removed node may join again.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    def detect(self, control: Control, found: list[Node]) -> dict[str, Any]:
+        """Record the present nodes. Returns those that are gone and not yet published as removed, by ID."""
+        known, present = self._known(control["swarm_id"]), {node.id: duties.find_held(node) for node in found}
+        gone = {key: known[key] for key in known.keys() - present.keys() - set(control.get("removed", []))}
+        if known != {**present, **gone}:
+            document = {"swarm_id": control["swarm_id"], "nodes": {**present, **gone}}
+            replace_file(self._path, json.dumps(document), lasting=False)
+        return gone
+
+    def publish(self, control: Control, found: list[Node], mine: str) -> None:
+        """Publish the IDs of nodes that were removed by hand. Runs on the leader."""
+        if not self.detect(control, found):
+            return
+        nodes.barrier(self._context.engine, mine)  # a leader without a quorum may see an outdated list
+        control, _ = self._context.store.read()  # `bootstrap remove` may have published the removal meanwhile
+        for node_id, held in self.detect(control, nodes.read(self._context.engine)).items():
+            log(f"node {node_id} was removed by hand: its machine may join again")
+            rules.swap(self._context.store, partial(rules.forget, node_id=node_id, held=held), mine)
+
+    def _known(self, swarm_id: str) -> dict[str, Any]:
+        try:
+            known = json.loads(read_file(self._path))
+            found = known["nodes"] if known["swarm_id"] == swarm_id else {}
+            return found if isinstance(found, dict) else {key: {} for key in found}  # a list: of an older agent
+        except (ValueError, LookupError, TypeError):
+            return {}
+
+    @property
+    def _path(self) -> str:
+        return os.path.join(self._context.paths.state, "nodes.json")
+
+
+class Description:
+    """Watches this manager's own entry in the swarm."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._wrong_since: float | None = None
+        self._tried = float("-inf")
+
+    def correct(self, own: Node | None, instance: str) -> None:
+        """Make the engine send its description again if the entry has been wrong for a while. Nothing is restarted."""
+        now = self._context.clock.now()
+        if own is None or own.claim in (None, instance):
+            self._wrong_since = None
+            return
+        self._wrong_since = now if self._wrong_since is None else self._wrong_since
+        if now - self._wrong_since < _PATIENCE or now - self._tried < _RESENT:
+            return
+        self._tried = now
+        log(f"the swarm shows this node with the description of {own.claim}: the engine sends its own again")
+        with membership_lock(self._context):
+            resend_description(self._context, instance)

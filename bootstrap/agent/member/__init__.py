@@ -1,0 +1,1 @@
+"""This node: its boot, its engine settings, and joining and staying in the swarm."""

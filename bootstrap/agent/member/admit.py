@@ -1,0 +1,123 @@
+"""Let hosts on `ssh` join. They have no cloud identity to fetch a join token with, so a manager invites them.
+
+The command line gets the invitation from a manager and passes it to the host. It keeps the token only in memory.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from bootstrap.agent import this_node
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import AgentError, explain
+from bootstrap.agent.store import Control
+from bootstrap.agent.store.swarm import SwarmStore
+from bootstrap.agent.this_node import fingerprint
+
+from . import boot, daemon, enter
+from .membership import Membership, Turn
+from .steps import DONE, FOREIGN, LOSE_SEAT, TAKE_SEAT, WAIT, WIPE, Step
+
+REFUSED = "refused"  # a new invitation may help: the token was rotated, or a manager is gone
+
+
+def invitation(context: Context, role: str) -> dict[str, Any]:
+    """{"control", "token", "nodes"}: what a host needs to join in that role. Requires a manager with a quorum."""
+    control, _ = context.store.read()
+    token = enter.live_secrets(context, context.engine.swarm())[role].value
+    pointer = {**control.get("secrets", {}).get(role, {"version": "0"}), "fp": fingerprint(token)}
+    known = [node["ID"] for node in context.engine.nodes()]
+    return {
+        "control": {**control, "secrets": {**control.get("secrets", {}), role: pointer}},
+        "token": token,
+        "nodes": known,
+    }
+
+
+def create_swarm(context: Context, timeout: float) -> dict[str, Any]:
+    """Create the swarm. Returns {"control", "index", "invitations" by role}, or {} if that takes longer than `timeout`.
+
+    Raises AgentError if a person has to help, see `_find_lasting_error`. The resident agent continues the work in all cases.
+    """
+    boot.prepare_running_engine(context)
+    daemon.host_config(context)  # raises if daemon.json is not valid: the engine would not start again
+    this_node.set_left(context, False)
+    membership, end = Membership(context), context.clock.now() + timeout
+    made = membership.turn()
+    while not made.ended and context.clock.now() < end and _find_lasting_error(made) is None:
+        context.clock.sleep(made.pause if made.error else min(made.pause, 0.2))
+        made = membership.turn()
+    context.service.begin_upkeep(manager=True)
+    if error := _find_lasting_error(made):
+        raise error
+    if not made.ended:
+        return {}
+    control, index = context.store.read()
+    return {
+        "control": control,
+        "index": index,
+        "invitations": {role: invitation(context, role) for role in ("worker", "manager")},
+    }
+
+
+def _find_lasting_error(turn: Turn) -> Exception | None:
+    """What only a person can correct: the user's command does not store the unlock key, or there is another swarm."""
+    if turn.step is not None and turn.step.action == FOREIGN:
+        return AgentError(turn.step.why, fix=turn.step.fix, code="foreign_swarm")
+    return turn.error if getattr(turn.error, "code", "") == "unlock_key" else None
+
+
+def _read_control(context: Context, invited: dict[str, Any]) -> Control:
+    """The invitation's control object. If this machine's old node is gone from the swarm, it is listed as removed."""
+    control, mine = invited["control"], this_node.recall(context).get("node_id")
+    if not mine or mine in invited["nodes"]:
+        return dict(control)
+    return {**control, "removed": [*control["removed"], mine]}
+
+
+def admit(context: Context, invited: dict[str, Any]) -> dict[str, str]:
+    """Join with an invitation. Returns {"step", "why"} for the last step, and the node ID as {"node"} if it is `done`.
+
+    The last step is `done`; `take seat` or `lose seat`, which a manager has to do for this machine; `wait`; `refused`;
+    or `foreign`.
+    """
+    store = context.store
+    if not isinstance(store, SwarmStore):
+        raise AgentError("only hosts on ssh join with an invitation", code="usage")
+    boot.prepare_running_engine(context)
+    daemon.host_config(context)  # raises if daemon.json is not valid, as in `create_swarm`
+    control = _read_control(context, invited)
+    store.invite(control, {context.role: invited["token"]})
+    this_node.set_left(context, False)
+    membership = Membership(context)
+
+    def skips(step: Step) -> bool:
+        return step.action in (TAKE_SEAT, LOSE_SEAT, WAIT) or _is_foreign(context, step)
+
+    while True:
+        turn = membership.turn(skips)
+        if turn.step is None:
+            return _refused(turn, store)
+        if skips(turn.step):
+            return {"step": FOREIGN if _is_foreign(context, turn.step) else turn.step.action, "why": turn.step.why}
+        if turn.step.action == DONE:
+            if context.role == "worker":  # a manager updates its copy by itself
+                store.keep(control, "invited")
+            context.service.begin_upkeep(manager=context.role == "manager")
+            return {"step": DONE, "why": turn.step.why, "node": turn.observed.local.node_id if turn.observed else ""}
+        context.clock.sleep(turn.pause)
+
+
+def _refused(turn: Turn, store: SwarmStore) -> dict[str, str]:
+    if isinstance(turn.error, EngineError) and turn.error.code == "engine_down":
+        raise turn.error  # a new invitation would not help; after a timeout ("engine_slow"), the join may still succeed
+    if isinstance(turn.error, enter.Refusal) and turn.error.kind == "locked" and not store.place_of_unlock_key:
+        what = "the engine is locked, and the inventory has no command that loads the unlock key"
+        raise AgentError(what, fix="run `bootstrap unlock FILE`", code="locked")
+    return {"step": REFUSED, "why": explain(turn.error) if turn.error else ""}
+
+
+def _is_foreign(context: Context, step: Step) -> bool:
+    """Whether the engine is in a swarm that this cluster never had: bootstrap does not leave it without being asked."""
+    return step.action == FOREIGN or (step.action == WIPE and not this_node.recall(context).get("uid"))

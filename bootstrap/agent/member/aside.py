@@ -1,0 +1,81 @@
+"""Swarm data that was set aside because the swarm was recovered without this manager.
+
+`boot.set_aside` renames the engine's directory and never deletes a raft log. If the manager that continues the swarm is lost
+before another one has joined it, `recover` can continue from this data instead.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+import shutil
+import time
+from typing import Any, Callable
+
+from bootstrap.agent import this_node
+from bootstrap.agent.context import Context, membership_lock
+from bootstrap.agent.errors import AgentError, log
+from bootstrap.agent.files import read_json
+from bootstrap.agent.store.swarm import SwarmStore
+
+from . import boot
+
+
+def last_write(folder: str) -> str:
+    """When the raft log in a swarm directory was last written, in UTC; "" if there is none. Clocks may differ."""
+    last = max(map(_time_of, glob.glob(os.path.join(glob.escape(folder), "raft", "*", "*"))), default=0.0)
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(last)) if last else ""
+
+
+def find_newest(context: Context) -> dict[str, Any] | None:
+    """The newest data that was set aside, as {"path", "node_id", "epoch", "swarm_id", "written"}, or None."""
+    for path in _folders(context):
+        note, written = read_json(os.path.join(path, boot.NOTE)), last_write(path)
+        if written and note.get("node_id"):
+            return {"path": path, "written": written, **note}
+    return None
+
+
+def bring_back(context: Context, announce: Callable[[], object]) -> None:
+    """Use the newest data that was set aside instead of the present data. The engine is off afterwards.
+
+    `announce` writes to the control object that this manager continues the swarm. It is called before the data is in its
+    place, because an interrupted run can only find it there if the control object lists this manager.
+    """
+    found = find_newest(context)
+    if found is None:
+        raise AgentError("this manager has no earlier data of the swarm", fix="choose another survivor", code="no_data")
+    with membership_lock(context):
+        context.service.stop()
+        if isinstance(context.store, SwarmStore):
+            context.store.forget()
+        if os.path.isdir(context.swarm_dir):
+            boot.set_aside(context, f"fenced-{found['epoch']}")
+        this_node.remember(context, node_id=found["node_id"], epoch=found["epoch"])
+        announce()
+        os.rename(found["path"], context.swarm_dir)
+        log(f"the swarm's data of {found['written']} is used again")
+
+
+def delete_old(context: Context) -> None:
+    """Delete all but the newest. Only for a manager of a healthy swarm, which then has all of the data."""
+    found = _folders(context)
+    newest = find_newest(context) if len(found) > 1 else None
+    for path in found if newest else ():
+        if newest and path != newest["path"]:
+            log(f"delete {path}, which is outdated")
+            shutil.rmtree(path)
+
+
+def _folders(context: Context) -> list[str]:
+    """The directories, the newest first. Writing the note is the last change before one is set aside."""
+    found = glob.glob(f"{glob.escape(context.swarm_dir)}.fenced-*")
+    return sorted(found, key=_time_of, reverse=True)
+
+
+def _time_of(path: str) -> float:
+    """When a file was written or a directory changed; 0 if it was deleted meanwhile."""
+    try:
+        return os.path.getmtime(path)
+    except OSError:
+        return 0.0

@@ -1,0 +1,177 @@
+"""Prepare a start of the engine: the machine's identity, outdated swarm data, and daemon.json."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+
+from bootstrap.agent import this_node
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import RETRYABLE, AgentError, explain, log
+from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.metadata import Machine
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+
+from . import daemon, mtu
+
+NOTE = "bootstrap.json"  # in swarm data that was set aside: the node that it belongs to
+FORMER = "former"  # suffix of data from before this machine was identified
+_WORKER_PATIENCE = 60.0  # seconds that a worker waits for the store: its swarm directory holds no data of the cluster
+
+
+def run(context: Context) -> None:
+    """Return when it is safe to start the engine; wait for whatever is missing at the first start after a boot.
+
+    Later starts of the same boot do not wait, because the machine is identified by then.
+    """
+    if this_node.is_prepared(context):
+        return _prepare_again(context)
+    while True:
+        try:
+            return _prepare(context)
+        except RETRYABLE as error:  # noqa: PERF203 - without an identity the engine must not start
+            log(f"waiting: {explain(error)}")
+            context.clock.sleep(2)
+
+
+def is_new(context: Context) -> bool:
+    """True for a host on ssh that has not joined yet: it needs an invitation."""
+    return not context.metadata.rejoins and not this_node.recall(context).get("uid")
+
+
+def prepare_running_engine(context: Context) -> None:
+    """Do what `bootstrap-boot.service` does before the engine starts, if the engine was already running before that."""
+    note = os.path.join(context.paths.run, "unloaded")  # exists until the engine uses its new daemon.json
+    interrupted = os.path.exists(note)
+    if this_node.is_prepared(context) and not interrupted:
+        return
+    replace_file(note, "", lasting=False)
+    before, me = read_file(context.paths.daemon), context.metadata.identity()
+    instance = this_node.recall(context).get("instance") or me.instance
+    # In one write, because each waits for the disk.
+    this_node.remember(
+        context, instance=instance, mtu=mtu.find(context, me), **daemon.facts_of_running_engine(context, before)
+    )
+    run(context)
+    if interrupted or read_file(context.paths.daemon) != before:
+        daemon.load(context)
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(note)
+
+
+def _prepare(context: Context) -> None:
+    this_node.progress(context, this_node.BOOT)
+    reach("boot.begin")
+    me = context.metadata.identity()
+    identify_machine(context, me)
+    reach("boot.welcome")
+    control = _control(context)
+    if control is not None and is_outdated(control, context, me.uid):
+        set_aside(context, f"fenced-{control['epoch']}")
+    reach("boot.fenced")
+    mtu.measure(context, me)
+    daemon.write(context, me.instance)
+    this_node.progress(context, this_node.ENGINE)
+    reach("boot.engine")
+    this_node.mark_prepared(context)
+
+
+def _prepare_again(context: Context) -> None:
+    """Write daemon.json again, and set aside swarm data that became outdated since the boot."""
+    known = this_node.recall(context)
+    try:
+        daemon.write(context, known["instance"])
+    except RETRYABLE as error:
+        log(f"the engine starts with its existing daemon.json: {explain(error)}")
+    try:
+        control = context.store.read()[0]
+        if is_outdated(control, context, known.get("uid", "")):
+            set_aside(context, f"fenced-{control['epoch']}")
+    except RETRYABLE as error:
+        log(f"the swarm's data was not compared with the control object: {explain(error)}")
+    if os.path.exists(os.path.join(context.paths.run, "backup")):
+        from .state_copy import copy_state  # rarely needed
+
+        copy_state(context)
+
+
+def identify_machine(context: Context, me: Machine) -> None:
+    """On a new instance, set aside swarm data from its image or disk, which would make it another node."""
+    known = this_node.recall(context).get("instance")
+    if known == me.instance:
+        return
+    if os.path.isdir(context.swarm_dir):
+        set_aside(context, FORMER)  # not deleted: if only the agent's memory was lost, the raft log is still needed
+    reach("boot.aside")
+    for path in (os.path.join(context.docker_root, "engine-id"), context.paths.at("/etc/docker/key.json")):
+        _remove(path)
+    reach("boot.wiped")
+    this_node.reset(context, me.instance)
+    log(f"this is instance {me.instance}" + (f"; its disk belonged to {known}" if known else ""))
+
+
+def is_outdated(control: Control, context: Context, uid: str) -> bool:
+    """True if the cluster replaced its swarm or removed this node: then the engine must not use its old raft log."""
+    if not os.path.isdir(context.swarm_dir) or not control or control.get("uid") != uid:
+        return False
+    known = this_node.recall(context)
+    if "epoch" not in known:  # written before each init and join; an adopted node had neither
+        return False
+    if known.get("node_id") in control.get("removed", []):
+        return True
+    behind = int(known["epoch"]) < control["epoch"]
+    return behind and not rules.lists_manager(control, known.get("instance", ""), known.get("node_id", ""))
+
+
+def _control(context: Context) -> Control | None:
+    """The control object, or None. A manager with a raft log waits for it without limit, others for a minute.
+
+    A machine that was never in the cluster's swarm does not need it: see `is_outdated`.
+    """
+    if "epoch" not in this_node.recall(context):
+        return None
+    patient = context.role == "manager" and os.path.isdir(context.swarm_dir)
+    end = context.clock.now() + _WORKER_PATIENCE
+    while patient or (os.path.isdir(context.swarm_dir) and context.clock.now() < end):
+        try:
+            return context.store.read()[0]
+        except AgentError as error:  # noqa: PERF203 - retried until the store answers
+            log(f"waiting for the store: {error.what}")
+            context.clock.sleep(2)
+    return None
+
+
+def set_aside(context: Context, suffix: str) -> None:
+    """Rename the engine's swarm directory. The engine must be off. Earlier directories are kept, see aside.py.
+
+    An outdated directory without a raft log is deleted: it is empty or that of a worker, and has no data of the swarm.
+    One from before this machine was identified is kept as it is, since it can belong to another swarm.
+    """
+    if suffix != FORMER and not os.path.isdir(os.path.join(context.swarm_dir, "raft")):
+        _remove(context.swarm_dir)
+        log("the outdated swarm directory of this machine is deleted: it has no raft log")
+        return
+    known, number = this_node.recall(context), 1
+    target = f"{context.swarm_dir}.{suffix}"
+    while os.path.lexists(target):
+        number += 1
+        target = f"{context.swarm_dir}.{suffix}.{number}"
+    with contextlib.suppress(OSError):  # a full disk must not keep the engine off
+        if suffix != FORMER:
+            _remove(os.path.join(context.swarm_dir, "worker"))  # this machine's old tasks: makes room for the note
+        facts = {key: known.get(key) for key in ("node_id", "epoch", "swarm_id")}
+        replace_file(os.path.join(context.swarm_dir, NOTE), json.dumps(facts))
+    os.rename(context.swarm_dir, target)
+    log(f"the outdated swarm directory of this machine is now {target}")
+
+
+def _remove(path: str) -> None:
+    if os.path.isdir(path) and not os.path.islink(path):
+        import shutil  # slow to import, and most boots do not need it
+
+        shutil.rmtree(path)
+    elif os.path.lexists(path):
+        os.unlink(path)

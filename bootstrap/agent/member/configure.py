@@ -1,0 +1,176 @@
+"""Change the settings of a running engine, and restart it. On managers, this waits until all others are stable."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Any, Callable
+
+from bootstrap.agent import this_node
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context, membership_lock
+from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
+from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.swarm import heartbeat, nodes
+from bootstrap.agent.swarm.lease import Lease
+from bootstrap.agent.swarm.nodes import DAEMON
+from bootstrap.agent.swarm.watch import Watch
+from bootstrap.agent.this_node import observe
+
+from . import unlock
+from .daemon import (
+    canonical,
+    host_config,
+    inventory_settings,
+    replace_config,
+    save_settings,
+    text,
+    wait_for_engine,
+    write,
+)
+
+_START = 120.0  # seconds until a restarted engine must be a member of its swarm again
+_Renew = Callable[[], None]
+
+
+def configure(context: Context, document: Any, timeout: float) -> dict[str, Any]:
+    """Write the settings {"daemon": {...}} and restart the engine with them. Returns {"restarted"}; can be repeated.
+
+    A manager is only restarted while all others are stable. `timeout` is the time in seconds to wait for that.
+    """
+    settings = _check_settings(context, document)
+    wait_for_engine(context, min(timeout, _START))
+    if inventory_settings(context) == settings and _read_settings(context) == canonical(settings):
+        return {"restarted": False}
+    with _turn(context, timeout) as renew, membership_lock(context):
+        _apply(context, settings, renew)
+    return {"restarted": True}
+
+
+def restart_engine(context: Context, timeout: float) -> None:
+    """Restart the engine with its present settings. A manager waits until all others are stable, as in `configure`."""
+    with _turn(context, timeout) as renew, membership_lock(context):
+        renew()  # waiting for the lock may have taken long
+        _restart(context)
+        _wait_for_member(context, None, renew)
+
+
+def _check_settings(context: Context, document: Any) -> dict[str, Any]:
+    settings = document.get("daemon") if isinstance(document, dict) else None
+    if not isinstance(settings, dict):
+        raise AgentError('stdin is not {"daemon": {...}}', code="usage")
+    against = context.service.check(text(settings, _find_instance(context), theirs=host_config(context)))
+    if against:
+        fix = "correct docker.daemon in the inventory; nothing was changed"
+        raise AgentError(f"the engine refuses these settings: {against}", fix=fix, code="daemon_refused")
+    return settings
+
+
+def _apply(context: Context, settings: dict[str, Any], renew: _Renew) -> None:
+    before = read_file(context.paths.config), read_file(context.paths.daemon)
+    renew()  # waiting for the lock may have taken long
+    reach("configure.begin")
+    save_settings(context, settings)
+    reach("configure.config")
+    write(context, _find_instance(context))
+    reach("configure.daemon")
+    log("restarting the engine with new settings")
+    try:
+        _restart(context)
+        reach("configure.restarted")
+        _wait_for_member(context, canonical(settings), renew)
+        reach("configure.member")
+    except AgentError as error:
+        replace_file(context.paths.config, before[0])
+        replace_config(context, before[1])
+        with contextlib.suppress(*RETRYABLE):  # the engine must be started again even if the lease was lost
+            renew()
+        _restart(context)
+        what = f"the engine failed with these settings, so its old ones were restored: {error.what}"
+        raise AgentError(what, fix="see `journalctl -u docker`", code="daemon_refused") from None
+
+
+def _restart(context: Context) -> None:
+    """Restart the engine and record that this was on purpose, so that it does not count as a failure."""
+    try:
+        context.service.restart()
+    finally:
+        heartbeat.note_restart(context)
+
+
+def _wait_for_member(context: Context, wanted: str | None, renew: _Renew) -> None:
+    """Wait until the engine runs with the settings, if any are given, and is in its swarm again, if it was in one."""
+    end = context.clock.now() + _START
+    while True:
+        with contextlib.suppress(*RETRYABLE):  # the engine was already restarted, so there is no reason to stop waiting
+            renew()
+        why = _why_not_member(context, wanted)
+        if not why:
+            return
+        if context.clock.now() >= end:
+            raise AgentError(why, code="engine_down")
+        context.clock.sleep(0.5)
+
+
+def _why_not_member(context: Context, wanted: str | None) -> str:
+    try:
+        if wanted is not None and _read_settings(context) != wanted:
+            return "it runs with other settings"
+        local = observe(context)
+        if not local.joined_as:
+            return ""
+        if local.state == "locked":  # the resident agent waits for this process to end
+            unlock.unlock(context, context.store.read()[0])
+        if local.state != "active":
+            return f"its swarm is {local.state}: {local.error}"
+        own = nodes.find(nodes.read(context.engine), local.node_id) if local.control_available else None
+    except RETRYABLE as error:
+        return explain(error)
+    return "it is not reachable for the other managers" if own and not own.is_healthy else ""
+
+
+@contextlib.contextmanager
+def _turn(context: Context, timeout: float) -> Iterator[_Renew]:
+    """On a manager, wait until all others are stable, and hold the lease. Yields a function that renews it."""
+    local = observe(context)
+    if not local.control_available:
+        yield lambda: None
+        return
+    lease = Lease(context, local.node_id, _find_instance(context))
+    _wait_for_the_others(context, local.node_id, lease, timeout)
+    try:
+        yield lease.renew
+    finally:
+        lease.give_back()
+
+
+def _wait_for_the_others(context: Context, mine: str, lease: Lease, timeout: float) -> None:
+    watch = Watch(context, context.store.read()[0])
+    end = context.clock.now() + timeout
+    while True:
+        watch.control = context.store.read()[0]
+        found = watch.sample()
+        rest = {node.id for node in found if node.member} - {mine}
+        stable = watch.history.stable(context.clock.now())
+        names = ", ".join(sorted(node.hostname for node in found if node.id in rest - stable))
+        try:
+            if not names:
+                nodes.barrier(context.engine, mine)
+                lease.take()
+                return
+        except Refused as error:
+            names = error.what
+        if context.clock.now() >= end:
+            what = f"the engine was not restarted, because these managers are not stable: {names}"
+            raise Refused(what, fix="repair them first: see `bootstrap status`", code="guard")
+        context.clock.sleep(watch.history.pause)
+
+
+def _read_settings(context: Context) -> str:
+    """The settings that the engine runs with, from its label; "" if it has none."""
+    labels = context.engine.info().get("Labels") or []
+    return next((one.partition("=")[2] for one in labels if one.startswith(f"{DAEMON}=")), "")
+
+
+def _find_instance(context: Context) -> str:
+    return str(this_node.recall(context).get("instance") or context.metadata.identity().instance)

@@ -1,0 +1,267 @@
+"""Write the engine's daemon.json: the host's own configuration, the inventory's settings, and labels for both.
+
+It is only written if dockerd accepts it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from typing import Any
+
+from bootstrap.agent import this_node
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine import dockerd
+from bootstrap.agent.engine.dockerd import INSTANCE, SETTINGS, VERSION
+from bootstrap.agent.errors import RETRYABLE, AgentError, explain, log
+from bootstrap.agent.files import read_file, replace_file
+
+from . import mtu
+
+# A counter: a change of this label makes the engine send its description to the swarm again.
+DESCRIPTION_COUNTER = "bootstrap.told"
+METRICS, PRIVATE = "metrics-addr", "private-address"  # PRIVATE is replaced by the address of each node
+_START = 120.0  # seconds that an engine has to start
+
+
+def inventory_settings(context: Context) -> dict[str, Any]:
+    """The inventory's settings. They are read again each time, because `configure` can change them."""
+    try:
+        found = json.loads(read_file(context.paths.config))
+        return dict(found.get("daemon") or {})
+    except (ValueError, AttributeError):
+        return dict(context.config.get("daemon") or {})
+
+
+def canonical(settings: dict[str, Any]) -> str:
+    """A text that is the same for equal settings."""
+    return json.dumps(settings, sort_keys=True, separators=(",", ":"))
+
+
+def text(
+    settings: dict[str, Any],
+    instance: str,
+    counter: int = 0,
+    theirs: Any = None,
+    size: int = 0,
+    *,
+    agent: str = "",
+    address: str = "",
+) -> str:
+    """The content of daemon.json, with labels for the machine and for the inventory's settings.
+
+    `theirs` is the host's own configuration. The inventory's settings override it. `size` is the MTU for overlay
+    networks, unless one of the two has a default for it. `agent` is the agent's version. `address`: see `serve_metrics`.
+    """
+    given = serve_metrics(dockerd.merge_settings(theirs or {}, settings), address)
+    both = mtu.add(given, size)
+    ours = {**({VERSION: agent} if agent else {}), INSTANCE: instance, SETTINGS: canonical(settings)}
+    ours.update({DESCRIPTION_COUNTER: str(counter)} if counter else {})
+    ours.update({mtu.LABEL: str(size)} if both != given else {})
+    kept = [one for one in both.get("labels", []) if one.partition("=")[0] not in ours]
+    labels = [*kept, *(f"{key}={value}" for key, value in ours.items())]
+    return json.dumps({**both, "labels": labels}, indent=2, sort_keys=True) + "\n"
+
+
+def serve_metrics(config: dict[str, Any], address: str) -> dict[str, Any]:
+    """The configuration with this node's address for the engine's metrics; without metrics if `address` is "".
+
+    An engine does not start if its machine lacks the address.
+    """
+    host, _, port = str(config.get(METRICS) or "").rpartition(":")
+    if host != PRIVATE:
+        return config
+    rest = {key: value for key, value in config.items() if key != METRICS}
+    return {**rest, METRICS: f"{address}:{port}"} if address else rest
+
+
+def write(context: Context, instance: str) -> bool:
+    """Write daemon.json with the settings of agent.json. Returns whether more than the agent's version changed.
+
+    If the engine refuses the settings, agent.json gets the previous ones, or none. If it refuses those too, the host's
+    own configuration is the cause, and the file is not changed.
+    """
+    settings, found = inventory_settings(context), read_file(context.paths.daemon)
+    try:
+        theirs = host_config(context)
+    except AgentError as error:
+        log(explain(error))
+        return False
+    for candidate in _list_candidates(settings, found):
+        want = _build_text(context, instance, candidate, theirs)
+        why = _find_refusal(context, want, found)
+        if not why:
+            break
+        log(f"the engine refuses {canonical(candidate)}: {why}")
+    else:
+        return False
+    if candidate != settings:
+        save_settings(context, candidate)
+    if found == want:
+        return False
+    replace_config(context, want)
+    return _without_version(found) != _without_version(want)
+
+
+def replace_config(context: Context, config: str) -> None:
+    """Replace daemon.json. It keeps its permissions, as it can contain a proxy's password, and a symbolic link stays."""
+    try:
+        mode = os.stat(context.paths.daemon).st_mode & 0o777
+    except OSError:
+        mode = 0o644
+    replace_file(os.path.realpath(context.paths.daemon), config, mode)
+
+
+def _without_version(config: str) -> str:
+    return re.sub(rf' *"{re.escape(VERSION)}=[^"]*",\n', "", config)
+
+
+def save_settings(context: Context, settings: dict[str, Any]) -> None:
+    """Write the settings into agent.json."""
+    config = {**(dockerd.parsed(read_file(context.paths.config)) or context.config), "daemon": settings}
+    replace_file(context.paths.config, json.dumps(config, indent=1, sort_keys=True) + "\n")
+
+
+def _build_text(context: Context, instance: str, settings: dict[str, Any], theirs: dict[str, Any]) -> str:
+    counter, address = int(this_node.recall(context).get("told") or 0), ""
+    if str(settings.get(METRICS)).startswith(PRIVATE):
+        found = context.metadata.identity().address
+        address = found if mtu.find_interface(found) else ""
+    return text(settings, instance, counter, theirs, mtu.accepted(context), agent=context.agent, address=address)
+
+
+def _list_candidates(settings: dict[str, Any], found: str) -> list[dict[str, Any]]:
+    """The settings to try in this order: those of agent.json, those of the existing daemon.json, none."""
+    earlier = dockerd.applied(dockerd.parsed(found) or {}) or {}
+    every = [settings, earlier, {}]
+    return [one for number, one in enumerate(every) if one not in every[:number]]
+
+
+def _find_refusal(context: Context, want: str, found: str) -> str:
+    """Why the engine refuses this daemon.json, or "". Each text is checked once per version of dockerd."""
+    known, proof = this_node.recall(context), _hash_configuration(context, want)
+    if proof in ("", known.get("proven")):
+        return ""
+    if _hash_configuration(context, found) == proof and (why := context.service.failure()):
+        return why
+    if known.get("checked") == proof:
+        return ""
+    why = context.service.check(want)
+    if not why:
+        this_node.remember(context, checked=proof)
+    return why
+
+
+def facts_of_running_engine(context: Context, found: str) -> dict[str, Any]:
+    """What to remember about an engine that ran before its machine became ours: `theirs` and `proven`.
+
+    `found` is its daemon.json. It accepts this file with our labels too, so that dockerd need not check this. That is
+    certain if the engine was started with this file, or if it is empty, and no flag sets labels.
+    """
+    config = dockerd.parsed(found)
+    if config is None:
+        return {}
+    facts: dict[str, Any] = {"theirs": _without_ours(context, config)}
+    pid = context.paths.at("/run/docker.pid")
+    try:
+        command = read_file(context.paths.at(f"/proc/{int(read_file(pid))}/cmdline"))
+        known = config == {} or os.stat(context.paths.daemon).st_mtime < os.stat(pid).st_mtime
+    except (OSError, ValueError):
+        return facts
+    if known and "dockerd" in command and "--label" not in command:
+        facts["proven"] = _hash_configuration(context, found)
+    return facts
+
+
+def _hash_configuration(context: Context, want: str) -> str:
+    """A hash of the engine's program and the configuration without labels; "" if either is missing."""
+    program, config = context.service.program(), dockerd.parsed(want)
+    if not program or config is None:
+        return ""
+    plain = canonical({key: value for key, value in config.items() if key != "labels"})
+    return this_node.digest(f"{program}\n{plain}".encode())
+
+
+def host_config(context: Context) -> dict[str, Any]:
+    """The host's own configuration: daemon.json without our settings, and with the values that they replaced."""
+    known = this_node.recall(context).get("theirs")
+    found = dockerd.parsed(read_file(context.paths.daemon))
+    if found is None and known is None:  # there is no other copy of the host's settings
+        what, fix = "daemon.json is not valid JSON, so it is not changed", "correct it, then run the same command again"
+        raise AgentError(what, where=context.paths.daemon, fix=fix, code="daemon_refused")
+    theirs = _recall_host_settings(context) if found is None else _without_ours(context, found)
+    this_node.remember(context, theirs=theirs)
+    return theirs
+
+
+def _recall_host_settings(context: Context) -> dict[str, Any]:
+    known = this_node.recall(context).get("theirs")
+    return known if isinstance(known, dict) else {}
+
+
+def _without_ours(context: Context, config: dict[str, Any]) -> dict[str, Any]:
+    return dockerd.host_settings(mtu.remove(config), _recall_host_settings(context))
+
+
+def give_back(context: Context) -> None:
+    """Remove our settings and labels from daemon.json. The engine drops the labels at once, without a restart."""
+    theirs = host_config(context)
+    if theirs.get("live-restore") and _in_swarm(context):
+        theirs = {**theirs, "live-restore": False}  # with it, an engine in a swarm does not start
+    replace_config(context, json.dumps(theirs, indent=2, sort_keys=True) + "\n")
+    context.service.reload()
+
+
+def _in_swarm(context: Context) -> bool:
+    """From the engine's own file, because the engine may be off."""
+    return bool(read_file(f"{context.swarm_dir}/docker-state.json"))
+
+
+def restore_settings(context: Context, instance: str) -> None:
+    """Restore the inventory's settings if daemon.json was changed by hand, and reload the engine."""
+    if write(context, instance):
+        log("daemon.json differed from the settings in agent.json and was written again")
+        context.service.reload()
+    elif proof := _hash_configuration(context, read_file(context.paths.daemon)):
+        this_node.remember(context, proven=proof)
+
+
+def wait_for_engine(context: Context, timeout: float) -> dict[str, Any]:
+    """The answer of `GET /info`, also if the engine is still starting after a boot. Raises its last error on timeout."""
+    end = context.clock.now() + timeout
+    while True:
+        try:
+            return context.engine.info()
+        except RETRYABLE:
+            if context.clock.now() >= end:
+                raise
+        context.clock.sleep(0.5)
+
+
+def load(context: Context) -> None:
+    """Let an engine that was already running use daemon.json.
+
+    Only a restart sets the MTU of overlay networks. An engine that has containers or a swarm is not restarted for it.
+    """
+    config = dockerd.parsed(read_file(context.paths.daemon)) or {}
+    labels = {one for one in config.get("labels", []) if one.startswith(f"{mtu.LABEL}=")}
+    if labels and _should_restart(wait_for_engine(context, _START), labels):
+        log("restarting the engine, so that overlay networks get the right MTU")
+        context.service.restart()
+    else:
+        context.service.reload()
+
+
+def _should_restart(info: dict[str, Any], labels: set[str]) -> bool:
+    """Whether the engine is idle and runs without these labels."""
+    busy = info.get("ContainersRunning") or info.get("ContainersPaused")
+    idle = not busy and (info.get("Swarm") or {}).get("LocalNodeState") == "inactive"
+    return idle and not labels <= set(info.get("Labels") or ())
+
+
+def resend_description(context: Context, instance: str) -> None:
+    """Change a label, without a restart. The engine then opens a new session and sends its whole description."""
+    this_node.remember(context, told=int(this_node.recall(context).get("told") or 0) + 1)
+    write(context, instance)
+    context.service.reload()

@@ -1,0 +1,68 @@
+"""Run the user's scripts at the moments before and after a join, and before a drain."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import RETRYABLE, AgentError, explain, log
+from bootstrap.agent.metadata import Machine
+
+if TYPE_CHECKING:
+    from threading import Thread
+
+PRE_JOIN, POST_JOIN, PRE_DRAIN = "pre-join", "post-join", "pre-drain"
+_HOOK_DEADLINE = 600  # seconds for one script
+_INTERNAL = ("state", "waits")  # facts about the machine that are not passed to scripts
+
+
+def run_hooks(context: Context, moment: str, me: Machine) -> None:
+    """Run the scripts for a moment, sorted by name. Raises AgentError for the first that fails."""
+    for path in find_hooks(context, moment):
+        _script(path, moment, me)
+
+
+def start_hooks(context: Context, moment: str, me: Machine) -> Thread:
+    """Run the scripts in a thread, because a manager must keep reporting its health and leading. Errors are logged."""
+    from threading import Thread
+
+    def run() -> None:
+        try:
+            run_hooks(context, moment, me)
+        except RETRYABLE as error:
+            log(f"{moment} hook: {explain(error)}")
+
+    thread = Thread(target=run, daemon=True)
+    thread.start()
+    return thread
+
+
+def find_hooks(context: Context, moment: str) -> list[str]:
+    """The paths of the scripts for a moment, sorted by name."""
+    folder = os.path.join(context.paths.hooks, moment)
+    return [os.path.join(folder, name) for name in sorted(os.listdir(folder))] if os.path.isdir(folder) else []
+
+
+def _script(path: str, moment: str, me: Machine) -> None:
+    import subprocess
+
+    environment = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
+    facts = {f"BOOTSTRAP_{key.upper()}": value for key, value in me._asdict().items() if key not in _INTERNAL}
+    log(f"hook {moment}: {os.path.basename(path)}")
+    try:
+        done = subprocess.run(
+            [path],
+            env={**environment, **facts},
+            stdin=subprocess.DEVNULL,
+            stdout=2,
+            timeout=_HOOK_DEADLINE,
+            check=False,
+        )  # the script's output goes to the journal, because stdout is for the verb's answer
+        code = str(done.returncode)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        code = type(error).__name__
+    if code != "0":
+        raise AgentError(
+            f"the script ended with {code}", where=path, fix="see its output in the journal", code="hook_failed"
+        )

@@ -1,0 +1,280 @@
+"""Maintain this node's own membership: observe, decide with `steps.next_step`, take one step, and repeat."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Callable, NamedTuple
+
+from bootstrap.agent import this_node
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context, membership_lock
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
+from bootstrap.agent.metadata import GONE, RESERVE, Machine, list_machines
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.this_node import Local, observe
+
+from . import daemon, enter, hooks, mtu, steps
+from .watchdog import Watchdog
+
+# Seconds. If the store is on this machine, a waiting node reads it more often and continues when it changes.
+_POLL, _GLANCE, _ALARM = 1.0, 0.2, 900.0
+_FIRST, _CAP = 2.0, 60.0  # limits of the random pause after a refused join, in seconds
+_SEARCH = 300.0  # seconds in which an engine finds a manager of its swarm, if there is one
+_LOOK = 10.0  # seconds between two looks into the engine's log
+
+
+class Observation(NamedTuple):
+    """What the next step is decided from."""
+
+    control: Control
+    local: Local
+    me: Machine
+
+
+class Turn(NamedTuple):
+    """The step that was taken, the seconds to wait before the next turn, and the facts behind the step.
+
+    `step` and `observed` are None if a fact was not available or the step failed; then `error` has the reason.
+    """
+
+    step: steps.Step | None
+    pause: float
+    observed: Observation | None = None
+    error: Exception | None = None
+
+    @property
+    def ended(self) -> bool:
+        """True if the node is a member or is not wanted any more."""
+        return self.step is not None and self.step.action in (steps.DONE, steps.IDLE)
+
+
+class Membership:
+    """Joins the published swarm and keeps this node in it. It never gives up and never creates a second swarm."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._refused = 0
+        self._claim_seen: tuple[object, float] = (None, 0.0)
+        self._refusal = (float("-inf"), False)  # when the managers' answers were read, and the result
+        self._pending_since: float | None = None
+        self._hooked = False
+        self._watchdog = Watchdog(context)
+        self._waiting_since = context.clock.now()
+        self._logged: tuple[str, ...] = ()  # the last texts: a failing step logs its name and its error alternately
+
+    def run(self) -> str:
+        """Take turns until the node is a member or is not wanted any more. Returns the last action."""
+        while True:
+            turn = self.turn()
+            if turn.ended and turn.step:
+                return turn.step.action
+            self._rest(turn)
+
+    def _rest(self, turn: Turn) -> None:
+        """Wait for the next turn. If reading the store is cheap, stop waiting when the control object changes."""
+        clock, store = self._context.clock, self._context.store
+        if turn.observed is None or not store.reads_are_cheap:
+            clock.sleep(turn.pause)
+            return
+        end = clock.now() + turn.pause
+        while clock.now() < end:
+            clock.sleep(min(_GLANCE, end - clock.now()))
+            with contextlib.suppress(*RETRYABLE):
+                if store.read()[0] != turn.observed.control:
+                    return
+
+    def turn(self, skips: Callable[[steps.Step], bool] = lambda _: False) -> Turn:
+        """Take one step, unless `skips` returns True for it. Errors that may pass are returned, not raised."""
+        try:
+            with membership_lock(self._context):
+                return self._turn(skips)
+        except enter.Refusal as error:
+            return Turn(None, self._after_refusal(error), error=error)
+        except RETRYABLE as error:
+            if isinstance(error, EngineError) and error.kind == "down":
+                self._watchdog.silent()
+            self._log_once(explain(error))
+            return Turn(None, self._context.random.uniform(1, 4), error=error)
+
+    def _turn(self, skips: Callable[[steps.Step], bool]) -> Turn:
+        observed = self._observe()
+        step = steps.next_step(*observed, claim_is_stale=self._claim_is_stale(observed))
+        if step.action not in (steps.PENDING, steps.SEARCH):
+            self._pending_since = None
+        if observed.local.state != "active":  # it may have been removed from the swarm
+            this_node.unset_joined(self._context)
+        if step.action in (steps.DONE, steps.IDLE):
+            self._logged = self._logged[-1:]  # log a success again if there was trouble before
+        self._log_once(": ".join(filter(None, (step.action, step.why, step.fix))))
+        if skips(step):
+            return Turn(step, _POLL, observed)
+        if handler := self._handlers().get(step.action):
+            handler(observed)
+        if step.action in (steps.DONE, steps.IDLE):
+            self._refused, self._waiting_since = 0, self._context.clock.now()
+        waits = handler is None or step.action in (steps.PENDING, steps.SEARCH, steps.UNLOCK, steps.WIPE)
+        return Turn(step, _POLL if waits else 0.0, observed)
+
+    def _observe(self) -> Observation:
+        me = self._context.metadata.identity()
+        # The engine comes first: on ssh, the store is in the engine too, and only reports that it is not available.
+        local = observe(self._context)  # each time, because another process of this machine may have joined since
+        self._watchdog.answered()
+        if local.state == "pending" and local.was_member and me.role == "worker":
+            local = local._replace(refused=self._is_refused(local.joined_as))
+        store = self._context.store
+        control, _ = store.read() if local.control_available else store.read_as_worker()
+        if me.state == RESERVE and me.instance in control.get("started", ()):
+            me = me._replace(state="running")
+        return Observation(control, local, me)
+
+    def _is_refused(self, node_id: str) -> bool:
+        """Whether this worker was removed from the swarm while it was off. Until it leaves, it runs its old tasks.
+
+        On ssh, only the managers' answers to its engine say so: workers cannot read the control object.
+        """
+        now = self._context.clock.now()
+        if now - self._refusal[0] >= _LOOK:
+            self._refusal = (now, self._context.service.is_refused(node_id))
+        return self._refusal[1]
+
+    def _handlers(self) -> dict[str, Callable[[Observation], None]]:
+        return {
+            steps.CLAIM: self._claim,
+            steps.TAKE_OVER: self._take_over,
+            steps.INIT: self._init,
+            steps.PUBLISH: lambda observed: enter.publish(self._context, observed.control, observed.me, observed.local),
+            steps.TAKE_SEAT: self._take_seat,
+            steps.LOSE_SEAT: self._lose_seat,
+            steps.JOIN: self._join,
+            steps.WIPE: lambda _: self._context.engine.leave(),
+            steps.PENDING: lambda _: self._leave_after(enter.PENDING_LIMIT),
+            steps.SEARCH: lambda _: self._leave_after(_SEARCH),
+            steps.UNLOCK: self._unlock,
+            steps.DONE: self._done,
+        }
+
+    def _swap(self, change: rules.Change, me: Machine) -> None:
+        rules.swap(self._context.store, change, me.instance, sleep=self._context.clock.sleep)
+
+    def _claim(self, observed: Observation) -> None:
+        if observed.local.state == "inactive":  # the hooks can be slow, and others would take over an idle claim
+            self._before_joining(observed.me)
+        boot = this_node.boot_id(self._context)
+        reach("join.claim")
+        self._swap(lambda now: rules.claim(now, observed.me.instance, boot), observed.me)
+        self._context.record(steps.CLAIM, node=observed.me.hostname, epoch=observed.control["epoch"] + 1)
+        reach("join.claimed")
+
+    def _take_over(self, observed: Observation) -> None:
+        self._before_joining(observed.me)
+        boot, epoch = this_node.boot_id(self._context), observed.control["epoch"]
+        reach("join.take_over")
+        self._swap(lambda now: rules.take_over(now, observed.me.instance, boot, epoch), observed.me)
+        self._context.record(steps.TAKE_OVER, node=observed.me.hostname, epoch=epoch + 1)
+        reach("join.taken_over")
+
+    def _init(self, observed: Observation) -> None:
+        mtu.create_gateway(self._context)  # the hooks ran before the claim, maybe in another process of this machine
+        reach("join.init")
+        enter.init(self._context, observed.control, observed.me)
+        reach("join.inited")
+
+    def _take_seat(self, observed: Observation) -> None:
+        self._must_be_wanted()
+        reach("join.take_seat")
+        self._swap(lambda now: rules.take_seat(now, observed.me.instance, observed.me.address), observed.me)
+        reach("join.seated")
+
+    def _lose_seat(self, observed: Observation) -> None:
+        node_id = observed.control["seats"][observed.me.instance]["node_id"]
+        reach("join.lose_seat")
+        self._swap(lambda now: rules.lose_seat(now, observed.me.instance, node_id), observed.me)
+        reach("join.unseated")
+
+    def _join(self, observed: Observation) -> None:
+        self._must_be_wanted()
+        self._before_joining(observed.me)
+        reach("join.join")
+        enter.join_swarm(self._context, observed.control, observed.me)
+        reach("join.joined")
+
+    def _must_be_wanted(self) -> None:
+        if this_node.has_left(self._context):
+            raise Refused(
+                "an operator made this node leave the swarm",
+                fix="run `systemctl restart docker-swarm-join` to let it join again",
+            )
+
+    def _before_joining(self, me: Machine) -> None:
+        this_node.progress(self._context, this_node.JOINING)
+        mtu.create_gateway(self._context)
+        if not self._hooked:
+            hooks.run_hooks(self._context, hooks.PRE_JOIN, me)
+            self._hooked = True
+
+    def _unlock(self, observed: Observation) -> None:
+        from . import unlock  # only managers are locked
+
+        try:
+            unlock.unlock(self._context, observed.control)
+        except AgentError as error:
+            raise enter.Refusal(error, "locked") from None  # the pauses grow, since a command of the user may be asked
+
+    def _leave_after(self, seconds: float) -> None:
+        """Leave the swarm if the engine has been waiting for this time."""
+        now = self._context.clock.now()
+        self._pending_since = now if self._pending_since is None else self._pending_since
+        if now - self._pending_since >= seconds:
+            self._context.engine.leave()
+
+    def _done(self, observed: Observation) -> None:
+        control, local, me = observed
+        seat = control["seats"].get(me.instance)
+        mine = seat is not None and seat["node_id"] == local.node_id and not seat.get("lost")
+        if local.control_available and me.role == "manager" and not mine:
+            reach("join.fill_seat")
+            self._swap(lambda now: rules.fill_seat(now, me.instance, local.node_id, me.address), me)
+            reach("join.filled")
+        known = {"uid": control["uid"], "swarm_id": control["swarm_id"], "node_id": local.node_id}
+        if control["phase"] == rules.FORMED and this_node.recall(self._context).get("restored"):
+            known["restored"] = ""  # the restoration is complete, so this swarm must be kept: see recovery/restore.py
+        reach("join.remember")
+        # The instance too, in case the file was deleted: without it, the next start of the engine sets the raft log aside.
+        this_node.remember(self._context, instance=me.instance, epoch=control["epoch"], **known)
+        reach("join.remembered")
+        this_node.progress(self._context, this_node.JOINED)
+        mtu.measure_once(self._context, me)
+        daemon.restore_settings(self._context, me.instance)
+
+    def _claim_is_stale(self, observed: Observation) -> bool:
+        """True if the holder's machine is gone, or if its claim is unchanged for the time of the `takeover` timer."""
+        control, _, me = observed
+        if control.get("phase") != rules.CLAIMED or rules.held_by(control, me.instance):
+            return False
+        claim, now = (control["epoch"], control["holder"]["instance"]), self._context.clock.now()
+        if claim != self._claim_seen[0]:
+            self._claim_seen = (claim, now)
+        if now - self._claim_seen[1] >= rules.timer(control, "takeover"):
+            return True
+        machines = list_machines(self._context.metadata, claim[1:]) if me.role == "manager" else None
+        return machines is not None and (claim[1] not in machines or machines[claim[1]].state in GONE)
+
+    def _after_refusal(self, error: enter.Refusal) -> float:
+        self._log_once(f"refused: {error.what}")
+        self._refused += 1
+        if error.fresh and self._refused == 1:
+            return 0.0  # the token may have been rotated: read it again at once
+        ceiling = min(_CAP, _FIRST * 2 ** min(self._refused, 10))  # the limit of 10 avoids an overflow
+        return max(error.floor, self._context.random.uniform(_FIRST, ceiling))
+
+    def _log_once(self, text: str) -> None:
+        """Log each new text once, and an alarm after every 15 minutes without membership."""
+        if text not in self._logged:
+            log(text)
+            self._logged = (*self._logged[-3:], text)
+        if self._context.clock.now() - self._waiting_since >= _ALARM:
+            self._waiting_since = self._context.clock.now()
+            log(f"ALARM: still not a member of the swarm after {int(_ALARM / 60)} more minutes: {text}")

@@ -1,0 +1,130 @@
+"""Give overlay networks the right MTU if the network between the nodes carries less than 1500 bytes.
+
+Without an option, the engine assumes 1500 bytes for every overlay network, also for `ingress` and those of stacks. Since
+version 24.0, daemon.json can have a default for this option, which counts for all of them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import socket
+import struct
+from typing import Any
+
+from bootstrap.agent import this_node
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import log
+from bootstrap.agent.files import read_file
+from bootstrap.agent.metadata import Machine
+
+LABEL = "bootstrap.mtu"  # of the engine: marks the default as ours
+DEFAULTS, DRIVER = "default-network-opts", "overlay"
+OPTION = "com.docker.network.driver.mtu"  # of the network below: the engine subtracts the size of its own headers
+GATEWAY = "docker_gwbridge"
+_ASSUMED = 1500
+_SIOCGIFADDR = 0x8915  # linux/sockios.h
+_Config = dict[str, Any]
+
+
+def measure(context: Context, me: Machine) -> None:
+    """Remember the result of `find`."""
+    this_node.remember(context, mtu=find(context, me))
+
+
+def find(context: Context, me: Machine) -> int:
+    """The MTU of this node's interface, or 0 if the engine's own default is right for it."""
+    found = _read_interface_mtu(context, me.data_path or me.address)
+    return found if found < _ASSUMED else 0
+
+
+def measure_once(context: Context, me: Machine) -> None:
+    """Call `measure` if an older agent prepared this boot. The engine uses the result after its next start."""
+    if "mtu" not in this_node.recall(context):
+        measure(context, me)
+
+
+def _find_mtu(context: Context) -> int:
+    """The MTU for overlay networks: that of the inventory, which can change between two boots, else the remembered one."""
+    return int(context.config.get("mtu") or this_node.recall(context).get("mtu") or 0)
+
+
+def _read_interface_mtu(context: Context, address: str) -> int:
+    """The MTU of the interface with this address, or 0 if there is none."""
+    name = find_interface(address)
+    text = read_file(context.paths.at(f"/sys/class/net/{name}/mtu")).strip() if name else ""
+    return int(text) if text.isdigit() else 0
+
+
+def find_interface(address: str) -> str:
+    """The name of the interface with this address, or ""."""
+    import fcntl
+
+    with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as anyone:
+        wanted = socket.inet_aton(address)
+        for _, name in socket.if_nameindex():
+            # The answer is the address in the request if the interface has it, else the interface's first one.
+            request = struct.pack("16sH2x4s232x", name.encode(), socket.AF_INET, wanted)
+            with contextlib.suppress(OSError):  # it has no address
+                if fcntl.ioctl(anyone, _SIOCGIFADDR, request)[20:24] == wanted:
+                    return name
+    return ""
+
+
+def create_gateway(context: Context) -> None:
+    """Create the bridge over which containers of the swarm reach other networks, before the node joins.
+
+    The engine would create it with 1500 bytes. An existing bridge is kept.
+    """
+    size = _find_mtu(context)
+    if not 0 < size < _ASSUMED:
+        return
+    bridge = {"name": GATEWAY, "enable_icc": "false", "enable_ip_masquerade": "true"}  # as the engine creates it
+    options = {f"com.docker.network.bridge.{key}": value for key, value in bridge.items()}
+    body = {"Name": GATEWAY, "Driver": "bridge", "CheckDuplicate": True, "Options": {**options, OPTION: str(size)}}
+    try:
+        context.engine.request("POST", "/networks/create", body)
+    except EngineError as error:
+        if "already exists" not in error.what:
+            log(f"{GATEWAY} is left to the engine: {error.what}")
+
+
+def accepted(context: Context) -> int:
+    """The MTU for overlay networks; 0 if the engine is too old for a default. Each version of dockerd is asked once."""
+    size, program = _find_mtu(context), context.service.program()
+    if not size or not program:
+        return size
+    known = this_node.recall(context).get("mtu_asked")
+    if not isinstance(known, dict) or known.get("program") != program:
+        why = context.service.check(json.dumps(add({}, size)))
+        if why:
+            log(f"overlay networks keep the MTU of the engine, because it has no default for it: {why}")
+        known = {"program": program, "accepts": not why}
+        this_node.remember(context, mtu_asked=known)
+    return size if known["accepts"] else 0
+
+
+def add(config: _Config, size: int) -> _Config:
+    """The engine's configuration with this default, unless it is 0 or the configuration has its own."""
+    options = _options(config)
+    if not size or OPTION in options.get(DRIVER, {}):
+        return config
+    return {**config, DEFAULTS: {**options, DRIVER: {**options.get(DRIVER, {}), OPTION: str(size)}}}
+
+
+def remove(config: _Config) -> _Config:
+    """The engine's configuration without the default, if its label shows that bootstrap added it with this value."""
+    labels, options = config.get("labels"), _options(config)
+    if not isinstance(labels, list) or f"{LABEL}={options.get(DRIVER, {}).get(OPTION)}" not in labels:
+        return config
+    options.get(DRIVER, {}).pop(OPTION, None)
+    kept = {driver: values for driver, values in options.items() if values}
+    rest = {key: value for key, value in config.items() if key != DEFAULTS}
+    return {**rest, DEFAULTS: kept} if kept else rest
+
+
+def _options(config: _Config) -> dict[str, dict[str, Any]]:
+    found = config.get(DEFAULTS)
+    options = found.items() if isinstance(found, dict) else ()
+    return {driver: dict(values) for driver, values in options if isinstance(values, dict)}

@@ -1,0 +1,48 @@
+"""Copy the swarm's state for a backup, in the moment before the engine starts."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import tarfile
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import RETRYABLE, explain, log
+from bootstrap.agent.files import read_file
+
+_UNNEEDED = re.compile(r"worker(/.*)?|raft/.*\.tmp")  # this machine's own tasks, and files for future log entries
+
+
+def copy_state(context: Context) -> None:
+    """Copy the swarm's state for `backup.make`. Called while the engine is off, which any error would keep off."""
+    copy, pid = copy_path(context), read_file(context.paths.at("/run/docker.pid"))
+    try:
+        os.unlink(wish_path(context))
+        if pid and read_file(context.paths.at(f"/proc/{pid}/comm")) == "dockerd\n":
+            log("no backup: the engine still runs")
+            return
+        _archive(context.swarm_dir, f"{copy}.part")
+        os.replace(f"{copy}.part", copy)
+    except (*RETRYABLE, tarfile.TarError) as error:
+        log(f"no backup: {explain(error)}")
+        with contextlib.suppress(OSError):  # an incomplete copy may have filled the disk, and the engine starts now
+            os.unlink(f"{copy}.part")
+
+
+def _archive(folder: str, path: str) -> None:
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    with open(descriptor, "wb") as file, tarfile.open(fileobj=file, mode="w:gz", compresslevel=1) as archive:
+        for name in sorted(os.listdir(folder)):
+            every = os.path.join(folder, name)
+            archive.add(every, name, filter=lambda one: None if _UNNEEDED.fullmatch(one.name) else one)
+
+
+def wish_path(context: Context) -> str:
+    """The file with which a backup asks for a copy."""
+    return os.path.join(context.paths.run, "backup")
+
+
+def copy_path(context: Context) -> str:
+    """The file with the copy."""
+    return os.path.join(context.paths.state, "swarm.tar.gz")

@@ -1,0 +1,252 @@
+"""Decide a node's next step towards its swarm, from the control object, the engine and the machine's identity."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from bootstrap.agent.metadata import GONE, RESERVE, Machine
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.this_node import Local, is_ours, remembers
+
+# The steps. WAIT: nothing can be done yet. IDLE: the machine is not wanted. DONE: the node is a member.
+WAIT, IDLE, DONE = "wait", "idle", "done"
+CLAIM, TAKE_OVER, INIT, PUBLISH = "claim", "take over", "init", "publish"
+TAKE_SEAT, LOSE_SEAT, JOIN, WIPE, PENDING, UNLOCK = "take seat", "lose seat", "join", "wipe", "pending", "unlock"
+SEARCH = "search"  # the engine looks for a manager of a recovered swarm
+FOREIGN = "foreign"  # the engine is in a swarm that this cluster never had, and only an operator may leave it
+
+
+_RESTORE_QUORUM = (
+    "wait half a minute, as the managers may be electing a leader; if this persists, start the managers that are down, "
+    "and check the engine's log (`journalctl -u docker`); if most managers are lost permanently, run `bootstrap recover`"
+)
+_ALL_LOST = (
+    "the leader frees the seats of lost managers; if all managers are lost, run `bootstrap recover FILE --from BACKUP`"
+)
+_KEEP_OR_LEAVE = (
+    "if you do not need that swarm any more, run `docker swarm leave --force` on the host, then `bootstrap up` again; "
+    "otherwise run `bootstrap eject FILE`, which keeps it"
+)
+_ENTER_KEY = "wait half a minute, as the agent unlocks it; if this persists, run `bootstrap unlock FILE`"
+
+
+class Step(NamedTuple):
+    """The next step, the reason for it, and what a person can do if the node can only wait."""
+
+    action: str
+    why: str
+    fix: str = ""
+
+
+def next_step(control: Control, local: Local, me: Machine, claim_is_stale: bool = False) -> Step:
+    """Return the next step. Missing answers never justify one, and a published swarm is never initialized again.
+
+    `claim_is_stale`: the manager that is creating the swarm is gone or makes no progress.
+    """
+    phase = control.get("phase")
+    if unwanted := _unwanted(local, me):
+        return unwanted
+    if not phase:
+        return Step(WAIT, "the cluster has no control object yet")
+    if control["uid"] != me.uid:
+        return Step(WAIT, "the control object belongs to another cluster")
+    if phase == rules.FORMED:
+        return _formed(control, local, me)
+    if phase not in (rules.CLAIMED, rules.EMPTY):
+        return Step(WAIT, f"the cluster is {phase}")
+    if local.joined[0] == me.uid:
+        return Step(WAIT, "this machine was in a swarm that the control object does not mention")
+    if phase == rules.CLAIMED and rules.held_by(control, me.instance):
+        return _claimed_by_me(control, local)
+    return _unformed(control, local, me, claim_is_stale)
+
+
+def _unwanted(local: Local, me: Machine) -> Step | None:
+    """The step of a machine that must not join, at least not now."""
+    if me.state in GONE and local.state in ("inactive", "pending", "error"):
+        return Step(IDLE, "this machine is being terminated")
+    # A former member is only started for work, and one that has just joined is not named any more.
+    if me.state == RESERVE and local.state == "inactive" and not local.joined[0]:
+        if me.waits:
+            return Step(IDLE, "this machine may be for the reserve: the leader lets it join when its pool needs it")
+        return Step(IDLE, "this machine is in reserve: it joins when its pool grows")
+    return None
+
+
+def _claimed_by_me(control: Control, local: Local) -> Step:
+    if control.get("adopt"):
+        return _adopted(control, local)
+    if local.state == "inactive":
+        return Step(INIT, "this manager creates the swarm")
+    if local.state == "active":
+        usable = local.control_available
+        return (
+            Step(PUBLISH, "the swarm is created") if usable else Step(WIPE, "this machine is a worker of another swarm")
+        )
+    if local.state in ("error", "locked"):
+        return Step(WIPE, f"the unpublished swarm is in state {local.state}: it is created again")
+    if local.state == "pending":  # no other machine knows this swarm, so it can be created again if this lasts
+        return Step(PENDING, "the new swarm has no leader yet")
+    return Step(WAIT, f"the engine's swarm is {local.state}: {local.error}")
+
+
+def _adopted(control: Control, local: Local) -> Step:
+    """For a swarm that was created manually: it is published as it is and never left."""
+    if local.control_available and local.swarm_id == control["adopt"]:
+        return Step(PUBLISH, "this is the swarm to adopt")
+    return Step(WAIT, f"its engine is not a manager of the swarm to adopt ({control['adopt']})", _RESTORE_QUORUM)
+
+
+def _unformed(control: Control, local: Local, me: Machine, claim_is_stale: bool) -> Step:
+    if control.get("adopt"):
+        step = _adopted(control, local)
+        return Step(CLAIM, step.why) if step.action == PUBLISH else step
+    if local.state != "inactive":
+        # Hosts on ssh can have been in use before. The epoch is remembered before each init and join.
+        if "founder" in control and not local.epoch:
+            return Step(FOREIGN, "the engine is in another swarm, which bootstrap did not create", _KEEP_OR_LEAVE)
+        return Step(WIPE, "this swarm was never published")
+    if me.role != "manager":
+        return Step(WAIT, "the swarm is not published yet")
+    if control["phase"] == rules.EMPTY:
+        return Step(CLAIM, "no manager is creating the swarm yet")
+    if claim_is_stale:
+        return Step(TAKE_OVER, "the manager that was creating the swarm is gone or makes no progress")
+    return Step(WAIT, f"{control['holder']['instance']} is creating the swarm")
+
+
+def _formed(control: Control, local: Local, me: Machine) -> Step:
+    if local.state == "inactive":
+        return _not_joined(control, me)
+    removed = _why_removed(control, local, me)
+    if removed:
+        return Step(WIPE, removed)
+    if local.state == "active":
+        return _member(control, local, me)
+    known = _is_full_member(control, local, me)
+    if local.state == "pending":
+        if local.refused:
+            return Step(PENDING, "the managers answer that this node was removed from the swarm")
+        wait = _searching(control, local, me) or Step(WAIT, "no manager answers yet")
+        return wait if known else Step(PENDING, "the join is in progress")
+    if not known:
+        return Step(WIPE, f"an earlier join failed: {local.error}")
+    if local.state == "locked":
+        return Step(UNLOCK, "the engine's swarm is locked", _ENTER_KEY)
+    return _failed(control, local, me)
+
+
+def _failed(control: Control, local: Local, me: Machine) -> Step:
+    """For a member whose engine cannot run its swarm node."""
+    if _has_new_address(local, me):
+        return _at_new_address(control, local, me)
+    if local.expired:
+        return _expired(control, local, me)
+    # A worker's swarm directory holds no data of the cluster, so it leaves after a minute and joins again. A manager is
+    # replaced by the leader once it counts as dead. If all managers fail, their engines need a restart by a person.
+    why = f"the engine's swarm node is in state {local.state}: {local.error}"
+    return Step(PENDING, why) if me.role == "worker" else Step(WAIT, why, _RESTORE_QUORUM)
+
+
+def _member(control: Control, local: Local, me: Machine) -> Step:
+    if not is_ours(control, local):
+        if not (local.swarm_id or local.digests):
+            return Step(WAIT, "the engine does not know its swarm id yet")
+        return Step(WIPE, "the engine is in another swarm than the published one")
+    if _has_new_address(local, me) and (me.role == "worker" or _has_other_managers(control, local)):
+        return _at_new_address(control, local, me)
+    if me.role == "manager" and not local.control_available:
+        return Step(WAIT, "a member of the swarm, but not a manager yet")
+    return _searching(control, local, me) or Step(DONE, "a member of the published swarm")
+
+
+def _searching(control: Control, local: Local, me: Machine) -> Step | None:
+    """The step of a worker that has not found a manager since the swarm was recovered, else None.
+
+    Its engine only tries the managers that it knows. Once it has found one, it knows exactly the present ones. If it is
+    not listed in the recovered swarm, it never finds one, and joins again after five minutes.
+    """
+    if me.role == "manager" or not local.managers or not 0 < local.epoch < control["epoch"]:
+        return None
+    present = {(one["node_id"], one["address"]) for one in control["managers"]}
+    if {address for _, address in local.managers}.isdisjoint(address for _, address in present):
+        return Step(WIPE, "the swarm was recovered, and its managers have new addresses")
+    return (
+        None
+        if present.issuperset(local.managers)
+        else Step(SEARCH, "the swarm was recovered, and the engine has not found a manager yet")
+    )
+
+
+def _has_new_address(local: Local, me: Machine) -> bool:
+    """True if the machine's address differs from the one that it joined with, so that messages to it are lost."""
+    return bool(local.address) and local.address != me.address
+
+
+def _at_new_address(control: Control, local: Local, me: Machine) -> Step:
+    """A node cannot change its address, so it joins again; a manager only after the others removed its old node."""
+    why = f"the address of this machine changed from {local.address} to {me.address}"
+    only_manager = f"give the machine its address {local.address} back: it holds the only copy of the swarm"
+    waits = f"give it {local.address} back, or {_RESTORE_QUORUM}"
+    return _rejoin(control, local, me, Step(WIPE, why, only_manager), waits)
+
+
+def _expired(control: Control, local: Local, me: Machine) -> Step:
+    """The engine cannot start with an expired certificate, unless one manager renews it for the whole swarm."""
+    why = "the swarm certificate of this node has expired: it was off for longer than `swarm.cert_expiry`"
+    renew = "if its clock is correct, run `bootstrap recover`, which renews the certificate: services and networks stay"
+    waits = f"the other managers remove this node, and it joins again; if all of them have expired: {renew}"
+    return _rejoin(control, local, me, Step(WIPE, why, renew), waits)
+
+
+def _rejoin(control: Control, local: Local, me: Machine, step: Step, waits: str) -> Step:
+    """Let a node with an unusable identity join again.
+
+    `step.fix` is the advice for the only manager, `waits` that for a manager which others have to remove first.
+    """
+    if me.role == "worker":
+        return Step(WIPE, step.why)
+    if not _has_other_managers(control, local):
+        return Step(WAIT, f"{step.why}, and it is the only manager", step.fix)
+    seat = control["seats"].get(me.instance) or {}
+    if seat.get("node_id") and not seat.get("lost"):
+        return Step(LOSE_SEAT, step.why, waits)
+    return Step(WAIT, f"{step.why}; the leader has to remove its old node first", waits)
+
+
+def _has_other_managers(control: Control, local: Local) -> bool:
+    """True if the cluster has other managers."""
+    return bool({one["node_id"] for one in control["managers"]} - {local.node_id or local.joined_as})
+
+
+def _is_full_member(control: Control, local: Local, me: Machine) -> bool:
+    """True for a full member: its data must not be deleted only because no manager responds."""
+    if not local.node_id and (control["seats"].get(me.instance) or {}).get("node_id"):
+        return True
+    return remembers(control, local) or local.node_id in {one["node_id"] for one in control["managers"]}
+
+
+def _not_joined(control: Control, me: Machine) -> Step:
+    if me.role != "manager":
+        return Step(JOIN, "the swarm is published")
+    seat = control["seats"].get(me.instance)
+    if seat is None:
+        if len(control["seats"]) < control["managers_target"]:
+            return Step(TAKE_SEAT, "a manager seat is free")
+        return Step(WAIT, f"all {control['managers_target']} manager seats are taken", _ALL_LOST)
+    if seat["node_id"] is None:
+        return Step(JOIN, "a manager seat is reserved")
+    if not seat.get("lost"):
+        return Step(LOSE_SEAT, "this machine was a manager and has lost its swarm")
+    return Step(WAIT, "the leader has to remove this machine's old node first", _RESTORE_QUORUM)
+
+
+def _why_removed(control: Control, local: Local, me: Machine) -> str | None:
+    """Why this node must not use its identity any more, according to the control object; None if it may."""
+    if (local.node_id or local.joined_as) in control.get("removed", []):
+        return "this node was removed from the swarm"
+    recovered = local.control_available and 0 < local.epoch < control["epoch"]
+    if recovered and not rules.lists_manager(control, me.instance, local.node_id):
+        return "the cluster was recovered without this manager"
+    return None

@@ -1,0 +1,117 @@
+"""Unlock this manager's engine after a start. In an autolocked swarm, its data is encrypted with the unlock key.
+
+More exactly, the unlock key encrypts the node's own key (`swarm-node.key`), which encrypts the rest. Only the swarm can
+create a new unlock key, and every manager uses it at once, before it is in the store. So each manager keeps a copy of
+its node key that a stored unlock key can decrypt: if the power fails in this moment, the managers start with the copy.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import AgentError, log
+from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.store import Control, StoreUnavailable
+from bootstrap.agent.this_node import observe
+
+from . import enter
+
+_AHEAD, _BACK = 2, 9  # versions that are tried after and before the published one; each rotation writes two
+_KEPT, _ASIDE = ".kept", ".aside"  # the copy of the node key, and the node key that the copy replaced
+
+
+def unlock(context: Context, control: Control, given: str = "") -> None:
+    """Unlock the engine with the `given` key, or else with those in the store. Raises AgentError if none is right."""
+    if _try_keys(context, control, given):
+        return
+    path = node_key_path(context)
+    found, kept = read_file(path), read_file(path + _KEPT)
+    if kept:
+        # After a crash in these lines, the copy is in place, and the newest node key is in the other file.
+        newest = (read_file(path + _ASIDE) if found == kept else "") or found
+        replace_file(path + _ASIDE, newest)
+        for text in (kept, newest):
+            replace_file(path, text)
+            if text != found and _try_keys(context, control, given):
+                log("unlocked with the node key of another time: a rotation of the unlock key was interrupted")
+                return
+    what = "this unlock key is wrong" if given else "no stored unlock key is right for this engine"
+    raise AgentError(what, fix="run `bootstrap unlock FILE` and enter the key", code="no_key")
+
+
+def keep_node_key(context: Context, control: Control) -> None:
+    """Copy the node key if it has changed and the store has its unlock key. Runs on managers that are members."""
+    path = node_key_path(context)
+    found, kept = read_file(path), read_file(path + _KEPT)
+    if found == kept:
+        return
+    if "ENCRYPTED" not in found:
+        if kept:  # autolock was turned off
+            _forget(path + _KEPT, path + _ASIDE)
+        return
+    live = enter.live_secrets(context, context.engine.swarm()).get("unlock")
+    published = control["secrets"].get("unlock") or {}
+    if live and published.get("fp") == live.fp and read_file(path) == found:
+        replace_file(path + _KEPT, found)
+        _forget(path + _ASIDE)
+
+
+def is_stored(context: Context, control: Control, key: str) -> bool:
+    """Whether the store still has this key. Raises StoreUnavailable without an answer."""
+    return key in stored_keys(context, control)
+
+
+def node_key_path(context: Context) -> str:
+    """The path of the node key. The copies are in the same folder, since the engine empties it when the node leaves."""
+    return os.path.join(context.swarm_dir, "certificates", "swarm-node.key")
+
+
+def _forget(*paths: str) -> None:
+    for path in paths:
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(path)
+
+
+def _try_keys(context: Context, control: Control, given: str) -> bool:
+    tried = set()
+    for key in [given] if given else stored_keys(context, control):
+        if key not in tried and _fits(context, key):
+            return True
+        tried.add(key)
+    return False
+
+
+def stored_keys(context: Context, control: Control) -> Iterator[str]:
+    """The published key, those that were written after it by a rotation that did not end, and the earlier ones.
+
+    The engine needs an earlier one if it was off while the key was rotated.
+    """
+    loaded = context.store.load_unlock_keys()
+    if loaded is not None:
+        yield from loaded
+        return
+    published = int((control.get("secrets", {}).get("unlock") or {}).get("version") or 0)
+    if published:
+        yield context.store.read_secret("manager", enter.UNLOCK_KEY, str(published))
+    after, before = range(published + 1, published + _AHEAD + 1), range(published - 1, published - _BACK - 1, -1)
+    for version in (*after, *before):
+        if version > 0:
+            with contextlib.suppress(StoreUnavailable):  # no such version
+                yield context.store.read_secret("manager", enter.UNLOCK_KEY, str(version))
+
+
+def _fits(context: Context, key: str) -> bool:
+    """Unlock the engine with this key. Returns False if it is the wrong one."""
+    try:
+        context.engine.request("POST", "/swarm/unlock", {"UnlockKey": key})
+    except EngineError as error:
+        if "invalid key" in error.what:
+            return False
+        # An unlocked engine answers only when there is a quorum. Another process may also have been faster.
+        if "not locked" not in error.what and (error.code != "engine_slow" or observe(context).state == "locked"):
+            raise
+    return True

@@ -1,0 +1,103 @@
+"""Restart an engine that has stopped responding, on managers without risking the quorum."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+
+from bootstrap.agent import this_node
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import RETRYABLE, explain, log
+from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+
+from . import enter
+
+_PATIENCE = 60.0  # minimum number of seconds without a response before the engine is restarted
+_VOID = 10.0  # the same for a node that was removed from the swarm: it has nothing to lose
+_SELDOM = 1800.0  # seconds between two restarts of the engine: if one restart does not help, more do not either
+_TURN = 300.0  # seconds of each manager's turn on ssh, in which no other one restarts its engine
+_START = 120.0  # seconds after the beginning of its turn in which it may restart: that takes up to three minutes
+
+
+class Watchdog:
+    """Is informed after each request whether the engine responded.
+
+    On ssh, the engine has the control object. If it does not respond, only a copy can be read, and a manager cannot take
+    a lease. So each manager has its own times there, and does not restart if the others have no quorum without it.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._silent_since: float | None = None
+
+    def answered(self) -> None:
+        """The engine responded."""
+        self._silent_since = None
+
+    def silent(self) -> None:
+        """The engine did not respond. Errors of a restart are logged, and the next call tries again."""
+        now = self._context.clock.now()
+        self._silent_since = now if self._silent_since is None else self._silent_since
+        if now - self._silent_since < _VOID:
+            return
+        try:
+            self._restart_if_due(self._context.store.read_without_engine(), now - self._silent_since)
+        except RETRYABLE as error:
+            log(f"the engine does not respond and cannot be restarted: {explain(error)}")
+
+    def _restart_if_due(self, control: Control, silence: float) -> None:
+        void = this_node.recall(self._context).get("node_id") in control.get("removed", [])
+        pause, patience = (_PATIENCE, _VOID) if void else (_SELDOM, max(_PATIENCE, rules.timer(control, "dead")))
+        if silence < patience or self._last() < pause or self._context.service.state() == "inactive":
+            return  # inactive: an operator stopped it on purpose
+        if not void and not self._has_turn(control):
+            return
+        log(f"no response from the engine for {silence:.0f} s: restarting it" + (", its old identity is void" * void))
+        if void or self._context.store.in_engine or self._context.role != "manager":
+            self._restart()
+        else:
+            self._restart_alone(control)
+
+    def _has_turn(self, control: Control) -> bool:
+        """Whether this machine may restart its engine now: on ssh, managers take turns by the clock.
+
+        An engine can vote although it does not answer requests.
+        """
+        if not self._context.store.in_engine or self._context.role != "manager":
+            return True
+        from bootstrap.agent.guard import majority  # workers do not need it
+
+        me, now = self._context.metadata.identity().instance, self._context.clock.wall()
+        managers = sorted({me, *(one["instance"] for one in control.get("managers", ()))})
+        if managers[int(now // _TURN) % len(managers)] != me or now % _TURN >= _START:
+            return False
+        others = [one["address"] for one in control.get("managers", ()) if one["instance"] != me]
+        return not others or sum(self._context.service.reaches(one, enter.PORT) for one in others) >= majority(
+            len(managers)
+        )
+
+    def _restart_alone(self, control: Control) -> None:
+        """Restart while holding the lease for membership changes, so that no two managers restart at the same time."""
+        from bootstrap.agent.swarm.lease import Lease, held  # rarely needed
+
+        me = self._context.metadata.identity().instance
+        formed = control.get("phase") == rules.FORMED
+        with held(Lease(self._context, me, me)) if formed else contextlib.nullcontext():
+            self._restart()
+
+    def _restart(self) -> None:
+        replace_file(self._note(), str(self._context.clock.now()), lasting=False)
+        self._silent_since = None
+        self._context.service.restart()
+
+    def _last(self) -> float:
+        """Seconds since the last restart in this boot."""
+        try:
+            return self._context.clock.now() - float(read_file(self._note()))
+        except ValueError:
+            return float("inf")
+
+    def _note(self) -> str:
+        return os.path.join(self._context.paths.run, "restarted")

@@ -1,0 +1,1 @@
+"""Backups, and continuing a swarm that has lost its quorum or all managers."""

@@ -1,0 +1,275 @@
+"""Back up the swarm's state of a manager, by command or by schedule. restore.py restores it.
+
+Docker requires the engine to be off while its files are copied. So a backup restarts the engine of one manager, and
+`agent boot`, which runs before each start of the engine, makes the copy. systemd starts the engine again even if the
+process that asked for the backup has ended.
+
+A backup is a tar file. `backup.json` describes it, and `swarm.tar.gz` is the engine's directory `swarm` with the keys of
+the swarm. With `autolock`, these keys are encrypted with the unlock key, which is not in the backup.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import io
+import json
+import os
+import re
+import socket
+import tarfile
+import time
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+from bootstrap.agent import guard
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context, machine_lock
+from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
+from bootstrap.agent.files import replace_file
+from bootstrap.agent.leader.tokens import parse_stamp, seconds_since
+from bootstrap.agent.member.configure import restart_engine
+from bootstrap.agent.member.state_copy import copy_path, wish_path
+from bootstrap.agent.store import Control, StoreUnavailable
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.nodes import Node, is_suspended
+from bootstrap.agent.this_node import Local, observe
+
+FORMAT = 1
+DESCRIPTION, ARCHIVE = "backup.json", "swarm.tar.gz"
+DEFAULTS = {"every": None, "keep": 28, "allow_downtime": False}  # the settings of a control object without `backup`
+_PATIENCE = 1800.0  # seconds after which another manager gets a scheduled backup that was not made
+_AGAIN = 6 * 3600.0  # the same after an attempt that may have restarted an engine, since the next one could fail too
+_STABLE = 120.0  # seconds to wait until the other managers are stable
+
+
+class Place(NamedTuple):
+    """The manager for a backup. Its `tasks` are stopped; with `downtime`, the others have no quorum meanwhile."""
+
+    node: Node
+    tasks: int
+    downtime: bool
+
+
+def choose(context: Context, besides: str = "") -> Place:
+    """The manager whose engine can be restarted with the least effect; never the leader if there are others.
+
+    `besides` is the ID of a node that is only chosen if there is no other. Raises Refused if no manager is healthy.
+    """
+    managers = [node for node in nodes.read(context.engine) if node.member]
+    able = [node for node in managers if node.is_healthy and (not node.leader or len(managers) == 1)]
+    if not able:
+        fix = "repair the other managers first: see `bootstrap status`"
+        raise Refused("no manager except the leader is healthy", fix=fix, code="guard")
+    tasks = {node.id: nodes.running_tasks(context.engine, node.id) for node in able}
+    best = min(able, key=lambda one: (one.id == besides, tasks[one.id], one.availability == "active", one.hostname))
+    return Place(best, tasks[best.id], downtime=not guard.survives_stop(len(managers)))
+
+
+def make(context: Context, *, downtime: bool = False, timeout: float = _STABLE) -> tuple[dict[str, Any], bytes]:
+    """Back up this manager's state. Returns the description, with `name`, and the content of the backup.
+
+    `downtime` allows it if the other managers have no quorum while this engine is off. Raises Refused if the managers
+    are not stable within `timeout` seconds.
+    """
+    control, local = context.store.read()[0], observe(context)
+    if not local.control_available or local.swarm_id != control.get("swarm_id"):
+        raise Refused("this node is not a manager of the published swarm", code="not_manager")
+    managers = [node for node in nodes.read(context.engine) if node.member]
+    if not downtime and not guard.survives_stop(len(managers)):
+        what = f"with {len(managers)} managers, the swarm has no quorum while one engine is off"
+        raise Refused(
+            what, fix="allow this with `--yes`, or with `backup.allow_downtime` for the schedule", code="guard"
+        )
+    if len(managers) > 1 and any(node.leader for node in managers if node.id == local.node_id):
+        raise Refused("this manager is the leader", fix="run the command again", code="is_leader")
+    locked = bool(((context.engine.swarm().get("Spec") or {}).get("EncryptionConfig") or {}).get("AutoLockManagers"))
+    with machine_lock(context, "backup.lock"):  # two backups would delete each other's copy
+        archive = _copy_state(context, timeout)
+    described = _describe(control, local, archive, rules.stamp(context.clock.wall()), autolock=locked)
+    return described, pack(described, archive)
+
+
+def _copy_state(context: Context, timeout: float) -> bytes:
+    """Restart the engine, and return the copy that `agent boot` made meanwhile."""
+    wish, copy = wish_path(context), copy_path(context)
+    if os.path.exists(copy):
+        os.unlink(copy)
+    replace_file(wish, "", lasting=False)
+    try:
+        reach("backup.restart")
+        restart_engine(context, timeout)
+        reach("backup.restarted")
+        with open(copy, "rb") as file:
+            return file.read()
+    except FileNotFoundError:
+        fix = "see `journalctl -u bootstrap-boot`"
+        raise AgentError("the swarm's state was not copied", where=copy, fix=fix, code="backup_failed") from None
+    finally:
+        for path in (wish, copy):
+            if os.path.exists(path):
+                os.unlink(path)
+
+
+def _describe(control: Control, local: Local, archive: bytes, created: str, *, autolock: bool) -> dict[str, Any]:
+    return {
+        "format": FORMAT, "name": f"{re.sub('[-:]', '', created)}-{control['uid'][:8]}", "created": created,
+        "cluster": control["name"], "uid": control["uid"], "swarm_id": control["swarm_id"], "epoch": control["epoch"],
+        "engine": local.engine, "node": socket.gethostname(), "node_id": local.node_id,
+        "address": local.address, "autolock": autolock,
+        "sha256": hashlib.sha256(archive).hexdigest(),
+    }  # fmt: skip
+
+
+def pack(described: dict[str, Any], archive: bytes) -> bytes:
+    """The content of a backup."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as backup:
+        for name, data in ((DESCRIPTION, json.dumps(described, indent=1).encode() + b"\n"), (ARCHIVE, archive)):
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.mode, entry.mtime = len(data), 0o600, int(time.time())
+            backup.addfile(entry, io.BytesIO(data))
+    return buffer.getvalue()
+
+
+def unpack(content: bytes) -> tuple[dict[str, Any], bytes]:
+    """The description and the archive of a backup. Raises AgentError if it is damaged, or of a newer format."""
+    try:
+        with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as backup:
+            parts = {one.name: (backup.extractfile(one) or io.BytesIO()).read() for one in backup if one.isfile()}
+        described, archive = json.loads(parts[DESCRIPTION]), parts[ARCHIVE]
+        wrong = "" if described["sha256"] == hashlib.sha256(archive).hexdigest() else "its checksum is wrong"
+        newer = described["format"] > FORMAT
+    except (tarfile.TarError, ValueError, LookupError, TypeError) as error:
+        wrong, newer = explain(error), False
+    if wrong or newer:
+        what = "the backup is of a newer version of bootstrap" if newer else f"the backup is damaged: {wrong}"
+        fix = "use that version" if newer else "use another backup"
+        raise AgentError(what, fix=fix, code="bad_backup")
+    return described, archive
+
+
+def read_state(archive: bytes, name: str) -> str:
+    """The text of a file in the archive; "" if it is missing."""
+    with tarfile.open(fileobj=io.BytesIO(archive)) as state:
+        found = next((one for one in state if one.name == name and one.isfile()), None)
+        file = state.extractfile(found) if found else None
+        return file.read().decode("utf-8", "replace") if file else ""
+
+
+def back_up(context: Context, *, downtime: bool = False, timeout: float = _STABLE) -> dict[str, Any]:
+    """Make a backup and store it. Returns its description. The arguments and errors are those of `make`.
+
+    Raises Refused before the engine restarts if backups cannot be stored.
+    """
+    name = f"test-{os.urandom(4).hex()}"
+    try:
+        context.store.save_backup(name, b"This file only tests whether backups can be stored here.\n")
+    except StoreUnavailable as error:
+        what = f"backups cannot be stored: {error.what}"
+        raise Refused(what, where=error.where, fix=error.fix, code=error.code) from None
+    _delete(context, [name])
+    described, content = make(context, downtime=downtime, timeout=timeout)
+    save(context, described, content)
+    return described
+
+
+def save(context: Context, described: dict[str, Any], content: bytes) -> None:
+    """Store a backup and publish its time. Deletes the oldest backups of this cluster."""
+    context.store.save_backup(described["name"], content)
+    reach("backup.saved")
+    control = publish(context, described, len(content))
+    with contextlib.suppress(StoreUnavailable):  # the next backup deletes them
+        ours = [one for one in context.store.backups() if one.endswith(f"-{control['uid'][:8]}")]
+        _delete(context, ours[: -settings(control)["keep"]])
+
+
+def _delete(context: Context, names: Iterable[str]) -> None:
+    try:
+        for name in names:
+            context.store.delete_backup(name)
+    except StoreUnavailable as error:
+        log(f"an old backup was not deleted: {explain(error)}")
+
+
+def publish(context: Context, described: dict[str, Any], size: int) -> Control:
+    """Write the time of the last backup into the control object, and return that."""
+    last = {key: described[key] for key in ("name", "created", "node")}
+    control, _ = rules.swap(context.store, lambda now: {**now, "last_backup": last, "backup_run": None}, last["node"])
+    context.record("backup", node=last["node"], epoch=control["epoch"], detail=f"{last['name']}, {size} bytes")
+    return control
+
+
+def settings(control: Control) -> dict[str, Any]:
+    """`every` (seconds or None), `keep` and `allow_downtime`, from the inventory."""
+    return {**DEFAULTS, **(control.get("backup") or {})}
+
+
+def run_scheduled(context: Context) -> None:
+    """Make a backup if it is due. The timer runs this every five minutes on each manager.
+
+    The leader chooses a manager and names it in the control object. That manager makes the backup the next time.
+    """
+    control, local = context.store.read()[0], observe(context)
+    wish = settings(control)
+    active = control.get("phase") == rules.FORMED and control.get("reconcile", True) and wish["every"]
+    if not active or not local.control_available or not context.store.keeps_backups():
+        return
+    found = nodes.read(context.engine)
+    if any(is_suspended(node.labels) for node in found if node.member):
+        return  # `roll` may stop that manager's engine at any moment
+    own = nodes.find(found, local.node_id)
+    if own and own.leader:
+        control = _appoint(context, control, wish)
+    run = control.get("backup_run") or {}
+    if run.get("node_id") == local.node_id and not (run.get("why") or run.get("begun")):
+        _follow(context, wish)
+
+
+def _appoint(context: Context, control: Control, wish: dict[str, Any]) -> Control:
+    """Name the manager that makes the next backup, or why there is none."""
+    now, run = context.clock.wall(), control.get("backup_run") or {}
+    last = (control.get("last_backup") or {}).get("created") or context.engine.swarm().get("CreatedAt")
+    pause = max(_PATIENCE, min(_AGAIN, wish["every"])) if run.get("begun") else _PATIENCE
+    # Two clocks may differ, and a time in the future must not cause one backup after the other.
+    if abs(now - (parse_stamp(last) or 0.0)) < wish["every"] or (run and seconds_since(run.get("at"), now) < pause):
+        return control
+    node_id, why = None, ""
+    try:
+        place = choose(context, besides=run.get("node_id") or "")
+        why = "" if wish["allow_downtime"] else _explain_interruption(place)
+        node_id = place.node.id
+    except Refused as error:
+        why = error.what
+    wanted = {"node_id": node_id, "at": rules.stamp(now), "why": why}
+    return rules.swap(context.store, lambda known: {**known, "backup_run": wanted}, "backup")[0]
+
+
+def _explain_interruption(place: Place) -> str:
+    """What a backup would interrupt, or ""."""
+    if place.downtime:
+        return "the swarm would have no quorum while one engine is off"
+    return f"it would stop {place.tasks} tasks on {place.node.hostname}" if place.tasks else ""
+
+
+def _follow(context: Context, wish: dict[str, Any]) -> None:
+    """Make the backup, or record why not. An attempt that is killed is not repeated when the timer runs again."""
+    _record_run(context, begun=True)
+    try:
+        running = int(context.engine.info().get("ContainersRunning") or 0)
+        if running and not wish["allow_downtime"]:
+            raise Refused(f"it would stop {running} containers on {socket.gethostname()}", code="guard")
+        back_up(context, downtime=wish["allow_downtime"])
+    except RETRYABLE as error:
+        why = explain(error)
+        _record_run(context, why=why, begun=not isinstance(error, Refused))  # refusals come before the restart
+        context.record("backup", node=socket.gethostname(), outcome="failed", detail=why)
+        log(f"no backup: {why}")
+
+
+def _record_run(context: Context, **facts: Any) -> None:
+    def change(now: Control) -> Control:
+        return {**now, "backup_run": {**(now.get("backup_run") or {}), **facts}}
+
+    rules.swap(context.store, change, "backup")

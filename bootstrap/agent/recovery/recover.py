@@ -1,0 +1,361 @@
+"""Restore a lost quorum: one manager continues the swarm alone, and the others join it again as new nodes.
+
+`swarm init --force-new-cluster` makes this manager the only raft member. That alone would create a second swarm as soon
+as a majority of the old members can reach each other again. So each other manager is fenced first:
+
+- The control object names this manager, in a new epoch and with the old node IDs as removed, before anything is forced.
+  From then on, a manager that boots sets its raft log aside before its engine starts (`boot.is_outdated`), and one that
+  runs leaves its swarm when it sees the published object (`steps.next_step`).
+- The command line stops the engines of those that respond. It refuses if the others could still form a majority, unless
+  the provider has deleted their machines (engine/lost_quorum.py). So on no side of a partition is there an old majority.
+
+On ssh, the control object is in the swarm and cannot be changed or read without it. There, a person has to confirm that
+managers which do not respond are off. If they start again, raft takes them over: this manager refuses messages from the
+former members, which makes them leave their old raft group and join this one. This only works as long as the swarm still
+has their nodes, so these are not deleted.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+from collections.abc import Iterator
+from functools import partial
+from typing import Any, Callable
+
+from bootstrap.agent import this_node
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context, membership_lock
+from bootstrap.agent.engine import dockerd
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
+from bootstrap.agent.files import read_file, read_json, replace_file
+from bootstrap.agent.leader import duties
+from bootstrap.agent.member import aside, boot, enter, unlock
+from bootstrap.agent.metadata import Machine
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.store.swarm import SwarmStore
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.this_node import Local, observe
+
+_FORCE = 120.0  # seconds for `swarm init`, which first stops the containers of this node's tasks
+_START = 60.0  # seconds in which a restarted engine answers
+_STATE = "docker-state.json"  # in the swarm directory: how the engine starts its swarm node
+_LINES = "5000"  # of the engine's journal: without a leader, it writes some hundred in an hour
+_LOG_END = re.compile(
+    r"\[logterm: (?P<term>\d+), index: (?P<index>\d+)|lastindex: (?P<last>\d+), lastterm: (?P<in>\d+)"
+)
+
+
+def look(context: Context, _: Any) -> dict[str, Any]:
+    """What this machine has of the swarm: its node ID, the state of its engine, and how recent its raft log is.
+
+    `state` is that of the engine's swarm node, or down or slow. `log` is {"term", "index", "led", "written"}. `quorum`: a write was
+    committed. `recovery` is set from the beginning of a recovery by this manager until its end. `beats` are the last
+    health reports of all managers, if the store is outside of the swarm. `aside`: see `aside.find_newest`.
+    """
+    found = {
+        "node_id": this_node.recall(context).get("node_id") or "",
+        "has_log": os.path.isdir(os.path.join(context.swarm_dir, "raft")),
+        "recovery": read_note(context) or None,
+        "log": {**_read_journal(), "written": aside.last_write(context.swarm_dir)},
+        "aside": aside.find_newest(context),
+    }
+    try:
+        local = observe(context)
+    except EngineError as error:
+        return {**found, "state": "slow" if error.code == "engine_slow" else "down", "quorum": False, "beats": {}}
+    beats: dict[str, Any] = {}
+    if not isinstance(context.store, SwarmStore):
+        with contextlib.suppress(*RETRYABLE):
+            beats = context.store.beats()
+    known = {"state": local.state, "expired": local.expired, "error": local.error, "beats": beats}
+    return {**found, **known, "node_id": local.node_id or found["node_id"], "quorum": _has_quorum(context, local)}
+
+
+def _read_journal() -> dict[str, Any]:
+    """The end of the raft log, and the time when the last leader was lost, as the engine wrote them to its journal.
+
+    The end is only known after the first election without a majority, some seconds later.
+    """
+    query = ["journalctl", "--unit", dockerd.UNIT, "--lines", _LINES, "--output", "short-iso", "--no-pager"]
+    found: dict[str, Any] = {"term": 0, "index": 0, "led": ""}
+    for line in dockerd.run(query).stdout.splitlines():
+        if " elected leader " in line:
+            found = {"term": 0, "index": 0, "led": ""}
+        elif " lost leader " in line:
+            found["led"] = line.split()[0]
+        elif position := _LOG_END.search(line):
+            found["term"] = int(position["term"] or position["in"])
+            found["index"] = int(position["index"] or position["last"])
+    return found
+
+
+def _has_quorum(context: Context, local: Local) -> bool:
+    """Whether the swarm commits a write. A leader that was cut off answers reads for some seconds longer."""
+    if not (local.control_available and local.swarm_id):
+        return False
+    try:
+        nodes.barrier(context.engine, local.node_id)
+    except EngineError:
+        return False
+    return True
+
+
+def stop(context: Context, _: Any) -> dict[str, Any]:
+    """Stop the engine of another manager, so that its old raft node sends nothing while the new cluster is created."""
+    context.service.stop()
+    return {"stopped": True}
+
+
+def begin_if_lost(context: Context, given: Any) -> dict[str, Any]:
+    """`begin`, unless managers returned since the command line asked them, for example while it waited for a person.
+
+    `given["aside"]`: continue from the data that was set aside.
+    """
+    _leads_alone(context)
+    if (given or {}).get("aside"):
+        aside.bring_back(context, lambda: begin(context, None))
+    return begin(context, None)
+
+
+def begin(context: Context, _: Any) -> dict[str, Any]:
+    """Announce that this manager continues the swarm. This fences all managers that can read the store."""
+    me, mine = context.metadata.identity(), _node_id(context)
+    note_down(context, instance=me.instance, node_id=mine)
+    reach("recover.noted")
+    if isinstance(context.store, SwarmStore):
+        return {"epoch": None}
+    member = {"instance": me.instance, "node_id": mine, "address": me.address}
+    control, _ = rules.swap(context.store, partial(rules.begin_recovery, member=member), me.instance)
+    this_node.remember(context, epoch=control["epoch"])  # else the next start of the engine would set its log aside
+    reach("recover.begun")
+    return {"epoch": control["epoch"]}
+
+
+def force(context: Context, given: Any) -> dict[str, Any]:
+    """Make this manager the only one of its swarm, and publish it. `given["gone"]` are the node IDs of fenced managers.
+
+    `given["key"]` is an unlock key that a person entered, or "".
+    Can be repeated. Returns {"epoch", "removed", "services"}: `removed` are all node IDs that must not return, and
+    `services` the number of services in the raft log. Raises Refused if the swarm has a quorum again.
+    """
+    with membership_lock(context):
+        me, alone = context.metadata.identity(), _leads_alone(context)
+        if not alone:
+            begin(context, None)
+            create_cluster(context, me, given.get("key") or "")
+        reach("recover.forced")
+        control = context.store.read()[0]
+        if control["phase"] != rules.FORMED or isinstance(context.store, SwarmStore):
+            control = _publish(context, me, control, given.get("gone", ()))
+        reach("recover.published")
+    for node in nodes.read(context.engine):
+        if node.id in control["removed"] and not node.member:
+            with contextlib.suppress(AgentError):  # the leader removes it later
+                if held := duties.find_held(node):  # its machine may join again, and must then stay drained
+                    rules.swap(context.store, partial(rules.keep_availability, held=held), me.instance)
+                context.engine.delete("nodes", node.id, force="1")
+    context.record("recover", node=me.hostname, epoch=control["epoch"], detail=f"swarm {control['swarm_id']}")
+    services = len(context.engine.request("GET", "/services") or [])
+    return {"epoch": control["epoch"], "removed": control["removed"], "services": services}
+
+
+def _leads_alone(context: Context) -> bool:
+    """Whether the new cluster already exists. Raises Refused if this manager has a quorum with others.
+
+    Then an announced recovery is cancelled: otherwise these managers would have to leave the swarm, which they keep alive.
+    """
+    try:
+        local = observe(context)
+        members = [node for node in nodes.read(context.engine) if node.member]
+    except EngineError:
+        return False
+    if len(members) > 1 and _has_quorum(context, local):
+        rules.swap(
+            context.store,
+            lambda now: rules.cancel_recovery(now, duties.managers(nodes.identify(now, members))),
+            local.node_id,
+        )
+        end(context, None)
+        what = "the managers have a quorum again, so nothing is recovered"
+        raise Refused(what, fix="see `bootstrap status`", code="quorum")
+    return [node.id for node in members] == [local.node_id]
+
+
+def create_cluster(context: Context, me: Machine, key: str = "") -> None:
+    """`swarm init --force-new-cluster`, with the node's old addresses. `key`: see `decrypt_node_key`."""
+    saved = read_json(os.path.join(context.swarm_dir, _STATE)) or read_json(_saved_state(context))
+    local = _observe_patiently(context)
+    decrypted = decrypt_node_key(context, read_file(unlock.node_key_path(context)), key)
+    if local.state != "inactive" and (decrypted or not local.control_available):
+        _leave_data(context)
+    if decrypted:
+        note_down(context, autolock=True)
+        replace_file(unlock.node_key_path(context), decrypted)
+    autolock = bool(read_note(context).get("autolock"))  # also if this was interrupted after the last line
+    addresses = enter.addresses(me)
+    if saved.get("AdvertiseAddr") == addresses["AdvertiseAddr"]:  # an adopted swarm can have others
+        addresses.update({key: saved[key] for key in addresses if saved.get(key)})
+    wanted = context.config["swarm"]
+    body = {
+        **addresses, "ForceNewCluster": True, "DataPathPort": wanted["data_path_port"],
+        "DefaultAddrPool": [wanted["address_pool"]], "SubnetSize": wanted["subnet_size"],
+        "Spec": {"EncryptionConfig": {"AutoLockManagers": autolock}},  # the only setting that has no "unchanged"
+    }  # fmt: skip
+    log(f"swarm init --force-new-cluster on {me.address}")
+    reach("recover.force")
+    usual, context.engine.deadline = context.engine.deadline, _FORCE
+    try:
+        context.engine.request("POST", "/swarm/init", body)
+    finally:
+        context.engine.deadline = usual
+
+
+def check_key(context: Context, given: Any) -> dict[str, Any]:
+    """Check that an unlock key is right, before anything is changed. Raises AgentError like `decrypt_node_key`.
+
+    `given` has the node key of a backup as `node_key`, or else `aside` for the data that was set aside, and the `key` that
+    a person entered, if any.
+    """
+    text = given.get("node_key")
+    if not text:
+        folder = (aside.find_newest(context) or {}).get("path") if given.get("aside") else context.swarm_dir
+        text = read_file(os.path.join(str(folder), "certificates", "swarm-node.key"))
+    return {"locked": bool(decrypt_node_key(context, text, given.get("key") or ""))}
+
+
+def decrypt_node_key(context: Context, text: str, key: str) -> str:
+    """A node key without its encryption; "" if the swarm is not autolocked.
+
+    `key` is an unlock key, or "" for the stored ones. Raises AgentError with the code `no_key` if none is right.
+    `swarm init --force-new-cluster` does not accept an unlock key. The new cluster encrypts the file again.
+    """
+    from bootstrap.agent.engine import node_key
+
+    if not node_key.is_encrypted(text):
+        return ""
+    for one in [key] if key else _stored_keys(context):
+        with contextlib.suppress(ValueError):
+            return node_key.decrypt(text, one)
+    what = "this unlock key is wrong" if key else "no stored unlock key is right for the swarm's data"
+    raise AgentError(
+        what, fix="run the command again and enter the key that was valid when this data was written", code="no_key"
+    )
+
+
+def _stored_keys(context: Context) -> Iterator[str]:
+    # Without a quorum, the control object in the swarm cannot be read, but then a command of the user has the keys.
+    return unlock.stored_keys(context, {} if isinstance(context.store, SwarmStore) else context.store.read()[0])
+
+
+def _leave_data(context: Context) -> None:
+    """Restart the engine without its swarm node, but with the node's data, which the new cluster then uses.
+
+    An engine whose node does not run, for example because its certificate has expired, refuses `--force-new-cluster`.
+    """
+    path = os.path.join(context.swarm_dir, _STATE)
+    if text := read_file(path):
+        replace_file(_saved_state(context), text)
+        os.unlink(path)
+    reach("recover.detached")
+    context.service.restart()
+    _observe_patiently(context)
+
+
+def _saved_state(context: Context) -> str:
+    return os.path.join(context.paths.state, _STATE)
+
+
+def _observe_patiently(context: Context) -> Local:
+    """The engine's state. If it does not run, it is started."""
+    end = context.clock.now() + _START
+    if context.service.state() in ("inactive", "failed"):  # failed: systemd had to kill it
+        context.service.restart()
+    while True:
+        try:
+            return observe(context)
+        except EngineError:  # noqa: PERF203 - retried until the engine answers
+            if context.clock.now() >= end:
+                raise
+            context.clock.sleep(1)
+
+
+def _publish(context: Context, me: Machine, control: Control, gone: Any) -> Control:
+    """Publish this manager as the only one, with the live tokens."""
+    swarm, local = context.engine.swarm(), observe(context)
+    secrets = enter.write_secrets(context, swarm, control["secrets"])
+    facts = {"swarm_id": swarm["ID"], "ca_digest": this_node.root_digest(swarm), "secrets": secrets}
+    member = {"instance": me.instance, "node_id": local.node_id, "address": me.address}
+    change = partial(rules.end_recovery, member=member, swarm=facts, gone=gone)
+    return rules.swap(context.store, change, me.instance)[0]
+
+
+def release(context: Context, given: Any) -> dict[str, Any]:
+    """Let this machine join the swarm again: set its old raft log aside and start its engine.
+
+    `given` is the result of `force`. If the machine is already a new node, only its engine is started.
+    """
+    outdated = this_node.recall(context).get("node_id") in given["removed"]
+    if outdated:
+        with membership_lock(context):
+            context.service.stop()
+            if os.path.isdir(context.swarm_dir):
+                boot.set_aside(context, f"fenced-{given['epoch']}")
+            reach("recover.aside")
+            if isinstance(context.store, SwarmStore):
+                context.store.forget()
+            this_node.remember(context, node_id="")
+            this_node.unset_joined(context)
+    if outdated or context.service.state() != "active":
+        context.service.restart()
+    return {"released": outdated}
+
+
+def services(context: Context, _: Any) -> dict[str, Any]:
+    """The services with fewer running tasks than wanted: {"services": {name: [running, wanted]}}."""
+    found = context.engine.request("GET", "/services", status="true") or []
+    tasks = {one["Spec"]["Name"]: one.get("ServiceStatus") or {} for one in found}
+    counts = {name: [one.get("RunningTasks", 0), one.get("DesiredTasks", 0)] for name, one in tasks.items()}
+    return {"services": {name: two for name, two in counts.items() if two[0] < two[1]}}
+
+
+def end(context: Context, _: Any) -> dict[str, Any]:
+    """Forget that this manager has recovered the swarm: nothing is left to do."""
+    for path in (_note(context), _saved_state(context)):
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(path)
+    return {"ended": True}
+
+
+def read_note(context: Context) -> dict[str, Any]:
+    """The facts of `note_down`; {} if no recovery was begun on this manager, or if it has ended."""
+    return read_json(_note(context))
+
+
+def _note(context: Context) -> str:
+    """The file that exists until this manager has completed the recovery."""
+    return os.path.join(context.paths.state, "recovery.json")
+
+
+def note_down(context: Context, **facts: Any) -> None:
+    """Keep facts about the recovery until it has ended."""
+    replace_file(_note(context), json.dumps({**read_note(context), **facts}))
+
+
+def _node_id(context: Context) -> str:
+    """This node's ID, also if the engine does not report it."""
+    known = str(this_node.recall(context).get("node_id") or "")
+    try:
+        return observe(context).node_id or known
+    except EngineError as error:
+        log(f"the engine does not report the node's ID: {explain(error)}")
+        return known
+
+
+STEPS: dict[str, Callable[[Context, Any], dict[str, Any]]] = {
+    "look": look, "check-key": check_key, "stop": stop, "begin": begin_if_lost, "force": force, "release": release, "services": services, "end": end,
+}  # fmt: skip

@@ -1,0 +1,98 @@
+"""Logins to image registries.
+
+Swarm keeps a login in the spec of each service and sends it to every node that runs a task of it. So machines that join
+later can pull too, as long as the login is valid.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import AgentError, Unavailable
+from bootstrap.agent.files import read_json
+
+OWN = "own identity"  # the fingerprint of a login without a password
+_APPLIED = 420.0  # seconds until a cloud applies a new permission everywhere: Google documents 7 minutes
+HUB, _HUB_KEY = "docker.io", "https://index.docker.io/v1/"  # in names of images, and in config.json
+
+
+def registry_of(image: str) -> str:
+    """The registry of an image, as Docker reads its name."""
+    first, slash, _ = image.partition("/")
+    return first if slash and (first == "localhost" or "." in first or ":" in first) else HUB
+
+
+def fingerprints(specs: list[Any], known: Mapping[str, str]) -> dict[str, str]:
+    """The registries from which these services pull, with the known fingerprints of their logins or ""."""
+    containers = ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {} for spec in specs)
+    used = sorted({registry_of(one["Image"]) for one in containers if one.get("Image")})
+    return {registry: known.get(registry, "") for registry in used}
+
+
+def has_own(context: Context, registry: str) -> bool:
+    """Whether this machine's identity at the cloud is a login to the registry."""
+    return re.fullmatch(context.metadata.registries, registry) is not None
+
+
+def auth_header(context: Context, registry: str) -> str:
+    """The header with which the engine stores a new login of this machine in a service."""
+    username, password = context.metadata.registry_login(registry)
+    login = {"username": username, "password": password, "serveraddress": registry}
+    return base64.urlsafe_b64encode(json.dumps(login).encode()).decode()
+
+
+def client_config(context: Context, logins: Mapping[str, Any]) -> str:
+    """A config.json for docker's client: the present logins, and `logins`.
+
+    These are {registry: {"username", "password", "fingerprint"}}. Without a password, this machine's identity is used.
+    """
+    found = read_json(os.path.join(client_folder(), "config.json"))
+    auths, helpers = dict(found.get("auths") or {}), dict(found.get("credHelpers") or {})
+    for registry, login in logins.items():
+        username, password = _find_credentials(context, registry, login)
+        key = _HUB_KEY if registry == HUB else registry
+        auths[key] = {"auth": base64.b64encode(f"{username}:{password}".encode()).decode()}
+        helpers[key] = ""  # read it from this file, also if there is a credential store
+    return json.dumps({**found, "auths": auths, "credHelpers": helpers})
+
+
+def _find_credentials(context: Context, registry: str, login: Mapping[str, Any]) -> tuple[str, str]:
+    if login.get("password") is not None:
+        return str(login["username"]), str(login["password"])
+    if not has_own(context, registry):
+        fix = "add `username` and `password` to it in the inventory"
+        raise AgentError("this machine has no login of its own", where=f"registry {registry}", fix=fix, code="no_login")
+    return _fetch_login(context, registry)
+
+
+def _fetch_login(context: Context, registry: str) -> tuple[str, str]:
+    """A login of this machine. `up` may have allowed it only a moment ago, which clouds need some time to apply."""
+    end = context.clock.now() + _APPLIED
+    while True:
+        try:
+            return context.metadata.registry_login(registry)
+        except Unavailable:
+            if context.clock.now() >= end:
+                raise
+        context.clock.sleep(5.0)
+
+
+def client_folder() -> str:
+    """The folder with root's registry logins; if root has none, that of the user who ran sudo."""
+    homes = ["/root", os.path.expanduser(f"~{os.environ.get('SUDO_USER') or 'root'}")]
+    folders = [os.path.join(home, ".docker") for home in homes]
+    return next((one for one in folders if os.path.exists(os.path.join(one, "config.json"))), folders[0])
+
+
+def last_login() -> str:
+    """Changes with each `docker login`."""
+    try:
+        return str(os.stat(os.path.join(client_folder(), "config.json")).st_mtime_ns)
+    except OSError:
+        return ""

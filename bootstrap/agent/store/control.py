@@ -1,0 +1,328 @@
+"""The control object: which changes are allowed, as pure functions, and compare-and-swap.
+
+EMPTY -> CLAIMED(epoch, holder) -> FORMED(swarm, ca, managers, secrets) -> RECOVERING -> FORMED(epoch + 1); DESTROYED is
+a tombstone. Each function takes a control object and returns the changed one, or an equal one if nothing is left to do.
+So after an unknown outcome, `swap` reads the object again and calls the same function once more.
+"""
+
+from __future__ import annotations
+
+import copy
+import random
+import time
+from collections.abc import Iterable, Mapping, Set
+from typing import Any, Callable
+
+from bootstrap.agent.errors import Refused
+
+from . import Control, ControlStore, Generation, StaleWrite, StoreUnavailable
+
+SCHEMA = 1
+EMPTY, CLAIMED, FORMED, RECOVERING, DESTROYED = "EMPTY", "CLAIMED", "FORMED", "RECOVERING", "DESTROYED"
+TIMERS = {"stable": 60, "dead": 300, "settle": 120, "takeover": 180}  # seconds
+_LONGEST_PAUSE = 0.4  # seconds between two attempts to write the object
+_REMEMBERED = 200  # number of removed node IDs that are kept
+_NEXT = {
+    EMPTY: {EMPTY, CLAIMED, DESTROYED},
+    CLAIMED: {CLAIMED, FORMED, DESTROYED},
+    FORMED: {FORMED, RECOVERING, DESTROYED, EMPTY},
+    RECOVERING: {RECOVERING, FORMED, DESTROYED},
+    DESTROYED: {DESTROYED, EMPTY},
+}
+Change = Callable[[Control], Control]
+
+
+def new(uid: str, name: str, *, managers_target: int, pools: Mapping[str, Any], timers: Mapping[str, int]) -> Control:
+    """The control object of a cluster without a swarm. Only the command line creates it."""
+    return {
+        "schema": SCHEMA, "uid": uid, "name": name, "phase": EMPTY, "epoch": 0, "holder": None,
+        "swarm_id": None, "ca_digest": None, "managers": [], "established": False, "secrets": {},
+        "managers_target": managers_target, "seats": {}, "pools": dict(pools), "timers": {**TIMERS, **timers},
+        "rotate_every": None, "rotated_at": None, "rotation": None, "reconcile": True, "removed": [], "change": None,
+        "surge": None, "updated_by": "", "updated_at": "",
+    }  # fmt: skip
+
+
+def stamp(seconds: float) -> str:
+    """Format seconds since 1970 as ISO 8601 in UTC. For people and slow schedules; timeouts use the monotonic clock."""
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
+
+
+def timer(control: Control, name: str) -> float:
+    """Seconds of a timer; the default if the object does not set it."""
+    return float(control.get("timers", {}).get(name, TIMERS[name]))
+
+
+def held_by(control: Control, instance: str) -> bool:
+    """True if this instance holds the claim, from this boot or an earlier one."""
+    return bool(control.get("holder")) and control["holder"]["instance"] == instance
+
+
+def lists_manager(control: Control, instance: str, node_id: str) -> bool:
+    """True if the object lists this machine as a manager with that node ID.
+
+    Another machine has the same ID if the swarm was restored there from a backup.
+    """
+    found = [one for one in control["managers"] if one["node_id"] == node_id]
+    return any((one.get("instance") or instance) == instance for one in found)
+
+
+def claim(control: Control, instance: str, boot: str) -> Control:
+    """EMPTY -> CLAIMED by `instance`. Raises Refused in any other phase."""
+    if control["phase"] == CLAIMED and held_by(control, instance):
+        return control
+    if control["phase"] != EMPTY:
+        raise Refused(f"cannot claim: the cluster is {control['phase']}")
+    return _claimed(control, instance, boot)
+
+
+def take_over(control: Control, instance: str, boot: str, epoch: int) -> Control:
+    """Take over the claim of `epoch`. The caller must have seen that its holder is gone or makes no progress."""
+    if control["phase"] == CLAIMED and held_by(control, instance):
+        return control
+    if control["phase"] != CLAIMED or control["epoch"] != epoch:
+        raise Refused("the claim changed meanwhile")
+    return _claimed(control, instance, boot)
+
+
+def _claimed(control: Control, instance: str, boot: str) -> Control:
+    holder = {"instance": instance, "boot": boot}
+    return {**control, "phase": CLAIMED, "epoch": control["epoch"] + 1, "holder": holder}
+
+
+def publish(control: Control, member: Mapping[str, str], swarm: Mapping[str, Any], epoch: int) -> Control:
+    """CLAIMED in `epoch` -> FORMED. From now on, other machines can join this swarm.
+
+    `member` is {"instance", "node_id", "address"}; `swarm` is {"swarm_id", "ca_digest", "secrets"}.
+    """
+    if control["phase"] == FORMED and control["swarm_id"] == swarm["swarm_id"]:
+        return control
+    if control["phase"] != CLAIMED or control["epoch"] != epoch or not held_by(control, member["instance"]):
+        raise Refused("this machine no longer holds the claim")
+    seats = {member["instance"]: {"address": member["address"], "node_id": member["node_id"]}}
+    now = {**control, **swarm, "phase": FORMED, "managers": [dict(member)], "seats": seats}
+    for instance, known in control.get("machines", {}).items():  # on ssh, all managers are known in advance
+        if known["role"] == "manager" and len(now["seats"]) < now["managers_target"]:
+            now = take_seat(now, instance, known["address"])
+    return {**now, "established": bool(now.pop("adopt", None))}
+
+
+def take_seat(control: Control, instance: str, address: str) -> Control:
+    """Reserve a seat, which allows a machine to join as a manager. Raises Refused if all seats are taken."""
+    _must_be_formed(control)
+    seats = control["seats"]
+    if instance in seats:
+        return control
+    if len(seats) >= control["managers_target"]:
+        raise Refused(f"all {control['managers_target']} manager seats are taken")
+    return {**control, "seats": {**seats, instance: {"address": address, "node_id": None}}}
+
+
+def fill_seat(control: Control, instance: str, node_id: str, address: str) -> Control:
+    """Record the node ID of the manager that joined on this seat, unless that node was removed in the meantime."""
+    _must_be_formed(control)
+    if node_id in control.get("removed", []):
+        return control
+    return {**control, "seats": {**control["seats"], instance: {"address": address, "node_id": node_id}}}
+
+
+def lose_seat(control: Control, instance: str, node_id: str) -> Control:
+    """Mark a seat whose machine is no longer in the swarm, so that the leader removes its old node without waiting."""
+    seat = control["seats"].get(instance)
+    if not seat or seat["node_id"] != node_id:
+        return control
+    return {**control, "seats": {**control["seats"], instance: {**seat, "lost": True}}}
+
+
+def forget(control: Control, node_id: str, held: Mapping[str, Any] | None = None) -> Control:
+    """Free the seat of a removed node, and record its ID: a node that finds its ID here joins again as a new node.
+
+    `held`: see `keep_availability`.
+    """
+    seats = {key: seat for key, seat in control["seats"].items() if seat["node_id"] != node_id}
+    removed = [one for one in control.get("removed", []) if one != node_id] + [node_id]
+    return keep_availability({**control, "seats": seats, "removed": removed[-_REMEMBERED:]}, held or {})
+
+
+def keep_availability(control: Control, held: Mapping[str, Any]) -> Control:
+    """Let machines keep the availability that an operator has set: see `duties.awaited_successors`."""
+    return {**control, "held": {**held, **(control.get("held") or {})}} if held else control
+
+
+def drop_seats(control: Control, stale: Mapping[str, Any]) -> Control:
+    """Free the seats in `stale` (instance -> node ID or None), unless they changed in the meantime."""
+    seats = control["seats"]
+    keep = {key: seat for key, seat in seats.items() if key not in stale or seat["node_id"] != stale[key]}
+    return {**control, "seats": keep}
+
+
+def refresh(control: Control, managers: Iterable[Mapping[str, str]], facts: Mapping[str, Any]) -> Control:
+    """Update the managers, and any of `ca_digest`, `secrets`, `established`, `rotated_at`, as the leader sees them.
+
+    This creates no seats, but completes the seat of a manager that joined and failed before it recorded its node ID.
+    """
+    _must_be_formed(control)
+    known = sorted((dict(one) for one in managers), key=lambda one: one["node_id"])
+    seats = dict(control["seats"])
+    for one in known:
+        seat = seats.get(one["instance"])
+        if seat and seat["node_id"] is None and seat["address"] == one["address"]:
+            seats[one["instance"]] = {"address": one["address"], "node_id": one["node_id"]}
+    secrets = {**control["secrets"], **facts.get("secrets", {})}
+    return {**control, **facts, "secrets": secrets, "managers": known, "seats": seats}
+
+
+def begin_change(control: Control, lease: Mapping[str, Any]) -> Control:
+    """Take the lease for membership changes, {"id", "instance", "node_id"}. Raises Refused if another one is held."""
+    held = control.get("change")
+    if not held:
+        return {**control, "change": dict(lease)}
+    if held["id"] != lease["id"]:
+        raise Refused("another membership change is in progress", code="change_in_flight")
+    must_hold(control, held["id"])
+    return control
+
+
+def must_hold(control: Control, lease_id: str) -> Mapping[str, Any]:
+    """The lease with that ID. Raises Refused if it was ended or marked as broken."""
+    held: Mapping[str, Any] = control.get("change") or {}
+    if held.get("id") != lease_id or held.get("broken"):
+        raise Refused("this took too long, so its lease was ended", fix="run the same command again", code="lease_lost")
+    return held
+
+
+def renew_change(control: Control, lease_id: str) -> Control:
+    """Increase the lease's counter, so that the leader sees that its holder is alive. Each call changes the object."""
+    held = must_hold(control, lease_id)
+    return {**control, "change": {**held, "renewed": held.get("renewed", 0) + 1}}
+
+
+def break_change(control: Control, lease: Any, lease_id: str) -> Control:
+    """Mark `lease` as broken if it is unchanged. Its holder must stop, and no other change starts before its end."""
+    held = control.get("change")
+    if not held or held != lease or held["id"] != lease_id:
+        return control
+    return {**control, "change": {**held, "broken": True}}
+
+
+def end_change(control: Control, lease_id: str) -> Control:
+    """End the lease with that ID, if it is still held."""
+    held = control.get("change")
+    return {**control, "change": None} if held and held["id"] == lease_id else control
+
+
+def end_broken(control: Control, lease_id: str) -> Control:
+    """End the lease with that ID, if it is marked as broken."""
+    return end_change(control, lease_id) if (control.get("change") or {}).get("broken") else control
+
+
+def begin_recovery(control: Control, member: Mapping[str, str]) -> Control:
+    """FORMED -> RECOVERING: `member` alone continues the swarm, in a new epoch. It is as in `publish`.
+
+    From then on, all other managers set their raft logs aside before their engines start. Their seats stay in the
+    object until `end_recovery`. If the member fails, this can be repeated with another one.
+    """
+    if control["phase"] == RECOVERING and control["managers"][0]["instance"] == member["instance"]:
+        return control
+    if control["phase"] not in (FORMED, RECOVERING):
+        raise Refused(f"there is no swarm to recover: the cluster is {control['phase']}")
+    removed = _without(control, member["node_id"], {one["node_id"] for one in _known_managers(control)})
+    epoch = control["epoch"] + 1
+    return {**control, "phase": RECOVERING, "epoch": epoch, "managers": [dict(member)], "removed": removed}
+
+
+def cancel_recovery(control: Control, managers: Iterable[Mapping[str, str]]) -> Control:
+    """RECOVERING -> FORMED with the former managers, because they have a quorum again. They are as in `publish`."""
+    if control["phase"] != RECOVERING:
+        return control
+    known = [dict(one) for one in managers]
+    back = {one["node_id"] for one in known}
+    removed = [one for one in control["removed"] if one not in back]
+    return {**control, "phase": FORMED, "managers": known, "removed": removed}
+
+
+def end_recovery(
+    control: Control, member: Mapping[str, str], swarm: Mapping[str, Any], gone: Iterable[str] = ()
+) -> Control:
+    """RECOVERING -> FORMED, with `member` as the only manager. `gone` are node IDs that must join again as new nodes.
+
+    A control object that is stored in the swarm itself is FORMED all the time.
+    """
+    if control["phase"] == RECOVERING and control["managers"][0]["instance"] != member["instance"]:
+        raise Refused("another manager continues the swarm")
+    if control["phase"] not in (FORMED, RECOVERING):
+        raise Refused(f"there is no swarm to recover: the cluster is {control['phase']}")
+    seats = {member["instance"]: {"address": member["address"], "node_id": member["node_id"]}}
+    now = {**control, **swarm, "secrets": {**control["secrets"], **swarm.get("secrets", {})}, "phase": FORMED}
+    removed = _without(control, member["node_id"], set(gone))
+    return {**now, "managers": [dict(member)], "seats": seats, "removed": removed, "change": None, "rotation": None}
+
+
+def _known_managers(control: Control) -> list[Mapping[str, Any]]:
+    return [one for one in (*control["managers"], *control["seats"].values()) if one["node_id"]]
+
+
+def _without(control: Control, node_id: str, more: Set[str]) -> list[str]:
+    """The IDs of removed nodes with those in `more`, without `node_id`."""
+    before = control.get("removed", [])
+    return [one for one in (*before, *sorted(more - set(before))) if one != node_id][-_REMEMBERED:]
+
+
+def begin_rotation(control: Control, lease: Mapping[str, str], instead_of: str = "") -> Control:
+    """Take the lease for a rotation, {"id", "instance"}, if it is free or held with the ID `instead_of`."""
+    _must_be_formed(control)
+    held = (control.get("rotation") or {}).get("id", "")
+    if held not in (instead_of, lease["id"], ""):
+        raise Refused("another rotation is in progress", code="rotation_in_flight")
+    return {**control, "rotation": dict(lease)}
+
+
+def end_rotation(control: Control, lease_id: str) -> Control:
+    """End the lease of a rotation, if it is still held with that ID."""
+    held = control.get("rotation")
+    return {**control, "rotation": None} if held and held["id"] == lease_id else control
+
+
+def swap(
+    store: ControlStore, change: Change, by: str, attempts: int = 20, sleep: Callable[[float], None] = time.sleep
+) -> tuple[Control, Generation]:
+    """Apply `change` to the stored object. Returns the stored object and its generation.
+
+    If another writer was faster or the outcome is unknown, the object is read again and `change` is applied to that: at
+    once the first time, then after random pauses, so that several writers do not hinder each other.
+    """
+    why = ""
+    for attempt in range(attempts):
+        if attempt > 1:
+            sleep(random.uniform(0, min(_LONGEST_PAUSE, 0.05 * 2**attempt)))  # noqa: S311 - jitter
+        control, generation = store.read()
+        wanted = change(copy.deepcopy(control))
+        if wanted == control:
+            return control, generation
+        check(control, wanted)
+        wanted = {**wanted, "updated_by": by, "updated_at": stamp(time.time())}
+        try:
+            return wanted, store.swap(wanted, generation)
+        except (StaleWrite, StoreUnavailable) as error:
+            why = error.what
+    raise StoreUnavailable(f"the control object could not be changed: {why}")
+
+
+def check(old: Control, wanted: Control) -> None:
+    """Raise Refused if no rule allows this change. This catches errors in the functions above."""
+    reborn = old.get("phase") == DESTROYED and wanted["phase"] == EMPTY
+    if wanted["phase"] not in _NEXT.get(old.get("phase", ""), set()):
+        raise Refused(f"the control object cannot change from {old.get('phase', 'nothing')} to {wanted['phase']}")
+    if not reborn and (wanted["uid"] != old["uid"] or wanted["epoch"] < old["epoch"]):
+        raise Refused("the uid cannot change and the epoch cannot decrease")
+    if old["phase"] == FORMED == wanted["phase"] and wanted["swarm_id"] != old["swarm_id"]:
+        raise Refused("a published swarm cannot be replaced")
+    handed = wanted["holder"] != old["holder"] and not reborn
+    if handed and wanted["phase"] == CLAIMED and wanted["epoch"] <= old["epoch"]:
+        raise Refused("a new holder needs a new epoch")
+
+
+def _must_be_formed(control: Control) -> None:
+    if control.get("phase") != FORMED:
+        fix = "run `bootstrap recover FILE` to complete the recovery" if control.get("phase") == RECOVERING else ""
+        raise Refused(f"the cluster is {control.get('phase', 'absent')}", fix=fix)

@@ -1,0 +1,184 @@
+"""Health reports: each manager reports its own state, because swarm may show an unhealthy manager as reachable.
+
+A manager with a full disk restarts its raft node again and again. Swarm shows it as reachable for seconds at a time,
+and swarm's own protection of the quorum relies on that. So each manager reports its free disk space and the number of
+restarts of its raft node with every sample. A manager that stops reporting counts as unhealthy too.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Mapping, Set
+from typing import Any
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import RETRYABLE, explain, log
+from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.this_node import Local
+
+_MEMORY = 10  # health windows for which a stop of the raft node counts: ten minutes in production
+_PATIENCE = 4.5  # pauses between samples until a report is too old: 45 seconds in production, less than a window
+_RESTARTS = 2  # a single restart may be a crash that healed, and then a whole window without another one follows
+_ROOM = 2 << 30  # bytes
+_CONTAINERD = "/var/lib/containerd"
+_BREATH = 1.0  # minimum number of seconds between two reports
+
+
+def disk(path: str) -> tuple[int, int]:
+    """Free and total bytes of the disk that contains `path`."""
+    while not os.path.isdir(path):
+        path = os.path.dirname(path)
+    space = os.statvfs(path)
+    return space.f_bavail * space.f_frsize, space.f_blocks * space.f_frsize
+
+
+def room(context: Context) -> tuple[int, int]:
+    """Free and total bytes of the disk with less room: that of the swarm's state, or that of containerd.
+
+    From version 29 on, engines on new machines keep images in containerd's directory, which may be on its own disk.
+    """
+    found = [disk(context.swarm_dir)]
+    if os.path.isdir(context.paths.at(_CONTAINERD)):
+        found.append(disk(context.paths.at(_CONTAINERD)))
+    return min(found, key=lambda one: one[0] - _needed_room(one[1]))
+
+
+def is_full(free: int, total: int) -> bool:
+    """True if less than 2 GiB are free, or less than a tenth of a small disk.
+
+    Raft needs about 200 MB, for two files that it creates in advance and for a snapshot. The rest is for other programs
+    that write during a change.
+    """
+    return free < _needed_room(total)
+
+
+def _needed_room(total: int) -> int:
+    return min(_ROOM, total // 10)
+
+
+def note_restart(context: Context) -> None:
+    """Record that bootstrap restarted the engine on purpose."""
+    replace_file(_restart_note(context), _read_engine_pid(context), lasting=False)
+
+
+def _read_engine_pid(context: Context) -> str:
+    """The engine's process ID, as text. It changes with each start."""
+    return read_file(context.paths.at("/run/docker.pid"))
+
+
+def _restart_note(context: Context) -> str:
+    return os.path.join(context.paths.run, "engine-restarted")
+
+
+class Heartbeat:
+    """Sends this machine's reports. The caller passes the engine's answers, which the agent needs anyway."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._instance = ""
+        self._memory = 600.0
+        self._count = 0
+        self._stops: deque[float] = deque()
+        self._served = self._led = False
+        self._engine = ""
+        self._node = ""
+        self._version = ""
+        self._last_beat = float("-inf")
+        self._heard = True
+
+    def observe(self, instance: str, local: Local, stable: float) -> None:
+        """Take over the engine's current state; `stable` is the length of the health window in seconds."""
+        self._instance, self._memory, self._version = instance, _MEMORY * stable, local.engine or self._version
+        serves = local.state == "active" and local.control_available
+        engine = _read_engine_pid(self._context)
+        meant = engine != self._engine and engine == read_file(_restart_note(self._context))
+        if self._served and not meant and (not serves or engine != self._engine):
+            self._stops.append(self._context.clock.now())
+        self._served, self._engine = serves, engine
+        self._led = self._led and serves
+        if local.node_id and local.node_id != self._node:  # it joined again, so earlier restarts do not count
+            self._node = local.node_id
+            self._stops.clear()
+
+    def note_quorum(self, answered: bool) -> None:
+        """Record whether the nodes could be read, which needs a quorum. A recovery is reported at once."""
+        news, self._led = answered and not self._led, answered
+        if news:
+            self._last_beat = float("-inf")
+            self.beat()
+
+    def beat(self) -> None:
+        """Send a report, at most once per second. If that fails, the other managers see that this one is silent."""
+        now = self._context.clock.now()
+        if not self._instance or now - self._last_beat < _BREATH:
+            return
+        while self._stops and self._stops[0] < now - self._memory:
+            self._stops.popleft()
+        self._count, self._last_beat = self._count + 1, now
+        try:
+            free, total = room(self._context)
+            facts = {"n": self._count, "disk_free": free, "disk_total": total, "raft_restarts": len(self._stops)}
+            how = {"serves": self._served, "led": self._node if self._led else "", "engine": self._version}
+            self._context.store.beat(self._instance, {**facts, **how})
+            self._heard = True
+        except RETRYABLE as error:
+            if self._heard:
+                log(f"the other managers do not get this manager's health reports: {explain(error)}")
+            self._heard = False
+
+
+class Heartbeats:
+    """The managers' reports. Their age is measured with this machine's own clock, since others may be wrong."""
+
+    def __init__(self, pause: float) -> None:
+        self._patience = _PATIENCE * pause
+        self._heard: dict[str, tuple[Mapping[str, Any], float]] = {}
+
+    def update(self, now: float, beats: Mapping[str, Mapping[str, Any]]) -> None:
+        """Add the reports in the store. A report that did not change keeps its age."""
+        for instance, facts in beats.items():
+            before = self._heard.get(instance)
+            if before is None or before[0].get("n") != facts.get("n"):
+                self._heard[instance] = (facts, now)
+
+    def forget(self, present: Set[str]) -> set[str]:
+        """Forget reports of machines that are not in `present`. Returns these machines."""
+        gone = set(self._heard) - present
+        for instance in gone:
+            del self._heard[instance]
+        return gone
+
+    def ailment(self, instance: str, now: float) -> str:
+        """Why a manager is unhealthy, or ""."""
+        if self._silence(instance, now):
+            return self._silence(instance, now)
+        facts = self._heard[instance][0]
+        try:
+            free, total, stops = (int(facts[key]) for key in ("disk_free", "disk_total", "raft_restarts"))
+        except (LookupError, TypeError, ValueError):
+            return "its agent sends reports of an unknown form"
+        if is_full(free, total):
+            return f"its disk is full: {free >> 20} of {total >> 20} MiB are free"
+        return f"its raft node stopped {stops} times recently" if stops >= _RESTARTS else ""
+
+    def has_only_full_disk(self, instance: str, now: float) -> bool:
+        """True if the manager's only problem is a full disk: it recovers by itself when there is room again."""
+        if self._silence(instance, now):
+            return False
+        facts = self._heard[instance][0]
+        return is_full(int(facts.get("disk_free") or 0), int(facts.get("disk_total") or 0))
+
+    def has_leader(self, instance: str, node_id: str, now: float) -> bool:
+        """True if the manager reports that it got answers from a leader: then it is back, whatever swarm shows."""
+        return not self._silence(instance, now) and self._heard[instance][0].get("led") == node_id
+
+    def reports_no_service(self, instance: str, now: float) -> bool:
+        """True if the manager itself reports that its engine is not a manager now."""
+        return not self._silence(instance, now) and self._heard[instance][0].get("serves") is False
+
+    def _silence(self, instance: str, now: float) -> str:
+        if instance not in self._heard:
+            return "its agent has never reported"
+        silent = now - self._heard[instance][1]
+        return f"its agent has been silent for {silent:.0f} s" if silent > self._patience else ""

@@ -1,0 +1,137 @@
+"""The lease that allows only one membership change at a time, and the fence against a holder that was only frozen.
+
+A holder that does not renew its lease counts as dead. It may only be frozen, and later continue with an outdated
+decision. Therefore both sides keep an order:
+
+- To demote a node, the holder reads the node's version, then checks its lease, then asks the guard, and sends the
+  change with that version.
+- To end a lease of another manager, the leader marks it as broken, then commits a write to the node that the lease
+  names, which gives the node a new version, and only then frees the lease.
+
+So the swarm refuses whatever the old holder sends later, and the next holder's guard sees what was committed before.
+This requires that all agents of a cluster keep the order; they have the same version except during an upgrade.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator
+from typing import Any
+
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import log
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+
+from . import nodes
+
+TERM = 120.0  # seconds without a renewal after which the holder counts as dead
+# After these errors the change was certainly not made. After any other error it may still be made later.
+_CERTAIN = ("out_of_sequence", "quorum_guard", "not_found", "not_manager", "not_in_swarm")
+
+
+class Lease:
+    """The right of one process to change the membership.
+
+    `node_id` is the node that may be demoted, or "" for a restart of an engine. A restart cannot be fenced and needs no
+    fence: a manager that was frozen has reported no health and therefore does not count as stable.
+    """
+
+    def __init__(self, context: Context, by: str, instance: str, node_id: str = "") -> None:
+        self._context, self._by = context, by
+        self._id, self._node_id, self._instance = os.urandom(8).hex(), node_id, instance
+        self._unsure, self._renewed = False, 0.0
+
+    def take(self) -> None:
+        """Take the lease. Raises Refused while another process holds it."""
+        lease = {"id": self._id, "instance": self._instance, "node_id": self._node_id}
+        self._swap(lambda now: rules.begin_change(now, lease))
+        self._renewed = self._context.clock.now()
+
+    def check(self) -> None:
+        """Raises Refused if the lease was ended."""
+        rules.must_hold(self._context.store.read()[0], self._id)
+
+    def renew(self) -> None:
+        """Renew the lease if a quarter of its term has passed. Raises Refused if it was ended."""
+        now = self._context.clock.now()
+        if now - self._renewed < TERM / 4:
+            self.check()
+            return
+        self._swap(lambda held: rules.renew_change(held, self._id))
+        self._renewed = now
+
+    def demote(self, version: int) -> bool:
+        """Demote the node of the lease if it still has that version. Returns False if it changed."""
+        self._unsure = True
+        try:
+            nodes.change(self._context.engine, self._node_id, lambda spec: spec.update(Role="worker"), version=version)
+        except EngineError as error:
+            self._unsure = error.kind not in _CERTAIN
+            if error.kind == "out_of_sequence":
+                return False
+            raise
+        self._unsure = False
+        return True
+
+    def give_back(self) -> None:
+        """End the lease. If a demotion got no answer, only mark it as broken, so that the leader fences the node."""
+        if self._unsure:
+            self._swap(lambda now: rules.break_change(now, now.get("change"), self._id))
+        else:
+            self._swap(lambda now: rules.end_change(now, self._id))
+
+    def _swap(self, change: rules.Change) -> None:
+        rules.swap(self._context.store, change, self._by, sleep=self._context.clock.sleep)
+
+
+@contextlib.contextmanager
+def held(lease: Lease) -> Iterator[Lease]:
+    """Hold the lease for a `with` block."""
+    lease.take()
+    try:
+        yield lease
+    finally:
+        lease.give_back()
+
+
+class LeaseBreaker:
+    """Ends leases whose holder does not renew them or is not sure about its last change. Runs on the leader."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._seen: tuple[Any, float] = (None, 0.0)
+
+    def check(self, control: Control, mine: str) -> None:
+        """Check the current lease. Its age is measured with this machine's own clock."""
+        lease, now = control.get("change"), self._context.clock.now()
+        if lease != self._seen[0]:
+            self._seen = (lease, now)
+        if lease and (lease.get("broken") or now - self._seen[1] >= TERM):
+            self._end(lease, mine)
+
+    def _end(self, lease: dict[str, Any], mine: str) -> None:
+        store = self._context.store
+        control, _ = rules.swap(store, lambda now: rules.break_change(now, lease, lease["id"]), mine)
+        marked = control.get("change") or {}
+        if marked.get("id") != lease["id"] or not marked.get("broken"):
+            return  # the holder renewed it in the meantime
+        log(f"ending the lease of {lease['instance']}: it was not renewed, or its last change got no answer")
+        reach("lease.broken")
+        fence(self._context, lease["node_id"])
+        reach("lease.fenced")
+        rules.swap(store, lambda now: rules.end_broken(now, lease["id"]), mine)
+        self._context.record("end lease", node=lease["node_id"] or lease["instance"], epoch=control["epoch"])
+
+
+def fence(context: Context, node_id: str) -> None:
+    """Commit a write to the node, so that the swarm refuses demotions that were decided before it."""
+    try:
+        if node_id:
+            nodes.barrier(context.engine, node_id)
+    except EngineError as error:
+        if error.kind != "not_found":
+            raise

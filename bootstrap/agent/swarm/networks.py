@@ -1,0 +1,132 @@
+"""Create, list and remove overlay networks."""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+
+from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.files import replace_file
+
+OURS = "bootstrap.network"
+_SHAPE = ("encrypted", "attachable", "internal", "subnet")
+_ADD_STATE = (
+    "ip xfrm state add src 192.0.2.1 dst 192.0.2.2 proto esp spi 256 mode transport "
+    f"aead 'rfc4106(gcm(aes))' 0x{'1' * 40} 64"
+)
+# Adds what Docker adds for an encrypted network, in a network namespace of its own. Only 0 and 3 are answers.
+TRY_IPSEC = ("unshare", "--net", "sh", "-c", f"ip link >/dev/null || exit 1; {_ADD_STATE} || exit 3")
+
+
+def has_ipsec(run: str) -> bool | None:
+    """Whether this kernel can encrypt overlay networks; None if that is unknown. `run` keeps a yes until a reboot."""
+    import subprocess
+
+    note = os.path.join(run, "ipsec")
+    if os.path.exists(note):
+        return True
+    try:
+        code = subprocess.run(TRY_IPSEC, capture_output=True, timeout=5, check=False).returncode
+        if code == 0:
+            replace_file(note, "", lasting=False)
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    return {0: True, 3: False}.get(code)
+
+
+def read(engine: Engine, cluster: str) -> list[dict[str, Any]]:
+    """All overlay networks of the swarm except its ingress network."""
+    found = engine.request("GET", "/networks", filters='{"driver":["overlay"]}') or []
+    return [_describe_network(raw, cluster) for raw in found if raw.get("Scope") == "swarm" and not raw.get("Ingress")]
+
+
+def create(engine: Engine, cluster: str, wanted: dict[str, Any]) -> dict[str, Any]:
+    """Create the network unless it exists. Returns {"created"}. Raises AgentError if it exists with other settings."""
+    shape = {key: wanted.get(key) or (None if key == "subnet" else False) for key in _SHAPE}
+    there = _find_network(engine, cluster, wanted["name"])
+    if there is None:
+        engine.request("POST", "/networks/create", _build_body(wanted["name"], cluster, shape))
+        return {"created": True}
+    if not there["ours"]:
+        fix = "remove it, or choose another name"
+        raise AgentError("bootstrap did not create this network", where=wanted["name"], fix=fix, code="not_ours")
+    if any(there[key] != shape[key] for key in _SHAPE if key != "subnet" or shape[key]):
+        fix = "remove it first, since a network cannot be changed"
+        raise AgentError(
+            "the network exists with other settings", where=wanted["name"], fix=fix, code="network_differs"
+        )
+    return {"created": False}
+
+
+def remove(engine: Engine, cluster: str, name: str) -> dict[str, Any]:
+    """Remove a network that bootstrap created. Returns {"removed"}. Raises AgentError if it is in use."""
+    there = _find_network(engine, cluster, name)
+    if there is None:
+        return {"removed": False}
+    if not there["ours"]:
+        raise AgentError("bootstrap did not create this network", where=name, fix="remove it by hand", code="not_ours")
+    try:
+        engine.delete("networks", there["id"])
+    except EngineError as error:
+        users = _find_users(engine, there)
+        what = f"the network is used by {', '.join(users)}" if users else error.what
+        if not users and _has_containers(engine, there["id"]):
+            what = "the network is used by containers that belong to no service"
+        fix = "first remove what uses it: " + (f"`docker service rm {' '.join(users)}`" if users else "containers")
+        raise AgentError(what, where=name, fix=fix, code="network_in_use") from None
+    return {"removed": True}
+
+
+def _find_users(engine: Engine, network: dict[str, Any]) -> list[str]:
+    """The names of the services that are attached to the network; [] if the engine does not answer."""
+    try:
+        services = engine.request("GET", "/services") or []
+    except EngineError:
+        return []
+    return sorted(one["Spec"]["Name"] for one in services if is_used(network, one))
+
+
+def _has_containers(engine: Engine, network: str) -> bool:
+    """Whether containers outside of services use the network; False if the engine does not answer."""
+    try:
+        tasks = engine.request("GET", "/tasks", filters='{"runtime":["attachment"],"desired-state":["running"]}') or []
+    except EngineError:
+        return False
+    return any(one["Network"]["ID"] == network for task in tasks for one in task.get("NetworksAttachments") or ())
+
+
+def is_used(network: dict[str, Any], service: dict[str, Any]) -> bool:
+    """Whether the service is attached to this network of `read`."""
+    spec = service["Spec"]
+    attached = [*((spec.get("TaskTemplate") or {}).get("Networks") or ()), *(spec.get("Networks") or ())]
+    return any(one.get("Target") in (network["id"], network["name"]) for one in attached)
+
+
+def _find_network(engine: Engine, cluster: str, name: str) -> dict[str, Any] | None:
+    return next((one for one in read(engine, cluster) if one["name"] == name), None)
+
+
+def _describe_network(raw: dict[str, Any], cluster: str) -> dict[str, Any]:
+    pools = (raw.get("IPAM") or {}).get("Config") or []
+    return {
+        "name": raw["Name"],
+        "id": raw["Id"],
+        "encrypted": "encrypted" in (raw.get("Options") or {}),
+        "attachable": bool(raw.get("Attachable")),
+        "internal": bool(raw.get("Internal")),
+        "subnet": pools[0].get("Subnet") if pools else None,
+        "ours": (raw.get("Labels") or {}).get(OURS) == cluster,
+    }
+
+
+def _build_body(name: str, cluster: str, shape: dict[str, Any]) -> dict[str, Any]:
+    return {
+        "Name": name,
+        "Driver": "overlay",
+        "Attachable": shape["attachable"],
+        "Internal": shape["internal"],
+        "Options": {"encrypted": ""} if shape["encrypted"] else {},
+        "IPAM": {"Config": [{"Subnet": shape["subnet"]}]} if shape["subnet"] else {},
+        "Labels": {OURS: cluster},
+    }

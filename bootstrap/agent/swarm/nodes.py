@@ -1,0 +1,315 @@
+"""Read, identify and change the nodes of the swarm, on a manager.
+
+Which machine a node is, is not certain: its description in the swarm may be that of another node. A manager that
+becomes the leader while it forwards a worker's session takes that session for its own. The swarm then shows the
+worker's hostname and engine labels for the manager, until the manager's engine opens a new session. The node ID, which
+each manager wrote into its own seat, and the address stay right. So no single source is enough.
+
+The address of a worker is only the source address of its connection. It may be another address of the machine, or that
+of a router (NAT). So the provider decides: by all addresses that it has on record for a machine, or by the label
+`bootstrap.instance`, which only managers can write. They write it if the address matches, or if the command line has
+asked the machine itself for its node ID over SSH.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar
+
+from bootstrap.agent.engine import dockerd
+from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.metadata import Machine
+from bootstrap.agent.store import Control
+
+if TYPE_CHECKING:
+    from bootstrap.agent.context import Clock
+
+T = TypeVar("T")
+
+POOL, ZONE, HOLD = "bootstrap.pool", "bootstrap.zone", "bootstrap.hold"
+INSTANCE, DAEMON = dockerd.INSTANCE, dockerd.SETTINGS  # DAEMON is only a label of engines
+APPLIED = "bootstrap.availability"  # the availability that the leader set last: another one was set by an operator
+# The value of the label HOLD while the node's engine is upgraded. If an operator had already set the availability, it
+# follows: `upgrade:pause`.
+UPGRADE = "upgrade"
+POOL_KEYS = "bootstrap.pool-labels"  # the labels that came from the pool, to remove them if the pool drops them
+AGENT = dockerd.VERSION  # a label of the engine and of the node: see `agent_versions`
+_ELECTION = 60.0  # seconds in which the managers elect a leader
+_VERSIONS = 10  # of the agent that the label of a node lists at most
+_TRIES = 50  # each conflict means that another writer succeeded, and as many may remove nodes in parallel
+_RUNNING = ("new", "allocated", "pending", "assigned", "accepted", "preparing", "ready", "starting", "running")
+Machines = Optional[dict[str, Machine]]  # None: the provider gave no answer
+
+
+class Node(NamedTuple):
+    """One node. `reachability` is None if it has no raft seat.
+
+    `instance` says which machine it is; it is only set by `identify`.
+    """
+
+    id: str
+    hostname: str
+    role: str
+    state: str
+    availability: str
+    address: str
+    leader: bool
+    reachability: str | None
+    engine: str
+    arch: str
+    labels: dict[str, str]
+    created: str
+    claim: str | None = None  # the instance in the engine's description, which may be that of another node
+    daemon: str | None = None  # the inventory's settings that its engine runs with, as JSON
+    instance: str | None = None
+    sure: bool = False  # whether `instance` is certain
+    version: int = 0  # increases with each committed change, even an empty one
+    agent: str | None = None  # the version of the agent when the engine started
+
+    @property
+    def member(self) -> bool:
+        """True if the node has a raft seat."""
+        return self.reachability is not None
+
+    @property
+    def is_healthy(self) -> bool:
+        """True for a ready worker, and for a ready manager that the leader can reach."""
+        return self.state == "ready" and self.reachability in (None, "reachable")
+
+
+def parse(raw: dict[str, Any]) -> Node:
+    """A node from the Engine API's JSON."""
+    spec, described, status = raw.get("Spec") or {}, raw.get("Description") or {}, raw.get("Status") or {}
+    seat, engine, platform = raw.get("ManagerStatus"), described.get("Engine") or {}, described.get("Platform") or {}
+    address = (seat.get("Addr") or "").rpartition(":")[0] if seat else status.get("Addr") or ""
+    return Node(
+        id=raw["ID"],
+        hostname=described.get("Hostname") or "",
+        role=spec.get("Role") or "worker",
+        state=(status.get("State") or "unknown").lower(),
+        availability=(spec.get("Availability") or "active").lower(),
+        address=address.strip("[]"),
+        leader=bool(seat and seat.get("Leader")),
+        reachability=(seat.get("Reachability") or "unknown") if seat else None,
+        engine=engine.get("EngineVersion") or "",
+        arch=platform.get("Architecture") or "",
+        labels=dict(spec.get("Labels") or {}),
+        created=raw.get("CreatedAt") or "",
+        claim=(engine.get("Labels") or {}).get(INSTANCE) or None,
+        daemon=(engine.get("Labels") or {}).get(DAEMON),
+        version=int((raw.get("Version") or {}).get("Index") or 0),
+        agent=(engine.get("Labels") or {}).get(AGENT),
+    )
+
+
+def read(engine: Engine) -> list[Node]:
+    """All nodes. Without a quorum, the list may be some seconds old: call `barrier` before acting on it."""
+    return [parse(raw) for raw in engine.nodes()]
+
+
+def find(nodes: list[Node], node_id: str) -> Node | None:
+    """The node with that ID, or None."""
+    return next((node for node in nodes if node.id == node_id), None)
+
+
+def change(engine: Engine, node_id: str, edit: Callable[[dict[str, Any]], None], version: int | None = None) -> None:
+    """Edit a node's spec and commit it. If another writer was faster, read and edit it again.
+
+    With `version`, the change is only made if the node still has that version; else EngineError is raised.
+    """
+    for attempt in range(_TRIES):
+        raw = engine.request("GET", f"/nodes/{node_id}")
+        spec = json.loads(json.dumps(raw["Spec"]))
+        edit(spec)
+        try:
+            update(engine, node_id, version or raw["Version"]["Index"], spec)
+        except EngineError as error:
+            if error.kind != "out_of_sequence" or version or attempt == _TRIES - 1:
+                raise
+        else:
+            return
+
+
+def ask_leader(clock: Clock, ask: Callable[[], T]) -> T:
+    """What `ask` returns. It is repeated while the managers elect a leader."""
+    end = clock.now() + _ELECTION
+    while True:
+        try:
+            return ask()
+        except EngineError as error:
+            if error.kind not in ("no_quorum", "down", "unreachable") or clock.now() >= end:
+                raise
+        clock.sleep(1)
+
+
+def version_of(engine: Engine, node_id: str) -> int:
+    """The current version of a node."""
+    return int(engine.request("GET", f"/nodes/{node_id}")["Version"]["Index"])
+
+
+def update(engine: Engine, node_id: str, version: int, spec: dict[str, Any]) -> None:
+    """Commit a whole spec that was made from this version."""
+    engine.request("POST", f"/nodes/{node_id}/update", spec, version=version)
+
+
+def barrier(engine: Engine, node_id: str) -> None:
+    """Commit a write that changes nothing. This proves that there is a quorum, which a read cannot."""
+    change(engine, node_id, lambda _: None)
+
+
+def record_machine(engine: Engine, node_id: str, instance: str) -> None:
+    """Label a node with its machine. The caller must have asked the machine itself for its ID."""
+
+    def edit(spec: dict[str, Any]) -> None:
+        spec["Labels"] = {**(spec.get("Labels") or {}), INSTANCE: instance}
+
+    change(engine, node_id, edit)
+
+
+def agent_versions(node: Node) -> list[str]:
+    """The versions of the node's agent, the present one first; [] if it is older than this label.
+
+    The agent writes its version into the engine's label before the engine starts. After an update, which does not affect
+    the engine, a manager writes it into the node's label, in front of the earlier versions.
+    """
+    recorded = recorded_versions(node.labels)
+    return recorded if node.agent is None or node.agent in recorded else [node.agent, *recorded]
+
+
+def recorded_versions(labels: Mapping[str, str]) -> list[str]:
+    """The versions in the node's label."""
+    return [one for one in labels.get(AGENT, "").split(",") if one]
+
+
+def record_agent(engine: Engine, node_id: str, version: str) -> None:
+    """Label a node with the version of the agent that was installed on it."""
+    earlier = agent_versions(parse(engine.request("GET", f"/nodes/{node_id}")))
+
+    def edit(spec: dict[str, Any]) -> None:
+        versions = list(dict.fromkeys([version, *earlier]))[:_VERSIONS]
+        spec["Labels"] = {**(spec.get("Labels") or {}), AGENT: ",".join(versions)}
+
+    change(engine, node_id, edit)
+
+
+def set_availability(engine: Engine, node_id: str, availability: str, hold: bool | None = None) -> None:
+    """Set active, pause or drain. `hold` adds (True) or removes (False) the label that keeps it this way."""
+
+    def edit(spec: dict[str, Any]) -> None:
+        spec["Availability"] = availability
+        labels = spec["Labels"] = dict(spec.get("Labels") or {})
+        if hold:
+            labels[HOLD] = "true"
+        elif hold is False:
+            labels.pop(HOLD, None)
+            labels.pop(APPLIED, None)  # so that the leader applies the pool's availability again
+
+    change(engine, node_id, edit)
+
+
+def is_suspended(labels: Mapping[str, str]) -> bool:
+    """True while the node is out of service for an upgrade of its engine: see commands/upgrade.py."""
+    return labels.get(HOLD, "").partition(":")[0] == UPGRADE
+
+
+def running_tasks(engine: Engine, node_id: str) -> int:
+    """How many tasks run or are stopping on a node. Swarm also stops the tasks of global services on a drained node."""
+    return sum(1 for task in engine.tasks(node_id) if (task.get("Status") or {}).get("State") in _RUNNING)
+
+
+def identify(control: Control, found: Iterable[Node], machines: Machines = None) -> list[Node]:
+    """Add `instance` and `sure` to each node, and correct the hostname if the swarm shows another node's."""
+    held = holders(control, machines or {})
+    return [_identified(node, held.get(node.id), machines or {}) for node in found]
+
+
+def holders(control: Control, machines: Mapping[str, Machine]) -> dict[str, str]:
+    """Node ID -> instance, from the seats. If two seats name one node, the seat whose address is right counts."""
+    held: dict[str, str] = {}
+    for instance, seat in control.get("seats", {}).items():
+        there = instance in machines and machines[instance].address == seat["address"]
+        if seat["node_id"] and (there or seat["node_id"] not in held):
+            held[seat["node_id"]] = instance
+    return held
+
+
+def named_instances(control: Control, found: Iterable[Node] = ()) -> set[str]:
+    """Every instance that a seat or a node names. If one is missing in the provider's list, the list may be late."""
+    named = {one for node in found for one in (node.instance, node.claim, node.labels.get(INSTANCE)) if one}
+    return named | set(control.get("seats", {}))
+
+
+def machine_of(node: Node, machines: Machines) -> Machine | None:
+    """The provider's record of an identified node, if the provider confirms that the node runs there."""
+    machine = (machines or {}).get(node.instance or "")
+    if machine is None or not (machine.has(node.address) or node.labels.get(INSTANCE) == machine.instance):
+        return None
+    return machine
+
+
+def proven_gone(control: Control, found: list[Node], machines: Machines) -> set[str]:
+    """IDs of nodes whose machine is terminated, has joined again as another node, or has reported that it left."""
+    lost = {seat["node_id"] for seat in control["seats"].values() if seat.get("lost")}
+    alike: dict[str, list[Node]] = {}  # by instance and by address, as comparing all nodes would take long
+    for node in found:
+        for key in filter(None, {node.instance, node.address}):
+            alike.setdefault(key, []).append(node)
+    return {
+        node.id for node in found
+        if node.id in lost
+        or _is_gone(node, [*alike.get(node.instance or "", ()), *alike.get(node.address, ())], machines)
+    }  # fmt: skip
+
+
+def _is_gone(node: Node, alike: list[Node], machines: Machines) -> bool:
+    machine = (machines or {}).get(node.instance or "")
+    if node.sure and machines is not None and (machine is None or machine.state == "terminated"):
+        return True
+    return any(other.created > node.created and _replaces(other, node, machines) for other in alike)
+
+
+def _replaces(other: Node, node: Node, machines: Machines) -> bool:
+    """Whether `other` is a later node of the same machine. Each join creates a new node."""
+    same = node.instance is not None and other.instance == node.instance
+    if machines is None:
+        return same and other.address == node.address
+    machine = machine_of(other, machines)
+    if machine is None:
+        return False
+    if machine.has(other.address):
+        hidden = node.sure and node.instance in machines  # behind that machine's NAT, nodes share its address
+        return (same and node.sure) or (other.address == node.address and not hidden)  # its address may have changed
+    return same and node.sure and (other.address == node.address or (other.state, node.state) == ("ready", "down"))
+
+
+def is_foreign(node: Node) -> bool:
+    """True if the swarm shows another node's description for this identified node."""
+    return bool(node.claim and node.instance) and node.claim != node.instance
+
+
+def _identified(node: Node, seated: str | None, machines: Mapping[str, Machine]) -> Node:
+    instance, sure = (seated, True) if seated else _identify_by_labels(node, machines)
+    known = node._replace(instance=instance, sure=sure)
+    if not is_foreign(known):
+        return known
+    machine = machines.get(instance or "")
+    hostname = machine.hostname if machine else node.hostname
+    return known._replace(hostname=hostname, daemon=None, agent=None)
+
+
+def _identify_by_labels(node: Node, machines: Mapping[str, Machine]) -> tuple[str | None, bool]:
+    """The instance, by the leader's label and the engine's own label, and whether that is certain.
+
+    An instance whose address matches counts first. Otherwise the labels must not contradict each other, and one label
+    alone is not certain if the node's address belongs to another machine.
+    """
+    label = node.labels.get(INSTANCE)
+    named = {one for one in (label, node.claim) if one}
+    placed = [one for one in named if one in machines and machines[one].has(node.address)]
+    if len(placed) == 1:
+        return placed[0], True
+    if len(named) != 1:
+        return None, False
+    taken = any(machine.has(node.address) for machine in machines.values())
+    return named.pop(), label == node.claim or not taken

@@ -1,0 +1,62 @@
+"""The engine's systemd unit."""
+
+from __future__ import annotations
+
+import signal
+from types import SimpleNamespace
+
+import pytest
+
+from bootstrap.agent.engine import service, unix_http
+from bootstrap.agent.engine.unix_http import Answer
+
+
+@pytest.mark.parametrize("starting", [False, True])
+def test_only_an_engine_that_has_started_gets_the_signal_to_reload(monkeypatch, starting):
+    """dockerd handles the signal at the end of its start. Before that, it would end; systemd then refuses to reload it."""
+    calls = []
+
+    def ping(path: str, method: str, url: str, body: str | None, deadline: float) -> Answer:
+        if starting:
+            raise TimeoutError
+        return Answer(200, {}, b"OK")
+
+    monkeypatch.setattr(service, "read_file", {"/run/docker.pid": "77", "/proc/77/comm": "dockerd\n"}.__getitem__)
+    monkeypatch.setattr(unix_http, "send", ping)
+    monkeypatch.setattr(service.os, "kill", lambda *call: calls.append(call))
+    monkeypatch.setattr(service, "_run", lambda *call: calls.append(call))
+
+    service.SystemdService().reload()
+
+    assert calls == [("systemctl", "reload", "docker.service") if starting else (77, signal.SIGHUP)]
+
+
+def test_settings_of_other_units_are_loaded_but_not_enabled(monkeypatch):
+    """`systemctl enable` would refuse all names because of one that is no unit."""
+    calls = []
+    monkeypatch.setattr(service, "_run", lambda *argv: calls.append(argv[1:]) or SimpleNamespace(returncode=0))
+    monkeypatch.setattr(service, "takes_commands", lambda _: True)
+
+    service.SystemdService().restart_agent("1-a", ["/etc/a.service", "/etc/docker.service.d/b.conf"])
+
+    enable, reload, restart = calls
+    assert (enable[0], enable[-1], reload) == ("enable", "a.service", ("daemon-reload",))
+    # An engine that fails at each start must not delay the agent.
+    assert restart == ("restart", service.AGENT, "--job-mode=ignore-dependencies")
+
+
+@pytest.mark.parametrize(
+    ("answer", "refused"),
+    [
+        ("node.id=n1 code = PermissionDenied desc = Permission denied: node n1 was removed from swarm", True),
+        ("code = Unknown desc = node not found node.id=n1", True),
+        ("code = Unknown desc = node not found node.id=n0", False),
+        ("code = Unavailable desc = connection refused node.id=n1", False),
+    ],
+)
+def test_the_engine_s_log_says_whether_the_managers_refuse_it(monkeypatch, answer, refused):
+    monkeypatch.setattr(
+        service, "_run", lambda *_: SimpleNamespace(stdout=f"starting n1\nagent: session failed {answer}\n")
+    )
+
+    assert service.SystemdService().is_refused("n1") is refused

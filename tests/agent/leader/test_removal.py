@@ -1,0 +1,327 @@
+"""Nodes that are drained, demoted and removed."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.errors import AgentError, Refused
+from bootstrap.agent.leader import removal
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.lease import Lease
+from bootstrap.agent.swarm.watch import History
+from tests.agent.fakes import Cluster, formed_cluster
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Cluster:
+    one = formed_cluster(tmp_path, managers=3, workers=2, seconds=90)
+    one.clock.meanwhile = one.speak
+    return one
+
+
+def node_id(cluster: Cluster, instance: str) -> str:
+    return cluster.hosts[instance].engine.node_id
+
+
+def test_drain_waits_until_no_task_runs(cluster: Cluster) -> None:
+    swarm, target = cluster.world.swarms[cluster.control["swarm_id"]], node_id(cluster, "i-04")
+    swarm.tasks.append({"NodeID": target, "Status": {"State": "running"}})
+    with pytest.raises(AgentError) as caught:
+        removal.drain(cluster.leader.context, target, 5)
+    assert caught.value.code == "drain_timeout"
+    swarm.tasks[0]["Status"]["State"] = "shutdown"
+    removal.drain(cluster.leader.context, target, 5, hold=True)
+    spec = cluster.nodes()["i-04"]["Spec"]
+    assert (spec["Availability"], spec["Labels"]["bootstrap.hold"]) == ("drain", "true")
+    nodes.set_availability(cluster.leader.engine, target, "active", hold=False)
+    spec = cluster.nodes()["i-04"]["Spec"]
+    assert (spec["Availability"], "bootstrap.hold" in spec["Labels"]) == ("active", False)
+
+
+def test_removing_a_worker_twice_succeeds(cluster: Cluster) -> None:
+    target = node_id(cluster, "i-05")
+    context = cluster.leader.context
+    assert removal.remove(context, target, 60) == {"removed": True, "emptied": True}
+    assert removal.remove(context, target, 60) == {"removed": False, "emptied": True}
+    assert target in cluster.control["removed"]
+
+
+def test_parallel_removals_do_not_fail_each_other(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each writes to the same manager's node, so each may be refused many times."""
+    engine, met = cluster.leader.engine, list[str]()
+    real = engine.request
+
+    def request(method: str, path: str, body: Any = None, **query: Any) -> Any:
+        if path == f"/nodes/{engine.node_id}/update" and len(met) < 12:
+            met.append(path)
+            raise EngineError("rpc error: code = Unknown desc = update out of sequence")
+        return real(method, path, body, **query)
+
+    monkeypatch.setattr(engine, "request", request)
+
+    assert removal.remove(cluster.leader.context, node_id(cluster, "i-05"), 60)["removed"] is True
+    assert len(met) == 12
+
+
+def test_no_manager_is_removed_below_the_target(cluster: Cluster) -> None:
+    with pytest.raises(Refused, match="3 managers are wanted"):
+        removal.remove(cluster.leader.context, node_id(cluster, "i-02"), 60)
+    assert len(cluster.world.swarms[cluster.control["swarm_id"]].raft) == 3
+    assert cluster.nodes()["i-02"]["Spec"]["Availability"] == "active"
+
+
+def test_three_managers_shrink_to_one(cluster: Cluster) -> None:
+    cluster.store.control["managers_target"] = 1
+    context = cluster.leader.context
+    for instance in ("i-02", "i-03"):
+        assert removal.remove(context, node_id(cluster, instance), 60)["removed"]
+        cluster.say(instance, "terminating")
+        cluster.run(30)
+    assert set(cluster.control["seats"]) == {"i-01"}
+    assert cluster.control["change"] is None
+    assert [one["instance"] for one in cluster.control["managers"]] == ["i-01"]
+
+
+def test_the_leader_can_be_demoted(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """During the election that follows, its role is unknown."""
+    cluster.store.control["managers_target"] = 1
+    context, questions, read = cluster.leader.context, list[str](), nodes.read
+
+    def electing(engine: Engine) -> list[nodes.Node]:
+        if any(deed == "demote" for deed, *_ in cluster.world.log) and not questions:
+            questions.append("no leader")
+            raise EngineError("rpc error: The swarm does not have a leader")
+        return read(engine)
+
+    monkeypatch.setattr(nodes, "read", electing)
+    assert removal.remove(context, node_id(cluster, "i-02"), 60)["removed"]
+    assert questions
+
+
+def test_a_node_cannot_remove_itself(cluster: Cluster) -> None:
+    with pytest.raises(Refused, match="cannot remove itself"):
+        removal.remove(cluster.leader.context, cluster.leader.engine.node_id, 60)
+
+
+def test_no_healthy_manager_is_removed_while_another_is_unhealthy(cluster: Cluster) -> None:
+    cluster.store.control["managers_target"] = 1
+    cluster.hosts["i-03"].engine.up = False
+    with pytest.raises(Refused, match="not stable"):
+        removal.remove(cluster.leader.context, node_id(cluster, "i-02"), 60)
+    assert removal.remove(cluster.leader.context, node_id(cluster, "i-03"), 60)["removed"]
+
+
+def test_the_lease_of_another_manager_is_respected(cluster: Cluster) -> None:
+    cluster.store.control["managers_target"] = 1
+    lease = {"id": "theirs", "instance": "i-03", "node_id": "n"}
+    rules.swap(cluster.store, lambda now: rules.begin_change(now, lease), "test")
+    with pytest.raises(Refused, match="in progress"):
+        removal.remove(cluster.leader.context, node_id(cluster, "i-02"), 60)
+    cluster.run(140)
+    assert cluster.control["change"] is None
+
+
+def test_a_promotion_that_does_not_end_is_named(cluster: Cluster) -> None:
+    """For example of a worker that the managers cannot reach. Until it is demoted, no manager is removed."""
+    cluster.store.control["managers_target"] = 1
+    swarm = cluster.world.swarms[cluster.control["swarm_id"]]
+    swarm.nodes[node_id(cluster, "i-05")]["Spec"]["Role"] = "manager"
+    with pytest.raises(Refused, match="in progress: i-05 is being promoted"):
+        removal.remove(cluster.leader.context, node_id(cluster, "i-02"), 60)
+
+
+def test_a_manager_without_a_quorum_removes_nothing(cluster: Cluster) -> None:
+    context = cluster.leader.context
+    cluster.leader.engine.linked = False
+    with pytest.raises(AgentError) as caught:
+        removal.remove(context, node_id(cluster, "i-05"), 60)
+    assert caught.value.code == "engine_no_quorum"
+
+
+def test_a_manager_can_be_removed_after_a_long_drain(cluster: Cluster) -> None:
+    cluster.store.control["managers_target"] = 1
+    swarm, target = cluster.world.swarms[cluster.control["swarm_id"]], node_id(cluster, "i-02")
+    swarm.tasks.append({"NodeID": target, "Status": {"State": "running"}})
+    assert removal.remove(cluster.leader.context, target, 100) == {"removed": True, "emptied": False}
+
+
+def test_a_gap_resets_the_samples() -> None:
+    seen = nodes.parse({"ID": "a", "Spec": {"Role": "manager"}, "Status": {"State": "down"},
+                        "ManagerStatus": {"Reachability": "unreachable", "Leader": True}})  # fmt: skip
+    history = History(60)
+    for now in (0, 10, 20):
+        history.add(now, [seen])
+    assert (history.bad_for("a", 20), history.leader_age(20)) == (20, 20)
+    history.add(400, [seen])
+    assert (history.bad_for("a", 400), history.leader_age(400), history.stable(400)) == (0, 0, frozenset())
+
+
+@pytest.fixture
+def three(tmp_path: Path) -> Cluster:
+    one = formed_cluster(tmp_path, managers=3, workers=0, seconds=90)
+    one.clock.meanwhile = one.speak
+    return one
+
+
+def remove_from(three: Cluster, instance: str) -> None:
+    """Call the leader's agent."""
+    removal.remove(three.leader.context, three.hosts[instance].engine.node_id, 60)
+
+
+def test_a_node_gets_its_availability_back_if_the_target_rises(three: Cluster) -> None:
+    three.store.control["managers_target"] = 1
+    task = {"NodeID": three.hosts["i-02"].engine.node_id, "Status": {"State": "running"}}
+    three.world.swarms[three.control["swarm_id"]].tasks.append(task)
+    drained = []
+
+    def meanwhile() -> None:
+        if three.nodes()["i-02"]["Spec"]["Availability"] == "drain":
+            drained.append(True)
+            task["Status"] = {"State": "shutdown"}
+            three.store.control["managers_target"] = 3
+            three.leader.agent.tick()  # the leader does not know the reason for the drain
+            assert three.nodes()["i-02"]["Spec"]["Labels"]["bootstrap.hold"] == "by-hand"
+        three.speak()
+
+    three.clock.meanwhile = meanwhile
+    with pytest.raises(Refused, match="3 managers are wanted"):
+        remove_from(three, "i-02")
+
+    assert drained
+    spec = three.nodes()["i-02"]["Spec"]
+    assert (spec["Availability"], "bootstrap.hold" in spec["Labels"]) == ("active", False)
+    assert len(three.world.swarms[three.control["swarm_id"]].raft) == 3
+
+
+def test_the_additional_seat_of_a_replacement_does_not_count(tmp_path: Path) -> None:
+    four = Cluster(tmp_path, managers=4, workers=0)
+    four.store.control["managers_target"] = 4
+    four.run(90)
+    four.clock.meanwhile = four.speak
+    four.store.control["surge"] = {"instance": "i-02", "hostname": "m2", "zone": "a", "since": "now"}
+
+    remove_from(four, "i-02")
+    four.say("i-02", "terminating")
+    four.run(30)
+
+    assert len(four.world.swarms[four.control["swarm_id"]].raft) == 3
+    with pytest.raises(Refused, match="3 managers are wanted"):
+        remove_from(four, "i-03")
+
+
+def test_a_node_gets_its_availability_back_if_it_keeps_changing(
+    three: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    three.store.control["managers_target"] = 1
+    monkeypatch.setattr(Lease, "demote", lambda *_: False)
+
+    with pytest.raises(Refused, match="keeps changing the node"):
+        remove_from(three, "i-02")
+
+    assert three.nodes()["i-02"]["Spec"]["Availability"] == "active"
+    assert three.control["change"] is None
+
+
+def test_a_node_gets_its_availability_back_if_the_swarm_refuses(three: Cluster, monkeypatch) -> None:
+    """Swarm also protects the quorum, by its own rules."""
+    three.store.control["managers_target"] = 1
+
+    def refuse(*_: Any) -> None:
+        raise EngineError("can't remove member from the raft: this would result in a loss of quorum")
+
+    monkeypatch.setattr(Lease, "demote", refuse)
+    with pytest.raises(EngineError):
+        remove_from(three, "i-02")
+
+    assert three.nodes()["i-02"]["Spec"]["Availability"] == "active"
+
+
+def test_a_drain_does_not_wait_for_a_node_that_is_down(cluster: Cluster) -> None:
+    swarm, target = cluster.world.swarms[cluster.control["swarm_id"]], node_id(cluster, "i-04")
+    swarm.tasks.append({"NodeID": target, "Status": {"State": "running"}})
+    cluster.hosts["i-04"].engine.up = False
+
+    removal.drain(cluster.leader.context, target, 5)
+
+
+def test_a_drain_continues_after_an_election(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    count, asked = nodes.running_tasks, list[str]()
+
+    def electing(engine: Engine, node: str) -> int:
+        asked.append(node)
+        if len(asked) < 4:
+            raise EngineError("rpc error: The swarm does not have a leader")
+        return count(engine, node)
+
+    monkeypatch.setattr(nodes, "running_tasks", electing)
+    removal.drain(cluster.leader.context, node_id(cluster, "i-04"), 5)
+
+    assert len(asked) == 4
+
+
+def test_a_drain_waits_for_a_node_that_returns(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    swarm, target = cluster.world.swarms[cluster.control["swarm_id"]], node_id(cluster, "i-04")
+    swarm.tasks.append({"NodeID": target, "Status": {"State": "running"}})
+    cluster.hosts["i-04"].engine.up = False
+    count, asked = nodes.running_tasks, list[str]()
+
+    def counted(engine: Engine, node: str) -> int:
+        asked.append(node)
+        if len(asked) == 3:
+            cluster.hosts["i-04"].engine.up = True
+        if len(asked) == 5:
+            swarm.tasks.clear()
+        return count(engine, node)
+
+    monkeypatch.setattr(nodes, "running_tasks", counted)
+    removal.drain(cluster.leader.context, target, 30)
+    assert len(asked) == 5
+
+
+def test_a_drain_ends_if_the_node_is_removed_meanwhile(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The leader removes nodes whose machine its group terminates."""
+    target = node_id(cluster, "i-04")
+
+    def gone(_engine: Engine, _node: str) -> int:
+        raise EngineError("node not found", status=404)
+
+    monkeypatch.setattr(nodes, "running_tasks", gone)
+    removal.drain(cluster.leader.context, target, 5)
+
+
+@pytest.mark.parametrize("upkeep", [True, False])
+def test_the_removal_of_a_manager_that_is_off_waits_until_it_is_dead(cluster: Cluster, upkeep: bool) -> None:
+    """With the upkeep, the leader removes it at the same time."""
+    cluster.store.control["timers"]["dead"] = 300
+    target, begun = node_id(cluster, "i-03"), cluster.clock.now()
+    cluster.hosts["i-03"].engine.up = False
+    context = cluster.hosts["i-02"].context
+
+    def tick() -> None:
+        cluster.clock.meanwhile = cluster.speak  # the leader sleeps too
+        cluster.speak()
+        cluster.leader.agent.tick()
+        cluster.clock.meanwhile = tick
+
+    cluster.clock.meanwhile = tick if upkeep else cluster.speak
+    removal.remove(context, target, 60)
+
+    assert 300 <= cluster.clock.now() - begun < 360
+    assert [entry for entry in cluster.world.log if target in entry] == [("demote", target), ("rm", target)]
+
+
+def test_the_removal_of_a_manager_that_is_off_does_not_wait_in_vain(cluster: Cluster) -> None:
+    cluster.store.control["timers"]["dead"] = 300
+    begun = cluster.clock.now()
+    cluster.hosts["i-03"].engine.up = False
+    cluster.world.grey.add(node_id(cluster, "i-02"))
+
+    with pytest.raises(Refused, match="2 of 3 managers are not stable"):
+        removal.remove(cluster.leader.context, node_id(cluster, "i-03"), 60)
+
+    assert cluster.clock.now() - begun < 60

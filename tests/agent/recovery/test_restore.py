@@ -1,0 +1,234 @@
+"""Backups that are refused, and the parts of a restoration. tests/e2e/test_restore.py restores one on real engines."""
+
+from __future__ import annotations
+
+import io
+import shutil
+import socket
+import tarfile
+import threading
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from bootstrap.agent.errors import AgentError, Refused
+from bootstrap.agent.member import enter
+from bootstrap.agent.recovery import backup, recover, restore
+from bootstrap.agent.store import ABSENT, StoreUnavailable
+from tests.agent.fake_service import with_service
+from tests.agent.fakes import Cluster, formed_cluster
+from tests.agent.member.test_admit import BareHosts
+
+
+def archive(*names: str) -> bytes:
+    """A swarm directory with these files."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w:gz") as packed:
+        for name in names:
+            entry = tarfile.TarInfo(name)
+            entry.size = len(name)
+            packed.addfile(entry, io.BytesIO(name.encode()))
+    return buffer.getvalue()
+
+
+def packed(cluster: Cluster, content: bytes, **changed: Any) -> bytes:
+    control = cluster.control
+    known = {"format": 1, "uid": control["uid"], "swarm_id": control["swarm_id"], "engine": "26.1.5", "name": "b1"}
+    described = {**known, "sha256": backup.hashlib.sha256(content).hexdigest(), "node_id": "n1", "address": "10.91.0.1"}
+    return backup.pack({**described, **changed}, content)
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Cluster:
+    return formed_cluster(tmp_path)
+
+
+def test_a_damaged_backup_is_refused(cluster: Cluster) -> None:
+    """Wherever it is cut, and whichever part of the state changed."""
+    whole = packed(cluster, archive("raft/wal"))
+    assert backup.unpack(whole)[0]["name"] == "b1"
+    cut = [whole[:length] for length in (0, 100, 600, 1600)]
+    changed = whole.replace(b"\x1f\x8b", b"\x1f\x8c")
+    for damaged in (*cut, changed, b"text", packed(cluster, b"", sha256="0")):
+        with pytest.raises(AgentError, match="damaged"):
+            backup.unpack(damaged)
+    with pytest.raises(AgentError, match="newer version"):
+        backup.unpack(packed(cluster, b"", format=2))
+
+
+@pytest.mark.parametrize(
+    ("changed", "why"),
+    [
+        ({"uid": "other"}, "another cluster"),
+        ({"swarm_id": "other"}, "another cluster"),
+        ({"engine": "99.0"}, "older than that of the backup"),
+        ({}, "already in a swarm"),
+    ],
+)
+def test_a_restoration_that_would_harm_is_refused(cluster: Cluster, changed: dict[str, Any], why: str) -> None:
+    """Nothing is changed then."""
+    host, before = cluster.hosts["i-02"], cluster.control
+    engine = host.engine.info
+    host.engine.info = lambda: {**engine(), "ServerVersion": "26.1.5"}  # type: ignore[method-assign]
+
+    with pytest.raises(Refused, match=why):
+        restore.restore(host.context, packed(cluster, archive("raft/wal"), **changed))
+
+    assert cluster.control == before
+
+
+def test_the_state_replaces_the_directory_of_the_engine(tmp_path: Path) -> None:
+    folder = tmp_path / "swarm"
+    (folder / "certificates").mkdir(parents=True)
+    (folder / "certificates" / "old").touch()
+
+    restore.place(str(folder), archive("raft/wal/0.wal", "docker-state.json"))
+
+    assert [str(one.relative_to(folder)) for one in folder.rglob("*") if one.is_file()] == ["raft/wal/0.wal"]
+    with pytest.raises(AgentError, match="damaged"):
+        restore.place(str(folder), archive("../outside"))
+    assert not (tmp_path / "outside").exists()
+
+
+@pytest.mark.process
+def test_the_relay_connects_to_the_manager_and_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    calls = []
+    monkeypatch.setattr(restore, "_change_address", lambda verb, address: calls.append((verb, address)))
+    with socket.create_server(("127.0.0.1", 0)) as manager:
+        monkeypatch.setattr(enter, "PORT", manager.getsockname()[1])
+
+        def answer() -> None:
+            peer, _ = manager.accept()
+            with peer:
+                peer.sendall(peer.recv(10).upper())
+
+        threading.Thread(target=answer, daemon=True).start()
+        relay = restore.relayed("127.0.0.2", "127.0.0.1")
+        with relay, socket.create_connection(("127.0.0.2", enter.PORT), 30) as peer:
+            peer.sendall(b"raft")
+            assert peer.recv(10) == b"RAFT"
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(("127.0.0.2", enter.PORT), 30)
+
+    assert calls == [("add", "127.0.0.2"), ("del", "127.0.0.2")]
+
+
+def test_on_ssh_the_restored_control_object_gets_the_present_machines(cluster: Cluster) -> None:
+    """It is in the swarm, so it describes the machines at the time of the backup, which are lost."""
+    host, before = cluster.hosts["i-02"], cluster.control
+    with_service(host)
+    fresh = {
+        **before,
+        "machines": {"n1": {"role": "manager"}},
+        "epoch": 5,
+        "restoring": "b1",
+        "managers_target": 1,
+        "backup": None,
+    }
+
+    restore._renew_control(host.context, fresh, host.context.metadata.identity(), host.engine.node_id)
+
+    now = cluster.control
+    assert (now["phase"], now["restoring"], now["epoch"], now["seats"]) == ("RECOVERING", "b1", 5, {})
+    assert (now["machines"], now["managers_target"]) == (fresh["machines"], 1)
+    assert [one["instance"] for one in now["managers"]] == ["i-02"]
+    assert set(now["removed"]) == {one["node_id"] for one in before["managers"]} - {host.engine.node_id}
+
+
+class RestoringHost:
+    """A new manager on ssh. A restored engine has the swarm and the control object of the backup."""
+
+    def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        cluster = BareHosts(root, managers=2)
+        cluster.write_control()
+        cluster.run(20)
+        self.host, self.dies, self.other = cluster.first, False, cluster.hosts["i-02"]
+        self.control, self.engine = self.host.store.read()[0], self.host.engine
+        self.member = (self.engine.home, self.engine.node_id)
+        with_service(self.host)
+        self.engine.leave()
+        shutil.rmtree(root / "i-01" / "store")
+        (root / "i-01" / "store").mkdir()
+        begun = {"phase": "RECOVERING", "restoring": "b1", "epoch": 5, "managers": [], "seats": {}, "backup": None}
+        self.host.store.swap({**self.control, **begun}, ABSENT)
+        monkeypatch.setattr(recover, "create_cluster", self.create_cluster)
+
+    def create_cluster(self, *_: Any) -> None:
+        self.engine.home, self.engine.node_id = self.member
+        assert self.engine.home is not None
+        self.engine.home.raft = [self.engine.node_id]
+        self.engine.state = "active"
+        if self.dies:
+            raise KeyboardInterrupt
+
+    def restore(self, name: str, address: str) -> dict[str, Any]:
+        known = {"uid": self.control["uid"], "swarm_id": self.control["swarm_id"], "engine": "", "name": name}
+        content = archive("raft/wal")
+        digest = backup.hashlib.sha256(content).hexdigest()
+        described = {**known, "format": 1, "sha256": digest, "node_id": self.member[1], "address": address}
+        return restore.restore(self.host.context, backup.pack(described, content))
+
+
+def test_on_ssh_another_backup_can_be_restored_after_a_first_attempt(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """For example because no second manager could continue the swarm."""
+    new = RestoringHost(tmp_path, monkeypatch)
+    assert not new.restore("b1", "10.0.0.99")["done"]
+
+    assert not new.restore("b0", "10.0.0.99")["done"]
+
+    now = new.host.store.read()[0]
+    assert (now["phase"], now["restoring"]) == ("RECOVERING", "b0")
+
+
+def test_on_ssh_a_restoration_can_be_killed_while_the_control_object_is_that_of_the_backup(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    new = RestoringHost(tmp_path, monkeypatch)
+    new.dies = True
+    with pytest.raises(KeyboardInterrupt):
+        new.restore("b1", new.engine.address)
+    assert new.host.store.read()[0]["phase"] == "FORMED"
+    new.dies = False
+
+    assert new.restore("b1", new.engine.address) == {"done": True}
+
+    now = new.host.store.read()[0]
+    assert (now["phase"], now["restoring"], now["epoch"]) == ("RECOVERING", None, 5)
+    with pytest.raises(Refused, match="already in a swarm"):
+        new.restore("b1", new.engine.address)
+
+
+def test_on_ssh_a_restoration_can_be_repeated_after_its_successor_was_lost(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It had joined, so the first manager has no quorum alone. A swarm that was continued is never left."""
+    new = RestoringHost(tmp_path, monkeypatch)
+
+    def lose_successor() -> None:
+        """The second manager joins, and its power fails."""
+        engine, home = new.other.engine, new.member[0]
+        assert home is not None
+        token = {"RemoteAddrs": [f"{new.engine.address}:2377"], "JoinToken": home.tokens["Manager"]}
+        engine.up = True
+        engine.forget()
+        engine.request("POST", "/swarm/join", {**token, "Availability": "active"})
+        engine.up = False
+        with pytest.raises(StoreUnavailable):
+            new.host.store.read()
+
+    new.restore("b1", "10.0.0.99")
+    lose_successor()
+
+    assert not new.restore("b1", "10.0.0.99")["done"]
+
+    control, generation = new.host.store.read()
+    assert (control["phase"], control["restoring"]) == ("RECOVERING", "b1")
+    new.host.store.swap({**control, "phase": "FORMED", "restoring": None}, generation)
+    new.host.agent.tick()
+    lose_successor()
+    with pytest.raises(StoreUnavailable):
+        new.restore("b1", "10.0.0.99")
+    assert new.engine.state == "active"
