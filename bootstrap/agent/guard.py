@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 
-class View(NamedTuple):
+class Managers(NamedTuple):
     """The state of the managers, read after a committed write. Managers are identified by node ID.
 
     `members` have a raft seat. `stable` were reachable and ready in every sample of the window. `dead` have not been
@@ -40,12 +40,12 @@ def survives_stop(count: int) -> bool:
     return can_lose(count, count) > 0
 
 
-def refuse_removal(view: View, member: str) -> str | None:
+def refuse_removal(view: Managers, member: str) -> str | None:
     """Why `member` may not be removed now, or None if it may."""
     return refuse_dead(view, member) if member in view.dead else refuse_live(view, member)
 
 
-def refuse_dead(view: View, member: str) -> str | None:
+def refuse_dead(view: Managers, member: str) -> str | None:
     """Why a dead manager may not be removed now, or None if it may."""
     why = _always(view, member)
     if why:
@@ -55,7 +55,7 @@ def refuse_dead(view: View, member: str) -> str | None:
     return _without_majority(view, member)
 
 
-def refuse_live(view: View, member: str) -> str | None:
+def refuse_live(view: Managers, member: str) -> str | None:
     """Why a working manager may not be removed now, or None if it may."""
     why = _always(view, member)
     if why:
@@ -70,7 +70,7 @@ def refuse_live(view: View, member: str) -> str | None:
     return None
 
 
-def refuse_doomed(view: View, member: str) -> str | None:
+def refuse_doomed(view: Managers, member: str) -> str | None:
     """Why a manager whose machine will be terminated anyway may not be removed now, or None if it may.
 
     The other managers must be able to commit the change and must have a quorum afterwards.
@@ -81,7 +81,7 @@ def refuse_doomed(view: View, member: str) -> str | None:
     return "it is the only manager" if len(view.members) == 1 else _without_majority(view, member)
 
 
-def _without_majority(view: View, member: str) -> str | None:
+def _without_majority(view: Managers, member: str) -> str | None:
     count = len(view.members)
     if len(view.stable) < majority(count):
         return f"{len(view.stable)} of {count} managers are stable: too few to commit the change"
@@ -90,7 +90,7 @@ def _without_majority(view: View, member: str) -> str | None:
     return None
 
 
-def _always(view: View, member: str) -> str | None:
+def _always(view: Managers, member: str) -> str | None:
     if member not in view.members:
         return "it is not a manager"
     if view.in_flight:

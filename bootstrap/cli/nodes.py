@@ -88,11 +88,11 @@ def find_member_or_place(session: Session, word: str) -> Member:
     try:
         return find_member(session, word)
     except BootstrapError:
-        surge = (session.control() or {}).get("surge") or {}
-        if word == surge.get("instance") != surge.get("hostname"):
-            return find_member_or_place(session, str(surge["hostname"]))  # the new machine can have the same name
+        replacing = (session.control() or {}).get("surge") or {}
+        if word == replacing.get("instance") != replacing.get("hostname"):
+            return find_member_or_place(session, str(replacing["hostname"]))  # the new machine can have the same name
         places = {one.resource.name for one in session.plan_up().changes if one.resource.kind == "host"}
-        if word not in {*places, surge.get("hostname")}:
+        if word not in {*places, replacing.get("hostname")}:
             raise
     return Member(None, None, word)
 

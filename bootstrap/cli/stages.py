@@ -16,7 +16,7 @@ from bootstrap.cli.show.tables import width
 from bootstrap.engine.progress import in_words
 from bootstrap.engine.ready import POLL, Wanted, grouped, healthy_timeout, is_settled, resume_upkeep, wait_in_service
 from bootstrap.engine.remove import require_known
-from bootstrap.engine.replace import end_surge
+from bootstrap.engine.replace import end_replacement
 from bootstrap.engine.session import Session
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.naming import LABEL_POOL
@@ -180,7 +180,7 @@ def apply_stages(run: Run, session: Session, plan: Plan, progress: Progress, *, 
 def finish_replacement(run: Run, session: Session, progress: Progress) -> None:
     """If a manager is being replaced, wait for the new one and remove the additional one."""
     with progress:
-        progress.follow(end_surge(session, parallel=run.parallel), finish=True)
+        progress.follow(end_replacement(session, parallel=run.parallel), finish=True)
 
 
 @dataclass(frozen=True)

@@ -134,7 +134,7 @@ class InPlace:
         broken = [one for one in managers if self._engines[one.id].broken]
         for one in broken:
             yield Note(f"{one.hostname}: completing the installation of its engine")
-            host = Host(session, one)
+            host = HostPackages(session, one)
             host.run("fetch", host.timeout)
             host.install(session.clock, lambda: None)
         return bool(broken)
@@ -160,7 +160,7 @@ class InPlace:
 
         def ask(machine: Instance) -> None:
             try:
-                host = Host(session, machine)
+                host = HostPackages(session, machine)
                 result = host.run("look", LOOK)
                 if failing := result.stderr.strip():  # without them, newer packages may be missed
                     session.say(f"{host.name}: these package sources fail: {failing}")
@@ -226,7 +226,7 @@ class InPlace:
     def _change(self, session: Session, machine: Instance, node: Node, postponed: set[str] | None) -> Change:
         engine = self._engines[machine.id]
         new = EngineUpgrade(
-            machine.hostname, engine.wanted, id=str(node["id"]), host=Host(session, machine), session=session,
+            machine.hostname, engine.wanted, id=str(node["id"]), host=HostPackages(session, machine), session=session,
             reboot=self._reboot, postponed=postponed,
         )  # fmt: skip
         fields = (FieldChange("engine", engine.version, engine.wanted),)
@@ -237,7 +237,7 @@ def _is_silent(machine: Instance) -> bool:
     return machine.fault is not None and machine.fault.silent
 
 
-class Host:
+class HostPackages:
     """A running host, the script for it, and the wanted version of docker-ce; None for other packages."""
 
     def __init__(self, session: Session, machine: Instance) -> None:
@@ -302,7 +302,7 @@ class EngineUpgrade(Resource):
 
     engine: str
     id: str = field(compare=False, repr=False, kw_only=True)
-    host: Host = field(compare=False, repr=False, kw_only=True)
+    host: HostPackages = field(compare=False, repr=False, kw_only=True)
     session: Session = field(compare=False, repr=False, kw_only=True)
     reboot: bool = field(compare=False, repr=False, kw_only=True)
     # Gets the node ID if the manager was elected as the leader and is upgraded later. None: leaders are upgraded too.

@@ -21,10 +21,10 @@ from bootstrap.swarm.agents import outdated_agents
 from bootstrap.swarm.network import desired_networks, existing_networks
 from bootstrap.swarm.node import (
     Leaving,
+    begin_replacement,
     find_replaced_managers,
     leaving_machines,
     leaving_nodes,
-    make_surge,
     mark_lost_members,
 )
 from bootstrap.swarm.refusals import find_refusals
@@ -41,34 +41,34 @@ def plan_up(
     If a replacement is in progress, the additional manager stays, and a note says that `up` removes it later.
     """
     control = provider.control() or {}
-    surge = _needed_surge(cluster, provider, control.get("surge"), view)
-    return with_notes(plan_surge(cluster, provider, surge, say), cluster, control)
+    replacing = _needed_replacement(cluster, provider, control.get("surge"), view)
+    return with_notes(plan_replacing(cluster, provider, replacing, say), cluster, control)
 
 
-def _needed_surge(
-    cluster: Cluster, provider: Provider, surge: Mapping[str, Any] | None, view: Callable[[], View | Silence]
+def _needed_replacement(
+    cluster: Cluster, provider: Provider, replacing: Mapping[str, Any] | None, view: Callable[[], View | Silence]
 ) -> Mapping[str, Any] | None:
     """The recorded replacement, or None if the old manager still works or the new one is ready.
 
     Always None where groups create the machines, because a group replaces a manager by itself. Also for hosts of the
     inventory, where the plan itself shows which host replaces another.
     """
-    if surge is None or cluster.by_hosts or not provider.places:
+    if replacing is None or cluster.by_hosts or not provider.places:
         return None
     swarm = view()
     if isinstance(swarm, Silence):
-        return surge
+        return replacing
     on = {one.id for one in provider.instances() if one.state == "running"}
     ready = (node for node in swarm.nodes if node["state"] == "ready" and node["reachability"] == "reachable")
     well = {node["instance"] for node in ready} & on
-    needed = surge["instance"] not in well and len(well) <= provider.sizes()[MANAGERS]
-    return surge if needed else None
+    needed = replacing["instance"] not in well and len(well) <= provider.sizes()[MANAGERS]
+    return replacing if needed else None
 
 
-def plan_surge(
-    cluster: Cluster, provider: Provider, surge: Mapping[str, Any] | None, say: Callable[[str], None]
+def plan_replacing(
+    cluster: Cluster, provider: Provider, replacing: Mapping[str, Any] | None, say: Callable[[str], None]
 ) -> Plan:
-    """The plan while the manager in `surge` is being replaced (see Provider.desired), or without a replacement.
+    """The plan while the manager in `replacing` is being replaced (see Provider.desired), or without a replacement.
 
     If a host of the inventory replaces a manager, this is a replacement too: the new host joins before the old one
     leaves.
@@ -76,7 +76,7 @@ def plan_surge(
     control = provider.control()
     refuse_unfinished_run(cluster, control)
     with asked_early(provider, control) as early:
-        listed = _list_resources(cluster, provider, control, surge)
+        listed = _list_resources(cluster, provider, control, replacing)
     view: View | Silence = Silence()
     if listed.existing:
         view = observe(provider, control, listed.instances, leaving=listed.leaving, early=early)
@@ -126,17 +126,17 @@ def _outdated(cluster: Cluster, provider: Provider, view: View | Silence, listed
 
 
 def _list_resources(
-    cluster: Cluster, provider: Provider, control: Mapping[str, Any] | None, surge: Mapping[str, Any] | None
+    cluster: Cluster, provider: Provider, control: Mapping[str, Any] | None, replacing: Mapping[str, Any] | None
 ) -> _Listed:
     """What the provider lists: everything outside the swarm."""
     existing = list(provider.existing())  # first, since a cloud lists it in parallel, and `desired` reuses the answers
-    desired = list(provider.desired(surge))
+    desired = list(provider.desired(replacing))
     instances = provider.instances()
     leaving = leaving_machines(desired, existing, instances)
     seated = _seated(control, instances) if cluster.by_hosts else None
     coming, going = find_replaced_managers(desired, existing, leaving, seated)
-    if coming and going and not (surge and cluster.by_hosts):
-        desired = list(provider.desired(make_surge(cluster, control, coming, going)))
+    if coming and going and not (replacing and cluster.by_hosts):
+        desired = list(provider.desired(begin_replacement(cluster, control, coming, going)))
     return _Listed(desired, existing, instances, leaving, coming)
 
 
@@ -145,7 +145,7 @@ def _with_swarm(
 ) -> _Listed:
     """The same with what is inside the swarm: nodes to remove, networks, stacks and engine settings."""
     if cluster.by_hosts and listed.coming and view.agent.where in listed.leaving:
-        # Only this manager responds, so it must admit the new one. It is removed when `up` ends the surge.
+        # Only this manager responds, so it must admit the new one. It is removed when `up` ends the replacement.
         leaving = {name: one for name, one in listed.leaving.items() if name != view.agent.where}
         listed = replace(listed, existing=_without_hosts(listed.existing, {view.agent.where}), leaving=leaving)
     wanted, found = changed_settings(cluster, view, provider, listed.instances, listed.leaving)

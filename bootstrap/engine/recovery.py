@@ -65,10 +65,10 @@ class Recovery:
 
 def plan_start(provider: Provider, names: Collection[str]) -> Plan:
     """The changes that start these machines. Empty where a group replaces stopped machines."""
-    surge = (provider.control() or {}).get("surge")
+    replacing = (provider.control() or {}).get("surge")
     wanted, found = (
         [one for one in every if one.kind == "host" and one.name in names]
-        for every in (provider.desired(surge), provider.existing())
+        for every in (provider.desired(replacing), provider.existing())
     )
     plan = diff("", wanted, found)
     return Plan(plan.cluster, tuple(one for one in plan.changes if one.action is Action.UPDATE))

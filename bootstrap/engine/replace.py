@@ -23,9 +23,9 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
 from bootstrap.model.resource import Action, Plan
 from bootstrap.providers.base import Instance, Templating
-from bootstrap.swarm.node import Node, is_manager, surge_for
+from bootstrap.swarm.node import Node, describe_replacement, is_manager
 
-Surge = Mapping[str, Any]  # the manager that is being replaced: {"instance", "hostname", "zone", "since"}
+Replacement = Mapping[str, Any]  # the manager that is being replaced: {"instance", "hostname", "zone", "since"}
 Replacing = Generator[Event, None, bool]  # returns whether the machines were replaced
 
 
@@ -36,9 +36,9 @@ def replace(session: Session, member: Member, *, parallel: int, leader_stays: bo
     BootstrapError at the call if the member cannot be replaced now. The rest is done while the events are read.
     """
     control = session.provider.control() or {}
-    surge = control.get("surge")
+    replacing = control.get("surge")
     _check_allowed(session, member, control)
-    if surge is None and member.manager and member.works and member.instance is not None:
+    if replacing is None and member.manager and member.works and member.instance is not None:
         if session.cluster.by_hosts:
             fix = f"replace the host in {session.cluster.path}, then run `bootstrap up`, which adds the new host first"
             raise BootstrapError(
@@ -48,12 +48,12 @@ def replace(session: Session, member: Member, *, parallel: int, leader_stays: bo
                 code="no_spare",
             )
         refuse_pair(session.cluster, member.name)
-        surge = surge_for(member.instance)
+        replacing = describe_replacement(member.instance)
     if not session.provider.places:
-        return _replace_in_group(session, [member], surge, parallel, leader_stays=leader_stays)
-    if surge is None:
+        return _replace_in_group(session, [member], replacing, parallel, leader_stays=leader_stays)
+    if replacing is None:
         return _replace_machines(session, [member], None, parallel)
-    return _replace_manager(session, member, surge, parallel, leader_stays=leader_stays)
+    return _replace_manager(session, member, replacing, parallel, leader_stays=leader_stays)
 
 
 def refuse_pair(cluster: Cluster, where: str) -> None:
@@ -72,7 +72,7 @@ def replace_workers(session: Session, members: Sequence[Member], *, parallel: in
     return way(session, members, None, parallel)
 
 
-def _check_allowed(session: Session, member: Member, control: Surge) -> None:
+def _check_allowed(session: Session, member: Member, control: Replacement) -> None:
     session.ask()
     file = session.cluster.file
     other = (control.get("surge") or {}).get("hostname", member.name)
@@ -90,16 +90,18 @@ def _check_allowed(session: Session, member: Member, control: Surge) -> None:
         raise BootstrapError(what, where=member.name, fix=fix, code="upkeep_off")
 
 
-def _replace_manager(session: Session, member: Member, surge: Surge, parallel: int, *, leader_stays: bool) -> Replacing:
+def _replace_manager(
+    session: Session, member: Member, replacing: Replacement, parallel: int, *, leader_stays: bool
+) -> Replacing:
     """Add a manager, replace the old one, then remove the additional one: there is a majority at every moment."""
-    yield from _add_manager(session, member, surge, parallel)
-    others = [name for name in _wanted_managers(session, surge) if name != member.name]
+    yield from _add_manager(session, member, replacing, parallel)
+    others = [name for name in _wanted_managers(session, replacing) if name != member.name]
     yield from _wait(session, lambda _: others)
     reach("replace.covered")
     if leader_stays and leads(session, member.node):
         return (yield from _postpone(session, member, parallel))
-    if member.instance is None or member.instance.id == surge["instance"]:
-        yield from _replace_machines(session, [member], surge, parallel)
+    if member.instance is None or member.instance.id == replacing["instance"]:
+        yield from _replace_machines(session, [member], replacing, parallel)
     else:  # an interrupted run has already replaced it
         yield from _wait(session, lambda _: [member.name])
     reach("replace.renewed")
@@ -115,20 +117,25 @@ def _postpone(session: Session, member: Member, parallel: int) -> Replacing:
 
 
 def _remove_additional(session: Session, parallel: int) -> Iterator[Event]:
-    yield from apply_single(session, _plan_end(session, lambda: session.plan_surge(None)), parallel)
+    yield from apply_single(session, _plan_end(session, lambda: session.plan_replacing(None)), parallel)
 
 
-def _add_manager(session: Session, member: Member, surge: Surge, parallel: int) -> Iterator[Event]:
+def _add_manager(session: Session, member: Member, replacing: Replacement, parallel: int) -> Iterator[Event]:
     """Create an additional manager."""
-    yield Note(f"{member.name}: adding a manager in zone {surge['zone']} while this one is replaced")
+    yield Note(f"{member.name}: adding a manager in zone {replacing['zone']} while this one is replaced")
     yield from apply_single(
-        session, _creations(manager_changes(session.plan_surge(surge)), besides=member.name), parallel
+        session, _creations(manager_changes(session.plan_replacing(replacing)), besides=member.name), parallel
     )
     reach("replace.surged")
 
 
 def _replace_in_group(
-    session: Session, members: Sequence[Member], surge: Surge | None, parallel: int, *, leader_stays: bool = False
+    session: Session,
+    members: Sequence[Member],
+    replacing: Replacement | None,
+    parallel: int,
+    *,
+    leader_stays: bool = False,
 ) -> Replacing:
     """Replace machines that a group creates and names.
 
@@ -138,25 +145,25 @@ def _replace_in_group(
     machines = [one.instance for one in members if one.instance is not None]
     if not machines:  # the group has already created another machine
         yield from remove_node(session, members[0], parallel)
-        if surge is not None:
+        if replacing is not None:
             yield from _remove_additional(session, parallel)
         return True
     before = {one.id for one in session.instances()}
-    if surge is not None:
+    if replacing is not None:
         if isinstance(session.provider, Templating):
             session.provider.update_template(MANAGERS)
-        yield from _add_manager(session, members[0], surge, parallel)
+        yield from _add_manager(session, members[0], replacing, parallel)
         yield from _wait(session, grouped(MANAGERS, session.provider.sizes()[MANAGERS], {machines[0].id}))
         if leader_stays and leads(session, members[0].node):
             return (yield from _postpone(session, members[0], parallel))
     yield from remove_machines(
         session,
         machines,
-        lambda: only_deletions(plan_for(session.plan_surge(surge), *(one.name for one in members))),
-        shrink=bool(surge),
+        lambda: only_deletions(plan_for(session.plan_replacing(replacing), *(one.name for one in members))),
+        shrink=bool(replacing),
         parallel=parallel,
     )
-    if surge is None:
+    if replacing is None:
         yield from _wait(session, _successors(session, machines, before))
     else:
         yield from _remove_additional(session, parallel)
@@ -179,12 +186,14 @@ def _successors(session: Session, replaced: Sequence[Instance], before: Collecti
     return wanted
 
 
-def _replace_machines(session: Session, members: Sequence[Member], surge: Surge | None, parallel: int) -> Replacing:
+def _replace_machines(
+    session: Session, members: Sequence[Member], replacing: Replacement | None, parallel: int
+) -> Replacing:
     """Remove the nodes, delete their machines and create new ones with the same names."""
     names = [one.name for one in members]
 
     def plan() -> Plan:
-        found = plan_for(session.plan_surge(surge), *names)
+        found = plan_for(session.plan_replacing(replacing), *names)
         if all(one.action is Action.DELETE for one in found.changes):
             fix = f"run `bootstrap up {session.cluster.file}` to remove it"
             what = "the inventory no longer needs this machine"
@@ -234,8 +243,8 @@ def _is_managers(resource: Any) -> bool:
     return getattr(resource, "pool", "") == MANAGERS or is_manager(resource)
 
 
-def _wanted_managers(session: Session, surge: Surge) -> list[str]:
-    return [one.name for one in session.provider.desired(surge) if one.kind == "host" and is_manager(one)]
+def _wanted_managers(session: Session, replacing: Replacement) -> list[str]:
+    return [one.name for one in session.provider.desired(replacing) if one.kind == "host" and is_manager(one)]
 
 
 def _wait(session: Session, wanted: Wanted) -> Iterator[Event]:
@@ -244,11 +253,11 @@ def _wait(session: Session, wanted: Wanted) -> Iterator[Event]:
     yield from wait_in_service(session.status, session.provider.instances, wanted, patience, recovery)
 
 
-def end_surge(session: Session, *, parallel: int) -> Iterator[Event]:
+def end_replacement(session: Session, *, parallel: int) -> Iterator[Event]:
     """If a replacement is recorded, wait until the new manager is in service, then remove the additional one."""
-    surge = (session.control() or {}).get("surge")
-    if surge is None:
+    replacing = (session.control() or {}).get("surge")
+    if replacing is None:
         return
-    yield Note(f"{surge['hostname']}: completing its replacement")
-    yield from _wait(session, lambda _: _wanted_managers(session, surge))
+    yield Note(f"{replacing['hostname']}: completing its replacement")
+    yield from _wait(session, lambda _: _wanted_managers(session, replacing))
     yield from apply_single(session, _plan_end(session, session.plan_up), parallel)

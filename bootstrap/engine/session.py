@@ -15,7 +15,7 @@ from bootstrap.engine.apply import apply
 from bootstrap.engine.events import Event
 from bootstrap.engine.health.nodes import describe_unlisted
 from bootstrap.engine.health.volumes import volume_notes
-from bootstrap.engine.planning import diff, drift_of, list_ejectable, plan_surge, plan_up
+from bootstrap.engine.planning import diff, drift_of, list_ejectable, plan_replacing, plan_up
 from bootstrap.engine.progress import Clock, SystemClock
 from bootstrap.engine.ready import ELECTION, POLL, Patience, Refusals, wait_formed, wait_healthy
 from bootstrap.engine.recovery import EngineRepair, Recovery, plan_start
@@ -90,10 +90,10 @@ class Session:
         with self._one_pass():
             return plan_up(self.cluster, self.provider, self._look, self.say)
 
-    def plan_surge(self, surge: Mapping[str, Any] | None) -> Plan:
+    def plan_replacing(self, replacing: Mapping[str, Any] | None) -> Plan:
         """The same while that manager is being replaced (see Provider.desired), or without a replacement."""
         with self._one_pass():
-            return plan_surge(self.cluster, self.provider, surge, self.say)
+            return plan_replacing(self.cluster, self.provider, replacing, self.say)
 
     def plan_down(self, *, purge: bool = False) -> Plan:
         """Delete everything that belongs to exactly this cluster. Backups stay unless `purge`."""

@@ -229,11 +229,11 @@ class Provider(Protocol):
         """The user-data by pool name, exactly as a machine of that pool receives it."""
         ...
 
-    def desired(self, surge: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         """The resources that should exist. Changes nothing.
 
-        `surge` describes a manager that is being replaced: {"instance", "hostname", "zone", "since"}. Until the
-        replacement is finished, its zone has an additional manager, and the control object records the surge.
+        `replacing` describes a manager that is being replaced: {"instance", "hostname", "zone", "since"}. Until the
+        replacement is finished, its zone has an additional manager, and the control object records the replacement.
         """
         ...
 

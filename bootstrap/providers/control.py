@@ -33,7 +33,7 @@ class Control(Resource):
     timers: Mapping[str, int]
     rotate_every: int | None = None  # seconds between two rotations of the join tokens; None: never
     backup: Mapping[str, Any] | None = None  # see bootstrap.agent.recovery.backup.settings; None: the defaults
-    surge: Mapping[str, Any] | None = None  # the manager that is being replaced, while there is one more for it
+    surge: Mapping[str, Any] | None = None  # the manager that is being replaced; the name is part of the format
     registry_account: str | None = None  # on gcp: the service account whose tokens are the logins to its registries
     registry_fallback: bool | None = None  # on gcp: whether a login may be the managers' own token instead
     engine: str = field(default=NEWEST, compare=False, repr=False, kw_only=True)  # docker-ce of a new cluster
@@ -68,8 +68,8 @@ class Control(Resource):
         }
 
 
-def wanted_fields(cluster: Cluster, surge: Mapping[str, Any] | None) -> dict[str, Any]:
-    """The fields that the inventory decides. A surge adds a seat for one more manager. `drain` is in seconds."""
+def wanted_fields(cluster: Cluster, replacing: Mapping[str, Any] | None) -> dict[str, Any]:
+    """The fields that the inventory decides. A replacement adds a seat for one more manager. `drain` is in seconds."""
     pools = {
         pool.name: {
             "labels": dict(pool.labels),
@@ -79,8 +79,8 @@ def wanted_fields(cluster: Cluster, surge: Mapping[str, Any] | None) -> dict[str
         }
         for pool in cluster.groups
     }
-    target = cluster.managers.size.desired + (surge is not None)
-    settings = {"managers_target": target, "pools": pools, "rotate_every": cluster.rotate_every, "surge": surge,
+    target = cluster.managers.size.desired + (replacing is not None)
+    settings = {"managers_target": target, "pools": pools, "rotate_every": cluster.rotate_every, "surge": replacing,
                 "backup": None if cluster.backup == Backup() else asdict(cluster.backup)}  # fmt: skip
     versions = {pool.docker.version for pool in cluster.groups}
     return {**settings, "engine": (versions.pop() if len(versions) == 1 else None) or NEWEST}

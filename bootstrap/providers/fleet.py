@@ -37,7 +37,7 @@ class Machine:
 
 
 @dataclass(frozen=True)
-class Host(Resource):
+class GroupHost(Resource):
     """A machine that a plan deletes. Its group creates machines, a plan never does."""
 
     kind: ClassVar[str] = "host"
@@ -87,9 +87,9 @@ def machines_to_delete(found: Iterable[Machine], managers: Mapping[str, int]) ->
     return chosen
 
 
-def additional_manager(hosts: Iterable[Host], surge: Mapping[str, Any] | None) -> list[Host]:
-    """The additional manager of a surge, from the machines to delete. It is kept until the replacement is finished."""
-    return [one for one in hosts if one.zone == surge["zone"] and not one.mark][:1] if surge else []
+def additional_manager(hosts: Iterable[GroupHost], replacing: Mapping[str, Any] | None) -> list[GroupHost]:
+    """The additional manager of a replacement, from the machines to delete. It is kept until the replacement is finished."""
+    return [one for one in hosts if one.zone == replacing["zone"] and not one.mark][:1] if replacing else []
 
 
 def outdated(cluster: Cluster, machines: Iterable[Machine], scripts: Mapping[str, str]) -> Iterator[Outdated]:

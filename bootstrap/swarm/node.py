@@ -192,10 +192,10 @@ def find_replaced_managers(
     return coming, [machine for machine in going if is_manager(machine.host)]
 
 
-def make_surge(
+def begin_replacement(
     cluster: Cluster, control: Mapping[str, Any] | None, coming: Sequence[Resource], going: Sequence[Leaving]
 ) -> dict[str, Any]:
-    """Return the surge, which reserves a seat for the new manager until the old one has left (see Provider.desired).
+    """Return the replacement, which reserves a seat for the new manager until the old one has left (see Provider.desired).
 
     Raises BootstrapError if only one manager can be replaced at a time, or if the provider cannot do this.
     """
@@ -209,10 +209,10 @@ def make_surge(
         what = f"cannot replace several managers at once: {moves}"
         raise BootstrapError(what, where="managers", fix=fix, code="manager_move")
     begun = (control or {}).get("surge") or {}
-    return dict(begun) if begun.get("instance") == going[0].instance.id else surge_for(going[0].instance)
+    return dict(begun) if begun.get("instance") == going[0].instance.id else describe_replacement(going[0].instance)
 
 
-def surge_for(machine: Instance) -> dict[str, Any]:
+def describe_replacement(machine: Instance) -> dict[str, Any]:
     """Return the entry in the control object for a manager that is being replaced from now on."""
     since = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     return {"instance": machine.id, "hostname": machine.hostname, "zone": machine.zone, "since": since}

@@ -187,7 +187,7 @@ def unverified(patch: pytest.MonkeyPatch) -> None:
 def no_majority(patch: pytest.MonkeyPatch) -> None:
     """The guard does not count the stable managers before it allows the removal of a dead one."""
 
-    def refuse(view: guard.View, member: str) -> str | None:
+    def refuse(view: guard.Managers, member: str) -> str | None:
         return None if member in view.dead and not view.in_flight else "mutant: it lives"
 
     patch.setattr(guard, "refuse_dead", refuse)

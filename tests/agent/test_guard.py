@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from bootstrap.agent.guard import (
-    View,
+    Managers,
     majority,
     refuse_dead,
     refuse_doomed,
@@ -21,14 +21,14 @@ from bootstrap.agent.guard import (
 STABLE, FLAPPING, DEAD = "stable", "flapping", "dead"
 
 
-def view(states: tuple[str, ...], target: int, *, single: bool = False) -> View:
+def view(states: tuple[str, ...], target: int, *, single: bool = False) -> Managers:
     names = [f"m{number}" for number in range(len(states))]
     stable = frozenset(name for name, state in zip(names, states, strict=True) if state == STABLE)
     dead = frozenset(name for name, state in zip(names, states, strict=True) if state == DEAD)
-    return View(frozenset(names), stable, dead, target, single=single)
+    return Managers(frozenset(names), stable, dead, target, single=single)
 
 
-def cases() -> Iterator[tuple[View, str, str]]:
+def cases() -> Iterator[tuple[Managers, str, str]]:
     """1 to 7 managers, each stable, flapping or dead; every member; every target."""
     for count in range(1, 8):
         for states in itertools.product((STABLE, FLAPPING, DEAD), repeat=count):
@@ -39,11 +39,11 @@ def cases() -> Iterator[tuple[View, str, str]]:
                     yield now, member, "dead"
 
 
-def allowed(now: View, member: str, kind: str) -> bool:
+def allowed(now: Managers, member: str, kind: str) -> bool:
     return (refuse_live if kind == "live" else refuse_dead)(now, member) is None
 
 
-def safe(now: View, member: str) -> bool:
+def safe(now: Managers, member: str) -> bool:
     """Only stable managers count, and they must be a majority before and after the removal."""
     well = sum(1 for one in now.members if one in now.stable)
     after = sum(1 for one in now.members if one in now.stable and one != member)

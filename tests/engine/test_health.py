@@ -162,9 +162,9 @@ def test_a_forming_swarm_shows_the_boot_steps_of_its_managers() -> None:
 
 
 def test_an_unfinished_replacement_keeps_idle_machines() -> None:
-    surge = {"instance": "i-b", "hostname": "prod-managers-b-1", "zone": "b", "since": "2026-01-01T00:00:00Z"}
+    replacing = {"instance": "i-b", "hostname": "prod-managers-b-1", "zone": "b", "since": "2026-01-01T00:00:00Z"}
     for rule, said in (({}, False), ({"scale": {"min": 1, "max": 4}}, True)):
-        notes = status(control={**FORMED, "surge": surge, "pools": {"web": rule}})["notes"]
+        notes = status(control={**FORMED, "surge": replacing, "pools": {"web": rule}})["notes"]
 
         (note,) = (one for one in notes if one["code"] == "replacing")
         assert ("idle machines of the pools are not removed" in note["message"]) is said

@@ -9,7 +9,7 @@ import pytest
 
 from bootstrap import checkpoint
 from bootstrap.cli.nodes import find_member_or_place
-from bootstrap.engine.replace import Replacing, end_surge, replace
+from bootstrap.engine.replace import Replacing, end_replacement, replace
 from bootstrap.engine.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
@@ -33,7 +33,7 @@ def replace_node(one: Session, word: str) -> None:
 def up(one: Session) -> None:
     """Runs `up` without its output."""
     list(one.apply(one.plan_up()))
-    list(end_surge(one, parallel=8))
+    list(end_replacement(one, parallel=8))
 
 
 def test_a_replaced_worker_keeps_its_name() -> None:
@@ -214,8 +214,8 @@ def test_a_replacement_in_a_group_is_completed_after_the_old_machine_is_gone() -
     """The group gives the new manager another name, so only the record of the replacement has the old one."""
     one, world = formed()
     one = changed(one, provider=GroupProvider(one.cluster, world))
-    surge = {"instance": "i-old", "hostname": "i-old", "zone": "b", "since": "2026-01-01T00:00:00Z"}
-    world.control = {**(world.control or {}), "surge": surge}
+    replacing = {"instance": "i-old", "hostname": "i-old", "zone": "b", "since": "2026-01-01T00:00:00Z"}
+    world.control = {**(world.control or {}), "surge": replacing}
 
     replace_node(one, "i-old")
 

@@ -100,7 +100,7 @@ class World:
         if node_id not in known:
             return None
         return guard.refuse_removal(
-            guard.View(known, well, known - well, self.target, single=self.target == 1), node_id
+            guard.Managers(known, well, known - well, self.target, single=self.target == 1), node_id
         )
 
     def mark(self, node_id: str, availability: str, labels: dict[str, str]) -> dict[str, Any]:
@@ -277,16 +277,16 @@ class FakeHost(Resource):
 
 
 @dataclass(frozen=True)
-class FakeSurge(Resource):
+class FakeReplacement(Resource):
     """The record of a replacement in the control object."""
 
     kind: ClassVar[str] = "control"
 
-    surge: Mapping[str, Any]
+    replacing: Mapping[str, Any]
     world: World = field(default_factory=World, compare=False, repr=False)
 
     def create(self) -> None:
-        self.world.control = {**(self.world.control or {}), "surge": dict(self.surge)}
+        self.world.control = {**(self.world.control or {}), "surge": dict(self.replacing)}
 
     def update(self, old: Self) -> None:
         self.create()
@@ -310,20 +310,20 @@ class FakeProvider:
     def scripts(self) -> Mapping[str, str]:
         return {one.name: f"#!/bin/sh\n# {one.name}\n" for one in self.cluster.groups}
 
-    def desired(self, surge: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         self.world.target = self.cluster.managers.size.desired
         return [
-            *([FakeSurge(self.cluster.name, surge, self.world)] if surge else ()),
+            *([FakeReplacement(self.cluster.name, replacing, self.world)] if replacing else ()),
             *(
                 FakeHost(one.hostname, pool=one.pool.name, role=one.pool.role, slot=one, world=self.world)
-                for one in self._slots(surge["zone"] if surge else None)
+                for one in self._slots(replacing["zone"] if replacing else None)
             ),
         ]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
-        surge = (self.world.control or {}).get("surge")
+        replacing = (self.world.control or {}).get("surge")
         return [
-            *([FakeSurge(self.cluster.name, surge, self.world)] if surge else ()),
+            *([FakeReplacement(self.cluster.name, replacing, self.world)] if replacing else ()),
             *(
                 FakeHost(name, one.state != "stopped", name in self.world.leaving, one.pool, one.role, world=self.world)
                 for name, one in self.world.machines.items()
@@ -337,7 +337,7 @@ class FakeProvider:
         return [Outdated(one.hostname, "new hosts boot with different user-data") for one in old]
 
     def instances(self) -> Sequence[Instance]:
-        places = {slot.hostname for slot in self._slots(self._surge_zone())}
+        places = {slot.hostname for slot in self._slots(self._extra_zone())}
         going = self.world.leaving | (set(self.world.machines) - places)
         found = [self.world.machines[name] for name in sorted(self.world.machines)]
         return [replace(one, state="terminating") if one.hostname in going else one for one in found]
@@ -436,13 +436,13 @@ class FakeProvider:
         finally:
             self.world.lock = None
 
-    def _surge_zone(self) -> str | None:
-        surge = (self.world.control or {}).get("surge")
-        return surge["zone"] if surge else None
+    def _extra_zone(self) -> str | None:
+        replacing = (self.world.control or {}).get("surge")
+        return replacing["zone"] if replacing else None
 
-    def _groups(self, surge: str | None = None) -> list[GroupRecord]:
-        wanted = wanted_groups(self.cluster, self.recorded, surge)
+    def _groups(self, extra_zone: str | None = None) -> list[GroupRecord]:
+        wanted = wanted_groups(self.cluster, self.recorded, extra_zone)
         return [refilled(one, self.groups.get(one.name)) for one in wanted]
 
-    def _slots(self, surge: str | None = None) -> list[Slot]:
-        return list(all_slots(self.cluster, self._groups(surge)))
+    def _slots(self, extra_zone: str | None = None) -> list[Slot]:
+        return list(all_slots(self.cluster, self._groups(extra_zone)))

@@ -142,8 +142,8 @@ def subject(request: pytest.FixtureRequest, machine: Machine, monkeypatch: pytes
 def plan(one: Provider) -> Plan:
     """Return what `up` would do to machines."""
     with one.one_pass() if isinstance(one, Remembering) else nullcontext():
-        surge = (one.control() or {}).get("surge")
-        return diff("prod", one.desired(surge), one.existing(), one.outdated())
+        replacing = (one.control() or {}).get("surge")
+        return diff("prod", one.desired(replacing), one.existing(), one.outdated())
 
 
 def up(one: Provider) -> None:
@@ -311,15 +311,15 @@ def test_leaving_with_shrink_reduces_the_pool(subject: Subject, number: int) -> 
     assert not plan(one)
 
 
-def test_a_surge_adds_one_manager_until_it_ends(subject: Subject) -> None:
+def test_a_replacement_adds_one_manager_until_it_ends(subject: Subject) -> None:
     one = created(subject)
     before = hosts(one)
     subject.age()
-    surge = {"instance": "i-1", "hostname": "prod-managers-b-1", "zone": "b", "since": "2026-01-01T00:00:00Z"}
+    replacing = {"instance": "i-1", "hostname": "prod-managers-b-1", "zone": "b", "since": "2026-01-01T00:00:00Z"}
 
-    list(apply(diff("prod", one.desired(surge), one.existing())))
+    list(apply(diff("prod", one.desired(replacing), one.existing())))
 
-    assert (one.control() or {})["surge"] == surge
+    assert (one.control() or {})["surge"] == replacing
     (more,) = set(hosts(one)) - set(before)
     assert named(one, more).zone == "b"
     assert not plan(one)

@@ -128,7 +128,7 @@ def test_a_resized_group_keeps_as_many_hosts_as_possible(places: set[int], size:
     assert refilled(after, before) == after
 
 
-def test_a_surge_adds_one_manager_in_its_zone() -> None:
+def test_a_replacement_adds_one_manager_in_its_zone() -> None:
     spec = cluster(managers=3)
 
     assert [group.size for group in wanted_groups(spec, {}, "b")] == [1, 2, 1]

@@ -150,13 +150,13 @@ class Watch:
         if self._heartbeat is not None:
             self._heartbeat.note_quorum(answered)
 
-    def view(self, control: Control, found: list[Node], proven: Set[str], besides: str = "") -> guard.View:
+    def view(self, control: Control, found: list[Node], proven: Set[str], besides: str = "") -> guard.Managers:
         """The guard's view of the managers. `proven` are IDs of nodes that are certainly gone."""
         now = self._context.clock.now()
         members = frozenset(node.id for node in found if node.member)
         stable = self.history.stable(now) & members
         target = int(control["managers_target"]) - bool(control.get("surge"))  # `replace` adds one seat for a while
-        return guard.View(
+        return guard.Managers(
             members, stable, frozenset(one for one in members - stable if self._is_dead(one, now, control, proven)),
             target, single=target == 1,
             in_flight=next((one.hostname or one.id for one in found if one.id != besides and _changes_role(one)), ""),

@@ -16,7 +16,7 @@ AGAIN = 60.0  # seconds until the same note is shown again: two alternating note
 WAKE = 0.1  # seconds between two checks for a signal
 
 
-class View(Protocol):
+class Display(Protocol):
     """Shows events while it is entered."""
 
     def __enter__(self) -> Self: ...
@@ -105,7 +105,7 @@ class Progress:
         return True
 
 
-def _view(run: Run) -> View:
+def _view(run: Run) -> Display:
     """The live display if stderr can show it, else lines."""
     if not run.live():
         return Lines(run)

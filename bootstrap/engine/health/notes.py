@@ -44,15 +44,15 @@ def configuration_notes(facts: Facts) -> Iterator[Note]:
         effect = "join tokens are not rotated, new nodes get no tasks, and lost nodes are not removed"
         message = f"automatic upkeep is paused: {effect}"
         yield Note("reconcile_off", None, message, facts.command("reconcile", "on"))
-    if surge := control.get("surge"):
-        place = f" in zone {surge['zone']}" if surge.get("zone") else ""
-        since = f"a manager{place} is being replaced since {surge.get('since')}"
-        again = facts.command("replace", str(surge.get("hostname")))
+    if replacing := control.get("surge"):
+        place = f" in zone {replacing['zone']}" if replacing.get("zone") else ""
+        since = f"a manager{place} is being replaced since {replacing.get('since')}"
+        again = facts.command("replace", str(replacing.get("hostname")))
         scales = any("scale" in pool for pool in control.get("pools", {}).values())
         stays = "; until then, idle machines of the pools are not removed" if scales else ""
         message = f"{since}; when the new one is in service, the additional manager is removed with its machine{stays}"
         fix = f"if that run was interrupted, continue it with `{facts.up}` or `{again}`"
-        yield Note("replacing", surge.get("hostname"), message, fix)
+        yield Note("replacing", replacing.get("hostname"), message, fix)
     yield from default_with_flaws(facts.cluster, facts.control or None)
 
 

@@ -19,7 +19,7 @@ from bootstrap.providers.aws import doctor
 from bootstrap.providers.aws.context import AwsContext, node_target, settings_of
 from bootstrap.providers.aws.machines import instances, limits, scaling_groups
 from bootstrap.providers.aws.machines.access import SsmAccess, open_access
-from bootstrap.providers.aws.machines.instances import Host
+from bootstrap.providers.aws.machines.instances import AwsHost
 from bootstrap.providers.aws.machines.launch_templates import LaunchTemplate, existing_templates, wanted_templates
 from bootstrap.providers.aws.machines.refusals import LASTING
 from bootstrap.providers.aws.machines.scaling_groups import ScalingGroup, existing_groups, wanted_groups
@@ -50,14 +50,14 @@ class AwsProvider(CloudProvider[Aws, AwsContext]):
         """See Permitting."""
         return policies(self.cluster)
 
-    def desired(self, surge: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         """Network, bucket, control object, keys, roles, launch templates and groups. The groups create the machines."""
         context = self._context
         base = [
             *wanted_network(self._placed, context),
-            *wanted_prerequisites(self.cluster, context, surge),
+            *wanted_prerequisites(self.cluster, context, replacing),
         ]
-        groups = wanted_groups(self._placed, context, surge["zone"] if surge else None)
+        groups = wanted_groups(self._placed, context, replacing["zone"] if replacing else None)
         scaling_groups.refuse_manager_move(context, groups)
         known = list(existing_groups(context, self.control))
         changed = {one.pool for one in groups if one not in known}
@@ -72,7 +72,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext]):
         there = Counter(one.pool for one in self.instances() if one.state != "stopped")
         if fleet.missing_machines(self.cluster, there):
             self._warn(limits.check_quota(self.cluster, self.api))
-        surplus = fleet.additional_manager(self._hosts_to_delete(context) if surge else (), surge)
+        surplus = fleet.additional_manager(self._hosts_to_delete(context) if replacing else (), replacing)
         return [*base, *templates, *groups, *surplus]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
@@ -86,7 +86,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext]):
             lambda: existing_templates(context),
             self._render_early,
         )
-        return with_dependencies(list_in_parallel(listings), LaunchTemplate, (ScalingGroup, Host))
+        return with_dependencies(list_in_parallel(listings), LaunchTemplate, (ScalingGroup, AwsHost))
 
     def _render_early(self) -> Sequence[Resource]:
         """Render the scripts for `desired` while AWS answers. `desired` raises the errors, since `down` needs no scripts."""
@@ -174,13 +174,13 @@ class AwsProvider(CloudProvider[Aws, AwsContext]):
     def _placed(self) -> Cluster:
         return limits.placed(self.cluster, self._context)
 
-    def _hosts_to_delete(self, context: AwsContext) -> list[Host]:
+    def _hosts_to_delete(self, context: AwsContext) -> list[AwsHost]:
         """Machines to delete: those marked by `leave`, and managers in excess of the wanted number in their zone."""
         machines = instances.find_machines(context)
         if not machines:
             return []
         managers = spread(self.cluster.managers.size.desired, self._placed.zones)
-        return [Host.of(one, context=context) for one in fleet.machines_to_delete(machines, managers)]
+        return [AwsHost.of(one, context=context) for one in fleet.machines_to_delete(machines, managers)]
 
 
 def open_provider(cluster: Cluster, say: Callable[[str], None]) -> AwsProvider:
@@ -190,13 +190,13 @@ def open_provider(cluster: Cluster, say: Callable[[str], None]) -> AwsProvider:
 
 
 def wanted_prerequisites(
-    cluster: Cluster, context: AwsContext, surge: Mapping[str, Any] | None = None
+    cluster: Cluster, context: AwsContext, replacing: Mapping[str, Any] | None = None
 ) -> list[Resource]:
-    """What the inventory asks for, without what the user provides. `surge`: see Provider.desired."""
+    """What the inventory asks for, without what the user provides. `replacing`: see Provider.desired."""
     scope = Scope.of(cluster, context.aws.account)
     return [
         *wanted_bucket(context, cluster_bucket(context.aws, cluster)),
-        wanted_control(cluster, context, surge),
+        wanted_control(cluster, context, replacing),
         *wanted_keys(context, scope),
         *wanted_parameters(context, scope.settings.kms_key),
         *wanted_roles(context, scope),

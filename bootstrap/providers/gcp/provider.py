@@ -20,7 +20,7 @@ from bootstrap.providers.gcp import doctor
 from bootstrap.providers.gcp.context import GcpContext, node_target, settings_of
 from bootstrap.providers.gcp.identity import existing_accounts, policies, wanted_accounts
 from bootstrap.providers.gcp.machines import groups, instances, offers
-from bootstrap.providers.gcp.machines.instances import Host
+from bootstrap.providers.gcp.machines.instances import GcpHost
 from bootstrap.providers.gcp.machines.tags import existing_tag, wanted_tag
 from bootstrap.providers.gcp.machines.templates import (
     InstanceTemplate,
@@ -63,14 +63,14 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         """See Permitting."""
         return policies(self.cluster)
 
-    def desired(self, surge: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         """Bucket, control object, network, accounts, secrets, templates and groups. The groups create the machines."""
         context = self._context
         refuse_other_accounts(self.cluster, context)
         self._warn(doctor.check_registry_roles(self.cluster, self.control()))
         base = [
             *wanted_bucket(context, self._bucket, lambda: self.control() is not None),
-            wanted_control(self.cluster, context, self._bucket, surge),
+            wanted_control(self.cluster, context, self._bucket, replacing),
             *wanted_network(self.cluster, context),
             *wanted_accounts(self.cluster, context),
             *wanted_rules(self.cluster, context),
@@ -81,7 +81,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         there = groups.find_groups(context)
         groups.refuse_region_change(there, self.api.region)
         zones = groups.zones_by_pool(there, self.cluster)
-        made = self._wanted_groups(zones, surge["zone"] if surge else None)
+        made = self._wanted_groups(zones, replacing["zone"] if replacing else None)
         names = {one.name for one in there}
         new = {one.pool for one in made if one.name not in names}  # also managers that get another zone
         machines = {one.pool: one.machine for one in existing_templates(context)}
@@ -91,7 +91,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         fleet.refuse_manager_move(managers, {one.name: one.maximum for one in made if one.managers})
         self._warn(offers.check_quota(self.cluster, self.api, self._machines_by_pool()))
         templates = [self._template(pool.name, tuple(one.key for one in base)) for pool in self.cluster.groups]
-        surplus = fleet.additional_manager(self._hosts_to_delete(context) if surge else (), surge)
+        surplus = fleet.additional_manager(self._hosts_to_delete(context) if replacing else (), replacing)
         return [*base, *templates, *made, *surplus]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
@@ -110,7 +110,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
             lambda: existing_tag(self.cluster, context, self.control()),
             lambda: groups.existing_groups(self.cluster, context, self.control),
         )
-        return with_dependencies(list_in_parallel(listings), InstanceTemplate, (groups.InstanceGroup, Host))
+        return with_dependencies(list_in_parallel(listings), InstanceTemplate, (groups.InstanceGroup, GcpHost))
 
     def outdated(self) -> Iterable[Outdated]:
         """Machines that their group would create differently today."""
@@ -183,19 +183,21 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         use = partial(groups.set_template, context, found)
         return wanted_template(self.cluster, context, found, self.scripts()[found.name], depends=depends, use=use)
 
-    def _wanted_groups(self, known: Mapping[str, tuple[str, ...]], surge: str | None) -> list[groups.InstanceGroup]:
+    def _wanted_groups(
+        self, known: Mapping[str, tuple[str, ...]], extra_zone: str | None
+    ) -> list[groups.InstanceGroup]:
         """A pool keeps its zones, which are `known`. A new one gets those that offer its machine type."""
 
         def zones_of(pool: Pool) -> tuple[str, ...]:
             return known.get(pool.name) or offers.zones_of(self.api, self.cluster, pool)
 
-        return groups.wanted_groups(self.cluster, self._context, zones_of, surge)
+        return groups.wanted_groups(self.cluster, self._context, zones_of, extra_zone)
 
-    def _hosts_to_delete(self, context: GcpContext) -> list[Host]:
+    def _hosts_to_delete(self, context: GcpContext) -> list[GcpHost]:
         """Machines to delete: those marked by `leave`, and managers in excess of the wanted number in their zone."""
         machines = instances.find_machines(context)
         managers = spread(self.cluster.managers.size.desired, self.cluster.zones)
-        return [Host.of(one, context=context) for one in fleet.machines_to_delete(machines, managers)]
+        return [GcpHost.of(one, context=context) for one in fleet.machines_to_delete(machines, managers)]
 
     def _machines_by_pool(self) -> Counter[str]:
         return Counter(one.pool for one in self.instances())

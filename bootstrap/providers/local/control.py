@@ -75,9 +75,9 @@ class Control(shared.Control):
         records.remove(gone)
 
 
-def wanted_control(cluster: Cluster, surge: Mapping[str, Any] | None = None) -> Control:
+def wanted_control(cluster: Cluster, replacing: Mapping[str, Any] | None = None) -> Control:
     """Return the control object that the inventory asks for."""
-    return Control(cluster.name, timers={**TIMERS, **cluster.upkeep}, **shared.wanted_fields(cluster, surge))
+    return Control(cluster.name, timers={**TIMERS, **cluster.upkeep}, **shared.wanted_fields(cluster, replacing))
 
 
 def existing_control(cluster: str, *, purge: bool = False) -> list[Control]:

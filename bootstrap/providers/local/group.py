@@ -136,14 +136,14 @@ class Slot:
     zone: str
 
 
-def wanted_groups(cluster: Cluster, recorded: Mapping[str, int], surge: str | None = None) -> list[GroupRecord]:
+def wanted_groups(cluster: Cluster, recorded: Mapping[str, int], extra_zone: str | None = None) -> list[GroupRecord]:
     """Return one group of managers per zone, and one group per pool. `recorded` has the sizes of the existing groups.
 
-    `surge` is the zone that gets an additional manager while a manager is being replaced.
+    `extra_zone` is the zone that gets an additional manager while a manager is being replaced.
     """
     zones = spread(cluster.managers.size.desired, cluster.zones)
-    if surge in zones:
-        zones[surge] += 1
+    if extra_zone in zones:
+        zones[extra_zone] += 1
     groups = [
         GroupRecord(manager_group(cluster.name, zone), cluster.managers.name, cluster.managers.role, zone, size)
         for zone, size in zones.items()

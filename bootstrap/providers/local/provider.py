@@ -63,10 +63,10 @@ class LocalProvider:
         """See Provider."""
         return {pool.name: render(self.cluster, pool, TARGET) for pool in self.cluster.groups}
 
-    def desired(self, surge: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         """Return the fabric, the control object, the groups, and a host for each place in them."""
         name = self.cluster.name
-        groups = self._with_templates(self._wanted_groups(surge["zone"] if surge else None))
+        groups = self._with_templates(self._wanted_groups(replacing["zone"] if replacing else None))
         slots = list(all_slots(self.cluster, groups))
         off = [slot for slot in slots if not self._runs(slot.hostname)]
         if off:
@@ -74,7 +74,7 @@ class LocalProvider:
         origins = {group.name: group for group in groups}
         return [
             Fabric(name, avoid=self._avoid(), scales=self.cluster.follows_tasks),
-            control.wanted_control(self.cluster, surge),
+            control.wanted_control(self.cluster, replacing),
             *(as_resource(name, group) for group in groups),
             *(as_resource(name, group) for group in empty_removed_groups(groups, self._groups())),
             *(self._host(slot, origins[slot.group]) for slot in slots),
@@ -228,10 +228,10 @@ class LocalProvider:
     def _memory(self) -> int:
         return getattr(self.cluster.settings, "memory", None) or DEFAULT_MEMORY
 
-    def _wanted_groups(self, surge: str | None = None) -> list[GroupRecord]:
+    def _wanted_groups(self, extra_zone: str | None = None) -> list[GroupRecord]:
         recorded = {group.name: group for group in self._groups()}
         sizes = {name: group.size for name, group in recorded.items()}
-        wanted = wanted_groups(self.cluster, sizes, surge)
+        wanted = wanted_groups(self.cluster, sizes, extra_zone)
         return [refilled(group, recorded.get(group.name)) for group in wanted]
 
     def _with_templates(self, groups: Sequence[GroupRecord]) -> list[GroupRecord]:

@@ -151,11 +151,13 @@ class Control(shared.Control):
 
 
 def wanted_control(
-    cluster: Cluster, fleet: Fleet, machines: Mapping[str, dict[str, Any]], surge: Mapping[str, Any] | None
+    cluster: Cluster, fleet: Fleet, machines: Mapping[str, dict[str, Any]], replacing: Mapping[str, Any] | None
 ) -> Control:
     """Return the control object that the inventory asks for. `machines` are the results of `machine_records`."""
     timers = {**TIMERS, **cluster.upkeep}
-    return Control(cluster.name, timers=timers, machines=machines, fleet=fleet, **shared.wanted_fields(cluster, surge))
+    return Control(
+        cluster.name, timers=timers, machines=machines, fleet=fleet, **shared.wanted_fields(cluster, replacing)
+    )
 
 
 def existing_control(cluster: Cluster, fleet: Fleet) -> list[Control]:

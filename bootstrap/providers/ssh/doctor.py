@@ -36,7 +36,7 @@ grep -qw overlay /proc/filesystems || modprobe -n -q overlay || echo "lacks over
 
 
 @dataclass(frozen=True)
-class Host:
+class HostReport:
     """A host of the inventory that responds. `values` is the output of LOOK, by the first word of each line."""
 
     seen: HostState
@@ -90,30 +90,30 @@ def _address(fleet: Fleet, host: HostState) -> str | Finding:
         return fail("address", error.what, error.fix, host.name)
 
 
-def _examine(fleet: Fleet, host: HostState) -> Host:
+def _examine(fleet: Fleet, host: HostState) -> HostReport:
     values = defaultdict(list)
     with suppress(BootstrapError):  # checks skip missing values
         for line in fleet.runner(host.way).run(["sh", "-c", LOOK], timeout=30.0).stdout.splitlines():
             word, _, value = line.partition(" ")
             values[word].append(value)
-    return Host(host, values)
+    return HostReport(host, values)
 
 
-def _check_duplicates(fleet: Fleet, hosts: Sequence[Host]) -> Iterator[Finding]:
+def _check_duplicates(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     """Find duplicate machine IDs and hostnames. For an existing cluster, engine/doctor does this for all nodes."""
     if not fleet.inspect().control:
         facts = [(host.seen.name, host.seen.reported) for host in hosts]
         yield from find_duplicates((name, found.machine, found.hostname) for name, found in facts)
 
 
-def _check_swarms(_: Fleet, hosts: Sequence[Host]) -> Iterator[Finding]:
+def _check_swarms(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     for host in hosts:
         if swarm := host.seen.reported.swarm:
             fix = "run `bootstrap up --adopt` to manage that swarm, or `--leave-foreign` to remove the host from it"
             yield fail("swarm", f"the host belongs to another swarm ({swarm})", fix, host.seen.name)
 
 
-def _check_engines(_: Fleet, hosts: Sequence[Host]) -> Iterator[Finding]:
+def _check_engines(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     """Check the settings of engines that are already installed."""
     for host in hosts:
         facts = host.seen.reported
@@ -125,7 +125,7 @@ def _check_engines(_: Fleet, hosts: Sequence[Host]) -> Iterator[Finding]:
             yield warn("engine-settings", what, fix, host.seen.name)
 
 
-def _check_routes(fleet: Fleet, hosts: Sequence[Host]) -> Iterator[Finding]:
+def _check_routes(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     """Find routes into the address ranges of overlay networks: containers could not reach their destinations."""
     swarm = fleet.cluster.swarm
     overlays = [
@@ -144,7 +144,7 @@ def _check_routes(fleet: Fleet, hosts: Sequence[Host]) -> Iterator[Finding]:
             yield fail("routes", what, fix, host.seen.name)
 
 
-def _check_resources(_: Fleet, hosts: Sequence[Host]) -> Iterator[Finding]:
+def _check_resources(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     """Check memory, disk space and the kernel's overlay file system."""
     for host in hosts:
         memory, disk = (int((host.values.get(word) or ["0"])[0] or 0) for word in ("memory", "disk"))
@@ -159,7 +159,7 @@ def _check_resources(_: Fleet, hosts: Sequence[Host]) -> Iterator[Finding]:
             yield fail("kernel", f"the kernel does not support {', '.join(lacks)}", fix, host.seen.name)
 
 
-def _check_public_ports(fleet: Fleet, hosts: Sequence[Host]) -> Iterator[Finding]:
+def _check_public_ports(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     """Try the swarm's ports on public addresses: if this machine can connect, the whole internet may."""
     public = [host for host in hosts if host.seen.way.jump is None and _is_public(host.seen.way.address)]
     ports = [

@@ -63,7 +63,7 @@ class SshProvider:
         """See Provider."""
         return {pool.name: render(self.cluster, pool, self._target) for pool in self.cluster.groups}
 
-    def desired(self, surge: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         """Return the control object and every host of the inventory."""
         state = self._inspect()
         check_ownership(self.cluster, state.hosts, str(state.control.get("uid") or ""))
@@ -75,7 +75,7 @@ class SshProvider:
             if host.entry is not None
         ]
         self.fleet.script = next((host.script for host in hosts if not host.prepared and host.answers), None)
-        return [wanted_control(self.cluster, self.fleet, records, surge), *hosts]
+        return [wanted_control(self.cluster, self.fleet, records, replacing), *hosts]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """Return the control object and the machines that it lists."""

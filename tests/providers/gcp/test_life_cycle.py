@@ -151,8 +151,8 @@ def test_an_additional_manager_is_not_outdated(both: Project, monkeypatch: pytes
     assert (len(old), both.plan(PROD).changes) == (5, ())
 
     one.update_template("managers")
-    surge = {"instance": manager.id, "hostname": manager.hostname, "zone": manager.zone, "since": ""}
-    list(apply(diff(PROD.name, one.desired(surge), one.existing())))
+    replacing = {"instance": manager.id, "hostname": manager.hostname, "zone": manager.zone, "since": ""}
+    list(apply(diff(PROD.name, one.desired(replacing), one.existing())))
 
     assert len(one.instances()) == 6
     assert {each.name for each in one.outdated()} == old

@@ -11,7 +11,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance
 from bootstrap.providers.fleet import REPLACE, SHRINK
-from bootstrap.providers.gcp.machines.instances import Host, machine_path
+from bootstrap.providers.gcp.machines.instances import GcpHost, machine_path
 from bootstrap.providers.gcp.machines.members import change_members
 from bootstrap.providers.gcp.runner import add_login
 from tests.providers.gcp.runs import Project, gcp_cluster
@@ -54,7 +54,7 @@ def names(project: Project) -> set[str]:
 
 def delete(project: Project, machine: Instance, mark: str = SHRINK) -> None:
     context = project.open(MANUAL)._context
-    Host(machine.hostname, "web", machine.zone, mark=mark, group="prod-pool-web", context=context).delete()
+    GcpHost(machine.hostname, "web", machine.zone, mark=mark, group="prod-pool-web", context=context).delete()
 
 
 def make_older(project: Project) -> None:

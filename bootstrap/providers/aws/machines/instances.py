@@ -121,7 +121,7 @@ def set_leaving(context: AwsContext, instance: str, word: str) -> None:
 
 
 @dataclass(frozen=True)
-class Host(fleet.Host):
+class AwsHost(fleet.GroupHost):
     """An instance that a plan terminates."""
 
     group_kind: ClassVar[str] = "auto-scaling-group"

@@ -233,11 +233,11 @@ def _is_temporary(error: AwsError) -> bool:
     return error.reason in {"ServiceLinkedRoleFailure", BUSY} or any(message in error.what for message in messages)
 
 
-def wanted_groups(cluster: Cluster, context: AwsContext, surge: str | None = None) -> list[ScalingGroup]:
-    """One group for the managers of each zone, and one for each pool. The zone `surge` has one more manager."""
+def wanted_groups(cluster: Cluster, context: AwsContext, extra_zone: str | None = None) -> list[ScalingGroup]:
+    """One group for the managers of each zone, and one for each pool. The zone `extra_zone` has one more manager."""
     zones = spread(cluster.managers.size.desired, cluster.zones)
-    if surge in zones:
-        zones[surge] += 1
+    if extra_zone in zones:
+        zones[extra_zone] += 1
     managers = [
         _wanted_group(cluster, context, cluster.managers, manager_group(cluster.name, zone), (zone,), size=size)
         for zone, size in zones.items()

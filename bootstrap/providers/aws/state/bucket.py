@@ -171,12 +171,12 @@ LIVING = ("pending", "running", "stopping", "stopped")
 ENDING = 600.0  # seconds for machines to shut down
 
 
-def wanted_control(cluster: Cluster, context: AwsContext, surge: Mapping[str, Any] | None = None) -> ObjectControl:
+def wanted_control(cluster: Cluster, context: AwsContext, replacing: Mapping[str, Any] | None = None) -> ObjectControl:
     """The control object that the inventory asks for."""
     return ObjectControl(
         cluster.name,
         timers={**TIMERS, **cluster.upkeep},
-        **wanted_fields(cluster, surge),
+        **wanted_fields(cluster, replacing),
         uid=context.uid,
         bucket=cluster_bucket(context.aws, cluster),
         refuse_machines=lambda: _refuse_machines(context),

@@ -230,12 +230,12 @@ def wanted_groups(
     cluster: Cluster,
     context: GcpContext,
     zones_of: Callable[[Pool], tuple[str, ...]],
-    surge: str | None = None,
+    extra_zone: str | None = None,
 ) -> list[InstanceGroup]:
-    """One group for the managers of each zone, and one for each pool. The zone `surge` has one more manager."""
+    """One group for the managers of each zone, and one for each pool. The zone `extra_zone` has one more manager."""
     zones = spread(cluster.managers.size.desired, cluster.zones)
-    if surge in zones:
-        zones[surge] += 1
+    if extra_zone in zones:
+        zones[extra_zone] += 1
     return [
         *(
             InstanceGroup(manager_group(cluster.name, zone), MANAGERS, (zone,), size, size, context=context,

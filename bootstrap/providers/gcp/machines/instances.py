@@ -137,7 +137,7 @@ def machine_path(context: GcpContext, instance: Instance) -> str:
 
 
 @dataclass(frozen=True)
-class Host(fleet.Host):
+class GcpHost(fleet.GroupHost):
     """A machine that a plan deletes."""
 
     group_kind: ClassVar[str] = "instance-group"

@@ -188,13 +188,13 @@ def _digest(bindings: Sequence[Mapping[str, Any]]) -> str:
 
 
 def wanted_control(
-    cluster: Cluster, context: GcpContext, bucket: GcsBucket, surge: Mapping[str, Any] | None = None
+    cluster: Cluster, context: GcpContext, bucket: GcsBucket, replacing: Mapping[str, Any] | None = None
 ) -> ObjectControl:
     """The control object that the inventory asks for."""
     return ObjectControl(
         cluster.name,
         timers={**TIMERS, **cluster.upkeep},
-        **wanted_fields(cluster, surge),
+        **wanted_fields(cluster, replacing),
         registry_account=account_email(cluster, Role.WORKER) if pulls_with_own_login(cluster) else None,
         registry_fallback=_needs_fallback(cluster, bucket) or None,
         uid=context.uid,
