@@ -188,7 +188,7 @@ def write(cli: CommandLine, state: str) -> None:
 
 
 def bring(cli: CommandLine, state: str) -> None:
-    """Bring the cluster into a state without interruption."""
+    """Bring the cluster into a state without interruption. `roll` replaces the machines of an earlier state."""
     write(cli, state)
-    for verb, *words in (("up",), ("scale", f"web={STATES[state].web}")):
+    for verb, *words in (("up",), ("roll",), ("scale", f"web={STATES[state].web}")):
         succeeded(cli.run(verb, str(cli.file), *words, "--yes"))

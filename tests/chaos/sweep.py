@@ -95,12 +95,12 @@ def selected(cases: Sequence[Case], options: argparse.Namespace) -> Iterator[Cas
     depends on the commit, so that a run with a time limit does not always test the first checkpoints.
     """
     mine, parts = options.share
-    found: dict[str, list[Case]] = {}
+    found: dict[str, list[Case]] = {case.command: [] for case in cases}
     for case in shuffled(cases, lambda one: one.name):
         number = crc32(case.name.encode())
         wanted = fnmatch.fnmatch(case.checkpoint, options.only) and options.mode in {None, case.mode}
         if wanted and number % parts == mine and number // parts % options.every == 0:
-            found.setdefault(case.command, []).append(case)
+            found[case.command].append(case)
     return filter(None, chain.from_iterable(zip_longest(*found.values())))
 
 
