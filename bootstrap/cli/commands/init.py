@@ -12,7 +12,6 @@ from bootstrap import inventory
 from bootstrap.cli.options import FILE_DEFAULT, file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.errors import BootstrapError, UsageError
-from bootstrap.inventory.problems import LATER
 from bootstrap.inventory.providers import NAMES
 from bootstrap.inventory.values import parse_scalar, yaml_1_1_type
 
@@ -43,7 +42,7 @@ def command(run: Run, file: Path, provider: str) -> None:
         raise BootstrapError(f"cannot write: {reason}", where=str(file), fix="check the path", code="E001") from None
     run.emit(
         {"file": str(file), "provider": provider},
-        f"wrote {file}; check its settings; next: bootstrap {_next(file)} {shlex.quote(str(file))}",
+        f"wrote {file}; check its settings; next: bootstrap up {shlex.quote(str(file))}",
     )
 
 
@@ -67,8 +66,3 @@ def _named(text: str, name: str) -> str:
     is_text = parse_scalar(name) == name and yaml_1_1_type(name) is None  # YAML reads `no` as a boolean
     written = name if is_text else f'"{name}"'
     return re.sub(r"^cluster: \S+", f"cluster: {written}", text, count=1, flags=re.MULTILINE)
-
-
-def _next(file: Path) -> str:
-    """The next command: `up`, or `validate` if the provider is not implemented yet."""
-    return "validate" if any(one.code == LATER for one in inventory.read(file).problems) else "up"
