@@ -103,7 +103,8 @@ def test_both_lists_of_developer_tools_are_equal() -> None:
 
 
 def test_only_the_guard_has_the_formula_of_the_quorum() -> None:
-    formula = re.compile(r"// 2 \+ 1|[<>]=? [^<>=\n]+ // 2\b|\b2 \* [^<>=\n]+ [<>]=? len\([^\n]*(manager|member|known)")
+    halved = r"// 2 \+ 1|[<>]=? [^<>=\n]+ // 2\b|\b2 \* [^<>=\n]+ [<>]=? len\([^\n]*(manager|member|known)"
+    formula = re.compile(halved + r"|\bif [^\n]*(managers|reachability)[^\n]* (== 2|< 3)\b")
     files = (ROOT / "bootstrap").rglob("*.py")
 
     assert [file.name for file in files if formula.search(file.read_text(encoding="utf-8"))] == ["guard.py"]

@@ -1,10 +1,12 @@
-"""The rules of the quorum: how many managers may be down, and whether one may be removed now. Pure functions.
+"""The rules of the quorum: how many managers may be down, and whether one may be stopped or removed now. Pure functions.
 
-The command line imports them too, so no other module has a formula of its own.
+`majority` and `can_lose` are facts of Raft. What we allow is decided by `delaying` and `is_pair` for restarts, upgrades
+and reboots, and by the `refuse_` functions for removals. The command line imports these rules too.
 """
 
 from __future__ import annotations
 
+from collections.abc import Set
 from typing import NamedTuple
 
 
@@ -40,6 +42,16 @@ def survives_stop(count: int) -> bool:
     return can_lose(count, count) > 0
 
 
+def is_pair(count: int) -> bool:
+    """True if there are several managers, but too few to stop one. A single manager is stopped with the user's consent."""
+    return count > 1 and not survives_stop(count)
+
+
+def delaying(members: Set[str], stable: Set[str], member: str) -> Set[str]:
+    """The managers that must become stable before `member` is stopped or removed on purpose: all the others."""
+    return members - stable - {member}
+
+
 def refuse_removal(view: Managers, member: str) -> str | None:
     """Why `member` may not be removed now, or None if it may."""
     return refuse_dead(view, member) if member in view.dead else refuse_live(view, member)
@@ -61,11 +73,11 @@ def refuse_live(view: Managers, member: str) -> str | None:
     if why:
         return why
     left = len(view.members) - 1
-    if view.stable - {member} != view.members - {member}:
+    if delaying(view.members, view.stable, member):
         return "another manager is not stable: repair or remove that one first"
     if left < view.target:
         return f"{view.target} managers are wanted and {left} would be left: lower the count, or add one first"
-    if left < 3 and not (view.single and view.target == 1):
+    if not survives_stop(left) and not (view.single and view.target == 1):
         return f"{left} managers would be left, which cannot lose any more: add one first"
     return None
 

@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, NamedTuple, Self
 
+from bootstrap.agent.guard import is_pair
 from bootstrap.checkpoint import reach
 from bootstrap.engine.events import Event, Note
 from bootstrap.engine.progress import Clock
@@ -183,7 +184,7 @@ class InPlace:
         view = session.ask()
         self._refuse_lone_reboot(session, left)
         managers = [one for one in left if one.manager and one.works]
-        if managers and sum(node["reachability"] is not None for node in view.nodes) == 2:
+        if managers and is_pair(sum(node["reachability"] is not None for node in view.nodes)):
             file = session.cluster.file
             fix = f"add a third manager to {file} and run `bootstrap up {file}`, then the same command again"
             what = "cannot upgrade one of two managers: the other one has no quorum alone"

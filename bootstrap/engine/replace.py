@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from typing import Any
 
+from bootstrap.agent.guard import is_pair
 from bootstrap.checkpoint import reach
 from bootstrap.engine.events import Event, Note
 from bootstrap.engine.ready import ELECTION, POLL, Wanted, grouped, wait_in_service
@@ -58,7 +59,7 @@ def replace(session: Session, member: Member, *, parallel: int, leader_stays: bo
 
 def refuse_pair(cluster: Cluster, where: str) -> None:
     """Raise BootstrapError if the inventory wants two managers: the agents would refuse to go back from three to two."""
-    if cluster.managers.size.desired == 2:
+    if is_pair(cluster.managers.size.desired):
         file = cluster.file
         fix = f"set `managers: {{count: 3}}` in {file}, run `bootstrap up {file}`, then the same command again"
         what = "cannot replace one of two managers: a working manager is not removed if only two would remain"

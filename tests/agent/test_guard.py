@@ -10,6 +10,8 @@ import pytest
 
 from bootstrap.agent.guard import (
     Managers,
+    delaying,
+    is_pair,
     majority,
     refuse_dead,
     refuse_doomed,
@@ -60,6 +62,14 @@ def test_no_allowed_case_is_unsafe() -> None:
 
 def test_two_managers_lose_their_quorum_while_one_is_off() -> None:
     assert [survives_stop(count) for count in range(1, 8)] == [False, False, True, True, True, True, True]
+
+
+def test_only_two_managers_are_a_pair() -> None:
+    assert [count for count in range(8) if is_pair(count)] == [2]
+
+
+def test_a_planned_stop_waits_for_all_other_managers() -> None:
+    assert delaying(set("abcde"), set("abcx"), "d") == {"e"}
 
 
 def test_a_manager_whose_machine_will_be_terminated() -> None:

@@ -7,6 +7,7 @@ from typing import Any, Callable
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain
+from bootstrap.agent.guard import delaying
 from bootstrap.agent.leader import duties
 from bootstrap.agent.stacks import tasks
 from bootstrap.agent.swarm import nodes
@@ -94,11 +95,9 @@ def _find_obstacle(context: Context, watch: Watch, node_id: str) -> str:
     found = watch.sample()
     node = nodes.find(found, node_id)
     if node is not None and node.member:
-        others = {one.id for one in found if one.member} - {node_id}
-        stable = watch.history.stable(context.clock.now())
-        late = sorted(_describe(one, watch) for one in found if one.id in others - stable)
-        if late:
-            return f"these managers are not stable: {', '.join(late)}"
+        late = delaying({one.id for one in found if one.member}, watch.history.stable(context.clock.now()), node_id)
+        if names := sorted(_describe(one, watch) for one in found if one.id in late):
+            return f"these managers are not stable: {', '.join(names)}"
     if node is None or node.state == "down":  # swarm shows its last tasks as running for a day
         return ""
     tasks = nodes.running_tasks(context.engine, node_id)

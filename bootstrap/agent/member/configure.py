@@ -11,6 +11,7 @@ from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.guard import delaying
 from bootstrap.agent.swarm import heartbeat, nodes
 from bootstrap.agent.swarm.lease import Lease
 from bootstrap.agent.swarm.nodes import DAEMON
@@ -150,9 +151,8 @@ def _wait_for_the_others(context: Context, mine: str, lease: Lease, timeout: flo
     while True:
         watch.control = context.store.read()[0]
         found = watch.sample()
-        rest = {node.id for node in found if node.member} - {mine}
-        stable = watch.history.stable(context.clock.now())
-        names = ", ".join(sorted(node.hostname for node in found if node.id in rest - stable))
+        late = delaying({node.id for node in found if node.member}, watch.history.stable(context.clock.now()), mine)
+        names = ", ".join(sorted(node.hostname for node in found if node.id in late))
         try:
             if not names:
                 nodes.barrier(context.engine, mine)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from bootstrap.agent.guard import survives_stop
 from bootstrap.cli.new_file import new_file
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
@@ -30,7 +31,7 @@ def command(run: Run, file: Path, to: str | None) -> None:
     run.resume_with("backup", file)
     session = run.open(file)
     target = _find_target(session, to)
-    if session.cluster.managers.size.desired < 3:
+    if not survives_stop(session.cluster.managers.size.desired):
         run.need_consent()
     with session.lock("backup", run.lock_timeout):  # `roll` may be stopping another engine
         place = choose_manager(session)
