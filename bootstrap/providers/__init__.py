@@ -1,4 +1,4 @@
-"""Providers by name. A new provider needs a package here, an entry in PROVIDERS, and an extra in pyproject.toml."""
+"""Providers by name. CONTRIBUTING.md says what a new one needs."""
 
 from __future__ import annotations
 

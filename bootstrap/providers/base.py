@@ -230,7 +230,7 @@ class Provider(Protocol):
         ...
 
     def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
-        """The resources that should exist. Changes nothing.
+        """The resources that should exist. Changes nothing. A machine has the kind `host`.
 
         `replacing` describes a manager that is being replaced: {"instance", "hostname", "zone", "since"}. Until the
         replacement is finished, its zone has an additional manager, and the control object records the replacement.

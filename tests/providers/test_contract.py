@@ -211,6 +211,18 @@ def test_up_twice_is_an_empty_plan(subject: Subject) -> None:
     assert {machine.zone for machine in one.instances() if machine.pool == "managers"} == {"a", "b", "c"}
 
 
+def test_a_new_script_makes_machines_outdated_but_replaces_none(subject: Subject) -> None:
+    before = ids(created(subject), "web")
+    one = subject.open(cluster(replace(WEB, availability="drain"), pool("db", 1)))
+    if isinstance(one, FakeProvider):
+        one.world.script = "2"  # its machines do not depend on the inventory
+
+    up(one)
+
+    assert ids(one, "web") == before
+    assert {web(one, number).hostname for number in (1, 2, 3)} <= {old.name for old in one.outdated()}
+
+
 def test_removing_a_pool_deletes_only_its_machines(subject: Subject) -> None:
     created(subject)
     one = subject.open(cluster(WEB))
