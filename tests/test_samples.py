@@ -38,6 +38,7 @@ def passed(folder, *options):
 
 
 @pytest.mark.process
+@pytest.mark.sweep
 def test_after_the_time_limit_only_tests_of_an_existing_cluster_start(tmp_path):
     found = passed(tmp_path, "--minutes", "1", "--numprocesses", "1", "--dist", "loadgroup", "--no-loadscope-reorder")
 

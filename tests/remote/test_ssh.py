@@ -351,6 +351,7 @@ def test_an_unreachable_machine_is_an_error(server: Sshd) -> None:
     assert "Connect failed" in behind.what
 
 
+@pytest.mark.sweep
 def test_a_timeout_ends_the_command_on_the_machine(server: Sshd) -> None:
     """With its child processes; the connection stays open."""
     connections, pid = Connections(), server.folder / "pid"
