@@ -101,10 +101,11 @@ def test_five_parallel_runs(face: Face) -> None:
 
 
 def test_force_unlock_needs_a_dead_holder_and_its_id(cluster: Face, tmp_path: Path) -> None:
-    held = tmp_path / "up.planned.held"
-    run = start(cluster, "up", str(cluster.file), "--yes", env={VARIABLE: "up.planned=hold", FOLDER: str(tmp_path)})
+    step, changed = "apply.network.create.begin", tmp_path / "changed.yml"  # an `up` without a change leaves no event
+    changed.write_text(cluster.file.read_text() + "networks: {never: {}}\n")
+    run = start(cluster, "up", str(changed), "--yes", env={VARIABLE: f"{step}=hold", FOLDER: str(tmp_path)})
     try:
-        eventually("it is held", held.exists)
+        eventually("it is held", (tmp_path / f"{step}.held").exists)
         running = cluster.status()["running"]
         assert running["what"] == "up"
         refused = cluster.json("drain", "tworuns-web-1", code=4)["error"]
