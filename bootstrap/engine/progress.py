@@ -105,7 +105,7 @@ class WaitProgress:
 
 def in_words(problems: Sequence[ProblemEntry]) -> str:
     """`prod-web-1: its engine is down; prod-web-2: …; and 2 more`."""
-    return shorten_list([f"{one['node'] or 'the cluster'}: {one['message']}" for one in problems], "; ")
+    return shorten_list([": ".join(filter(None, (one["node"], one["message"]))) for one in problems], "; ")
 
 
 def step(machine: Instance) -> str:

@@ -205,7 +205,7 @@ def _not_formed_error(what: str, machines: Sequence[Instance], patience: Patienc
 
 
 def _unhealthy_error(document: dict[str, Any], patience: Patience) -> BootstrapError:
-    problems = "; ".join(f"{one['node'] or document['cluster']}: {one['message']}" for one in document["problems"])
+    problems = "; ".join(": ".join(filter(None, (one["node"], one["message"]))) for one in document["problems"])
     stuck = any(one["code"] in STUCK for one in document["problems"])  # another run would repeat that update
     again = "" if stuck else f", then `{patience.again}` to continue"
     return BootstrapError(

@@ -41,6 +41,7 @@ class Resource(ABC):
     disruptive: ClassVar[Mapping[str, Disruption]] = {}  # the effect of a change, by field
     alone: ClassVar[bool] = False  # a failure only stops the resources that depend on this one
     digests: ClassVar[frozenset[str]] = frozenset()  # fields with a hash, of which plans only show that it changed
+    meanings: ClassVar[Mapping[str, str]] = {}  # what the change of a field means, if its name does not say it
 
     name: str
 

@@ -66,7 +66,7 @@ def test_a_slow_first_boot_names_the_late_machines() -> None:
 
     notes, _ = waited(one, 2 * REMIND)
 
-    late = "the cluster: not joined yet: prod-managers-b-1 (boot), prod-web-1 (engine)"
+    late = "not joined yet: prod-managers-b-1 (boot), prod-web-1 (engine)"
     assert notes == [f"waiting: {late}", f"still waiting after 75 s: {late}"]
 
 

@@ -151,7 +151,7 @@ def _unpinned_images(services: list[Service]) -> list[str]:
     images = {one["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] for one in services}
     return [
         f"image {image} has no recorded digest, because the manager cannot read it from a registry; "
-        "each node looks for it on its own, and may run another version"
+        "each node looks for it on its own, and may run another version; a private registry needs a login in `registries`"
         for image in sorted(images)
         if "@sha256:" not in image
     ]

@@ -17,7 +17,7 @@ UPDATING = ("updating", "rollback_started")
 _PAUSED = ("paused", "rollback_paused")
 _BAD = ("failed", "rejected", "orphaned")
 _ENDED = "its task has ended without an error, and its restart policy does not start it again"
-_LONGEST = 200  # characters of an error
+_LONGEST, _START = 200, 60  # characters of an error, and those of them that are from its start
 _SOON = 600  # seconds within which a second failure in the same place shows that the service is the cause
 
 
@@ -116,9 +116,10 @@ def find_newest_failure(tasks: list[Task]) -> Task:
 
 
 def error_of(task: Task) -> str:
-    """The error of a task in one short line, without secrets."""
+    """The error of a task in one short line, without secrets. Docker puts the cause last, so a long one loses its middle."""
     status = task.get("Status") or {}
-    return redact(" ".join(str(status.get("Err") or status.get("Message") or _state(task)).split()))[:_LONGEST]
+    text = redact(" ".join(str(status.get("Err") or status.get("Message") or _state(task)).split()))
+    return text if len(text) <= _LONGEST else f"{text[:_START]} ... {text[_START + 5 - _LONGEST :]}"
 
 
 def _find_complete(tasks: list[Task]) -> list[str]:

@@ -133,11 +133,13 @@ def _fields(change: Change, *, every: bool) -> Iterator[str]:
     if change.action is Action.DELETE or (change.action is Action.CREATE and not every):
         return
     for one in change.fields:
-        forces = "  (replaces it)" if change.action is Action.REPLACE and one.name in change.resource.immutable else ""
+        remark = "  (replaces it)" if change.action is Action.REPLACE and one.name in change.resource.immutable else ""
+        if change.action is Action.UPDATE and one.name in change.resource.meanings:
+            remark = f"  ({change.resource.meanings[one.name]})"
         if one.name not in change.resource.digests:
-            yield from (f"        {name}: {_arrow(change, old, new)}{forces}" for name, old, new in _parts(one))
+            yield from (f"        {name}: {_arrow(change, old, new)}{remark}" for name, old, new in _parts(one))
         elif change.action is not Action.CREATE:
-            yield f"        {one.name}: changed{forces}"
+            yield f"        {one.name}: changed{remark}"
 
 
 def _arrow(change: Change, old: Any, new: Any) -> str:

@@ -10,6 +10,7 @@ from ruamel.yaml import YAML
 
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.stacks import deploy, record, report, tasks, volumes
+from bootstrap.agent.stacks.tasks import error_of
 from bootstrap.inventory.compose.reading import read_stack
 from bootstrap.swarm.stack import deployment
 from tests.agent.fakes import formed_cluster
@@ -319,3 +320,11 @@ def test_volumes_and_data_folders_of_a_node_are_found(docker):
         docker.swarm.tasks.append({"NodeID": node, "ServiceID": service, "DesiredState": "shutdown", "Spec": spec})
 
     assert volumes.find_volumes(docker.host.engine, ["n1", "n3"]) == {"n1": {"db": ["/srv/db", "data", "disk"]}}
+
+
+def test_a_long_error_keeps_its_cause():
+    error = "starting container failed: " + "failed to create task: " * 20 + 'exec: "httpd": executable file not found'
+
+    found = error_of({"Status": {"Err": error}})
+
+    assert (len(found), found[:60], found[-100:]) == (200, error[:60], error[-100:])

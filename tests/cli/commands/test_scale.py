@@ -34,7 +34,7 @@ def test_problems_of_other_pools_are_only_a_warning(invoke: Invoke, running: Wor
 
     assert result.exit_code == 0, result.stderr
     assert document(result)["healthy"] is False
-    assert "pool web is scaled; the cluster has other problems: the cluster: prod-dmz-1 is paused" in result.stderr
+    assert "pool web is scaled; the cluster has other problems: prod-dmz-1 is paused" in result.stderr
     assert "wait healthy 15" in running.log
 
 
