@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -62,6 +63,12 @@ def face(cloud: Simulated) -> Face:
     return cloud.face(others=OTHERS)
 
 
+@pytest.fixture(scope="module", autouse=True)
+def created(face: Face) -> Any:
+    """The status after the first `up`, which every selection of these tests needs."""
+    return face.up()
+
+
 def on_host(cloud: Simulated, hostname: str, script: str) -> str:
     """The output of a shell script on a machine."""
     record = cloud.host(hostname)
@@ -69,8 +76,8 @@ def on_host(cloud: Simulated, hostname: str, script: str) -> str:
     return output_of(record, script)
 
 
-def test_up_ends_healthy(face: Face) -> None:
-    document = face.up()
+def test_up_ends_healthy(created: Any) -> None:
+    document = created
 
     assert document["healthy"] is True
     assert {zone: count["managers"] for zone, count in document["zones"].items()} == {"a": 1, "b": 1, "c": 1}
