@@ -108,3 +108,11 @@ def test_only_the_guard_has_the_formula_of_the_quorum() -> None:
     files = (ROOT / "bootstrap").rglob("*.py")
 
     assert [file.name for file in files if formula.search(file.read_text(encoding="utf-8"))] == ["guard.py"]
+
+
+def test_only_the_guard_decides_from_the_margin_of_the_quorum() -> None:
+    """Other modules only report it, and ask `may_stop`."""
+    files = (ROOT / "bootstrap").rglob("*.py")
+    users = {str(file.relative_to(ROOT / "bootstrap")) for file in files if "can_lose" in file.read_text("utf-8")}
+
+    assert users == {"agent/guard.py", "engine/status.py", "cli/show/status.py", "cli/show/graph.py"}

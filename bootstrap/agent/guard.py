@@ -1,7 +1,8 @@
 """The rules of the quorum: how many managers may be down, and whether one may be stopped or removed now. Pure functions.
 
-`majority` and `can_lose` are facts of Raft. What we allow is decided by `delaying` and `is_pair` for restarts, upgrades
-and reboots, and by the `refuse_` functions for removals. The command line imports these rules too.
+`majority` and `can_lose` are facts of Raft. Our own limit is `may_stop`: restarts, upgrades, backups and the removal of
+working managers all follow it. The `refuse_` functions have the other conditions for removals. The command line imports
+these rules too.
 """
 
 from __future__ import annotations
@@ -37,9 +38,14 @@ def can_lose(count: int, working: int) -> int:
     return max(0, working - majority(count))
 
 
+def may_stop(count: int, working: int) -> bool:
+    """True if we may stop the engine of one more of `count` managers while `working` of them work."""
+    return can_lose(count, working) > 0
+
+
 def survives_stop(count: int) -> bool:
-    """True if `count` managers keep their quorum while the engine of one of them is off."""
-    return can_lose(count, count) > 0
+    """True if we may stop the engine of one of `count` managers while all of them work."""
+    return may_stop(count, count)
 
 
 def is_pair(count: int) -> bool:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import Any
 
+from bootstrap.agent.guard import may_stop
 from bootstrap.engine.health.notes import incompatible_engines
 from bootstrap.engine.name_check import Ask, check_names
 from bootstrap.engine.status import Survey
@@ -246,7 +247,8 @@ class Nodes:
         node: Mapping[str, Any] = next((one for one in self.status.get("nodes") or () if one["hostname"] == name), {})
         if node.get("reachability") != "reachable":
             return f"restart its engine: {command}"
-        if self.status["quorum"]["can_lose"] or self.status["quorum"]["managers"] == 1:
+        quorum = self.status["quorum"]
+        if may_stop(quorum["managers"], quorum["reachable"]) or quorum["managers"] == 1:
             return f"restart its engine, but only one manager at a time: {command}"
         return f"repair the other managers before you restart its engine, because the quorum needs it: {command}"
 

@@ -335,7 +335,7 @@ def examined(*special: Node, can_lose: int = 1) -> dict[tuple[str, str | None], 
     status = {
         "swarm_id": "s1", "healthy": True, "tokens": {"published_is_live": True},
         "nodes": [{"hostname": name, "reachability": "reachable"} for name in NAMES[:3]],
-        "quorum": {"managers": 3, "can_lose": can_lose},
+        "quorum": {"managers": 3, "reachable": 2 + can_lose, "can_lose": can_lose},
     }  # fmt: skip
     return {(one.id, one.node): one for one in examine(MADE, provider, lambda: Survey(status, MACHINES, {}))}
 

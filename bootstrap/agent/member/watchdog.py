@@ -67,7 +67,7 @@ class Watchdog:
         """
         if not self._context.store.in_engine or self._context.role != "manager":
             return True
-        from bootstrap.agent.guard import can_lose  # workers do not need it
+        from bootstrap.agent.guard import may_stop  # workers do not need it
 
         me, now = self._context.metadata.identity().instance, self._context.clock.wall()
         managers = sorted({me, *(one["instance"] for one in control.get("managers", ()))})
@@ -75,7 +75,7 @@ class Watchdog:
             return False
         others = [one["address"] for one in control.get("managers", ()) if one["instance"] != me]
         working = 1 + sum(self._context.service.reaches(one, enter.PORT) for one in others)
-        return not others or can_lose(len(managers), working) > 0
+        return not others or may_stop(len(managers), working)
 
     def _restart_alone(self, control: Control) -> None:
         """Restart while holding the lease for membership changes, so that no two managers restart at the same time."""
