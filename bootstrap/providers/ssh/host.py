@@ -98,7 +98,7 @@ class SshHost(Resource):
             fix = "; ".join(filter(None, (error.fix, lost)))
             raise BootstrapError(error.what, where=error.where, fix=fix, code=error.code) from error
         runner = self.fleet.runner(self.seen.way)
-        if self.seen.reported.identity and not self.stays and (self.seen.reported.runs or self._revive(runner)):
+        if not self.stays and self._may_be_member(runner) and (self.seen.reported.runs or self._revive(runner)):
             # Managers leave one at a time, because each one needs the others to agree.
             with self.fleet.leaving if self.role is Role.MANAGER else nullcontext():
                 self._leave_swarm(runner)
@@ -108,6 +108,13 @@ class SshHost(Resource):
         result = runner.run(["sh", "-c", LEAVE, "sh", known, "purge" if self.purge else ""], timeout=300.0)
         if result.code != 0:
             raise CommandFailed(self.name, "systemctl disable", result)
+
+    def _may_be_member(self, runner: Runner) -> bool:
+        """Return False if the host never joined: its preparation did not begin, or ended before it had an agent."""
+        facts = self.seen.reported
+        if not facts.identity:
+            return False
+        return bool(facts.applied or facts.swarm) or runner.run(["test", "-e", COMMAND[-1]]).code == 0
 
     def _leave_swarm(self, runner: Runner) -> None:
         agent = Agent(runner, self.name)

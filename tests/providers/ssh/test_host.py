@@ -58,11 +58,13 @@ def test_all_hosts_that_joined_meanwhile_are_recorded_together(monkeypatch, most
 class Engine:
     """A host whose engine fails at each start until REVIVE has given it its settings back, if these are `good`."""
 
-    def __init__(self, *, good: bool = True) -> None:
-        self.good, self.answers, self.member, self.ours = good, False, True, True
+    def __init__(self, *, good: bool = True, agent: bool = True) -> None:
+        self.good, self.agent, self.answers, self.member, self.ours = good, agent, False, True, True
 
     def run(self, argv, *, stdin="", timeout=0.0):
         script = argv[2]
+        if argv[0] == "test":
+            return Result(0 if self.agent else 1, "", "")
         if script == REVIVE:
             self.answers = self.good
             return Result(0 if self.good else DOWN, "", "")
@@ -70,14 +72,16 @@ class Engine:
             self.ours = False
             return Result(0, "", "")
         assert "leave" in argv
+        if not self.agent:
+            return Result(2, "", "python3: can't open file")
         if not self.answers:
             return Result(1, '{"error": {"what": "no answer from the engine within 25 s", "code": "engine_slow"}}', "")
         self.member = False
         return Result(0, '{"left": true}', "")
 
 
-def leaving(engine, *, runs):
-    seen = SimpleNamespace(way=None, reported=Facts("m", runs=runs, identity={"cluster": "prod"}))
+def leaving(engine, /, **facts):
+    seen = SimpleNamespace(way=None, reported=Facts("m", identity={"cluster": "prod"}, **facts))
     fleet = SimpleNamespace(leaving=Lock(), deletes_cluster=True, left=set(), runner=lambda _: engine)
     place = {"cluster": "prod", "pool": "managers", "zone": "a", "address": "10.0.0.1", "role": Role.MANAGER}
     return host.SshHost("m1", **place, seen=SimpleNamespace(facts=1, entry=None, error=None, **vars(seen)), fleet=fleet)
@@ -102,12 +106,30 @@ def test_a_host_is_left_alone_if_its_engine_cannot_be_started():
     assert not engine.ours
 
 
+def test_a_host_whose_preparation_ended_before_it_had_an_agent_is_cleaned():
+    engine = Engine(agent=False)
+
+    leaving(engine).delete()
+
+    assert not engine.ours
+
+
+@pytest.mark.parametrize("facts", [{"applied": "digest"}, {"engine": {"Swarm": {"LocalNodeState": "active"}}}])
+def test_a_member_without_an_agent_does_not_stay_in_the_swarm_unnoticed(facts):
+    engine = Engine(agent=False)
+
+    with pytest.raises(BootstrapError, match="agent leave"):
+        leaving(engine, **facts).delete()
+
+    assert engine.ours
+
+
 def test_another_error_of_the_agent_is_reported():
     engine = Engine()
     engine.run = lambda argv, **_: Result(1, '{"error": {"what": "no space left", "code": "engine_disk"}}', "")
 
     with pytest.raises(BootstrapError, match="no space left"):
-        leaving(engine, runs=True).delete()
+        leaving(engine, applied="digest").delete()
 
 
 @pytest.mark.parametrize(
