@@ -33,7 +33,8 @@ class Machine(NamedTuple):
     it is `address`. `taken_by` is the group that will terminate the machine once the leader allows it; for this machine
     itself it can also be "spot", which does not wait. `others` are its further addresses, separated by spaces: it may
     connect from any of them. `waits` is set if the machine may be for the reserve and cannot ask its group: then it is in
-    state "reserve" until the leader names it, see `duties.started_machines`.
+    state "reserve" until the leader names it, see `duties.started_machines`. `disk` is the name of the data disk that
+    belongs to the machine, `disk_id` the provider's ID of the attached one, if that is known.
     """
 
     instance: str
@@ -49,6 +50,8 @@ class Machine(NamedTuple):
     data_path: str = ""
     others: str = ""
     waits: str = ""
+    disk: str = ""
+    disk_id: str = ""
 
     def has(self, address: str) -> bool:
         """Whether the provider has this address on record for the machine."""
@@ -91,6 +94,13 @@ class Metadata:
         Swarm passes them to every node that runs the service.
         """
         raise NotImplementedError
+
+    def disk_device(self, disk_id: str) -> str:
+        """The path of this machine's data disk. It exists as soon as the disk is attached."""
+        raise NotImplementedError
+
+    def attach_disk(self, machine: Machine, disk_id: str) -> None:
+        """Attach a data disk if the cloud does not do that, and if no machine has it. Raises MetadataUnavailable."""
 
     def keep(self, machine: Machine) -> None:
         """Ask the group that will terminate the machine to wait. Raises MetadataUnavailable."""
@@ -214,6 +224,11 @@ class LocalMetadata(Metadata):
         if not isinstance(found, list):
             raise MetadataUnavailable("the list of instances is malformed", where=self._host)
         return {machine.instance: machine for machine in map(parse, found)}
+
+    def disk_device(self, disk_id: str) -> str:
+        """See Metadata."""
+        del disk_id
+        return "/dev/data"
 
     def release(self, machine: Machine) -> None:
         """See Metadata."""

@@ -49,6 +49,10 @@ class Reconciler:
 
     def tick(self) -> float:
         """Maintain the membership, on managers also the cluster. Returns the seconds to wait."""
+        if self._context.config.get("data"):
+            from .member import data_disk
+
+            self._attempts.run(partial(data_disk.grow, self._context))
         turn = self._membership.turn()
         if self.upkeep is not None:
             self._attempts.run(partial(self.upkeep.report_health, turn))

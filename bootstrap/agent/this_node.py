@@ -26,9 +26,9 @@ _PEM = re.compile(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", 
 
 def recall(context: Context) -> dict[str, Any]:
     """The known facts, of: instance, epoch, uid, swarm_id, node_id, hooked, prepared, told, theirs, checked, proven, mtu,
-    mtu_asked.
+    mtu_asked, disk.
 
-    Those from `told` on are about daemon.json: see member/daemon.py and member/mtu.py.
+    Those from `told` to `mtu_asked` are about daemon.json: see member/daemon.py and member/mtu.py.
     """
     try:
         known = json.loads(read_file(_memory(context)))

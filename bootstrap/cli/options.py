@@ -209,6 +209,20 @@ def foreign_options(command: _Decorated) -> _Decorated:
     return adopt(leave(command))
 
 
+def disk_options(command: _Decorated) -> _Decorated:
+    """Decorator: add the options that say what happens to the data disks of an earlier cluster with the same name."""
+    use = option("--use-disks", is_flag=True, help="Use the data disks that `down` has kept, with their data.")
+    new = option("--new-disks", is_flag=True, help="Create empty data disks in place of kept or lost ones.")
+    return use(new(command))
+
+
+def choose_disks(use: bool, new: bool) -> str | None:
+    """The value of KeptDisks for these options; None without them."""
+    if use and new:
+        raise click.UsageError("--use-disks and --new-disks exclude each other")
+    return "use" if use else "new" if new else None
+
+
 def file_argument() -> Callable[[_Decorated], _Decorated]:
     """Decorator: add FILE, the inventory."""
     kind = click.Path(path_type=Path, readable=False)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from graphlib import TopologicalSorter
 from typing import Any
 
+from bootstrap.engine.disks import plan_disks
 from bootstrap.engine.health import Facts, Note
 from bootstrap.engine.health.notes import mixed_engines, newer_agent, with_notes
 from bootstrap.engine.health.stacks import repeated_versions
@@ -85,18 +86,19 @@ def plan_replacing(
     else:  # machines that may be members are not deleted until a manager responds
         desired, existing = (_without_hosts(one, listed.leaving) for one in (listed.desired, listed.existing))
         listed = replace(listed, desired=desired, existing=existing)
+    disks = plan_disks(cluster, provider, control, listed.instances)
     plan = diff(
         cluster.name,
-        listed.desired,
-        listed.existing,
+        [*listed.desired, *disks.desired],
+        [*listed.existing, *disks.existing],
         outdated=[one for one in _outdated(cluster, provider, view, listed) if one.name not in listed.leaving],
         unknown=() if isinstance(view, View) else unknown_kinds(cluster, made=bool(listed.existing)),
     )
-    refusals = tuple(find_refusals(cluster, control, view, plan.changes))
+    refusals = (*disks.refusals, *find_refusals(cluster, control, view, plan.changes))
     notes = (
         *mixed_engines(cluster, control, view, listed.desired),
         *newer_agent(view),
-        *(one.as_json() for one in _consequences(cluster, view, plan, listed.instances)),
+        *(one.as_json() for one in (*disks.notes, *_consequences(cluster, view, plan, listed.instances))),
     )
     agents = diff(cluster.name, *outdated_agents(view, provider, listed.instances, listed.leaving))
     return replace(plan, notes=notes, agents=agents.changes, refusals=refusals)

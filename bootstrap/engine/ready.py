@@ -14,6 +14,7 @@ from bootstrap.agent.guard import majority
 from bootstrap.checkpoint import reach
 from bootstrap.engine.events import Event, Waiting
 from bootstrap.engine.health import ProblemEntry, shorten_list
+from bootstrap.engine.health.disks import UNUSABLE
 from bootstrap.engine.health.stacks import OF_SERVICES, STUCK, UPDATING
 from bootstrap.engine.health.swarm import PHASES, describe_refusals
 from bootstrap.engine.progress import Clock, WaitProgress, in_words, step, steps
@@ -124,7 +125,7 @@ def wait_healthy(
         yield from progress.advance(steps(machines, document["nodes"]))
         if is_settled(document) or (document["healthy"] and patience.is_over(progress)):
             return
-        if error := _stuck_error(document):
+        if error := _stuck_error(document) or _disk_error(document, [one.hostname for one in machines]):
             raise error
         if found := find_health_blocker(document, machines, progress.lost(document["problems"])):
             raise found.error(document["cluster"], patience.again, "unhealthy")
@@ -154,6 +155,12 @@ def _stuck_error(document: Document) -> BootstrapError | None:
         return None
     what, fix = ("; ".join(one[key] for one in stuck) for key in ("message", "fix"))
     return BootstrapError(what, where=document["cluster"], fix=fix, code="unhealthy")
+
+
+def _disk_error(document: Document, awaited: Collection[str]) -> BootstrapError | None:
+    """The error for one of these machines whose engine does not start until a person has repaired its data disk."""
+    found = next((one for one in document["problems"] if one["code"] == UNUSABLE and one["node"] in awaited), None)
+    return BootstrapError(found["message"], where=found["node"], fix=found["fix"], code="unhealthy") if found else None
 
 
 def healthy_timeout(cluster: Cluster, document: Document) -> float:
@@ -262,6 +269,8 @@ def wait_in_service(
         late = sorted(set(names) - in_service)
         if not late:
             return
+        if error := _disk_error(document, late):
+            raise error
         found = [machines[name] for name in late if name in machines]
         settled, lost = progress.settled(found), progress.lost(document["problems"])
         blocker = find_quorum_blocker(document, every, lost)

@@ -40,6 +40,12 @@ class Member:
         return str(self.instance.role if self.instance else (self.node or {}).get("role")) == "manager"
 
     @property
+    def disk_fate(self) -> str:
+        """The end of the sentence "its machine is deleted"."""
+        data = self.instance.disk if self.instance else ""
+        return f"without its data disk {data}" if data else "with its disk"
+
+    @property
     def works(self) -> bool:
         """Whether the swarm currently relies on it."""
         return (
@@ -96,6 +102,8 @@ def may_shrink(session: Session, member: Member) -> bool:
     if machine is None or machine.state == "terminating":
         return False
     pool, sizes = session.cluster.pool(machine.pool), session.provider.sizes()
+    if pool is not None and machine.disk in pool.disks:  # a smaller `count` removes the last disk's machine, no other
+        return False
     there = sum(one.pool == machine.pool and one.state != "terminating" for one in session.instances())
     floor = 0 if pool is None else sizes[MANAGERS] if pool.name == MANAGERS else pool.size.minimum
     size = there if pool is None or pool.size.fixed else sizes[pool.name]

@@ -7,6 +7,7 @@ from typing import Any
 
 from bootstrap.agent.guard import is_pair
 from bootstrap.checkpoint import reach
+from bootstrap.engine.disks import plan_disks
 from bootstrap.engine.events import Event, Note
 from bootstrap.engine.ready import ELECTION, POLL, Wanted, grouped, wait_in_service
 from bootstrap.engine.remove import (
@@ -75,6 +76,7 @@ def replace_workers(session: Session, members: Sequence[Member], *, parallel: in
 
 def _check_allowed(session: Session, member: Member, control: Replacement) -> None:
     session.ask()
+    _check_disk(session, member, control)
     file = session.cluster.file
     other = (control.get("surge") or {}).get("hostname", member.name)
     if other != member.name:
@@ -89,6 +91,18 @@ def _check_allowed(session: Session, member: Member, control: Replacement) -> No
         fix = f"run `bootstrap reconcile {file} on` first"
         what = "automatic upkeep is paused, so a new machine would stay drained"
         raise BootstrapError(what, where=member.name, fix=fix, code="upkeep_off")
+
+
+def _check_disk(session: Session, member: Member, control: Replacement) -> None:
+    """Raise BootstrapError if the new machine would not get the data disk that the inventory gives it."""
+    pool = session.cluster.pool(member.instance.pool) if member.instance else None
+    if member.instance is None or pool is None or not (pool.data or member.instance.disk):
+        return
+    disks = plan_disks(session.cluster, session.provider, control, session.instances())
+    places = (f"pools.{pool.name}", f"disk {member.instance.disk}", session.cluster.name)
+    for error in disks.refusals:
+        if error.where in places:
+            raise error
 
 
 def _replace_manager(

@@ -13,6 +13,7 @@ from typing import Any
 from bootstrap import inventory
 from bootstrap.engine.apply import apply
 from bootstrap.engine.events import Event
+from bootstrap.engine.health.disks import survey_disks
 from bootstrap.engine.health.nodes import describe_unlisted
 from bootstrap.engine.health.volumes import volume_notes
 from bootstrap.engine.planning import diff, drift_of, list_ejectable, plan_replacing, plan_up
@@ -32,7 +33,7 @@ from bootstrap.engine.status import (
 from bootstrap.engine.trail import OURS, Step, begin, flush, noted, read_trail, recorded
 from bootstrap.engine.upgrade import outdated_engines
 from bootstrap.errors import BootstrapError, LockedError
-from bootstrap.model.cluster import Cluster
+from bootstrap.model.cluster import Cluster, KeptDisks
 from bootstrap.model.engines import NEWEST
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Plan
@@ -59,13 +60,13 @@ ANSWER = 60.0  # seconds that an agent may need in addition to its timeout
 
 
 def open_session(
-    path: Path, *, say: Callable[[str], None], foreign: str = "refuse", name: Path | None = None
+    path: Path, *, say: Callable[[str], None], foreign: str = "refuse", disks: str = "refuse", name: Path | None = None
 ) -> Session:
     """Read the inventory and open its provider. Nothing is contacted yet. `foreign` is explained at `Cluster`.
 
-    `name` is the file that messages name, if `path` is a draft of it.
+    `disks` is a value of KeptDisks. `name` is the file that messages name, if `path` is a draft of it.
     """
-    cluster = inventory.load(path).taking(foreign)
+    cluster = replace(inventory.load(path).taking(foreign), kept_disks=KeptDisks(disks))
     if name is not None:
         cluster = replace(cluster, path=name)
     return Session(cluster, open_provider(cluster, say), say=say)
@@ -96,7 +97,7 @@ class Session:
             return plan_replacing(self.cluster, self.provider, replacing, self.say)
 
     def plan_down(self, *, purge: bool = False) -> Plan:
-        """Delete everything that belongs to exactly this cluster. Backups stay unless `purge`."""
+        """Delete everything that belongs to exactly this cluster. Backups and data disks stay unless `purge`."""
         with self._one_pass():
             return diff(self.cluster.name, [], self.provider.existing(purge=purge))
 
@@ -174,6 +175,7 @@ class Session:
             lacking=self.provider.lacking,
             reserve=self._reserve(),
             unlisted=unlisted,
+            disks=survey_disks(self.cluster, self.provider, control, instances),
         )
         problems = add_causes(document["problems"], instances, self._cause, self.clock.now(), self._causes)
         return Survey({**document, "problems": problems, "running": self.running()}, instances, sizes)

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from bootstrap.agent.guard import can_lose, majority
 from bootstrap.engine.health import Facts, Problem, ProblemEntry, nodes, stacks, swarm
+from bootstrap.engine.health.disks import DiskSurvey
 from bootstrap.engine.health.notes import notes
 from bootstrap.errors import BootstrapError
 from bootstrap.model import naming
@@ -46,6 +47,7 @@ def status_document(
     lacking: Callable[[], Mapping[str, str]] = dict,
     reserve: Mapping[str, Mapping[str, int]] | None = None,
     unlisted: Collection[str] = (),
+    disks: DiskSurvey | None = None,
 ) -> dict[str, Any]:
     """The whole document. If no manager responds, `nodes` is empty and `problems` has the reason."""
     answered = view if isinstance(view, View) else None
@@ -66,14 +68,21 @@ def status_document(
         "nodes": nodes,
         "unjoined": [_unjoined(one) for one in late if not _is_for_reserve(one, reserve or {})],
         "reserve": dict(reserve or {}),
+        "disks": disks.document() if disks else [],
         "outdated": [{"name": one.name, "why": one.why} for one in outdated],
         "tokens": _tokens(control, answered),
         "last_backup": ((control or {}).get("last_backup") or {}).get("created"),
     }
     known = dict(control) if control else None
     facts = Facts(cluster, document, dict(sizes), known, view, drift, instances, lacking, unlisted)
-    found = [one.as_json() for one in problems(facts)]
-    return {**document, "healthy": not found, "problems": found, "notes": [one.as_json() for one in notes(facts)]}
+    return {**document, **_judge(facts, disks if control else None)}
+
+
+def _judge(facts: Facts, disks: DiskSurvey | None) -> dict[str, Any]:
+    """The keys `healthy`, `problems` and `notes`. Disks come first, since they are the cause of other problems."""
+    found = [one.as_json() for one in (*(disks.problems() if disks else ()), *problems(facts))]
+    noted = [one.as_json() for one in (*notes(facts), *(disks.notes() if disks else ()))]
+    return {"healthy": not found, "problems": found, "notes": noted}
 
 
 def unlisted_machines(view: View | Silence, listed: Iterable[Instance], zones: Collection[str]) -> list[Instance]:

@@ -9,7 +9,7 @@ from typing import Any
 from bootstrap.inventory.draft import Draft, Group, packages_of
 from bootstrap.inventory.files import MOMENTS
 from bootstrap.inventory.schema.document import SwarmBlock, TokensBlock
-from bootstrap.inventory.schema.groups import HostBlock, PoolBlock
+from bootstrap.inventory.schema.groups import DataBlock, HostBlock, PoolBlock
 from bootstrap.model import cluster as model
 
 
@@ -59,7 +59,7 @@ def _build_pool(draft: Draft, name: str, group: Group) -> model.Pool:
         tags=merged.get("tags", {}),
         disk=model.Disk(**merged.get("disk", {})),
         **_build_shared_settings(draft, merged, image),
-        **(_worker_settings(group) if isinstance(group, PoolBlock) else {}),
+        **(_worker_settings(draft, group) if isinstance(group, PoolBlock) else {}),
     )
 
 
@@ -112,8 +112,9 @@ def _with_interpreter(text: str) -> str:
     return text if text.startswith("#!") else f"#!/bin/sh\n{text}"
 
 
-def _worker_settings(pool: PoolBlock) -> dict[str, Any]:
+def _worker_settings(draft: Draft, pool: PoolBlock) -> dict[str, Any]:
     return {
+        "data": pool.data and _build_data(draft, pool.data),
         "spot": pool.spot.as_map() if pool.spot and pool.spot.percent else None,
         "autoscale": pool.autoscale.rule() if pool.autoscale else None,
         "warm": pool.warm or 0,
@@ -122,6 +123,17 @@ def _worker_settings(pool: PoolBlock) -> dict[str, Any]:
         "target_groups": pool.target_groups or (),
         **({"max_unavailable": pool.max_unavailable} if pool.max_unavailable else {}),
     }
+
+
+def _build_data(draft: Draft, data: DataBlock) -> model.Data:
+    """Only the keys that have an effect on the provider."""
+    keys = draft.provider.data_keys if draft.provider else frozenset()
+    return model.Data(
+        size=(data.size or 0) if "size" in keys else 0,
+        type=data.type if "type" in keys else None,
+        snapshots=model.Snapshots(**data.snapshots.as_map()) if data.snapshots and "snapshots" in keys else None,
+        sources=(data.from_ or {}) if "from" in keys else {},
+    )
 
 
 def _build_host(draft: Draft, group: Group, host: HostBlock, role: model.Role) -> model.Host:

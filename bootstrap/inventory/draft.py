@@ -73,6 +73,14 @@ class Range:
     loc: Loc | None = None
 
 
+@dataclass(frozen=True)
+class DiskType:
+    """A cloud's type of data disks: its smallest and largest size in GiB, and its list price in USD per GiB and month."""
+
+    sizes: tuple[int, int]
+    price: float
+
+
 class InventoryProvider:
     """Base class of the providers. A subclass overrides the attributes and methods that differ.
 
@@ -95,6 +103,10 @@ class InventoryProvider:
     user_data_limit: ClassVar[int | None] = None  # bytes as they are sent
     compresses_user_data: ClassVar[bool] = False  # with gzip
     registries: ClassVar[str | None] = None  # pattern for registries that accept the identity of the nodes
+    data_keys: ClassVar[frozenset[str]] = frozenset()  # keys of a pool's `data` with an effect
+    disk_types: ClassVar[Mapping[str, DiskType]] = {}  # of data disks; the first is the default
+    snapshot_hours: ClassVar[tuple[int, ...]] = ()  # the possible intervals of snapshots
+    snapshot_id: ClassVar[str | None] = None  # a pattern
 
     def zones(self, draft: Draft, block: Any) -> tuple[str, ...]:
         """Short names of the zones, in the file's order."""

@@ -83,17 +83,17 @@ def failed(argv: Sequence[str], result: Result) -> BootstrapError:
     )
 
 
-def detach(argv: Sequence[str], log: Path, environment: Mapping[str, str]) -> None:
+def detach(argv: Sequence[str], log: Path, environment: Mapping[str, str], keep: Sequence[int] = ()) -> None:
     """Start a program in its own session, without our terminal, working directory and pipes. Its output goes to `log`.
 
     It becomes a child of the machine's init, so it leaves no zombie. Its signal handling is reset, so that SIGHUP works
-    even if this process runs under nohup.
+    even if this process runs under nohup. It inherits the descriptors in `keep`.
     """
     with log.open("ab") as output:
         subprocess.run(
             ["setsid", "--fork", "env", "--default-signal", *argv],
             stdin=subprocess.DEVNULL, stdout=output, stderr=output, cwd="/",
-            env={**ENVIRONMENT, **environment}, check=True,
+            env={**ENVIRONMENT, **environment}, check=True, pass_fds=keep,
         )  # fmt: skip
 
 

@@ -198,6 +198,7 @@ def claim(
     image: str,
     memory: int,
     disk: int,
+    data: str = "",
 ) -> HostRecord:
     """Record a new host with the next free address, and return its record.
 
@@ -223,6 +224,7 @@ def claim(
             memory=memory,
             created=records.now(),
             disk=disk,
+            data=data,
         )
 
     return claim_address(cluster, make)

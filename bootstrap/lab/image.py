@@ -25,6 +25,7 @@ REVISION = 1  # increase this if a change of the code, and not of the data below
 PACKAGES = (
     "systemd", "systemd-sysv", "dbus", "docker.io", "openssh-server", "cloud-init", "python3", "ca-certificates",
     "iproute2", "iptables", "iputils-ping", "kmod", "mount", "netbase", "passwd", "procps", "curl", "sudo",
+    "e2fsprogs",
 )  # fmt: skip
 
 SLIM = ("doc", "man", "locale", "info", "lintian")  # directories of /usr/share that are left out

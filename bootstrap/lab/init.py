@@ -259,6 +259,8 @@ def main(file: str) -> None:
     disks(boot, root)
     kernel(boot, root)
     devices(root)
+    if "data" in boot:
+        os.mknod(root / "dev/data", 0o060600, boot["data"])
     os.chdir(root)
     call("pivot_root", ".", ".")  # mounts the old root on top of the new one
     call("umount2", ".", DETACH)  # removes the old root, and with it all paths of the machine

@@ -165,6 +165,7 @@ def _shown(host: HostRecord) -> dict[str, str]:
         "zone": host.zone,
         "address": host.address,
         **({"taken_by": "its group"} if host.taken else {}),
+        **({"disk": host.data.partition(".")[0], "disk_id": host.data} if host.data else {}),
     }
 
 

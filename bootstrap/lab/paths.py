@@ -48,6 +48,11 @@ def cluster_dir(cluster: str) -> Path:
     return root() / cluster
 
 
+def disks_dir(cluster: str) -> Path:
+    """Return the directory with the data disks of all clusters that have had this name."""
+    return root() / f"{cluster}.disks"
+
+
 def lock_file(folder: Path) -> Path:
     """Return the file that every command locks while it changes the cluster with this directory.
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from bootstrap.checkpoint import reach
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import cgroups, command, disk, network, paths, records
+from bootstrap.lab import cgroups, command, data_disks, disk, network, paths, records
 from bootstrap.lab.image import recipe
 from bootstrap.lab.records import HostRecord
 from bootstrap.lab.state import folder, group, handles_signal, init_pid, off_error, ready, running, switch
@@ -40,11 +40,15 @@ def boot(record: HostRecord, binds: Sequence[Bind] = ()) -> None:
         group(record).make(record.memory)
         reach("host.grouped")
         disk.repair(folder(record))
-        records.write(folder(record) / "boot.json", _description(record, binds))
         console, ended = folder(record) / "console.log", folder(record) / "ended"
         ended.unlink(missing_ok=True)  # the supervisor creates this file when it ends
-        reach("host.described")
-        start_supervisor(_environment(record), console)
+        with data_disks.attached(
+            record
+        ) as data:  # the supervisor keeps it open, so it is attached while the host is on
+            device = {} if data is None else {"data": os.fstat(data).st_rdev}
+            records.write(folder(record) / "boot.json", {**_description(record, binds), **device})
+            reach("host.described")
+            start_supervisor(_environment(record), console, () if data is None else (data,))
         reach("host.powered")
         command.wait(lambda: ready(record) or ended.exists(), timeout=START)
         if not ready(record):
@@ -76,7 +80,7 @@ def _environment(record: HostRecord) -> dict[str, str]:
     }
 
 
-def start_supervisor(environment: Mapping[str, str], log: Path) -> None:
+def start_supervisor(environment: Mapping[str, str], log: Path, keep: Sequence[int] = ()) -> None:
     """Start the supervisor of a host; `supervisor.sh` lists its environment variables.
 
     The host's directory gets a copy of init.py, so that later reboots do not depend on this installation.
@@ -84,7 +88,7 @@ def start_supervisor(environment: Mapping[str, str], log: Path) -> None:
     init = Path(environment["FOLDER"]) / "init.py"
     records.write_text(init, (HERE / "init.py").read_text())
     given = {"PYTHON": str(Path(sys.executable).resolve()), "INIT": str(init), **environment}
-    command.detach(["sh", str(HERE / "supervisor.sh")], log, given)
+    command.detach(["sh", str(HERE / "supervisor.sh")], log, given, keep)
 
 
 def off(record: HostRecord, timeout: float = 30.0) -> None:

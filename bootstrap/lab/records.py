@@ -104,6 +104,7 @@ class HostRecord:
     disk: int = 0
     leaving: bool = False  # the host is about to be deleted, whatever its group's size
     taken: bool = False  # its group deletes the host once the swarm's leader releases it
+    data: str = ""  # the ID of its data disk: the disk's name, a dot and a number
 
 
 def resize(recorded: GroupRecord, size: int) -> GroupRecord:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from bootstrap.model.engines import engine_of
+from bootstrap.model.naming import disk_name
 from bootstrap.model.secret import Secret
 
 METRICS_PORT = 9323
@@ -38,6 +39,14 @@ class Packages(StrEnum):
     DOCKER_CE = "docker-ce"
     DISTRO = "distro"
     IMAGE = "image"
+
+
+class KeptDisks(StrEnum):
+    """What `up` does about data disks of an earlier cluster with the same name, and about disks that are lost."""
+
+    REFUSE = "refuse"
+    USE = "use"
+    NEW = "new"
 
 
 @dataclass(frozen=True)
@@ -106,6 +115,24 @@ class Disk:
 
 
 @dataclass(frozen=True)
+class Snapshots:
+    """How often a cloud makes a snapshot of each data disk, in seconds, and how many of them it keeps."""
+
+    every: int = 24 * 3600
+    keep: int = 7
+
+
+@dataclass(frozen=True)
+class Data:
+    """The disks that outlive a pool's machines. `size` is in GiB; `sources` has the snapshots to restore, by disk."""
+
+    size: int = 0
+    type: str | None = None
+    snapshots: Snapshots | None = None
+    sources: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
 class Host:
     """An existing machine (ssh only).
 
@@ -171,6 +198,13 @@ class Pool:
     target_groups: tuple[str, ...] = ()
     hosts: tuple[Host, ...] = ()
     max_unavailable: str = "10%"  # of its machines, or a number
+    data: Data | None = None
+
+    @property
+    def disks(self) -> tuple[str, ...]:
+        """The names of the data disks that the provider creates, one for each machine. Hosts have their own disks."""
+        count = self.size.desired if self.data and self.data.size else 0
+        return tuple(disk_name(self.name, number) for number in range(1, count + 1))
 
     @property
     def follows_tasks(self) -> bool:
@@ -284,6 +318,7 @@ class Cluster:
     backup: Backup = Backup()
     protect: bool = False
     foreign: str = "refuse"  # for hosts in another swarm: refuse, adopt or leave it
+    kept_disks: KeptDisks = KeptDisks.REFUSE
     settings: object = None
     path: Path | None = None
     engine: Callable[[], str] = field(default=lambda: engine_of(None), compare=False, repr=False)  # see engine_for

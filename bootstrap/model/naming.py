@@ -9,6 +9,7 @@ LABEL_POOL = "bootstrap.pool"
 LABEL_ZONE = "bootstrap.zone"
 LABEL_INSTANCE = "bootstrap.instance"
 LABEL_HOLD = "bootstrap.hold"
+LABEL_DISK = "bootstrap.disk"
 
 
 def is_suspended(labels: Mapping[str, str]) -> bool:
@@ -36,3 +37,13 @@ def manager_group(cluster: str, zone: str) -> str:
 def pool_group(cluster: str, pool: str) -> str:
     """Name of the group of a worker pool."""
     return f"{cluster}-pool-{pool}"
+
+
+def disk_name(pool: str, number: int) -> str:
+    """Name of one of a pool's data disks, and the value of its node's label LABEL_DISK. Numbers start at 1."""
+    return f"{pool}-{number}"
+
+
+def disk_group(cluster: str, disk: str) -> str:
+    """Name of the group with the one machine of a data disk, on a cloud."""
+    return f"{cluster}-disk-{disk}"

@@ -42,7 +42,7 @@ class Instance:
 
     `state` is one of pending, running, stopped, terminating, and `unknown` in a zone that the provider does not list (see
     Tolerating). `step` is the progress of its first boot: boot, engine, joining, joined, or "" if the provider cannot see
-    it. `age` is in seconds.
+    it. `age` is in seconds. `disk` is the name of the data disk that belongs to it, attached or not.
     """
 
     id: str
@@ -55,6 +55,7 @@ class Instance:
     age: float
     step: str = ""
     fault: Fault | None = None
+    disk: str = ""
 
 
 @dataclass(frozen=True)
@@ -241,7 +242,7 @@ class Provider(Protocol):
         """The resources that exist and belong to exactly this cluster.
 
         A machine marked by `leave` is listed as a `host`. With `purge`, the list includes what `down` keeps, such as
-        backups, and deleting the other resources does not spare them.
+        backups and data disks, and deleting the other resources does not spare them.
         """
         ...
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import Any
 
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
+from bootstrap.model.naming import LABEL_DISK
 from bootstrap.swarm.view import View
 
 
@@ -29,13 +30,30 @@ def describe_volumes(view: View, nodes: Iterable[Mapping[str, Any]], fate: Fate)
 
     It raises no error, because a command must still work in a damaged cluster.
     """
+    nodes = list(nodes)
     names = {str(node["id"]): str(node["hostname"]) for node in nodes}
+    disks = {str(node["id"]): (node.get("labels") or {}).get(LABEL_DISK) for node in nodes if fate is not Fate.STAYS}
     try:
         found = view.current_agent.call("volumes", *names)["volumes"] if names else {}
     except BootstrapError as error:
         unknown = f"it is unknown whether services have data on this node ({error.what}); if so, {fate}"
         return [(name, unknown) for name in sorted(names.values())]
-    return sorted((names[key], f"{_list_services(services)}; {fate}") for key, services in found.items())
+    return sorted((names[key], line) for key, one in found.items() for line in _describe(one, fate, disks.get(key)))
+
+
+def _describe(services: Mapping[str, list[str]], fate: Fate, disk: str | None) -> Iterator[str]:
+    """A data disk has the named volumes, but not the paths that services bind."""
+
+    def select(*, on_disk: bool) -> dict[str, list[str]]:
+        chosen = {
+            name: [one for one in every if on_disk == bool(disk and one[0] != "/")] for name, every in services.items()
+        }
+        return {name: mounts for name, mounts in chosen.items() if mounts}
+
+    if kept := select(on_disk=True):
+        yield f"{_list_services(kept)}; this data stays on disk {disk}, and its services wait for the disk's next machine"
+    if others := select(on_disk=False):
+        yield f"{_list_services(others)}; {fate}"
 
 
 def _list_services(services: Mapping[str, list[str]]) -> str:

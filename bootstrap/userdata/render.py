@@ -90,7 +90,7 @@ def render_upgrade(cluster: Cluster, pool: Pool, docker: Mapping[str, str] | Non
     """The script that upgrades the engine of a running machine of `pool`. `docker` is explained at `render`."""
     context = {
         **_engine(cluster, pool),
-        **system_settings(replace(pool, os=OperatingSystem()), {}),
+        **system_settings(replace(pool, os=OperatingSystem(), data=None), {}),
         "repository": DOCKER_REPOSITORY,
         **DOCKER_KEYS,
         **(docker or {}),
@@ -117,7 +117,12 @@ def agent_config(cluster: Cluster, pool: Pool, node: NodeTarget) -> dict[str, An
         },
         "daemon": pool.docker.daemon,
         **({"mtu": node.mtu} if node.mtu else {}),
+        **({"data": True} if _has_disk(pool) else {}),
     }
+
+
+def _has_disk(pool: Pool) -> bool:
+    return bool(pool.data and pool.data.size)
 
 
 def _key_commands(cluster: Cluster, pool: Pool, node: NodeTarget) -> dict[str, Any]:
@@ -180,10 +185,10 @@ def system_settings(pool: Pool, sysctl: Mapping[str, str]) -> dict[str, Any]:
 
     `sysctl` has defaults for `os.sysctl`.
     """
-    wanted = pool.os
+    wanted, tools = pool.os, ("e2fsprogs",) if _has_disk(pool) else ()
     ntp = [check_word(server, "os.ntp") for server in wanted.ntp]
     return {
-        "packages": [_match(_PACKAGE, name, "os.packages") for name in wanted.packages],
+        "packages": [_match(_PACKAGE, name, "os.packages") for name in (*wanted.packages, *tools)],
         "sysctl_conf": _lines(
             f"{_match(_SYSCTL, key, 'os.sysctl')} = {check_line(value, f'os.sysctl.{key}')}"
             for key, value in sorted({**sysctl, **wanted.sysctl}.items())

@@ -66,6 +66,7 @@ def _add_verbs(verb: Callable[..., None]) -> None:
     verb("activate", "give a node the availability that the inventory sets for it", node, ("--upgrade", flag))
     verb("remove", "drain, demote and remove a node", node, seconds)
     verb("volumes", "print the services that have data on nodes", ("nodes", {"nargs": "+", "metavar": "NODE_ID"}))
+    verb("data-disk", "print the state of this machine's data disk")
     _add_install_verbs(verb)
     verb("configure", "change the engine's settings and restart it; JSON on stdin", seconds)
     verb("network-create", "create an overlay network; JSON on stdin")
@@ -280,6 +281,12 @@ def _volumes(context: Context, given: SimpleNamespace) -> Any:
     return {"volumes": find_volumes(context.engine, given.nodes)}
 
 
+def _data_disk(context: Context, _: SimpleNamespace) -> Any:
+    from bootstrap.agent.member.data_disk import report
+
+    return report(context)
+
+
 def _found(context: Context, given: SimpleNamespace) -> Any:
     from bootstrap.agent.member.admit import create_swarm
 
@@ -330,5 +337,5 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "record-machine": _record_machine, "record-agent": _record_agent, "install": _install, "configure": _configure,
     "network-create": _network, "network-remove": _network, "stack-deploy": _stack, "stack-remove": _stack,
     "found": _found, "invite": _invite, "control": _control, "recover": _recover, "give-back": _give_back,
-    "handed": _handed, "volumes": _volumes,
+    "handed": _handed, "volumes": _volumes, "data-disk": _data_disk,
 }  # fmt: skip

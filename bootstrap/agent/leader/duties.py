@@ -13,6 +13,7 @@ from bootstrap.agent.store import Control
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm.nodes import (
     APPLIED,
+    DISK,
     HOLD,
     INSTANCE,
     POOL,
@@ -189,10 +190,29 @@ def _choose_availability(control: Control, node: Node, wish: str) -> tuple[str, 
 
 def _merge_labels(node: Node, machine: Machine, pool: dict[str, str]) -> dict[str, str]:
     before = set(filter(None, node.labels.get(POOL_KEYS, "").split(",")))
-    kept = {key: value for key, value in node.labels.items() if key not in before - set(pool) and key != POOL_KEYS}
+    kept = {key: value for key, value in node.labels.items() if key not in {*before, POOL_KEYS, DISK}}
     ours = {POOL: machine.pool, ZONE: machine.zone, INSTANCE: machine.instance}
+    ours.update({DISK: machine.disk} if machine.disk else {})
     keys = {POOL_KEYS: ",".join(sorted(pool))} if pool else {}
     return {**kept, **pool, **ours, **keys}
+
+
+def without_disk(control: Control, machines: Machines) -> list[tuple[Machine, str]]:
+    """The running machines that wait for their data disk, each with the disk's ID."""
+    disks = control.get("disks") or {}
+    waiting = (one for one in (machines or {}).values() if one.state == "running" and not one.disk_id)
+    return [(one, disks[one.disk]["id"]) for one in waiting if "id" in disks.get(one.disk, {})]
+
+
+def end_blank(control: Control, machine: Machine) -> Control:
+    """The control object in which the machine's data disk may never be formatted again.
+
+    The machine may still have the disk's predecessor. If the provider does not say which one it has, both are safe.
+    """
+    entry = (control.get("disks") or {}).get(machine.disk, {})
+    if entry.get("blank") and machine.disk_id in ("", entry["id"]):
+        entry["blank"] = False
+    return control
 
 
 def orphans(control: Control, nodes: list[Node], machines: Machines, history: History, now: float) -> list[Node]:

@@ -125,6 +125,8 @@ class Upkeep:
     ) -> Iterator[Callable[[], object]]:
         yield partial(self._publish, control, found, mine, machines)
         yield partial(self._admit, control, found, mine, machines)
+        for waiting in duties.without_disk(control, machines):
+            yield partial(self._context.metadata.attach_disk, *waiting)
         yield partial(self._removed_nodes.publish, control, found, mine)
         yield partial(self._label_all, control, found, machines)
         yield partial(watch.delete_old_reports, machines)
@@ -168,7 +170,7 @@ class Upkeep:
     def _label_all(self, control: Control, found: list[Node], machines: Machines, *, only_new: bool = False) -> None:
         for change in duties.label_changes(control, found, machines):
             if not only_new or _is_new(change.node):
-                self._attempts.run(partial(self._label_and_activate, change))
+                self._attempts.run(partial(self._label_and_activate, change, machines))
 
     def _repair_managers(
         self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines
@@ -223,7 +225,11 @@ class Upkeep:
             publish(self._context, mine, machines, again=lost)
             reach("reconcile.published")
 
-    def _label_and_activate(self, change: LabelChange) -> None:
+    def _label_and_activate(self, change: LabelChange, machines: Machines) -> None:
+        machine = nodes.machine_of(change.node, machines)
+        if machine is not None and machine.disk and _is_new(change.node):  # first, because tasks then write to the disk
+            rules.swap(self._context.store, partial(duties.end_blank, machine=machine), "leader")
+
         def edit(spec: dict[str, Any]) -> None:
             seen = (spec.get("Labels") or {}, spec.get("Availability"))
             if seen == (change.node.labels, change.node.availability):  # else it changed: wait for the next round

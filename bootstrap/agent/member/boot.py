@@ -25,8 +25,16 @@ _WORKER_PATIENCE = 60.0  # seconds that a worker waits for the store: its swarm 
 def run(context: Context) -> None:
     """Return when it is safe to start the engine; wait for whatever is missing at the first start after a boot.
 
-    Later starts of the same boot do not wait, because the machine is identified by then.
+    Later starts of the same boot wait only for the data disk, because the machine is identified by then.
     """
+    _prepare_engine(context)
+    if context.config.get("data"):
+        from .data_disk import wait_until_mounted  # most pools have no disks
+
+        wait_until_mounted(context)
+
+
+def _prepare_engine(context: Context) -> None:
     if this_node.is_prepared(context):
         return _prepare_again(context)
     while True:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-POOL, ZONE, HOLD = "bootstrap.pool", "bootstrap.zone", "bootstrap.hold"
+POOL, ZONE, HOLD, DISK = "bootstrap.pool", "bootstrap.zone", "bootstrap.hold", "bootstrap.disk"
 INSTANCE, DAEMON = dockerd.INSTANCE, dockerd.SETTINGS  # DAEMON is only a label of engines
 APPLIED = "bootstrap.availability"  # the availability that the leader set last: another one was set by an operator
 # The value of the label HOLD while the node's engine is upgraded. If an operator had already set the availability, it

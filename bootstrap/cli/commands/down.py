@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -14,21 +15,23 @@ from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import show_plan
+from bootstrap.engine.disks import list_disks
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
+from bootstrap.providers.disks import Disk
 
 
 @verb(examples=["bootstrap down prod.yml", "bootstrap down prod.yml --confirm prod"])
 @file_argument()
 @option("--confirm", metavar="NAME", help="The cluster's name; required if the inventory sets `protect: true`.")
-@option("--purge", is_flag=True, help="Also delete backups, and on ssh the engines and their data.")
+@option("--purge", is_flag=True, help="Also delete backups and data disks, and on ssh the engines and their data.")
 @click.pass_obj
 def command(run: Run, file: Path, confirm: str | None, purge: bool) -> None:
     """Delete the cluster.
 
     Lists everything that will be deleted, then asks. Only resources with exactly this cluster's name and ID are deleted.
-    Backups are kept, and on ssh also the engines and their data, unless you add --purge.
+    Backups and data disks are kept, and on ssh also the engines and their data, unless you add --purge.
     """
     down(run, file, confirm=confirm, purge=purge)
 
@@ -40,10 +43,13 @@ def down(run: Run, file: Path, *, confirm: str | None, purge: bool) -> None:
     _check_consent(run, cluster, confirm)
     run.resume_with("down", file)
     with session.locked("down", run.lock_timeout):
-        plan = session.plan_down(purge=purge)
+        plan, disks = session.plan_down(purge=purge), list_disks(session.provider)
         reach("down.planned")
         if plan:
             show_plan(run, plan)
+            if disks and purge:
+                level = "warning" if run.yes else "question"
+                run.say(f"these data disks are deleted with all data and snapshots: {_name(disks)}", level=level)
             _confirm_deletion(run, cluster, plan, confirm)
             reach("down.agreed")
             with Progress(run) as progress:
@@ -54,7 +60,15 @@ def down(run: Run, file: Path, *, confirm: str | None, purge: bool) -> None:
         _remove_context(run, cluster)
         reach("down.forgotten")
     text = f"{len(plan.changes)} resources deleted" if plan else "there is nothing to delete"
-    run.emit(_document(plan), f"{cluster.name}: {text}")
+    kept = [] if purge else disks
+    if kept:
+        text += f"\nthese data disks are kept: {_name(kept)}"
+        text += f"\n`bootstrap up {cluster.file} --use-disks` uses them, `bootstrap down {cluster.file} --purge` deletes them"
+    run.emit(_document(plan, kept), f"{cluster.name}: {text}")
+
+
+def _name(disks: Sequence[Disk]) -> str:
+    return ", ".join(f"{one.name} ({one.id}, {one.size} GiB)" for one in disks)
 
 
 def _remove_context(run: Run, cluster: Cluster) -> None:
@@ -88,6 +102,7 @@ def _confirm_deletion(run: Run, cluster: Cluster, plan: Plan, confirm: str | Non
         run.confirm(f"delete these {len(plan.changes)} resources?")
 
 
-def _document(plan: Plan) -> dict[str, Any]:
+def _document(plan: Plan, kept: Sequence[Disk]) -> dict[str, Any]:
     deleted = [{"kind": one.resource.kind, "name": one.resource.name} for one in plan.changes]
-    return {"cluster": plan.cluster, "deleted": deleted}
+    disks = {"kept_disks": [{"name": one.name, "id": one.id, "size_gib": one.size} for one in kept]} if kept else {}
+    return {"cluster": plan.cluster, "deleted": deleted, **disks}

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from bootstrap.cli.options import file_argument, foreign_options, option, verb
+from bootstrap.cli.options import choose_disks, disk_options, file_argument, foreign_options, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
 from bootstrap.cli.stages import require_possible
@@ -17,15 +17,18 @@ from bootstrap.swarm.refusals import OF_THE_SHELL
 @verb(examples=["bootstrap plan prod.yml", "bootstrap plan prod.yml --detailed-exitcode"])
 @file_argument()
 @foreign_options
+@disk_options
 @option("--detailed-exitcode", is_flag=True, help="Exit 3 if there are changes or outdated machines.")
 @click.pass_obj
-def command(run: Run, file: Path, foreign: str | None, detailed_exitcode: bool) -> int:
+def command(
+    run: Run, file: Path, foreign: str | None, *, use_disks: bool, new_disks: bool, detailed_exitcode: bool
+) -> int:
     """Show what `up` would change.
 
     A plan changes nothing. Running machines that a new template would create differently are listed as outdated. If
     `up` would refuse a change, the command fails with the reason.
     """
-    session = run.open(file, foreign)
+    session = run.open(file, foreign, disks=choose_disks(use_disks, new_disks))
     run.warn(file)
     plan = session.plan_up()
     require_possible([one for one in plan.refusals if one.code not in OF_THE_SHELL])

@@ -59,7 +59,7 @@ def _consequence(session: Session, member: Member) -> str:
         return f"{member.name}: leaves the swarm; it has no machine in this cluster"
     if member.node is None:
         return f"{member.name}: its machine {member.instance.id} is deleted; it is not in the swarm"
-    return f"{member.name}: leaves the swarm, and its machine {member.instance.id} is deleted with its disk"
+    return f"{member.name}: leaves the swarm, and its machine {member.instance.id} is deleted {member.disk_fate}"
 
 
 def _document(session: Session, member: Member) -> dict[str, Any]:

@@ -60,7 +60,7 @@ def _consequence(session: Session, member: Member) -> str:
         return f"{member.name}: leaves the swarm and joins it again; its engine and other data stay"
     if member.instance is None:
         return f"{member.name}: its machine is gone; a new machine replaces it"
-    return f"{member.name}: its machine {member.instance.id} is deleted with its disk; a new machine replaces it"
+    return f"{member.name}: its machine {member.instance.id} is deleted {member.disk_fate}; a new machine replaces it"
 
 
 def _document(session: Session, member: Member) -> dict[str, Any]:

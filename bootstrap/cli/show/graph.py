@@ -69,6 +69,12 @@ class Picture:
     problems: Sequence[str]
     seen: bool = True  # a manager responded, or there is no swarm yet
     reasons: Sequence[str] = ()  # why pools have changed their size, or cannot
+    disks: Sequence[_Document] = ()  # as in the status document
+
+    @property
+    def remarks(self) -> list[str]:
+        """The reasons, and a sentence about each data disk."""
+        return [*self.reasons, *map(_describe_disk, self.disks)]
 
     @property
     def margin(self) -> str:
@@ -115,7 +121,14 @@ def picture(document: _Document, instances: Iterable[Instance], sizes: Mapping[s
         ],
         seen=bool(document["nodes"]) or document["swarm_id"] is None,
         reasons=[one["message"] for one in document.get("notes", ()) if one["code"] in {"scaled", "tasks_wait"}],
+        disks=document.get("disks", ()),
     )
+
+
+def _describe_disk(disk: _Document) -> str:
+    place = f"on {disk['machine']}" if disk["machine"] else "kept" if disk["kept"] else "without a machine"
+    snapshot = f"last snapshot {disk['last_snapshot']}" if disk["last_snapshot"] else "no snapshot"
+    return f"disk {disk['name']}: {disk['size_gib']} GiB in zone {disk['zone']}, {place}, {snapshot}"
 
 
 def _row(pool: str, cards: Sequence[Card], zones: Sequence[str], wanted: int | None) -> Row:
@@ -200,7 +213,8 @@ def as_json(drawn: Picture, svg: str | None) -> dict[str, Any]:
         for card in cards
     ]  # fmt: skip
     return {"cluster": drawn.cluster, "healthy": drawn.healthy, "quorum": dict(drawn.quorum),
-            "zones": [zone for zone in drawn.zones if zone], "cards": shown, "svg": svg}  # fmt: skip
+            "zones": [zone for zone in drawn.zones if zone], "cards": shown, "disks": list(drawn.disks),
+            "svg": svg}  # fmt: skip
 
 
 _COLOURS = {Level.OK: "green", Level.REST: "cyan", Level.WARN: "yellow", Level.BAD: "red"}
@@ -240,7 +254,7 @@ def text(drawn: Picture, room: int, glyphs: Glyphs = PRETTY) -> str:
     if drawn.exists:
         parts += [*_boxes(drawn, room, glyphs), [_quorum(drawn, glyphs)], list(_pools(drawn))]
     problems = [line for one in drawn.problems for line in _entry(one, room, click.style("!", fg="red"))]
-    problems += [line for one in drawn.reasons for line in _entry(one, room, click.style("i", fg="cyan"))]
+    problems += [line for one in drawn.remarks for line in _entry(one, room, click.style("i", fg="cyan"))]
     return "\n\n".join("\n".join(lines) for lines in [*parts, problems] if lines)
 
 

@@ -160,7 +160,7 @@ def _notes(drawn: Picture, wide: int) -> Iterator[str]:
     shown = list(drawn.problems[:MAX_PROBLEMS])
     more = len(drawn.problems) - len(shown)
     entries = [("bad", "!", one) for one in [*shown, *([f"and {more} more problems"] if more else [])]]
-    for level, sign, one in [*entries, *(("rest", "i", one) for one in drawn.reasons)]:
+    for level, sign, one in [*entries, *(("rest", "i", one) for one in drawn.remarks)]:
         for number, line in enumerate(textwrap.wrap(one, room) or [""]):
             mark = "" if number else f'<text x="{EDGE}" y="{{y}}" class="{level}" font-weight="700">{sign}</text>'
             yield mark + f'<text x="{EDGE + 16}" y="{{y}}">{_safe(line).replace("{", "{{").replace("}", "}}")}</text>'

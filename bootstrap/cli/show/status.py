@@ -24,6 +24,8 @@ COLUMNS = (
     Column("ID", 7, fold=False),  # every command accepts names; the JSON has the IDs
     Column("INSTANCE", 8, fold=False),
 )  # fmt: skip - as a table
+DISKS = (Column("DISK"), Column("ZONE", 3), Column("SIZE"), Column("FREE", 2), Column("MACHINE"), Column("LAST SNAPSHOT", 1),
+         Column("ID", 4, fold=False))  # fmt: skip
 MANY = 6  # names in one line
 _COLOURS = {"ready": "green", "unknown": "yellow", "leader": "", "reachable": ""}  # else red
 _WELL = {None, "running", "pending", "terminating"}  # machine states that add nothing to the node's state
@@ -35,6 +37,8 @@ def text(document: _Document, room: int) -> str:
     parts = []
     if document["nodes"]:
         parts.append(table(COLUMNS, [_row(node) for node in document["nodes"]], room, _paint))
+    if document.get("disks"):
+        parts.append(table(DISKS, [_disk_row(disk) for disk in document["disks"]], room, _paint))
     parts += ["\n".join(lines) for lines in (list(_waiting(document)), list(_verdict(document))) if lines]
     return "\n\n".join(parts)
 
@@ -78,6 +82,20 @@ def _row(node: _Document) -> list[str]:
         node["instance"],
     )  # fmt: skip - in the order of COLUMNS
     return [str(cell or "") for cell in cells]
+
+
+def _disk_row(disk: _Document) -> list[str]:
+    free = "" if disk["free_bytes"] is None else f"{disk['free_bytes'] / 2**30:.1f} GiB"
+    machine = disk["machine"] or ("none (kept)" if disk["kept"] else "none")
+    return [
+        disk["name"],
+        disk["zone"],
+        f"{disk['size_gib']} GiB",
+        free,
+        machine,
+        disk["last_snapshot"] or "none",
+        disk["id"],
+    ]
 
 
 def _state_of(node: _Document) -> tuple[str, str]:

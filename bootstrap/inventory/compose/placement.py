@@ -12,11 +12,12 @@ from bootstrap.inventory.compose.scalars import split_constraint
 from bootstrap.inventory.compose.schema import PER_NODE
 from bootstrap.inventory.redaction import quoted
 from bootstrap.model.cluster import Availability, Cluster, Pool, spread
-from bootstrap.model.naming import LABEL_POOL, LABEL_ZONE
+from bootstrap.model.naming import LABEL_DISK, LABEL_POOL, LABEL_ZONE
 
 Facts = dict[str, str]  # what constraints compare, by their keys
 Constraint = tuple[str, str, str]  # key, operator and value
 _HOSTNAME, _POOL, _ZONE = "node.hostname", f"node.labels.{LABEL_POOL}", f"node.labels.{LABEL_ZONE}"
+_DISK = f"node.labels.{LABEL_DISK}"
 _SELECTING = ("node.id", "node.ip", _HOSTNAME, "node.role", "node.labels.", "engine.labels.")
 _ON_A_DISK = frozenset({"", "none", "bind", "btrfs", "ext2", "ext3", "ext4", "xfs", "zfs"})  # `type` of a local volume
 
@@ -28,10 +29,30 @@ def check_placement(stack: Merged, cluster: Cluster) -> None:
     for service in stack.services:
         named = [one for one in service.mounts if one.type == "volume" and one.source in volumes]
         local = next((one for one in named if _is_on_node(volumes[one.source])), None)
-        if local and not service.text("deploy.mode").startswith("global") and (fix := advise(_constraints(service))):
+        if local is None or service.text("deploy.mode").startswith("global"):
+            continue
+        if fix := advise(_constraints(service)):
             what = f"service {quoted(service.name)} may start on any of several nodes"
             what += f", but volume {quoted(local.source)} stays on the node that created it"
+            if fix.startswith(_DISK):
+                what = f"service {quoted(service.name)} is not pinned to a disk, so it may find {quoted(local.source)} empty"
             local.node.report("W069", what, f"add to `deploy.placement.constraints`: {fix}")
+        _check_pinned(service, cluster)
+
+
+def _check_pinned(service: Service, cluster: Cluster) -> None:
+    """Warn if the disk of a service does not exist, or would be used by two of its containers."""
+    names = [name for pool in cluster.pools if pool.data for name in (*pool.disks, *(one.name for one in pool.hosts))]
+    for node in service.items("deploy.placement.constraints"):
+        key, operator, name = split_constraint(node) or ("", "", "")
+        if (key, operator) != (_DISK, "=="):
+            continue
+        if name.lower() not in names and None not in names:  # a host without a name has that of its machine
+            fix = f"use one of {', '.join(map(str, names[:5]))}" if names else "add `data` to a pool"
+            node.report("W069", f"no pool has a disk {quoted(name)}, so the service will not start", fix)
+        order = service.get("deploy.update_config.order")
+        if order and order.text == "start-first":
+            order.report("W069", "during an update, two containers would write to the same volume", "use stop-first")
 
 
 def _is_on_node(volume: Node) -> bool:
@@ -48,9 +69,12 @@ def _machines(pool: Pool, zones: Sequence[str]) -> Iterator[tuple[Facts, int]]:
     common = {"node.role": pool.role.value, _POOL: pool.name, **_labels(pool.labels)}
     for host in pool.hosts:
         own = {_HOSTNAME: host.name or "", _ZONE: host.zone or "", **_labels(host.labels)}
+        own |= {_DISK: host.name or "HOSTNAME"} if pool.data else {}
         if (host.availability or pool.availability) is Availability.ACTIVE:
             yield common | own, 1
-    if not pool.hosts and pool.availability is Availability.ACTIVE:
+    if pool.disks and pool.availability is Availability.ACTIVE:  # their zones are only known when they exist
+        yield from ((common | {_DISK: name, _ZONE: zone}, 1) for name in pool.disks for zone in zones or [""])
+    elif not pool.hosts and pool.availability is Availability.ACTIVE:
         counts = spread(pool.size.maximum, zones or [""])
         yield from ((common | {_ZONE: zone}, count) for zone, count in counts.items() if count)
 
@@ -62,6 +86,10 @@ def _labels(labels: Mapping[str, str]) -> Facts:
 def _advise(machines: list[tuple[Facts, int]], constraints: tuple[Constraint, ...]) -> str | None:
     """A constraint that leaves one node; None if these constraints leave at most one."""
     possible = [(facts, count) for facts, count in machines if all(_meets(facts, *one) for one in constraints)]
+    disks = [facts[_DISK] for facts, _ in possible if _DISK in facts]
+    if disks:  # even with one machine: its pool may get more
+        pinned = any(key in {_DISK, _HOSTNAME} and operator == "==" for key, operator, _ in constraints)
+        return None if pinned else f"{_DISK} == {disks[0]}"
     if sum(count for _, count in possible) <= 1:
         return None
     pools = Counter[str]()

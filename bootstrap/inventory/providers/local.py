@@ -32,6 +32,7 @@ class Local(InventoryProvider):
     default_packages = Packages.IMAGE
     managers_run_tasks = True
     ignored_keys = frozenset({"machine", "machines", "tags", "spot", "warm", "public", "open", "target_groups"})
+    data_keys = frozenset({"size", "from"})
 
     def zones(self, draft: Draft, block: LocalSettings) -> tuple[str, ...]:
         """The zones from the file, or a, b and c."""

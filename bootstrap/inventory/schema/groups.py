@@ -8,6 +8,7 @@ from bootstrap.inventory.schema.value_types import (
     AnyCidr,
     AuthorizedKey,
     BootTime,
+    DataSize,
     Deadline,
     DiskSize,
     EngineVersion,
@@ -21,6 +22,8 @@ from bootstrap.inventory.schema.value_types import (
     NodeAddress,
     PackageName,
     ProxyUrl,
+    Size,
+    SnapshotEvery,
     SomeOf,
     SysctlKey,
     TextPattern,
@@ -30,7 +33,7 @@ from bootstrap.inventory.schema.value_types import (
     ZoneName,
     one_line,
 )
-from bootstrap.model.cluster import Availability, Packages
+from bootstrap.model.cluster import Availability, Packages, Snapshots
 
 
 class TextOrNumber(Notation):
@@ -256,6 +259,37 @@ class AutoscaleBlock(Block):
         return {**cpu, "tasks": True, "idle": self.idle or 600} if self.tasks else cpu
 
 
+class SnapshotsBlock(Block):
+    """The schedule by which the cloud makes snapshots of each data disk."""
+
+    every: SnapshotEvery = field(default=Snapshots.every, description="Interval, 1h to 24h. Default: 24h.")
+    keep: Annotated[int, Within(1, 1000)] = field(
+        default=Snapshots.keep, description="Number of snapshots to keep of each disk. Default: 7."
+    )
+
+
+class DataBlock(Block):
+    """A disk for each machine that outlives it, and has Docker's named volumes. Short forms: a size, and `true` on ssh."""
+
+    size: DataSize | None = field(default=None, description="Size, such as 50GiB. It can grow, but not shrink.")
+    type: Line | None = field(default=None, description="The cloud's disk type. Default: gp3 or pd-balanced.")
+    snapshots: SnapshotsBlock | None = field(
+        default=None, description="Let the cloud make snapshots (aws and gcp). Default: none."
+    )
+    from_: dict[Line, Line] | None = field(
+        default=None,
+        alias="from",
+        description="Snapshots by disk name, to restore as new disks. The old disks are kept.",
+    )
+
+    @classmethod
+    def long_form(cls, value: object) -> object:
+        """The map for a size or `true`."""
+        if value is False:
+            raise InvalidValue("E022", "expected a size, true or a map", "remove the key if the pool has no data disks")
+        return {} if value is True else value if isinstance(value, dict) else {"size": value}
+
+
 class ShortForms:
     """A rule that only adds other forms of a value to the JSON schema."""
 
@@ -268,6 +302,7 @@ class ShortForms:
 
 
 _SHORT_SPOT = ShortForms({"type": "boolean"}, {"type": "string", "pattern": "^[0-9]{1,3}%$"})
+_SHORT_DATA = ShortForms({"const": True}, dict(Size.schema))
 
 
 # Keys of pools that managers cannot have, with the reason.
@@ -281,6 +316,7 @@ NOT_ON_MANAGERS = {
     "public": "managers are always private",
     "open": "managers are always private",
     "warm": "managers are never kept in reserve",
+    "data": "a replaced manager runs beside its successor for a while",
     "max_unavailable": "managers are always replaced one at a time",
 }
 
@@ -339,6 +375,9 @@ class PoolBlock(Layer):
     max_unavailable: MaxUnavailable | None = field(
         default=None,
         description="Number or percentage of machines that `roll` replaces at the same time. Default: 10%, at least 1.",
+    )
+    data: Annotated[DataBlock, _SHORT_DATA] | None = field(
+        default=None, description="Give each machine a disk for named volumes that outlives it: a size, or a map."
     )
 
 

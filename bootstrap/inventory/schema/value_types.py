@@ -241,6 +241,8 @@ RotateEvery = Annotated[int | None, Duration("15m", "90d", off=True)]
 BackupEvery = Annotated[int | None, Duration("15m", "30d", off=True)]
 CertExpiry = Annotated[int, Duration("1h", "3650d")]
 DiskSize = Annotated[int, Size("GiB", "8GiB", "64TiB")]
+DataSize = Annotated[int, Size("GiB", "1GiB", "64TiB")]
+SnapshotEvery = Annotated[int, Duration("1h", "1d")]
 Memory = Annotated[int, Size("B", "256MiB", "1TiB")]
 
 

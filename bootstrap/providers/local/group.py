@@ -9,13 +9,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any, ClassVar, Self
-from zlib import crc32
 
 from bootstrap.lab import paths, records
 from bootstrap.lab.records import GroupRecord, HostRecord, at_places, resize
 from bootstrap.model.cluster import Cluster, Pool, spread
 from bootstrap.model.naming import manager_group, pool_group
 from bootstrap.model.resource import FieldChange, Resource
+from bootstrap.providers.disks import zones_of
 from bootstrap.userdata import agent_settings, template_hash
 
 
@@ -170,12 +170,6 @@ def all_slots(cluster: Cluster, groups: Sequence[GroupRecord]) -> Iterator[Slot]
         for number in group.slots:
             zone = group.zone or zones_of(pool, cluster.zones)[(number - 1) % len(cluster.zones)]
             yield Slot(group.hostname(cluster.name, number), group.name, number, pool, zone)
-
-
-def zones_of(pool: Pool, zones: Sequence[str]) -> list[str]:
-    """Return the zones in the order in which a pool's hosts take them. A hash of the pool's name selects the first."""
-    first = crc32(pool.name.encode()) % len(zones)
-    return [*zones[first:], *zones[:first]]
 
 
 def is_terminating(slot: int, group: GroupRecord | None) -> bool:

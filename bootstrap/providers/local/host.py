@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -17,6 +17,7 @@ from bootstrap.lab.records import GroupRecord, HostRecord
 from bootstrap.model.cluster import Role
 from bootstrap.model.resource import Resource
 from bootstrap.providers.base import Instance
+from bootstrap.providers.disks import Disk, current_disks, disk_key
 from bootstrap.providers.local.control import store_dir
 from bootstrap.providers.local.group import Slot, is_terminating, renew_template
 
@@ -43,11 +44,13 @@ class LocalHost(Resource):
     leaving: bool = False
     role: str = field(default="", compare=False, repr=False, kw_only=True)
     group: str = field(default="", compare=False, repr=False, kw_only=True)
+    data: str = field(default="", compare=False, repr=False, kw_only=True)  # its data disk: see `disk_key`
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The network, the control object, which the host reads first, and its group."""
-        return (f"fabric/{self.cluster}", f"control/{self.cluster}", f"group/{self.group}")
+        """The network, the control object, which the host reads first, its group, and its data disk."""
+        data = (disk_key(self.data),) if self.data else ()
+        return (f"fabric/{self.cluster}", f"control/{self.cluster}", f"group/{self.group}", *data)
 
     def create(self) -> None:
         """Not possible: only a WantedHost is created."""
@@ -72,6 +75,7 @@ class WantedHost(LocalHost):
     image: str = field(compare=False, repr=False, kw_only=True)
     memory: int = field(compare=False, repr=False, kw_only=True)  # bytes
     disk: int = field(default=0, compare=False, repr=False, kw_only=True)  # bytes; 0 means a directory of this machine
+    disks: Callable[[], Sequence[Disk]] = field(default=tuple, compare=False, repr=False, kw_only=True)
     say: Callable[[str], None] = field(compare=False, repr=False, kw_only=True)
 
     def create(self) -> None:
@@ -80,7 +84,7 @@ class WantedHost(LocalHost):
         reach("host.image")
         record = host.claim(
             self.cluster, self.name, group=self.group, slot=self.slot.number, role=self.role, pool=self.pool,
-            zone=self.zone, image=self.image, memory=self.memory, disk=self.disk,
+            zone=self.zone, image=self.image, memory=self.memory, disk=self.disk, data=self._disk_id(),
         )  # fmt: skip
         switch_on(record, self.say)
 
@@ -97,6 +101,15 @@ class WantedHost(LocalHost):
         if not host.has_image(record):
             self._prepare(record.image)
         return switch_on(record, self.say)
+
+    def _disk_id(self) -> str:
+        """Return the ID of the host's data disk, which this plan may just have created; "" if it has none."""
+        if not self.data:
+            return ""
+        if (found := current_disks(self.disks()).get(self.data)) is None:
+            what = f"its data disk {self.data} does not exist"
+            raise BootstrapError(what, where=self.name, fix="run `bootstrap up FILE`", code="disk_missing")
+        return found.id
 
     def _check_incomplete(self) -> None:
         """Raise BootstrapError if the host runs. Its record is then lost, and older versions kept no copy."""
@@ -124,9 +137,8 @@ def existing_host(cluster: str, hostname: str, record: HostRecord | None) -> Loc
         return LocalHost(hostname, cluster, "", "", running=False)
     disk.sync(record)
     running = state.running(record)
-    return LocalHost(
-        hostname, cluster, record.pool, record.zone, running, record.leaving, role=record.role, group=record.group
-    )
+    known = {"role": record.role, "group": record.group, "data": record.data}
+    return LocalHost(hostname, cluster, record.pool, record.zone, running, record.leaving, **known)
 
 
 def switch_on(record: HostRecord, say: Callable[[str], None]) -> None:
@@ -169,6 +181,7 @@ def describe(record: HostRecord, group: GroupRecord | None) -> Instance:
         state=present,
         age=age(record.created),
         step=step(record) if running else "",
+        disk=record.data.partition(".")[0],
     )
 
 

@@ -15,10 +15,13 @@ from bootstrap.lab.host import HostRunner
 from bootstrap.lab.records import GroupRecord, HostRecord, resize
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.finding import Finding
+from bootstrap.model.naming import disk_name
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import control as shared
 from bootstrap.providers.base import Instance, LockInfo, SshWay
+from bootstrap.providers.disks import Disk, disk_zones, purged_disks, with_former_disks, zones_of
 from bootstrap.providers.local import control, doctor, lock
+from bootstrap.providers.local.disks import LocalDisks
 from bootstrap.providers.local.fabric import Fabric, existing_fabric, run_shell, ssh_way
 from bootstrap.providers.local.faults import combined_fault, network_faults
 from bootstrap.providers.local.group import (
@@ -32,7 +35,6 @@ from bootstrap.providers.local.group import (
     unmark_leaving,
     wanted_groups,
     with_template,
-    zones_of,
 )
 from bootstrap.providers.local.host import STORE, WantedHost, describe, existing_hosts, worker_binds
 from bootstrap.remote.runner import Runner
@@ -43,10 +45,9 @@ TARGET = NodeTarget(store={"kind": "directory", "path": STORE}, metadata={"kind"
 
 
 @dataclass(frozen=True)
-class LocalProvider:
+class LocalProvider(LocalDisks):
     """The hosts of one cluster on this machine. Records on its disk replace a cloud's API."""
 
-    cluster: Cluster
     say: Callable[[str], None] = field(compare=False, repr=False)
 
     places = True  # a replaced `prod-web-1` is again named `prod-web-1`
@@ -71,13 +72,13 @@ class LocalProvider:
         off = [slot for slot in slots if not self._runs(slot.hostname)]
         if off:
             preflight.check(len(off), {slot.pool.image or DEFAULT_IMAGE for slot in off})
-        origins = {group.name: group for group in groups}
+        origins, disks = {group.name: group for group in groups}, self.disks()
         return [
             Fabric(name, avoid=self._avoid(), scales=self.cluster.follows_tasks),
             control.wanted_control(self.cluster, replacing),
             *(as_resource(name, group) for group in groups),
             *(as_resource(name, group) for group in empty_removed_groups(groups, self._groups())),
-            *(self._host(slot, origins[slot.group]) for slot in slots),
+            *(self._host(slot, origins[slot.group], disks) for slot in slots),
         ]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
@@ -92,10 +93,16 @@ class LocalProvider:
             *control.existing_control(name, purge=purge),
             *(as_resource(name, group) for group in self._groups()),
             *existing_hosts(name, hosts),
+            *(purged_disks(name, self) if purge else ()),
         ]
 
     def outdated(self) -> Iterable[Outdated]:
         """See Provider."""
+        hosts = (describe(one, None) for one in records.load_hosts(self._folder) if one.data)
+        found = [*self._find_outdated(), *with_former_disks(self.disks(), hosts)]
+        return {one.name: one for one in found}.values()  # one reason for each
+
+    def _find_outdated(self) -> Iterable[Outdated]:
         templates = {group.name: group.template for group in self._with_templates(self._wanted_groups())}
         for record in records.load_hosts(self._folder):
             pool = self.cluster.pool(record.pool)
@@ -232,7 +239,8 @@ class LocalProvider:
         recorded = {group.name: group for group in self._groups()}
         sizes = {name: group.size for name, group in recorded.items()}
         wanted = wanted_groups(self.cluster, sizes, extra_zone)
-        return [refilled(group, recorded.get(group.name)) for group in wanted]
+        pinned = {pool.name for pool in self.cluster.pools if pool.data}  # the numbers of hosts are those of disks
+        return [group if group.pool in pinned else refilled(group, recorded.get(group.name)) for group in wanted]
 
     def _with_templates(self, groups: Sequence[GroupRecord]) -> list[GroupRecord]:
         scripts = self.scripts()
@@ -262,13 +270,15 @@ class LocalProvider:
         groups = records.read_or_none(records.load_groups, self._folder) or []
         return drop_finished_groups(groups, hosts, (group.name for group in wanted_groups(self.cluster, {})))
 
-    def _host(self, slot: Slot, origin: GroupRecord) -> WantedHost:
+    def _host(self, slot: Slot, origin: GroupRecord, disks: Sequence[Disk]) -> WantedHost:
         record = records.load_host(self._folder, slot.hostname)
+        data = disk_name(slot.pool.name, slot.number) if slot.pool.data else ""
+        zone = disk_zones(self.cluster, slot.pool, disks).get(data, slot.zone)
         return WantedHost(
             slot.hostname,
             self.cluster.name,
             slot.pool.name,
-            record.zone if record else slot.zone,  # an existing host keeps its zone
+            record.zone if record else zone,  # an existing host keeps its zone
             role=slot.pool.role,
             group=slot.group,
             slot=slot,
@@ -276,6 +286,8 @@ class LocalProvider:
             image=slot.pool.image or DEFAULT_IMAGE,
             memory=self._memory,
             disk=disk.size(slot.pool.disk.size),
+            data=data,
+            disks=self.disks,
             say=self.say,
         )
 

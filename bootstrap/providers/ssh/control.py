@@ -177,7 +177,8 @@ def machine_records(cluster: Cluster, fleet: Fleet, state: FleetState) -> Iterat
         if host.entry is None or not machine:
             continue
         known = state.machines.get(machine, {})
-        yield machine, dict(known) if host.facts is None else {**known, **_make_record(cluster, fleet, host)}
+        rest = {key: value for key, value in known.items() if key != "disk"}
+        yield machine, dict(known) if host.facts is None else {**rest, **_make_record(cluster, fleet, host)}
 
 
 def _make_record(cluster: Cluster, fleet: Fleet, host: HostState) -> dict[str, Any]:
@@ -193,6 +194,7 @@ def _make_record(cluster: Cluster, fleet: Fleet, host: HostState) -> dict[str, A
         "labels": {key: value for key, value in host.listed.labels.items() if pool.labels.get(key) != value},
         "availability": str(own) if own not in {None, pool.availability} else None,
         "ssh": {key: getattr(host.listed, key) for key in ("address", "user", "port", "host_key")},
+        **({"disk": host.name} if pool.data else {}),
     }
 
 

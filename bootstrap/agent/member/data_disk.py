@@ -1,0 +1,201 @@
+"""The machine's data disk, which has the engine's named volumes: check, mount and enlarge it.
+
+The engine must never start without it, because services would then write to empty volumes.
+"""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+import struct
+import subprocess
+from typing import Any
+
+from bootstrap.agent import this_node
+from bootstrap.agent.context import Context, machine_lock
+from bootstrap.agent.errors import RETRYABLE, AgentError, Attempts, explain, log
+from bootstrap.agent.files import read_file, read_json, replace_file
+
+MOUNT = "/var/lib/bootstrap/data"
+# Codes: the disk may still be attached; a person has to act; the disk is larger than its file system can become now.
+WAITING, UNUSABLE, NOT_GROWN = "disk_waiting", "disk_unusable", "disk_not_grown"
+_HEAD = 1 << 20  # bytes at the start of the disk that must be readable
+_SLACK = 1 << 29  # bytes by which a file system can be smaller than its disk; sizes are whole GiB
+_UNREPAIRED = 4  # e2fsck(8): from this exit code on, errors remain
+_NOTHING_FOUND = 2  # blkid(8)
+_SYS_RESOURCE = 24  # the capability that the kernel requires to enlarge a mounted file system
+_PAUSE, _LONG_PAUSE = 0.5, 5.0  # seconds between attempts, while waiting and after an error
+
+
+def wait_until_mounted(context: Context) -> None:
+    """Return when the disk's volumes are in the engine's folder. Until then, `report` has the reason."""
+    attempts = Attempts(context.clock.now)
+    while True:
+        try:
+            with machine_lock(context, "data"):
+                _mount(context)
+        except RETRYABLE as error:  # noqa: PERF203 - without its disk the engine must not start
+            attempts.log_once(f"the engine waits for its data disk: {explain(error)}")
+            _note(context, error)
+            context.clock.sleep(_LONG_PAUSE if getattr(error, "code", "") == UNUSABLE else _PAUSE)
+        else:
+            _note(context, None)
+            return grow(context)
+
+
+def _mount(context: Context) -> None:
+    """The engine is off, or it belongs to the machine's image and has no volumes yet."""
+    folder, volumes = context.paths.at(MOUNT), os.path.join(context.docker_root, "volumes")
+    source, device = os.path.join(folder, "volumes"), _mounted_device(context)
+    if device and _is_too_small(device) and not _may_grow_mounted(context):
+        _run("umount", volumes, folder)  # if a process uses the disk, it stays mounted
+    if not _mounted_device(context):
+        _mount_disk(context, folder)
+    for one in (source, volumes):
+        os.makedirs(one, 0o701, exist_ok=True)
+    if not os.path.samefile(source, volumes):
+        _refuse_to_hide(volumes)
+        _must("mount", "--bind", source, volumes)
+
+
+def _mount_disk(context: Context, folder: str) -> None:
+    disk = _find_disk(context)
+    device = context.metadata.disk_device(disk) if disk else ""
+    if not device or not os.path.exists(device):
+        raise AgentError("it is not attached to the machine", code=WAITING)
+    if not _file_system_size(device):
+        _format(context, disk, device)
+    if not _is_busy(device):  # containers of an engine that has crashed can still have it mounted
+        _check(device, grow_now=_is_too_small(device) and not _may_grow_mounted(context))
+    this_node.remember(context, disk=disk)
+    os.makedirs(folder, 0o700, exist_ok=True)
+    _must("mount", "-t", "ext4", "-o", "errors=remount-ro", device, folder)
+    log(f"the data disk {disk} is mounted")
+
+
+def _find_disk(context: Context) -> str:
+    """The ID of the machine's disk, or "". A machine keeps its disk, even after `up` has created one with the same name."""
+    me = context.metadata.identity()
+    known = me.disk_id or this_node.recall(context).get("disk")
+    return str(known or (context.store.read()[0].get("disks") or {}).get(me.disk, {}).get("id", ""))
+
+
+def _format(context: Context, disk: str, device: str) -> None:
+    """Create the file system, but only on a disk that has never had data. A damaged disk can look like a blank one."""
+    entries = (context.store.read()[0].get("disks") or {}).values()
+    blank = any(one.get("id") == disk and one.get("blank") for one in entries)
+    if not blank or _run("blkid", "-p", device).returncode != _NOTHING_FOUND:
+        fix = f"restore a snapshot with `from`, or repair it on the machine with `e2fsck -b 32768 {device}`"
+        what = "it has no readable ext4 file system, and is not formatted because it may have data"
+        raise AgentError(what, fix=fix, code=UNUSABLE)
+    log(f"formatting the new data disk {disk}")
+    _must("mkfs.ext4", "-q", "-m", "1", device)  # with reserved blocks, the engine still starts if a service fills it
+
+
+def _check(device: str, *, grow_now: bool) -> None:
+    """Make only the repairs that lose nothing, such as after a power failure. resize2fs wants a full check first."""
+    checked = _run("e2fsck", "-fp" if grow_now else "-p", device)
+    if not 0 <= checked.returncode < _UNREPAIRED:
+        fix = f"make a snapshot, then repair it on the machine with `e2fsck {device}`"
+        raise AgentError(f"its file system is damaged: {_last_line(checked)}", fix=fix, code=UNUSABLE)
+    if grow_now:
+        _must("resize2fs", device)
+
+
+def _refuse_to_hide(volumes: str) -> None:
+    found = sorted(one.name for one in os.scandir(volumes) if one.is_dir())
+    if found:
+        what = f"it would hide volumes on the machine's own disk: {', '.join(found[:3])}"
+        raise AgentError(what, fix=f"on the machine, move them from {volumes} to {MOUNT}/volumes", code=UNUSABLE)
+
+
+def grow(context: Context) -> None:
+    """Enlarge the mounted file system if its disk has grown. Services keep running. After a failure, they do too."""
+    with machine_lock(context, "data"):
+        device = _mounted_device(context)
+        if not device or not _is_too_small(device):
+            return None
+        done = _run("resize2fs", device)
+        if done.returncode == 0:
+            log("the file system of the data disk was enlarged")
+            return _note(context, None)
+        again = "reboot the machine" if _may_grow_mounted(context) else "restart the machine's engine"
+        what = f"its file system cannot be enlarged while it is in use: {_last_line(done)}"
+        return _note(context, AgentError(what, fix=again, code=NOT_GROWN))
+
+
+def report(context: Context) -> dict[str, Any]:
+    """{"problem": {"code", "what", "fix"} or None}; of a mounted disk also "free", "total" (bytes), "writable", "growing"."""
+    found: dict[str, Any] = {"problem": read_json(_note_file(context)) or None}
+    if device := _mounted_device(context):
+        space = os.statvfs(context.paths.at(MOUNT))
+        found.update(free=space.f_bavail * space.f_frsize, total=space.f_blocks * space.f_frsize)
+        found.update(writable=not space.f_flag & os.ST_RDONLY, growing=_is_too_small(device))
+    return found
+
+
+def _note(context: Context, error: Exception | None) -> None:
+    code = getattr(error, "code", "")
+    known = code in (UNUSABLE, NOT_GROWN)
+    problem = error and {"code": code if known else WAITING, "what": explain(error), "fix": getattr(error, "fix", "")}
+    if read_json(_note_file(context)) != (problem or {}):
+        replace_file(_note_file(context), json.dumps(problem or {}), lasting=False)
+
+
+def _note_file(context: Context) -> str:
+    return os.path.join(context.paths.run, "data-disk.json")
+
+
+def _mounted_device(context: Context) -> str:
+    mounts = (line.split() for line in read_file(context.paths.at("/proc/self/mounts")).splitlines())
+    return next((words[0] for words in mounts if words[1] == context.paths.at(MOUNT)), "")
+
+
+def _file_system_size(device: str) -> int:
+    """Bytes, from ext4's superblock; 0 if there is none. Raises AgentError if the disk cannot be read."""
+    try:
+        with open(device, "rb") as file:
+            block = file.read(_HEAD)[1024:2048]
+    except OSError as error:
+        raise AgentError(f"it cannot be read: {error.strerror}", code=WAITING) from None
+    if len(block) < 1024:
+        raise AgentError("it cannot be read: the device is empty", code=WAITING)
+    low, shift, magic, high = struct.unpack_from("<4xI16xI28xH278xI", block)
+    return int((high << 32 | low) << (10 + shift)) if magic == 0xEF53 and shift <= 6 else 0
+
+
+def _is_busy(device: str) -> bool:
+    try:
+        os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
+    except OSError as error:
+        return error.errno == errno.EBUSY
+    return False
+
+
+def _is_too_small(device: str) -> bool:
+    """Whether the file system does not fill its disk."""
+    with open(device, "rb") as file:
+        return file.seek(0, os.SEEK_END) - _file_system_size(device) >= _SLACK
+
+
+def _may_grow_mounted(context: Context) -> bool:
+    """False in containers without the capability. Enlarging a mounted file system is safer: it survives a power failure."""
+    status = read_file(context.paths.at("/proc/self/status"))
+    return bool(int(status.partition("CapEff:")[2].split()[0], 16) >> _SYS_RESOURCE & 1)
+
+
+def _run(*argv: str) -> subprocess.CompletedProcess[str]:
+    """There is no timeout: checking a large disk can take hours, and must not be interrupted."""
+    return subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False)
+
+
+def _must(*argv: str) -> None:
+    done = _run(*argv)
+    if done.returncode != 0:
+        fix = "the agent retries; the machine's kernel log may show the cause"
+        raise AgentError(f"{argv[0]} failed: {_last_line(done)}", fix=fix, code=UNUSABLE)
+
+
+def _last_line(done: subprocess.CompletedProcess[str]) -> str:
+    return (done.stderr.strip() or done.stdout.strip()).rpartition("\n")[2].strip()

@@ -1,0 +1,122 @@
+"""Disks that outlive their hosts and their cluster: sparse files, each in a directory with its record."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from bootstrap.errors import BootstrapError
+from bootstrap.lab import command, disk, init, paths, records
+from bootstrap.lab.records import HostRecord
+
+RECORD = "disk.json"
+SET_CAPACITY = 0x4C07  # loop(4): read the size of the file again
+LET_GO = 30.0  # seconds for the kernel to release the disk of a host that has ended
+
+
+def folder(cluster: str, disk_id: str) -> Path:
+    """Return the directory of one disk."""
+    return paths.disks_dir(cluster) / disk_id
+
+
+def load(cluster: str) -> dict[str, dict[str, Any]]:
+    """Return the records of all complete disks by ID, each with its `size` in bytes."""
+    found = {}
+    for record in sorted(paths.disks_dir(cluster).glob(f"*/{RECORD}")):
+        try:
+            size = record.with_name(paths.DISK).stat().st_size
+            found[record.parent.name] = {**json.loads(record.read_text()), "size": size}
+        except FileNotFoundError:
+            continue
+        except (ValueError, TypeError) as error:
+            what, fix = f"cannot read the record: {error}", "restore the file, or move its directory elsewhere"
+            raise BootstrapError(what, where=str(record), fix=fix, code="record_broken") from error
+    return found
+
+
+def create(cluster: str, disk_id: str, record: Mapping[str, Any], size: int, source: Path | None) -> None:
+    """Create a blank disk of `size` bytes, or a copy of the image `source`. It exists as soon as it has its record."""
+    home = folder(cluster, disk_id)
+    if (home / paths.DISK).exists():  # never overwritten: it may have data
+        fix = f"move {home} elsewhere, then run the same command again"
+        raise BootstrapError("the disk has lost its record", where=disk_id, fix=fix, code="record_lost")
+    paths.disks_dir(cluster).mkdir(mode=0o700, parents=True, exist_ok=True)
+    save(cluster, disk_id, record)
+    making = home / f"{paths.DISK}.new"
+    making.unlink(missing_ok=True)
+    making.touch(0o600)
+    if source is not None:
+        command.run(["cp", "--sparse=always", "--", str(source), str(making)], timeout=3600.0)
+    os.truncate(making, max(size, making.stat().st_size))
+    making.replace(home / paths.DISK)
+
+
+def save(cluster: str, disk_id: str, record: Mapping[str, Any]) -> None:
+    """Write a disk's record."""
+    records.write(folder(cluster, disk_id) / RECORD, dict(record))
+
+
+def enlarge(cluster: str, disk_id: str, size: int) -> None:
+    """Enlarge the disk to `size` bytes. A running host sees the new size."""
+    image = folder(cluster, disk_id) / paths.DISK
+    os.truncate(image, max(size, image.stat().st_size))
+    if (found := init.attached(image)) is not None:
+        try:
+            fcntl.ioctl(found[1], SET_CAPACITY)
+        finally:
+            os.close(found[1])
+
+
+def delete(cluster: str, disk_id: str) -> None:
+    """Delete a disk, and with the last one their directory. Raises BootstrapError if it is in use."""
+    _wait_until_free(cluster, disk_id)
+    records.remove(folder(cluster, disk_id))
+    if not load(cluster):
+        for rest in paths.disks_dir(cluster).glob("*/"):  # of interrupted runs
+            if not (rest / paths.DISK).exists():
+                records.remove(rest)
+        with suppress(OSError):
+            paths.disks_dir(cluster).rmdir()
+
+
+def is_in_use(cluster: str, disk_id: str) -> bool:
+    """Return whether a host or another program has the disk as a device."""
+    return disk.is_in_use(folder(cluster, disk_id))
+
+
+@contextmanager
+def attached(record: HostRecord) -> Iterator[int | None]:
+    """Yield the open loop device of a host's disk, or None if it has none. It exists until its last user closes it.
+
+    Raises BootstrapError if the disk is missing, or if its last host has not ended.
+    """
+    if not record.data:
+        yield None
+        return
+    home = folder(record.cluster, record.data)
+    missing = BootstrapError(
+        f"its data disk {record.data} is gone", where=record.hostname, fix=_REPLACE, code="disk_lost"
+    )
+    with records.locked(home, missing):
+        if not (home / paths.DISK).exists():
+            raise missing
+        _wait_until_free(record.cluster, record.data)
+        device = init.attach(home / paths.DISK)[1]
+    try:
+        yield device
+    finally:
+        os.close(device)
+
+
+_REPLACE = "restore its file; or run `bootstrap up FILE --new-disks`, then `bootstrap replace` for this host"
+
+
+def _wait_until_free(cluster: str, disk_id: str) -> None:
+    if not command.wait(lambda: not is_in_use(cluster, disk_id), timeout=LET_GO):
+        fix = "find its device with `losetup -a`, unmount and detach it, then run the same command again"
+        raise BootstrapError("the data disk is still in use", where=disk_id, fix=fix, code="disk_held")

@@ -1,0 +1,140 @@
+"""Data disks, which outlive their machines and their cluster: what a provider offers, and what all providers share.
+
+`bootstrap/engine/disks.py` decides which disks `up` creates or changes. Only `down --purge` deletes one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, Protocol, runtime_checkable
+from zlib import crc32
+
+from bootstrap.model.cluster import Cluster, Pool
+from bootstrap.model.resource import Outdated, Resource
+from bootstrap.providers.base import Instance
+
+KIND = "disk"
+
+
+@dataclass(frozen=True)
+class Disk:
+    """A disk as its provider lists it. `size` is in GiB; `owner` is the UID of the last cluster that used it.
+
+    Several disks have the same `name`, such as `db-1`, after one was restored or left unused: the highest `generation`
+    is the current one. `source` is the snapshot from which it was created. `machine` is the ID of the instance to which it
+    is attached, `snapshot` the time of its last complete snapshot (UTC, ISO 8601), and `fault` says why it cannot be
+    attached. All four can be "".
+    """
+
+    name: str
+    pool: str
+    zone: str
+    size: int
+    type: str
+    generation: int
+    owner: str
+    source: str = ""
+    id: str = ""
+    machine: str = ""
+    snapshot: str = ""
+    fault: str = ""
+
+
+@runtime_checkable
+class Storing(Protocol):
+    """A provider that creates data disks. Each call has completed its change when it returns, and `disks` shows it."""
+
+    @property
+    def disk_type(self) -> str:
+        """The type of a disk if the inventory sets none; "" if the provider has no types."""
+        ...
+
+    def disks(self) -> Sequence[Disk]:
+        """All data disks of clusters with exactly this name, also of deleted ones."""
+        ...
+
+    def create_disk(self, disk: Disk) -> str:
+        """Create a blank disk, or one from its `source`, and return its ID."""
+        ...
+
+    def change_disk(self, old: Disk, new: Disk) -> None:
+        """Change the size, type or owner of a disk, also while it is attached."""
+        ...
+
+    def refuse_disk(self, old: Disk | None, new: Disk) -> tuple[str, str] | None:
+        """Why this disk cannot be created or changed, and what to do; None if it can."""
+        ...
+
+    def delete_disk(self, disk: Disk) -> None:
+        """Delete a disk with its scheduled snapshots, as soon as its machine has ended. It is never detached by force."""
+        ...
+
+    def describe_disk_cost(self, kind: str, size: int) -> str:
+        """What `size` GiB of this type cost, such as `about 4 USD per month at list prices`."""
+        ...
+
+    def control(self) -> Mapping[str, Any] | None: ...  # noqa: D102 - see Provider
+    def change_control(self, how: Callable[[dict[str, Any]], dict[str, Any]]) -> None: ...  # noqa: D102 - likewise
+
+
+def disk_key(name: str) -> str:
+    """The key of the resource that creates the disk with this name, or deletes the disk with this ID."""
+    return f"{KIND}/{name}"
+
+
+def current_disks(found: Iterable[Disk]) -> dict[str, Disk]:
+    """The disk that new machines get, by name."""
+    return {one.name: one for one in sorted(found, key=lambda one: one.generation)}
+
+
+def zones_of(pool: Pool, zones: Sequence[str]) -> list[str]:
+    """The zones in the order in which a pool's hosts or disks take them. A hash of the pool's name selects the first."""
+    first = crc32(pool.name.encode()) % len(zones)
+    return [*zones[first:], *zones[:first]]
+
+
+def disk_zones(cluster: Cluster, pool: Pool, found: Iterable[Disk]) -> dict[str, str]:
+    """The zone of each disk of the pool, and so of its machine. A disk keeps its zone, and passes it to its successor."""
+    current, zones = current_disks(found), zones_of(pool, cluster.zones)
+    return {
+        name: current[name].zone if name in current and current[name].zone in zones else zones[index % len(zones)]
+        for index, name in enumerate(pool.disks)
+    }
+
+
+def with_former_disks(found: Sequence[Disk], instances: Iterable[Instance]) -> Iterator[Outdated]:
+    """The machines whose disk has a successor."""
+    current, names = current_disks(found), {one.id: one.hostname for one in instances}
+    for one in found:
+        if one.machine in names and one.id != current[one.name].id:
+            yield Outdated(names[one.machine], f"it still has the former disk of {one.name}")
+
+
+@dataclass(frozen=True)
+class PurgedDisk(Resource):
+    """A disk that `down --purge` deletes. Its `name` is its ID."""
+
+    kind: ClassVar[str] = KIND
+
+    disk: Disk = field(compare=False, repr=False, kw_only=True)
+    cluster: str = field(compare=False, repr=False, kw_only=True)
+    provider: Storing = field(compare=False, repr=False, kw_only=True)
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """The control object: on a cloud, the run's lock is deleted after it."""
+        return (f"control/{self.cluster}",)
+
+    def create(self) -> None:
+        """Never called."""
+        raise AssertionError(self.name)
+
+    def delete(self) -> None:
+        """Delete the disk and its data."""
+        self.provider.delete_disk(self.disk)
+
+
+def purged_disks(cluster: str, provider: Storing) -> list[PurgedDisk]:
+    """The disks for `Provider.existing` with `purge`. Their machines must be `after` them."""
+    return [PurgedDisk(one.id, disk=one, cluster=cluster, provider=provider) for one in provider.disks()]
