@@ -25,6 +25,7 @@ CLAIMED = {
     "test: recover",
     "test: restore",
     "test: autoscaling",
+    "test: data",
     "test: suite",
 }
 SUITE = {"make test", ".ci/run", "make lint"}  # they run this test, so they are not run here

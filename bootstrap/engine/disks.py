@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Self
 
-from bootstrap.checkpoint import reach
 from bootstrap.engine.health import Note, shorten_list
+from bootstrap.engine.health.disks import note_successor
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Data, KeptDisks, Pool
 from bootstrap.model.resource import Resource
@@ -46,17 +46,14 @@ class DataDisk(Resource):
     def create(self) -> None:
         """Announce the disk, create it, and list it. Only the announcement proves later that it is blank."""
         self._change_entry(lambda entry: {**entry, "creating": self.disk.generation})
-        reach("disk.announced")
         disk = replace(self.disk, owner=self._uid)
         disk = replace(disk, id=self.provider.create_disk(disk))
-        reach("disk.created")
         self._change_entry(lambda entry: _listed(entry, disk, ours=True))
 
     def update(self, old: Self) -> None:
         """Enlarge or take over the disk, or list one that an interrupted run has created."""
         disk = replace(self.disk, owner=self._uid)
         self._change_entry(lambda entry: _listed(entry, disk, ours=old.disk.owner == disk.owner))
-        reach("disk.listed")
         if disk != old.disk:
             self.provider.change_disk(old.disk, disk)
 
@@ -176,9 +173,7 @@ class _Planner:
         self._check(None, new)
         self.plan.desired.append(self._resource(new, used=True))
         if old is not None:
-            what = f"{new.name} gets a new disk; the present one, {old.id}, is kept until `down --purge`"
-            fix = f"`bootstrap roll {self.cluster.file}` then replaces its machine" if old.machine else "it is not used"
-            self.plan.notes.append(Note("disk_replaced", None, what, fix))
+            self.plan.notes.append(note_successor(self.cluster, old))
 
     def _add_existing(self, data: Data, old: Disk) -> None:
         new = replace(old, size=data.size, type=self._type(data, old))
@@ -229,9 +224,3 @@ def _lost_error(cluster: Cluster, name: str, disk_id: str) -> BootstrapError:
     again = f"bootstrap up {cluster.file} --new-disks"
     fix = f"restore a snapshot with `from: {{{name}: SNAPSHOT}}`, or run `{again}` to get an empty disk"
     return BootstrapError(f"{disk_id} does not exist any more", where=f"disk {name}", fix=fix, code="disk_lost")
-
-
-def list_disks(provider: Provider) -> list[Disk]:
-    """The disks that `down` keeps and `down --purge` deletes."""
-    found = provider.disks() if isinstance(provider, Storing) else ()
-    return sorted(found, key=lambda one: (one.name, one.generation))

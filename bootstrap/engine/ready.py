@@ -125,7 +125,8 @@ def wait_healthy(
         yield from progress.advance(steps(machines, document["nodes"]))
         if is_settled(document) or (document["healthy"] and patience.is_over(progress)):
             return
-        if error := _stuck_error(document) or _disk_error(document, [one.hostname for one in machines]):
+        _require_disks(document, [one.hostname for one in machines])
+        if error := _stuck_error(document):
             raise error
         if found := find_health_blocker(document, machines, progress.lost(document["problems"])):
             raise found.error(document["cluster"], patience.again, "unhealthy")
@@ -157,10 +158,11 @@ def _stuck_error(document: Document) -> BootstrapError | None:
     return BootstrapError(what, where=document["cluster"], fix=fix, code="unhealthy")
 
 
-def _disk_error(document: Document, awaited: Collection[str]) -> BootstrapError | None:
-    """The error for one of these machines whose engine does not start until a person has repaired its data disk."""
-    found = next((one for one in document["problems"] if one["code"] == UNUSABLE and one["node"] in awaited), None)
-    return BootstrapError(found["message"], where=found["node"], fix=found["fix"], code="unhealthy") if found else None
+def _require_disks(document: Document, awaited: Collection[str]) -> None:
+    """Raise BootstrapError if the engine of one of these machines waits until a person has repaired its data disk."""
+    for one in document["problems"]:
+        if one["code"] == UNUSABLE and one["node"] in awaited:
+            raise BootstrapError(one["message"], where=one["node"], fix=one["fix"], code="unhealthy")
 
 
 def healthy_timeout(cluster: Cluster, document: Document) -> float:
@@ -269,8 +271,7 @@ def wait_in_service(
         late = sorted(set(names) - in_service)
         if not late:
             return
-        if error := _disk_error(document, late):
-            raise error
+        _require_disks(document, late)
         found = [machines[name] for name in late if name in machines]
         settled, lost = progress.settled(found), progress.lost(document["problems"])
         blocker = find_quorum_blocker(document, every, lost)

@@ -49,6 +49,7 @@ from bootstrap.providers.base import (
     SshWay,
     Tolerating,
 )
+from bootstrap.providers.disks import Disk, Storing
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import Runner
 from bootstrap.swarm.settings import outdated_settings
@@ -100,6 +101,11 @@ class Session:
         """Delete everything that belongs to exactly this cluster. Backups and data disks stay unless `purge`."""
         with self._one_pass():
             return diff(self.cluster.name, [], self.provider.existing(purge=purge))
+
+    def disks(self) -> list[Disk]:
+        """The data disks that `down` keeps and `down --purge` deletes."""
+        found = self.provider.disks() if isinstance(self.provider, Storing) else ()
+        return sorted(found, key=lambda one: (one.name, one.generation))
 
     def plan_eject(self) -> Plan:
         """Delete our agents and labels. The swarm and its services stay."""

@@ -74,15 +74,15 @@ def status_document(
         "last_backup": ((control or {}).get("last_backup") or {}).get("created"),
     }
     known = dict(control) if control else None
-    facts = Facts(cluster, document, dict(sizes), known, view, drift, instances, lacking, unlisted)
-    return {**document, **_judge(facts, disks if control else None)}
+    return _judge(Facts(cluster, document, dict(sizes), known, view, drift, instances, lacking, unlisted), disks)
 
 
 def _judge(facts: Facts, disks: DiskSurvey | None) -> dict[str, Any]:
-    """The keys `healthy`, `problems` and `notes`. Disks come first, since they are the cause of other problems."""
+    """The document with its problems and notes. Those of disks come first, since they cause others."""
+    disks = disks if facts.control else None
     found = [one.as_json() for one in (*(disks.problems() if disks else ()), *problems(facts))]
     noted = [one.as_json() for one in (*notes(facts), *(disks.notes() if disks else ()))]
-    return {"healthy": not found, "problems": found, "notes": noted}
+    return {**facts.document, "healthy": not found, "problems": found, "notes": noted}
 
 
 def unlisted_machines(view: View | Silence, listed: Iterable[Instance], zones: Collection[str]) -> list[Instance]:

@@ -208,24 +208,11 @@ def claim(
 
     def make(address: str) -> HostRecord:
         return records.load_host(folder, hostname) or HostRecord(
-            instance=new_instance(),
-            hostname=hostname,
-            cluster=cluster,
-            uid=records.require_fabric(folder).uid,
-            group=group,
-            slot=slot,
-            role=role,
-            pool=pool,
-            zone=zone,
-            address=address,
-            mac=network.mac(address),
-            image=image,
+            instance=new_instance(), hostname=hostname, cluster=cluster, uid=records.require_fabric(folder).uid,
+            group=group, slot=slot, role=role, pool=pool, zone=zone, address=address, mac=network.mac(address),
+            image=image, memory=memory, created=records.now(), disk=disk, data=data,
             template="",  # set with the user-data
-            memory=memory,
-            created=records.now(),
-            disk=disk,
-            data=data,
-        )
+        )  # fmt: skip
 
     return claim_address(cluster, make)
 

@@ -30,6 +30,7 @@ VERBS = {  # the changes of each kind of resource
     "control": ("create", "update", "delete"),
     "group": ("create", "update", "delete"),
     "host": ("create", "update", "delete"),
+    "disk": ("create", "update", "delete"),
     "network": ("create", "delete"),  # it has only immutable fields
     "stack": ("create", "update", "delete"),
     **dict.fromkeys((*AWS, *GCP), ("create", "update", "delete")),  # an update completes an incomplete resource

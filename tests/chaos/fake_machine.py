@@ -252,7 +252,7 @@ class Machine:
             "twice": _twice(records.load_hosts(paths.cluster_dir("prod"))),
         }
 
-    def power(self, environment: Mapping[str, str], log: Path) -> None:
+    def power(self, environment: Mapping[str, str], log: Path, keep: object = ()) -> None:
         """Boot a host, which joins the swarm at once."""
         with self._turn:
             self._power(environment, log)

@@ -150,6 +150,9 @@ class FakeSession:
         self._contact()
         return diff(self.cluster.name, [], self.world.things.values())
 
+    def disks(self) -> list[Any]:
+        return []
+
     def plan_eject(self) -> Plan:
         self._contact()
         return diff(self.cluster.name, [], [one for one in self.world.things.values() if one.kind == "host"])

@@ -65,8 +65,7 @@ def _add_verbs(verb: Callable[..., None]) -> None:
     verb("drain", "move all tasks off a node", node, ("--hold", flag), ("--upgrade", flag), seconds)
     verb("activate", "give a node the availability that the inventory sets for it", node, ("--upgrade", flag))
     verb("remove", "drain, demote and remove a node", node, seconds)
-    verb("volumes", "print the services that have data on nodes", ("nodes", {"nargs": "+", "metavar": "NODE_ID"}))
-    verb("data-disk", "print the state of this machine's data disk")
+    _add_data_verbs(verb)
     _add_install_verbs(verb)
     verb("configure", "change the engine's settings and restart it; JSON on stdin", seconds)
     verb("network-create", "create an overlay network; JSON on stdin")
@@ -80,6 +79,11 @@ def _add_verbs(verb: Callable[..., None]) -> None:
     verb("recover", "a step of restoring a lost quorum; JSON on stdin", ("step", {"metavar": "STEP"}))
     verb("give-back", "restore the host's own daemon.json")
     verb("handed", "print a file that the command line left for this machine in the bucket", name)
+
+
+def _add_data_verbs(verb: Callable[..., None]) -> None:
+    verb("volumes", "print the services that have data on nodes", ("nodes", {"nargs": "+", "metavar": "NODE_ID"}))
+    verb("data-disk", "print the state of this machine's data disk")
 
 
 def _add_install_verbs(verb: Callable[..., None]) -> None:

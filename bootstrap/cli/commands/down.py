@@ -15,7 +15,6 @@ from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import show_plan
-from bootstrap.engine.disks import list_disks
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
@@ -43,7 +42,7 @@ def down(run: Run, file: Path, *, confirm: str | None, purge: bool) -> None:
     _check_consent(run, cluster, confirm)
     run.resume_with("down", file)
     with session.locked("down", run.lock_timeout):
-        plan, disks = session.plan_down(purge=purge), list_disks(session.provider)
+        plan, disks = session.plan_down(purge=purge), session.disks()
         reach("down.planned")
         if plan:
             show_plan(run, plan)

@@ -63,9 +63,11 @@ class DiskSurvey:
     def _machine_problems(self, machine: Instance, report: Mapping[str, Any]) -> Iterator[Problem]:
         name, disk, problem = machine.hostname, machine.disk, report.get("problem")
         logs = f"bootstrap logs {self.cluster.file} {name}"
-        if problem and problem["code"] != _NOT_GROWN:
-            fix = problem["fix"] or f"wait; if the problem remains, run `{logs} --boot`"
-            yield Problem(problem["code"], name, f"its engine waits for disk {disk}: {problem['what']}", fix)
+        waits = f"its engine waits for disk {disk}: {problem['what']}" if problem else ""
+        if problem and problem["code"] == UNUSABLE:
+            yield Problem("disk_unusable", name, waits, problem["fix"])
+        elif problem and problem["code"] != _NOT_GROWN:
+            yield Problem("disk_waiting", name, waits, f"wait; if the problem remains, run `{logs} --boot`")
         elif report.get("writable") is False:
             fix = "reboot the machine, which checks and repairs the file system"
             yield Problem("disk_failed", name, f"disk {disk} is read-only after an error", fix)
@@ -81,7 +83,9 @@ class DiskSurvey:
         for machine in self.instances:
             problem = self.reports.get(machine.id, {}).get("problem")
             if problem and problem["code"] == _NOT_GROWN:
-                yield Note(_NOT_GROWN, machine.hostname, f"disk {machine.disk}: {problem['what']}", problem["fix"])
+                yield Note(
+                    "disk_not_grown", machine.hostname, f"disk {machine.disk}: {problem['what']}", problem["fix"]
+                )
 
 
 def survey_disks(
@@ -100,3 +104,10 @@ def survey_disks(
     on = [one for one in instances if one.disk and one.state == "running" and not (one.fault and one.fault.silent)]
     reports = dict(zip((one.id for one in on), ask_all(ask, on), strict=True))
     return DiskSurvey(cluster, listed, provider.disks(), instances, reports)
+
+
+def note_successor(cluster: Cluster, old: Disk) -> Note:
+    """The note of a plan that creates a new disk with the name of this one."""
+    what = f"{old.name} gets a new disk; the present one, {old.id}, is kept until `down --purge`"
+    fix = f"`bootstrap roll {cluster.file}` then replaces its machine" if old.machine else "no machine uses it"
+    return Note("disk_replaced", None, what, fix)

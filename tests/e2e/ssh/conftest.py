@@ -36,6 +36,7 @@ managers:
 pools:
   web:
     labels: {{tier: web}}
+    data: true
     hosts: [{workers}]
 networks: {{app: {{attachable: true}}}}
 upkeep: {{stable: 10s, dead: 20s, settle: 20s}}

@@ -67,6 +67,7 @@ def test_a_swarm_is_formed(racks: Racks, face: Face) -> None:
     assert document["healthy"] is True
     assert [node["hostname"] for node in by_role(document, "manager")] == list(MANAGERS)
     assert [node["hostname"] for node in by_role(document, "worker")] == list(WORKERS)
+    assert [node["labels"].get("bootstrap.disk") for node in document["nodes"]] == [None] * 3 + list(WORKERS)
     shown = {node["hostname"]: node["address"] for node in document["nodes"]}
     own = {name: racks.by_name[name].address for name in shown}
     assert {name for name in shown if shown[name] != own[name]} == {"w1", "w4"}  # in service nevertheless

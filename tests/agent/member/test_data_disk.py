@@ -1,0 +1,117 @@
+"""When a node formats its data disk. The disk is a file, and the programs are the real ones; nothing is mounted."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.leader import duties
+from bootstrap.agent.member import data_disk
+from tests.agent.fakes import Cluster, formed_cluster
+
+SIZE = 64 << 20
+
+
+@pytest.fixture
+def node(tmp_path, monkeypatch):
+    """(cluster, context, device) of a machine whose disk is listed as blank."""
+    cluster = Cluster(tmp_path / "cluster", managers=1)
+    context, device = cluster.hosts["i-01"].context, tmp_path / "device"
+    device.touch()
+    os.truncate(device, SIZE)
+    cluster.store.control["disks"] = {"db-1": {"id": "vol-1", "blank": True}}
+    me = context.metadata.identity()._replace(disk="db-1")
+    monkeypatch.setattr(context.metadata, "identity", lambda: me)
+    monkeypatch.setattr(context.metadata, "disk_device", lambda _: str(device), raising=False)
+    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/sbin:/sbin:{os.environ['PATH']}")
+    (tmp_path / "mount").write_text("#!/bin/sh\n")
+    (tmp_path / "mount").chmod(0o755)
+    return cluster, context, device
+
+
+def mount(context):
+    data_disk._mount_disk(context, context.paths.at(data_disk.MOUNT))
+
+
+def damage(device):
+    with device.open("r+b") as file:
+        file.write(bytes(4096))
+
+
+@pytest.mark.process
+def test_a_blank_disk_is_formatted_once(node):
+    _, context, device = node
+    mount(context)
+    first = subprocess.check_output(["blkid", "-p", device])
+    mount(context)
+
+    assert data_disk._file_system_size(str(device)) == SIZE
+    assert subprocess.check_output(["blkid", "-p", device]) == first
+
+
+@pytest.mark.process
+@pytest.mark.parametrize(
+    "disks", [{"db-1": {"id": "vol-1", "blank": False}}, {"db-1": {"id": "vol-2", "blank": True}}, {}]
+)
+def test_a_disk_without_its_superblock_is_left_alone(node, disks):
+    """Also if its successor is blank."""
+    cluster, context, device = node
+    mount(context)
+    damage(device)
+    cluster.store.control["disks"], before = disks, device.read_bytes()
+
+    with pytest.raises(AgentError, match="is not formatted") as raised:
+        mount(context)
+
+    assert (raised.value.code, device.read_bytes() == before) == (data_disk.UNUSABLE, True)
+
+
+@pytest.mark.process
+def test_a_disk_with_other_content_is_left_alone_although_it_is_listed_as_blank(node):
+    _, context, device = node
+    subprocess.run(["mkswap", device], check=True, capture_output=True)
+
+    with pytest.raises(AgentError, match="is not formatted"):
+        mount(context)
+
+
+@pytest.mark.parametrize(
+    "change", [Path.unlink, lambda device: os.truncate(device, 0), lambda device: (device.unlink(), device.mkdir())]
+)
+def test_a_disk_that_cannot_be_read_is_awaited(node, change):
+    """No program is started, which the test would notice."""
+    _, context, device = node
+    change(device)
+
+    with pytest.raises(AgentError) as raised:
+        mount(context)
+
+    assert raised.value.code == data_disk.WAITING
+
+
+def test_existing_volumes_are_not_hidden(tmp_path):
+    (tmp_path / "metadata.db").touch()
+    data_disk._refuse_to_hide(str(tmp_path))
+    (tmp_path / "shop_rows").mkdir()
+
+    with pytest.raises(AgentError, match="shop_rows"):
+        data_disk._refuse_to_hide(str(tmp_path))
+
+
+@pytest.mark.parametrize(("attached", "blank"), [("vol-2", False), ("", False), ("vol-1", True)])
+def test_a_disk_is_not_blank_any_more_when_its_node_gets_tasks(tmp_path, attached, blank):
+    cluster = formed_cluster(tmp_path, managers=1)
+    cluster.store.control["disks"] = {"db-1": {"id": "vol-2", "blank": True}}
+    host = cluster.boot("worker")
+    machines = host.metadata._machines
+    machines[host.instance] = machines[host.instance]._replace(disk="db-1", disk_id=attached)
+    for one in cluster.hosts.values():
+        one.metadata.attach_disk = lambda *_: None
+
+    cluster.run(60)
+
+    assert cluster.nodes()[host.instance]["Spec"]["Labels"]["bootstrap.disk"] == "db-1"
+    assert cluster.control["disks"]["db-1"]["blank"] is blank
+    assert [disk for _, disk in duties.without_disk(cluster.control, machines)] == ["vol-2"] * (not attached)

@@ -1,0 +1,51 @@
+"""The page about data, typed as it is written: a database keeps its rows although its machine is deleted."""
+
+import os
+import shutil
+
+import pytest
+
+from bootstrap.lab import paths
+from tests.e2e.face import Face
+from tests.e2e.manual import inventory, quick_start, typed
+from tests.test_readme import ROOT
+
+pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+
+HOOK = "shop-image.sh"
+# No registry is reachable, so the database's host makes the image from Debian's package of the same version.
+IMAGE = """\
+#!/bin/sh
+set -eu
+bin=/usr/lib/postgresql/17/bin data=/var/lib/postgresql/data
+install -d -o postgres -m 700 $data
+set -- /bin/sh $bin/postgres $bin/initdb $bin/psql $bin/pg_isready
+libraries=$(ldd "$@" $bin/../lib/dict_snowball.so | grep -o '/[^ :]*lib[^ :]*[.]so[^ :]*' | sort -u)
+start="[ -e $data/PG_VERSION ] || initdb --no-locale --no-sync; exec postgres"
+tar -chf - "$@" $libraries $bin/../lib/*.so /usr/share/postgresql /usr/share/zoneinfo/UTC /etc/passwd $data /run/postgresql |
+  docker import -c "ENV PATH=$bin:/bin PGDATA=$data" -c 'USER postgres' -c 'STOPSIGNAL INT' -c "CMD $start" - postgres:17
+"""
+SETTINGS = f"os: {{packages: [postgresql-17]}}, hooks: {{pre_join: [{HOOK}]}}"
+
+
+def test_a_database_keeps_its_rows(tmp_path):
+    (block,) = quick_start("data")
+    if not shutil.which("sudo"):
+        (tmp_path / "sudo").write_text('#!/bin/sh\ncase $1 in --*) shift ;; esac\nexec "$@"\n')
+        (tmp_path / "sudo").chmod(0o755)
+    with inventory("shop.yml"), inventory("shop-stack.yml"), inventory(HOOK):
+        (ROOT / HOOK).write_text(IMAGE)
+        try:
+            printed = typed(
+                block.replace("10GiB}", f"10GiB, {SETTINGS}}}"), {"PATH": f"{os.environ['PATH']}:{tmp_path}"}
+            )
+            assert not paths.disks_dir("shop").exists()
+        finally:
+            Face(ROOT / "shop.yml").run("down", str(ROOT / "shop.yml"), "--yes", "--purge", code=None)
+
+    assert printed.partition("shop-db-1: replaced")[2].partition("------")[2].split()[:4] == [
+        "tea",
+        "milk",
+        "(2",
+        "rows)",
+    ]
