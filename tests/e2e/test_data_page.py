@@ -17,12 +17,12 @@ HOOK = "shop-image.sh"
 IMAGE = """\
 #!/bin/sh
 set -eu
-bin=/usr/lib/postgresql/17/bin data=/var/lib/postgresql/data
+bin=/usr/lib/postgresql/17/bin lib=/usr/lib/postgresql/17/lib data=/var/lib/postgresql/data
 install -d -o postgres -m 700 $data
 set -- /bin/sh $bin/postgres $bin/initdb $bin/psql $bin/pg_isready
-libraries=$(ldd "$@" $bin/../lib/dict_snowball.so | grep -o '/[^ :]*lib[^ :]*[.]so[^ :]*' | sort -u)
+libraries=$(ldd "$@" | grep -o '/[^ :]*lib[^ :]*[.]so[^ :]*' | sort -u)
 start="[ -e $data/PG_VERSION ] || initdb --no-locale --no-sync; exec postgres"
-tar -chf - "$@" $libraries $bin/../lib/*.so /usr/share/postgresql /usr/share/zoneinfo/UTC /etc/passwd $data /run/postgresql |
+tar --hard-dereference -chf - "$@" $libraries $lib/dict_snowball.so $lib/plpgsql.so /usr/share/postgresql /usr/share/zoneinfo /etc/passwd $data /var/run/postgresql |
   docker import -c "ENV PATH=$bin:/bin PGDATA=$data" -c 'USER postgres' -c 'STOPSIGNAL INT' -c "CMD $start" - postgres:17
 """
 SETTINGS = f"os: {{packages: [postgresql-17]}}, hooks: {{pre_join: [{HOOK}]}}"

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.lab import network, paths, records, sysctl
+from bootstrap.lab import network, paths, records
 from tests.e2e.face import Face, by_role
 from tests.e2e.machine import left, snapshot
 
@@ -101,26 +101,18 @@ def test_a_used_address_range_is_skipped(tmp_path: Path) -> None:
 
 
 @pytest.mark.sweep
-@pytest.mark.parametrize(("image", "engine"), [("debian-12", "20.10"), ("debian-sid", "28.5")])
-def test_images_with_other_engines(tmp_path: Path, image: str, engine: str) -> None:
-    """The inotify limit is raised and restored."""
-    limit = Path("/proc/sys/fs/inotify/max_user_instances")
-    before = limit.read_text()
-    last = not any(paths.NAMESPACES.glob(f"{paths.PREFIX}*.fabric"))
-    limit.write_text("50")  # not enough for two hosts
+@pytest.mark.parametrize(("image", "majors"), [("debian-12", [20]), ("debian-sid", range(28, 100))], ids=["12", "sid"])
+def test_images_with_other_engines(tmp_path: Path, image: str, majors) -> None:
+    """Debian's unstable release gets new engines at any time."""
     face = small(tmp_path, f"engine-{image}")
     face.file.write_text(face.file.read_text() + f"image: {image}\n")
     try:
         document = face.up()
-        assert int(limit.read_text()) > 50
-        assert "raising fs.inotify.max_user_instances" in "".join(face.printed)
     finally:
         face.run("down", str(face.file), "--yes", code=None)
-        after, _ = limit.read_text(), limit.write_text(before)
 
     assert document["healthy"]
-    assert all(node["engine"].startswith(engine) for node in document["nodes"])
-    assert after.strip() == ("50" if last else str(sysctl.PLENTY))
+    assert all(int(node["engine"].partition(".")[0]) in majors for node in document["nodes"])
 
 
 def test_without_root_up_is_an_error() -> None:

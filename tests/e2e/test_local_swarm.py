@@ -390,8 +390,7 @@ def secret_files(folder: Path) -> list[str]:
 
 @pytest.mark.sweep
 def test_interrupted_commands_can_be_repeated(face: Face) -> None:
-    message = face.run("down", str(face.file), "--yes").stderr
-    assert "docker context is removed: e2e" in message or not shutil.which("docker")
+    face.run("down", str(face.file), "--yes")
     running = subprocess.Popen(
         [sys.executable, "-m", "bootstrap", "up", str(face.file), "--yes"],
         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, stdin=subprocess.DEVNULL,
@@ -409,6 +408,7 @@ def test_interrupted_commands_can_be_repeated(face: Face) -> None:
 def test_down_leaves_nothing(face: Face, before: dict[str, list[str]]) -> None:
     face.run("down", str(face.file), "--yes")
 
+    assert face.json("context", "--remove")["removed"] is False, "`down` has removed the docker context"
     # As a whole word, since the ID of another cluster's container can contain these letters.
     ours = re.compile(rf"(?<![a-z0-9])e2e(?![a-z0-9])|{re.escape(network.cable('e2e'))}")
     assert left(before, ours=lambda one: bool(ours.search(one))) == {}
