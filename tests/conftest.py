@@ -27,6 +27,7 @@ settings.register_profile("fuzz", deadline=None, database=None, max_examples=500
 settings.load_profile("default")
 
 LAB_TIMEOUT = 1800  # seconds, including the time to create the cluster and its image
+GRACE = 240  # seconds after `--minutes` in which tests still start if their cluster may exist already
 UNRESTRICTED = ("process", "lab")  # markers of tests that may use processes and the network
 SETTINGS = ("AWS_", "AMAZON_", "GOOGLE_", "GCLOUD_", "CLOUDSDK_", "GCE_", "DOCKER_", "BOOTSTRAP_", "STORAGE_EMULATOR_")
 TERMINAL = ("NO_COLOR", "FORCE_COLOR", "COLUMNS", "LINES", "SSH_AUTH_SOCK")
@@ -97,10 +98,10 @@ def _cluster_of(item: pytest.Item) -> str:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item) -> bool | None:
-    """Leave out a test if the time of `--minutes` is over, unless it uses a cluster that exists already."""
+    """Leave out a test if the time of `--minutes` is over. A file that has begun gets a little more."""
     minutes = item.config.getoption("--minutes")
     cluster = _cluster_of(item) if item.get_closest_marker("lab") else ""
-    if minutes and time.monotonic() - _STARTED >= 60 * minutes and cluster not in _CLUSTERS:
+    if minutes and time.monotonic() - _STARTED >= 60 * minutes + (GRACE if cluster in _CLUSTERS else 0):
         return True
     if cluster:
         _CLUSTERS.add(cluster)

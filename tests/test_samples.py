@@ -20,7 +20,11 @@ def test_first():
     conftest._STARTED -= 120
 
 @pytest.mark.lab
-def test_second(): ...
+def test_second():
+    conftest._STARTED -= conftest.GRACE
+
+@pytest.mark.lab
+def test_third(): ...
 
 def test_without_a_cluster(): ...
 """
