@@ -217,7 +217,8 @@ class _Planner:
         if self.kept:
             names = ", ".join(f"{one.name} ({one.size} GiB)" for one in self.kept)
             what = f"an earlier cluster with this name has left data disks: {names}"
-            fix = "add --use-disks to continue with their data, or --new-disks to start with empty ones and keep these"
+            use = f"run `bootstrap up {self.cluster.file} --use-disks` to continue with their data"
+            fix = f"{use}; --new-disks creates empty disks and keeps these"
             self.plan.refusals.append(BootstrapError(what, where=self.cluster.name, fix=fix, code="kept_disks"))
 
 

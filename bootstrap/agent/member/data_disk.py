@@ -17,7 +17,7 @@ from bootstrap.agent.context import Context, machine_lock
 from bootstrap.agent.errors import RETRYABLE, AgentError, Attempts, explain, log
 from bootstrap.agent.files import read_file, read_json, replace_file
 
-MOUNT = "/var/lib/bootstrap/data"
+MOUNT = "/var/lib/bootstrap-data"  # not in the agent's own folder, which is deleted when it is removed
 # Codes: the disk may still be attached; a person has to act; the disk is larger than its file system can become now.
 WAITING, UNUSABLE, NOT_GROWN = "disk_waiting", "disk_unusable", "disk_not_grown"
 _HEAD = 1 << 20  # bytes at the start of the disk that must be readable
