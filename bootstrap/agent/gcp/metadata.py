@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
@@ -25,6 +26,8 @@ GROUPS = "instanceGroupManagers"
 # Docker asks this chain first about every packet of a container that leaves the machine.
 CONTAINERS = ("DOCKER-USER", "-d", "169.254.169.254", "-p", "tcp", "--dport", "80", "-j", "DROP")
 MARK = "bootstrap-reserve"  # label and metadata of machines whose group has a reserve
+DISK = "bootstrap-disk"  # label and metadata of machines with a data disk: its name
+GENERATION_MARK = "-data-"  # the ID of a data disk ends with this and a number. It is also the name of its device.
 _ENDING = ("PENDING_STOP", "STOPPING")  # "UNSPECIFIED" or no value if nothing happens
 _STATES = {  # Google's names -> ours
     "PROVISIONING": "pending", "STAGING": "pending", "RUNNING": "running", "REPAIRING": "running",
@@ -34,7 +37,7 @@ _STATES = {  # Google's names -> ours
 _OFF = ("SUSPENDED", "TERMINATED", "STOPPED")
 # Without this, each machine is listed with its boot script.
 _FIELDS = (
-    "items/*/instances(id,name,zone,status,labels,networkInterfaces(networkIP,aliasIpRanges)),"
+    "items/*/instances(id,name,zone,status,labels,networkInterfaces(networkIP,aliasIpRanges),disks(deviceName,source)),"
     "items/*/warning/code,unreachables,nextPageToken"
 )
 
@@ -70,6 +73,8 @@ class GcpMetadata(Metadata):
         with _translated("this machine's metadata"):
             if self._me is None:
                 self._me = self._read_identity()
+            if self._me.disk and not self._me.disk_id:
+                self._me = self._me._replace(disk_id=self._read_disk_id())
             if self._google.metadata("preempted") == "TRUE":
                 return self._me._replace(state="terminating", taken_by=SPOT)
             if self._google.metadata("shutdown-details/stop-state") in _ENDING:
@@ -92,6 +97,15 @@ class GcpMetadata(Metadata):
         if me.instance not in listed:
             raise MetadataUnavailable("the list lacks this machine", where="compute")
         return self._absence.fill(listed, known)
+
+    def disk_device(self, disk_id: str) -> str:
+        """See Metadata. Google's images create this link, also for NVMe."""
+        return f"/dev/disk/by-id/google-{disk_id}"
+
+    def _read_disk_id(self) -> str:
+        """The ID of the attached data disk. The metadata server only knows the names of devices."""
+        numbers = (self._google.metadata("disks/") or "").split()  # such as `0/`
+        return _only_data_disk(self._google.metadata(f"disks/{one}device-name") or "" for one in numbers)
 
     def _reserve(self, me: Machine, pool: str) -> set[str]:
         """The names of the machines that the pool's group has in reserve."""
@@ -232,7 +246,8 @@ class GcpMetadata(Metadata):
         return Machine(
             instance=self._must("id"), hostname=self._must("name"), zone=self._must("zone")[-1],
             address=self._must("network-interfaces/0/ip"), state="running",
-            waits=self._google.metadata(f"attributes/{MARK}") or "", **given,
+            waits=self._google.metadata(f"attributes/{MARK}") or "", disk=self._google.metadata(f"attributes/{DISK}") or "",
+            **given,
         )  # fmt: skip
 
     def _must(self, path: str) -> str:
@@ -296,13 +311,22 @@ def silent_scopes(page: Mapping[str, Any], region: str) -> list[str]:
     return sorted(one for one in names if one == region or one[:-1] == f"{region}-")
 
 
+def _only_data_disk(names: Iterable[str]) -> str:
+    """The ID of the data disk among the names of a machine's disks; "" if there is none, or more than one."""
+    found = [one for one in names if re.search(f"{GENERATION_MARK}[0-9]+$", one)]
+    return found[0] if len(found) == 1 else ""
+
+
 def _machine(item: Mapping[str, Any]) -> Machine:
     labels, cards = item.get("labels", {}), item.get("networkInterfaces", ())
     ours = {key: labels.get(f"bootstrap-{key}", "") for key in ("cluster", "uid", "role", "pool")}
     state = _STATES.get(item.get("status", ""), "pending")
     addresses = [str(card["networkIP"]) for card in cards if card.get("networkIP")] or [NOWHERE]
+    disk, attached = labels.get(DISK, ""), item.get("disks", ())
+    devices = (one["deviceName"] for one in attached if one.get("source", "").endswith(f"/{one.get('deviceName')}"))
     return Machine(
         instance=str(item["id"]), hostname=item["name"], zone=item["zone"][-1], address=addresses[0],
         state="terminating" if "bootstrap-leaving" in labels else state, others=" ".join(addresses[1:]),
-        taken_by=GROUP if item.get("status") == "PENDING_STOP" else "", waits=labels.get(MARK, ""), **ours,
+        taken_by=GROUP if item.get("status") == "PENDING_STOP" else "", waits=labels.get(MARK, ""),
+        disk=disk, disk_id=_only_data_disk(devices) if disk else "", **ours,
     )  # fmt: skip

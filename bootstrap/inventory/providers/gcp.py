@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from typing import Annotated, Literal
 
-from bootstrap.inventory.draft import Draft, InventoryProvider, Range
+from bootstrap.inventory.draft import DiskType, Draft, InventoryProvider, Range
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.providers.clouds import check_network, check_tags, check_zones, short_zone, tag_layers
 from bootstrap.inventory.redaction import quoted
@@ -16,6 +16,12 @@ DEFAULT_ZONES = ("a", "b", "c")
 _BACKEND = "[a-z]([a-z0-9-]{0,61}[a-z0-9])?"
 ARTIFACT_REGISTRY = r"([a-z0-9-]+\.)?gcr\.io|[a-z0-9-]+-docker\.pkg\.dev"
 WITHOUT_A = ("europe-west1", "us-east1")  # regions with the zones b, c and d
+DISK_TYPES = {  # the prices are those of us-central1
+    "pd-balanced": DiskType((10, 65_536), 0.10),
+    "pd-ssd": DiskType((10, 65_536), 0.17),
+    "pd-standard": DiskType((10, 65_536), 0.04),
+    "hyperdisk-balanced": DiskType((4, 65_536), 0.08),
+}
 
 Region = Annotated[
     str, TextPattern("E059", "[a-z]+-[a-z]+[0-9]{1,2}", "GCP region", "use a value such as europe-west3", 32)
@@ -123,6 +129,10 @@ class Gcp(InventoryProvider):
     default_machine = "e2-small"
     user_data_limit = 262_144  # for one metadata value, which cannot be compressed
     registries = ARTIFACT_REGISTRY
+    data_keys = frozenset({"size", "type", "snapshots", "from"})
+    disk_types = DISK_TYPES
+    snapshot_hours = (1, 2, 3, 4, 6, 8, 12, 24)  # a schedule starts again each day
+    snapshot_id = "[a-z]([a-z0-9-]{0,61}[a-z0-9])?"
 
     def zones(self, draft: Draft, block: GcpSettings) -> tuple[str, ...]:
         """Short zone names, from the list or the region's default."""

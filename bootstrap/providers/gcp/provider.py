@@ -5,21 +5,23 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
 from bootstrap.clouds.gcp import Gcp
-from bootstrap.model.cluster import Cluster, Pool, spread
+from bootstrap.inventory.providers.gcp import DISK_TYPES
+from bootstrap.model.cluster import MANAGERS, Cluster, Pool, spread
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import fleet
 from bootstrap.providers.base import Instance, Refusal
 from bootstrap.providers.cloud import CloudProvider, list_in_parallel, with_dependencies
+from bootstrap.providers.disks import Disk, purged_disks, with_former_disks
 from bootstrap.providers.gcp import doctor
 from bootstrap.providers.gcp.context import GcpContext, node_target, settings_of
 from bootstrap.providers.gcp.identity import existing_accounts, policies, wanted_accounts
-from bootstrap.providers.gcp.machines import groups, instances, offers
+from bootstrap.providers.gcp.machines import disk_groups, disks, groups, instances, offers, snapshots
 from bootstrap.providers.gcp.machines.instances import GcpHost
 from bootstrap.providers.gcp.machines.tags import existing_tag, wanted_tag
 from bootstrap.providers.gcp.machines.templates import (
@@ -55,6 +57,8 @@ LASTING = {
 class GcpProvider(CloudProvider[Gcp, GcpContext]):
     """One cluster in one region of a project. Its resources are found by their marks; its control object is in a bucket."""
 
+    disk_type = offers.DISK_TYPE
+
     def checks(self) -> Iterable[Finding]:
         """Check the credentials, APIs, zones, machine types, images and the quota for CPUs."""
         return doctor.checks(self.cluster, self.api, self._machines_by_pool, self.control)
@@ -87,12 +91,16 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         machines = {one.pool: one.machine for one in existing_templates(context)}
         changed = [one for one in self.cluster.groups if one.name in new or machines.get(one.name) != one.machines[0]]
         offers.refuse_unsuitable_zones(self.cluster, self.api, changed, zones)
-        managers = {one.name: one.size for one in there if one.zone}
+        managers = {one.name: one.size for one in there if one.pool == MANAGERS}
         fleet.refuse_manager_move(managers, {one.name: one.maximum for one in made if one.managers})
         self._warn(offers.check_quota(self.cluster, self.api, self._machines_by_pool()))
         templates = [self._template(pool.name, tuple(one.key for one in base)) for pool in self.cluster.groups]
         surplus = fleet.additional_manager(self._hosts_to_delete(context) if replacing else (), replacing)
-        return [*base, *templates, *made, *surplus]
+        storing = (
+            *disk_groups.wanted_disk_groups(self.cluster, context),
+            *snapshots.wanted_schedules(self.cluster, context),
+        )
+        return [*base, *templates, *made, *storing, *surplus]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """Everything with this cluster's marks. The different kinds of resources are listed in parallel."""
@@ -109,13 +117,68 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
             lambda: existing_templates(context),
             lambda: existing_tag(self.cluster, context, self.control()),
             lambda: groups.existing_groups(self.cluster, context, self.control),
+            lambda: disk_groups.existing_disk_groups(context, self.control),
+            lambda: snapshots.existing_schedules(context) if self._may_have_disks() else (),
+            lambda: (*purged_disks(self.cluster.name, self), *snapshots.orphaned_snapshots(context)) if purge else (),
         )
-        return with_dependencies(list_in_parallel(listings), InstanceTemplate, (groups.InstanceGroup, GcpHost))
+        later = (groups.InstanceGroup, GcpHost, snapshots.SnapshotSchedule)
+        return with_dependencies(list_in_parallel(listings), InstanceTemplate, later)
 
     def outdated(self) -> Iterable[Outdated]:
         """Machines that their group would create differently today."""
         machines = instances.find_machines(self._context)
-        return fleet.outdated(self.cluster, machines, self.scripts()) if machines else ()
+        found = list(fleet.outdated(self.cluster, machines, self.scripts())) if machines else []
+        if with_disk := [one.instance for one in machines if one.instance.disk and not one.leaving]:
+            found += with_former_disks(self.disks(), with_disk)
+        return list({one.name: one for one in found}.values())  # one reason for each
+
+    def disks(self) -> Sequence[Disk]:
+        """See Storing."""
+        context = self._context
+        if not (found := disks.find_disks(context)):
+            return []
+        machines, made = {one.hostname: one.id for one in self.instances()}, snapshots.find_snapshots(context)
+        return [
+            replace(
+                one.disk,
+                machine=next((machines[name] for name in one.users if name in machines), ""),
+                snapshot=snapshots.last_time(snapshots.snapshots_of(one, made)),
+                fault=disks.describe_fault(context, one),
+            )
+            for one in found
+        ]
+
+    def create_disk(self, disk: Disk) -> str:
+        """See Storing. The group and the snapshot schedule of its predecessor then use it."""
+        context, pool = self._context, self.cluster.pool(disk.pool)
+        disk_id = disks.create_disk(context, disk, pool.tags if pool else {})
+        if disk.generation > 1:
+            disk_groups.use_current_disk(context, disk.name)
+            snapshots.pass_schedule(context, disk.name)
+        return disk_id
+
+    def change_disk(self, old: Disk, new: Disk) -> None:
+        """See Storing."""
+        disks.change_disk(self._context, old, new)
+
+    def refuse_disk(self, old: Disk | None, new: Disk) -> tuple[str, str] | None:
+        """See Storing."""
+        return disks.refuse_disk(self._context, old, new)
+
+    def delete_disk(self, disk: Disk) -> None:
+        """See Storing. The snapshots are last, so that they stay if the disk is in use."""
+        context = self._context
+        found = [one for one in disks.find_disks(context) if (one.disk.id, one.disk.zone) == (disk.id, disk.zone)]
+        disks.delete_disk(context, disk)
+        for one in found:
+            for snapshot in snapshots.snapshots_of(one, snapshots.find_snapshots(context)):
+                snapshots.delete_snapshot(context, snapshot["name"])
+
+    def describe_disk_cost(self, kind: str, size: int) -> str:
+        """See Storing."""
+        if kind not in DISK_TYPES:
+            return "at Google's prices for this type"
+        return f"about {max(1, round(size * DISK_TYPES[kind].price))} USD per month at list prices"
 
     def instances(self) -> Sequence[Instance]:
         """All machines, sorted by hostname."""
@@ -154,6 +217,10 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
     def update_template(self, pool: str) -> None:
         """Create a new template, unless the present one is the same, and let the pool's groups use it."""
         self._template(pool).create()
+
+    def _may_have_disks(self) -> bool:
+        """Whether the cluster has or had data disks. The control object lists a disk before it has a schedule."""
+        return any(pool.data for pool in self.cluster.pools) or bool((self.control() or {}).get("disks"))
 
     def _mark(self, instance: Instance, word: str) -> None:
         instances.set_leaving(self._context, instance, word)

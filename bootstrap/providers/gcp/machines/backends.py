@@ -21,19 +21,22 @@ def backends_by_group(context: GcpContext) -> dict[str, list[str]]:
     return found
 
 
-def set_backends(context: GcpContext, group: str, wanted: Sequence[str], old: Sequence[str]) -> None:
-    """Add the group to backend services, and remove it from those that the inventory does not name any more."""
+def set_backends(context: GcpContext, scope: str, group: str, wanted: Sequence[str], old: Sequence[str]) -> None:
+    """Add the group to backend services, and remove it from those that the inventory does not name any more.
+
+    `scope` is the path of the group's zone or region.
+    """
     for name in sorted({*wanted} ^ {*old}):
-        change = partial(_set_backend, context, group, name, on=name in wanted)
+        change = partial(_set_backend, context, scope, group, name, on=name in wanted)
         context.retry(change, lambda error: error.stale)  # pools with the same service are changed at the same time
 
 
-def _set_backend(context: GcpContext, group: str, name: str, *, on: bool) -> None:
-    url = f"{API}projects/{context.gcp.project}/regions/{context.gcp.region}/instanceGroups/{group}"
+def _set_backend(context: GcpContext, scope: str, group: str, name: str, *, on: bool) -> None:
+    url = f"{API}projects/{context.gcp.project}/{scope}/instanceGroups/{group}"
     path, found = _backend_service(context, name)
     others = [one for one in found.get("backends") or () if last_part(str(one["group"])) != group]
     if on and found.get("portName"):
-        _name_port(context, group, str(found["portName"]), int(found.get("port") or 80))
+        _name_port(context, f"{scope}/instanceGroups/{group}", str(found["portName"]), int(found.get("port") or 80))
     mode = {"balancingMode": "CONNECTION"} if _is_passthrough(found) else {}  # the only mode that these accept
     backends = [*others, {"group": url, **mode}] if on else others
     context.gcp.patch(path, {"backends": backends, "fingerprint": found.get("fingerprint")})
@@ -45,9 +48,8 @@ def _is_passthrough(service: Mapping[str, Any]) -> bool:
     return scheme in {"INTERNAL", "EXTERNAL_PASSTHROUGH"} or (scheme == "EXTERNAL" and "region" in service)
 
 
-def _name_port(context: GcpContext, group: str, name: str, port: int) -> None:
+def _name_port(context: GcpContext, path: str, name: str, port: int) -> None:
     """Set the port of the group's machines to which load balancers send traffic, unless it is set already."""
-    path = f"{context.region}/instanceGroups/{group}"
     known = context.gcp.get(path).get("namedPorts") or []
     if name not in {one["name"] for one in known}:
         context.gcp.change(path, "set_named_ports", {"namedPorts": [*known, {"name": name, "port": port}]})

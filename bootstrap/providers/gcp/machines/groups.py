@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Self
 
+from bootstrap.agent.gcp.metadata import DISK
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, spread
 from bootstrap.model.naming import fit, manager_group, pool_group
@@ -39,7 +40,10 @@ BOOT = 180  # seconds in which the autoscaler ignores a new machine's load, sinc
 
 @dataclass(frozen=True)
 class Group:
-    """An existing group. `zone` is its short name for managers, "" for a pool. `path` is its path in the API."""
+    """An existing group. `zone` is its short name, "" for a regional group. `path` is its path in the API.
+
+    `disk` is the name of its data disk, if it has one: see disk_groups.py.
+    """
 
     name: str
     pool: str
@@ -47,6 +51,7 @@ class Group:
     size: int
     path: str = field(repr=False)
     raw: Mapping[str, Any] = field(repr=False)
+    disk: str = ""
 
 
 @dataclass(frozen=True)
@@ -86,6 +91,16 @@ class InstanceGroup(Resource):
         return self.pool == MANAGERS
 
     @property
+    def zonal(self) -> bool:
+        """Whether it is a group of one zone, not of the region."""
+        return self.managers
+
+    @property
+    def base_name(self) -> str:
+        """How the names of its machines begin."""
+        return fit(self.name, LONGEST_BASE)
+
+    @property
     def fixed(self) -> bool:
         """Whether the inventory alone decides its size."""
         return self.minimum == self.maximum
@@ -97,7 +112,7 @@ class InstanceGroup(Resource):
 
     @property
     def _scope(self) -> str:
-        return self.context.zone(self.zones[0]) if self.managers else self.context.region
+        return self.context.zone(self.zones[0]) if self.zonal else self.context.region
 
     @property
     def _path(self) -> str:
@@ -111,7 +126,7 @@ class InstanceGroup(Resource):
         """Create it. Its machines boot immediately."""
         resource = {
             "name": self.name,
-            "baseInstanceName": fit(self.name, LONGEST_BASE),
+            "baseInstanceName": self.base_name,
             "instanceTemplate": current_template(self.context, self.pool),
             "targetSize": self.desired,
             **self._policies,
@@ -120,7 +135,7 @@ class InstanceGroup(Resource):
         }
         self.context.insert(f"{self._scope}/instanceGroupManagers", resource)
         self._set_autoscaler()
-        set_backends(self.context, self.name, self.backends, ())
+        set_backends(self.context, self._scope, self.name, self.backends, ())
         if self.leader:
             set_tag(self.context, self.context.gcp.get(self._path), on=True)
 
@@ -139,7 +154,7 @@ class InstanceGroup(Resource):
             self._set_autoscaler()
         if not self.fixed and not self._autoscaled:
             self._enforce_limits()
-        set_backends(self.context, self.name, self.backends, old.backends)
+        set_backends(self.context, self._scope, self.name, self.backends, old.backends)
         if self.leader != old.leader:  # last, since it shows a later run that the rest is done
             set_tag(self.context, self.context.gcp.get(self._path), on=self.leader)
 
@@ -152,10 +167,10 @@ class InstanceGroup(Resource):
 
     def delete(self) -> None:
         """Delete it with its machines. The leader drains them first, except during `down`."""
-        set_backends(self.context, self.name, (), self.backends)
+        set_backends(self.context, self._scope, self.name, (), self.backends)
         if self.leader and (found := self.context.find(self._path)):
             set_tag(self.context, found, on=False)
-        if not self.managers:
+        if not self.zonal:
             self.context.delete(self._autoscaler)
         control = self.control()
         if control and control["phase"] != "DESTROYED" and self.context.find(self._path):
@@ -183,7 +198,7 @@ class InstanceGroup(Resource):
         No group redistributes its machines across zones, since it would delete machines for that.
         """
         update = {"type": "OPPORTUNISTIC", "minimalAction": "REPLACE"}
-        if not self.managers:
+        if not self.zonal:
             update["instanceRedistributionType"] = "NONE"
         # By default, Google recreates a failed machine from the template that it had, which may be deleted.
         return {"updatePolicy": update, "instanceLifecyclePolicy": {"forceUpdateOnRepair": "YES"}}
@@ -232,7 +247,7 @@ def wanted_groups(
     zones_of: Callable[[Pool], tuple[str, ...]],
     extra_zone: str | None = None,
 ) -> list[InstanceGroup]:
-    """One group for the managers of each zone, and one for each pool. The zone `extra_zone` has one more manager."""
+    """One group for the managers of each zone, and for each pool without data disks. `extra_zone` has one more manager."""
     zones = spread(cluster.managers.size.desired, cluster.zones)
     if extra_zone in zones:
         zones[extra_zone] += 1
@@ -242,7 +257,7 @@ def wanted_groups(
                           desired=size, template=template_name(cluster.name, MANAGERS))
             for zone, size in zones.items()
         ),
-        *(_pool(cluster, context, pool, zones_of(pool)) for pool in cluster.pools),
+        *(_pool(cluster, context, pool, zones_of(pool)) for pool in cluster.pools if not pool.data),
     ]  # fmt: skip
 
 
@@ -269,8 +284,8 @@ def _pool(cluster: Cluster, context: GcpContext, pool: Pool, zones: tuple[str, .
 def existing_groups(
     cluster: Cluster, context: GcpContext, control: Callable[[], Mapping[str, Any] | None]
 ) -> list[InstanceGroup]:
-    """The cluster's groups with their current settings."""
-    groups = find_groups(context)
+    """The cluster's groups with their current settings, without those of data disks."""
+    groups = [one for one in find_groups(context) if not one.disk]
     if not groups:
         return []
     scalers = {one["name"]: one for one in context.find_all(f"{context.region}/autoscalers")}
@@ -341,8 +356,9 @@ def zones_by_pool(found: Sequence[Group], cluster: Cluster) -> dict[str, tuple[s
 def _group(context: GcpContext, one: Mapping[str, Any]) -> Group:
     name, zone = str(one["name"]), last_part(str(one.get("zone") or ""))
     pool = MANAGERS if zone else name.removeprefix(pool_group(context.cluster, ""))
+    disk = (((one.get("allInstancesConfig") or {}).get("properties") or {}).get("labels") or {}).get(DISK, "")
     path = f"{f'zones/{zone}' if zone else context.region}/instanceGroupManagers/{name}"
-    return Group(name, pool, zone[-1:], int(one.get("targetSize") or 0), path, one)
+    return Group(name, disk.rpartition("-")[0] or pool, zone[-1:], int(one.get("targetSize") or 0), path, one, disk)
 
 
 def set_template(context: GcpContext, pool: Pool, template: str) -> None:
@@ -361,7 +377,7 @@ def set_size(context: GcpContext, pool: str, size: int, *, by_load: bool) -> Non
 
     `by_load` says whether the inventory wants one. It is switched on again even if an earlier run was interrupted here.
     """
-    group = next((one for one in find_groups(context) if one.pool == pool), None)
+    group = next((one for one in find_groups(context) if one.pool == pool and not one.disk), None)
     if group is None:
         raise BootstrapError("the pool has no group yet", where=pool, fix="run `bootstrap up` first", code="no_cluster")
     end_redistribution(context, group.path)

@@ -7,14 +7,15 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, ClassVar
 
-from bootstrap.agent.gcp.metadata import MARK
+from bootstrap.agent.gcp.metadata import DISK, MARK
 from bootstrap.clouds.gcp import GcpError
 from bootstrap.model.cluster import MANAGERS, Role
-from bootstrap.model.naming import manager_group, pool_group
+from bootstrap.model.naming import disk_group, manager_group, pool_group
 from bootstrap.providers import fleet
 from bootstrap.providers.base import Instance
 from bootstrap.providers.fleet import REPLACE, Failure, Machine
 from bootstrap.providers.gcp.context import CLUSTER, LEAVING, POOL, ROLE, TEMPLATE, UID, GcpContext, last_part
+from bootstrap.providers.gcp.machines.disk_groups import use_current_disk
 from bootstrap.providers.gcp.machines.groups import find_groups
 from bootstrap.providers.gcp.machines.members import change_members
 from bootstrap.providers.gcp.machines.redistribution import end_redistribution
@@ -79,6 +80,7 @@ def _machine(context: GcpContext, raw: Mapping[str, Any]) -> Machine:
         address=str(cards[0].get("networkIP") or ""),
         state="terminating" if leaving else STATES[raw["status"]],
         age=max(0.0, (datetime.now(UTC) - launched).total_seconds()),
+        disk=labels.get(DISK, ""),
     )
     return Machine(
         instance=instance,
@@ -87,13 +89,15 @@ def _machine(context: GcpContext, raw: Mapping[str, Any]) -> Machine:
         launched=launched,
         kind=last_part(raw.get("machineType", "")),
         template=labels.get(TEMPLATE, ""),
-        group=_group_of(context, pool, zone),
+        group=_group_of(context, instance),
         raw=raw,
     )
 
 
-def _group_of(context: GcpContext, pool: str, zone: str) -> str:
-    return manager_group(context.cluster, zone) if pool == MANAGERS else pool_group(context.cluster, pool)
+def _group_of(context: GcpContext, one: Instance) -> str:
+    if one.disk:
+        return disk_group(context.cluster, one.disk)
+    return manager_group(context.cluster, one.zone) if one.pool == MANAGERS else pool_group(context.cluster, one.pool)
 
 
 def set_leaving(context: GcpContext, instance: Instance, word: str) -> None:
@@ -153,6 +157,8 @@ class GcpHost(fleet.GroupHost):
         name = f"projects/{self.context.gcp.project}/{self.context.zone(self.zone)}/instances/{self.name}"
         if not group.zone and self.mark != REPLACE:  # the group would replace other machines to even out its zones
             end_redistribution(self.context, group.path)
+        if group.disk and self.mark == REPLACE:  # an interrupted run may have created a disk and not told the group
+            use_current_disk(self.context, group.disk)
         change_members(self.context, group.path, method, [name])
 
 

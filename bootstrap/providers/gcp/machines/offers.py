@@ -24,6 +24,7 @@ IMAGES: Mapping[str, tuple[str, Mapping[str, str]]] = {  # project, and the fami
 SHARED = frozenset({"e2", "n1", "custom", "f1", "g1"})  # series of machine types that share the quota CPUS
 SPOT = "PREEMPTIBLE_CPUS"  # quota for the vCPUs of spot machines; 0 until you request one
 DISK = 20  # GiB by default: the 10 GiB of Google's images fill up with a few container images
+DISK_TYPE = "pd-balanced"
 HYPERDISK = frozenset(  # series of machine types without `pd-` disks
     ["a4", "a4x", "c4", "c4a", "c4d", "c4n", "g4", "h4d", "m4", "m4n", "n4", "n4a", "n4d", "x4", "x5", "z4d", "z4m"]
 )
@@ -112,8 +113,13 @@ def machine_type(gcp: Gcp, machine: str, zone: str) -> dict[str, object]:
 
 def disk_of(pool: Pool) -> tuple[int, str]:
     """The size (GiB) and the type of the disk of the pool's machines."""
-    series = pool.machines[0].partition("-")[0]
-    return pool.disk.size or DISK, pool.disk.type or ("hyperdisk-balanced" if series in HYPERDISK else "pd-balanced")
+    default = "hyperdisk-balanced" if needs_hyperdisk(pool.machines[0]) else DISK_TYPE
+    return pool.disk.size or DISK, pool.disk.type or default
+
+
+def needs_hyperdisk(machine: str) -> bool:
+    """Whether a machine type cannot use `pd-` disks."""
+    return machine.partition("-")[0] in HYPERDISK
 
 
 def check_quota(cluster: Cluster, gcp: Gcp, there: Mapping[str, int]) -> Iterator[Finding]:

@@ -1,0 +1,168 @@
+"""The stateful group of each data disk. It has one machine with its own name, and attaches the disk when it creates this.
+
+It creates a successor only after the old machine is deleted, so two machines never have the disk.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, Self
+
+from bootstrap.agent.gcp.metadata import DISK
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster, Pool
+from bootstrap.model.naming import disk_group
+from bootstrap.providers.disks import current_disks, disk_key, disk_zones
+from bootstrap.providers.fleet import template_name
+from bootstrap.providers.gcp.context import GcpContext, last_part
+from bootstrap.providers.gcp.machines import offers
+from bootstrap.providers.gcp.machines.backends import backends_by_group, set_backends
+from bootstrap.providers.gcp.machines.disks import FoundDisk, find_current, find_disks, plain_disks
+from bootstrap.providers.gcp.machines.groups import TERMINATION, Group, InstanceGroup, find_groups
+from bootstrap.providers.gcp.machines.members import LEAVING, change_members, list_members
+from bootstrap.providers.gcp.machines.templates import current_template
+
+# Google requires this of stateful groups: a successor has the name of the old machine, and never runs beside it.
+_RECREATE = {"replacementMethod": "RECREATE", "maxSurge": {"fixed": 0}, "maxUnavailable": {"fixed": 1}}
+
+
+@dataclass(frozen=True)
+class DiskGroup(InstanceGroup):
+    """`disk` is the name of the data disk whose current generation its next machine gets; "" if it gets none."""
+
+    immutable: ClassVar[frozenset[str]] = frozenset({"zones"})
+
+    disk: str = ""
+    keys: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)  # of its disks
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """Its template and its disks."""
+        return (*super().after, *self.keys)
+
+    @property
+    def zonal(self) -> bool:
+        """A disk only works in its zone."""
+        return True
+
+    def create(self) -> None:
+        """Create it empty, since a machine that it creates for its size would have no disk. Then add the machine."""
+        marks = {DISK: self.disk}
+        policies = self._policies
+        resource = {
+            "name": self.name,
+            "baseInstanceName": self.base_name,
+            "instanceTemplate": current_template(self.context, self.pool),
+            "targetSize": 0,
+            "allInstancesConfig": {"properties": {"labels": marks, "metadata": marks}},
+            **policies,
+            "updatePolicy": policies["updatePolicy"] | _RECREATE,
+        }
+        self.context.insert(f"{self._scope}/instanceGroupManagers", resource)
+        self._add_machine()
+        set_backends(self.context, self._scope, self.name, self.backends, ())
+
+    def update(self, old: Self) -> None:
+        """Restore its one machine, and update its disk and its backends. A running machine keeps its disk."""
+        self._add_machine()
+        set_backends(self.context, self._scope, self.name, self.backends, old.backends)
+
+    def _add_machine(self) -> None:
+        disk = find_current(self.context).get(self.disk)
+        if disk is None:
+            what = f"its data disk {self.disk} does not exist"
+            raise BootstrapError(what, where=self.name, fix="run `bootstrap up FILE`", code="disk_missing")
+        members = list_members(self.context, self._path)
+        staying = {one["name"]: one["instance"] for one in members if one.get("currentAction") not in LEAVING}
+        if others := [url for name, url in staying.items() if name != self.name]:  # a person has resized the group
+            change_members(self.context, self._path, "delete_instances", others)
+        if self.name in staying:
+            _set_disk(self.context, self._path, disk)
+            return
+        self._wait_until_empty(2 * TERMINATION)
+        self.context.gcp.change(self._path, "create_instances", {"instances": [_config(self.context, disk)]})
+
+
+def _config(context: GcpContext, disk: FoundDisk) -> dict[str, Any]:
+    """The per-instance configuration. The machine sees the disk's ID as the name of its device."""
+    preserved = {"source": context.full_path(disk.path), "mode": "READ_WRITE", "autoDelete": "NEVER"}
+    name = disk_group(context.cluster, disk.disk.name)
+    return {"name": name, "preservedState": {"disks": {disk.disk.id: preserved}}}
+
+
+def _has_disk(context: GcpContext, group: str, disk: FoundDisk) -> bool:
+    """Whether the group gives its next machine this disk and no other, and never deletes it. `group` is a path."""
+    path = context.full_path(f"{group}/listPerInstanceConfigs")
+    configs = context.gcp.rest("compute", "POST", path, changes=False).data.get("items") or ()
+    found = [
+        (one["name"], device, last_part(preserved["source"]), preserved.get("autoDelete", "NEVER"))
+        for one in configs
+        for device, preserved in ((one.get("preservedState") or {}).get("disks") or {}).items()
+    ]
+    return found == [(last_part(group), disk.disk.id, disk.disk.id, "NEVER")]
+
+
+def _set_disk(context: GcpContext, group: str, disk: FoundDisk) -> None:
+    """Give the group's next machine this disk. If the group waits for a disk that is lost, it starts again."""
+    member = next((one for one in list_members(context, group) if one["name"] == last_part(group)), None)
+    if member is None or member.get("currentAction") in LEAVING or _has_disk(context, group, disk):
+        return
+    context.gcp.change(group, "update_per_instance_configs", {"perInstanceConfigs": [_config(context, disk)]})
+    if not member.get("instanceStatus"):
+        change_members(context, group, "recreate_instances", [member["instance"]])
+
+
+def use_current_disk(context: GcpContext, name: str) -> None:
+    """Let the group of the disk with this name, if it exists, give the current generation to its next machine."""
+    disk = find_current(context).get(name)
+    for group in find_groups(context):
+        if disk is not None and (group.disk, group.zone) == (name, disk.disk.zone):
+            _set_disk(context, group.path, disk)
+
+
+def wanted_disk_groups(cluster: Cluster, context: GcpContext) -> list[DiskGroup]:
+    """One group for each disk of the inventory. BootstrapError if a pool's machine type cannot use one of its disks."""
+    found = []
+    for pool in (one for one in cluster.pools if one.disks):
+        zones = disk_zones(cluster, pool, plain_disks(find_disks(context)))
+        _refuse_machine_type(cluster, context, pool, zones)
+        found += [
+            DiskGroup(
+                disk_group(cluster.name, name), pool.name, (zone,), 1, 1, backends=tuple(sorted(pool.target_groups)),
+                disk=name, keys=(disk_key(name),), context=context, template=template_name(cluster.name, pool.name),
+            )
+            for name, zone in zones.items()
+        ]  # fmt: skip
+    return found
+
+
+def _refuse_machine_type(cluster: Cluster, context: GcpContext, pool: Pool, zones: Mapping[str, str]) -> None:
+    offered, machine = offers.find_offers(context.gcp, cluster), pool.machines[0]
+    current, where = current_disks(plain_disks(find_disks(context))), f"pools.{pool.name}"
+    for name, zone in zones.items():
+        kind = (pool.data and pool.data.type) or (current[name].type if name in current else offers.DISK_TYPE)
+        if machine not in offered.get(zone, ()):
+            what = f"disk {name} needs its machine in zone {zone}, which does not offer {machine}"
+            fix = "choose another machine type" + ("" if name in current else ", or other zones")
+            raise BootstrapError(what, where=where, fix=fix, code="zone_unsuitable")
+        if kind.startswith("pd-") and offers.needs_hyperdisk(machine):
+            fix = "choose another machine type" + ("" if name in current else ", or write `type: hyperdisk-balanced`")
+            what = f"a {machine} cannot use disk {name}, whose type is {kind}"
+            raise BootstrapError(what, where=where, fix=fix, code="disk_refused")
+
+
+def existing_disk_groups(context: GcpContext, control: Callable[[], Mapping[str, Any] | None]) -> list[DiskGroup]:
+    """The groups of the cluster's data disks."""
+    return [_existing(context, one, control) for one in find_groups(context) if one.disk]
+
+
+def _existing(context: GcpContext, group: Group, control: Callable[[], Mapping[str, Any] | None]) -> DiskGroup:
+    disks = [one for one in find_disks(context) if one.disk.name == group.disk]
+    return DiskGroup(
+        group.name, group.pool, (group.zone,), group.size, group.size,
+        backends=tuple(sorted(backends_by_group(context).get(group.name, ()))),
+        disk=group.disk if disks and _has_disk(context, group.path, disks[-1]) else "",
+        keys=tuple(disk_key(one.disk.id) for one in disks),
+        context=context, template=template_name(context.cluster, group.pool), control=control,
+    )  # fmt: skip

@@ -1,0 +1,161 @@
+"""Data disks: zonal persistent disks, which labels identify. They belong to the cluster's name, not to its UID."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from bootstrap.agent.gcp.metadata import DISK, GENERATION_MARK
+from bootstrap.clouds.gcp import GcpError
+from bootstrap.errors import BootstrapError
+from bootstrap.model.naming import disk_group, fit
+from bootstrap.providers.disks import Disk
+from bootstrap.providers.gcp.context import CLUSTER, POOL, UID, GcpContext, last_part, name_taken
+
+GENERATION, SOURCE = "bootstrap-generation", "bootstrap-source"  # labels
+LONGEST = 63  # characters in the name of a resource
+_BROKEN = ("FAILED", "UNAVAILABLE", "DELETING")
+
+
+@dataclass(frozen=True)
+class FoundDisk:
+    """A data disk, without its machine and its last snapshot. `path` is its path in the API, `raw` Google's description."""
+
+    disk: Disk
+    path: str
+    raw: Mapping[str, Any] = field(repr=False)
+
+    @property
+    def users(self) -> list[str]:
+        """The names of the instances to which it is attached."""
+        return [last_part(one) for one in self.raw.get("users") or ()]
+
+    @property
+    def schedules(self) -> list[str]:
+        """The names of its snapshot schedules."""
+        return [last_part(one) for one in self.raw.get("resourcePolicies") or ()]
+
+
+def find_disks(context: GcpContext) -> list[FoundDisk]:
+    """The data disks in the region that have exactly the cluster's name, oldest generation first."""
+    every = context.gcp.list_all("aggregated/disks", filter=f'labels.{CLUSTER}="{context.cluster}"')
+    found = [
+        _found(context, one)
+        for one in every
+        if _is_data_disk(context, one) and is_in_region(context, str(one["selfLink"]))
+    ]
+    return sorted(found, key=lambda one: (one.disk.generation, one.disk.name))
+
+
+def find_current(context: GcpContext) -> dict[str, FoundDisk]:
+    """The disk that new machines get, by name."""
+    return {one.disk.name: one for one in find_disks(context)}
+
+
+def is_in_region(context: GcpContext, url: str) -> bool:
+    """Whether a disk is in a zone of the cluster's region."""
+    return f"/{context.zone('')}" in url
+
+
+def _is_data_disk(context: GcpContext, raw: Mapping[str, Any]) -> bool:
+    """Boot disks have the cluster's name too. A clone that a person has made can have all labels, but not the name."""
+    labels = raw.get("labels") or {}
+    if labels.get(CLUSTER) != context.cluster or not labels.get(GENERATION, "").isdigit():
+        return False
+    return bool(raw["name"] == _disk_id(context.cluster, labels.get(DISK, ""), int(labels[GENERATION])))
+
+
+def _disk_id(cluster: str, name: str, generation: int) -> str:
+    """Google's name of a disk. A repeated creation has the same name, and so creates no second disk."""
+    end = f"{GENERATION_MARK}{generation}"
+    return fit(f"{cluster}-{name}", LONGEST - len(end)) + end
+
+
+def _found(context: GcpContext, raw: Mapping[str, Any]) -> FoundDisk:
+    labels, zone = raw["labels"], last_part(raw["zone"])[-1]
+    disk = Disk(
+        name=labels[DISK], pool=labels.get(POOL, ""), zone=zone, size=int(raw["sizeGb"]), type=last_part(raw["type"]),
+        generation=int(labels[GENERATION]), owner=labels.get(UID, ""), source=labels.get(SOURCE, ""), id=raw["name"],
+    )  # fmt: skip
+    return FoundDisk(disk, disk_path(context, disk), raw)
+
+
+def disk_path(context: GcpContext, disk: Disk) -> str:
+    """The disk's path in the API."""
+    return f"{context.zone(disk.zone)}/disks/{disk.id}"
+
+
+def describe_fault(context: GcpContext, found: FoundDisk) -> str:
+    """Why the disk's own machine cannot get it, or ""."""
+    if others := [one for one in found.users if one != disk_group(context.cluster, found.disk.name)]:
+        return f"it is attached to {', '.join(others)}"
+    return f"Google reports it as {found.raw['status']}" if found.raw.get("status") in _BROKEN else ""
+
+
+def create_disk(context: GcpContext, disk: Disk, tags: Mapping[str, str]) -> str:
+    """Create the disk, unless it exists, and return its ID. BootstrapError if its name belongs to something else."""
+    disk = replace(disk, id=_disk_id(context.cluster, disk.name, disk.generation))
+    ours = {DISK: disk.name, POOL: disk.pool, GENERATION: str(disk.generation), SOURCE: disk.source}
+    labels = {**context.new_labels({**tags, **ours}), UID: disk.owner}
+    zone = context.zone(disk.zone)
+    body = {"name": disk.id, "sizeGb": disk.size, "type": f"{zone}/diskTypes/{disk.type}", "labels": labels}
+    source = {"sourceSnapshot": f"global/snapshots/{disk.source}"} if disk.source else {}
+    try:
+        context.gcp.change(f"{zone}/disks", "insert", {**body, **source})
+    except GcpError as error:
+        if not error.exists:
+            raise
+        there = context.gcp.get(disk_path(context, disk)).get("labels") or {}
+        if any(there.get(key, "") != labels[key] for key in (*ours, CLUSTER, UID)):  # it would count as blank
+            raise name_taken("disk", disk.id) from error
+    return disk.id
+
+
+def change_disk(context: GcpContext, old: Disk, new: Disk) -> None:
+    """Change the disk's owner and size."""
+    path = disk_path(context, old)
+
+    def take_over() -> None:
+        found = context.gcp.get(path)
+        body = {"labels": {**found["labels"], UID: new.owner}, "labelFingerprint": found["labelFingerprint"]}
+        context.gcp.change(path.rpartition("/")[0], "set_labels", body, resource=old.id)
+
+    if new.owner != old.owner:
+        context.retry(take_over, lambda error: error.stale)
+    if new.size > old.size:
+        context.gcp.change(path, "resize", {"sizeGb": new.size})
+
+
+def refuse_disk(context: GcpContext, old: Disk | None, new: Disk) -> tuple[str, str] | None:
+    """See Storing."""
+    if old is not None and old.type != new.type:
+        fix = f"write `type: {old.type}`, or restore a snapshot as a new disk with `from: {{{old.name}: SNAPSHOT}}`"
+        return f"Google cannot change its type from {old.type} to {new.type}", fix
+    if old is not None or not new.source:
+        return None
+    snapshot = context.find(f"global/snapshots/{new.source}")
+    if snapshot is None:
+        fix = f"use a name that `gcloud compute snapshots list --project {context.gcp.project}` prints"
+        return f"there is no snapshot {new.source}", fix
+    if snapshot["status"] != "READY":
+        return f"snapshot {new.source} is {snapshot['status']}", "wait until it is READY, or use another one"
+    if (size := int(snapshot["diskSizeGb"])) > new.size:
+        return f"snapshot {new.source} is larger than {new.size} GiB", f"write at least {size}GiB"
+    return None
+
+
+def delete_disk(context: GcpContext, disk: Disk) -> None:
+    """Delete the disk. BootstrapError if it stays attached to a machine."""
+    try:
+        context.delete(disk_path(context, disk))
+    except GcpError as error:
+        if not error.in_use:
+            raise
+        fix = "unmount and detach it there, or delete that machine, then run the same command again"
+        raise BootstrapError(error.what, where=f"disk {disk.name}", fix=fix, code="disk_held") from error
+
+
+def plain_disks(found: Sequence[FoundDisk]) -> list[Disk]:
+    """The disks without Google's descriptions."""
+    return [one.disk for one in found]
