@@ -44,6 +44,8 @@ class Member:
     action: str = "CREATING"
     errors: list[dict[str, str]] = field(default_factory=list)
     tried: set[str] = field(default_factory=set)  # zones without capacity
+    config: Resource | None = None  # its per-instance configuration
+    applied: Resource | None = None  # the configuration with which its instance is created
 
     @property
     def zone(self) -> str:
@@ -67,6 +69,9 @@ class Groups:
             "instanceGroupManagers.resize": self._resize,
             "instanceGroupManagers.delete": self._delete_group,
             "instanceTemplates.delete": self._delete_template,
+            "instanceGroupManagers.createInstances": self._create_instances,
+            "instanceGroupManagers.updatePerInstanceConfigs": self._update_configs,
+            "instanceGroupManagers.listPerInstanceConfigs": self._list_configs,
             "instanceGroupManagers.deleteInstances": self._delete_instances,
             "instanceGroupManagers.abandonInstances": self._abandon_instances,
             "instanceGroupManagers.recreateInstances": self._recreate_instances,
@@ -187,17 +192,8 @@ class Groups:
         """Create the member's instance. If that fails, note the error and try again later."""
         if member.key not in self._members.get(group, {}) or member.key in self._resources or member.action in ENDS:
             return
-        template = self._resources[member.template.removeprefix(ROOT)]
-        origin = f"projects/{self._resources.number}/{group.split('/', 2)[2]}"
-        made = [
-            {"key": "instance-template", "value": member.template.removeprefix(ROOT)},
-            {"key": "created-by", "value": origin},
-        ]
-        metadata = {"items": [*template["properties"].get("metadata", {}).get("items", []), *made]}
         try:
-            self._instances.create(
-                member.zone, member.key.rsplit("/", 1)[1], template["properties"] | {"metadata": metadata}
-            )
+            self._instances.create(member.zone, member.key.rsplit("/", 1)[1], self._properties(group, member))
             member.errors = []
         except OperationFailed as error:
             member.errors = [{"code": error.code, "message": error.message}]
@@ -214,6 +210,23 @@ class Groups:
             self._errors.setdefault(group, []).insert(0, noted)
             if not (error.code == EXHAUSTED and self._move(group, member)):
                 self._resources.timeline.later(RETRY, lambda: self._create(group, member))
+
+    def _properties(self, group: str, member: Member) -> Resource:
+        """The template's properties, with what the group sets for all instances and the member's preserved disks."""
+        template = self._resources[member.template.removeprefix(ROOT)]["properties"]
+        every = self._resources[group].get("allInstancesConfig", {}).get("properties", {})
+        origin = f"projects/{self._resources.number}/{group.split('/', 2)[2]}"
+        made = {"instance-template": member.template.removeprefix(ROOT), "created-by": origin}
+        items = [{"key": key, "value": value} for key, value in (every.get("metadata", {}) | made).items()]
+        preserved = [
+            {"deviceName": name, "source": one["source"], "mode": one.get("mode", "READ_WRITE"), "autoDelete": False}
+            for name, one in _preserved_disks(member.applied).items()
+        ]
+        return template | {
+            "metadata": {"items": [*template.get("metadata", {}).get("items", []), *items]},
+            "labels": template.get("labels", {}) | every.get("labels", {}),
+            "disks": [*template["disks"], *preserved],
+        }
 
     def _move(self, group: str, member: Member) -> bool:
         """Create a new member in another zone, if the group's shape allows that and there is one left."""
@@ -234,6 +247,9 @@ class Groups:
 
         def gone() -> None:
             self._members.get(group, {}).pop(member.key, None)
+            for disk in _preserved_disks(member.applied).values():
+                if disk.get("autoDelete", "NEVER") != "NEVER":
+                    self._resources.remove(disk["source"].removeprefix(ROOT))
             self.reconcile(group)
 
         if member.key in self._resources:
@@ -244,6 +260,7 @@ class Groups:
     def _recreate(self, group: str, member: Member) -> None:
         """Replace the instance by a new one of the same name and the group's present template."""
         member.action, member.template = "RECREATING", template_of(self._resources[group])
+        member.applied = member.config
         if member.key in self._resources:
             self._instances.end(member.key, lambda: self._create(group, member))
 
@@ -334,7 +351,12 @@ class Groups:
         count = Counter(one.action.lower() for one in members)
         reached = all(one.template == template_of(group) for one in members)
         stable = count["none"] == len(members) == group["targetSize"] + group["targetStoppedSize"]
-        status = {"isStable": stable, "versionTarget": {"isReached": reached}, "stateful": {"hasStatefulConfig": False}}
+        stateful = any(one.config for one in members)
+        status = {
+            "isStable": stable,
+            "versionTarget": {"isReached": reached},
+            "stateful": {"hasStatefulConfig": stateful},
+        }
         if scaler := autoscaler_of(self._resources, key):
             status["autoscaler"] = ROOT + scaler
         return group | {"currentActions": {action: count[action.lower()] for action in ACTIONS}, "status": status}
@@ -365,6 +387,45 @@ class Groups:
             for member in list(self._members.get(key, {})):
                 self._instances.hurry(member)
         return operation
+
+    def _create_instances(self, call: Call) -> Resource:
+        """Add members with names and preserved state. The group grows by their number."""
+        key = self._resources.key(call)
+        group, members = self._resources[key], self._members.setdefault(key, {})
+        self._resources.ready(key)
+        for path, config in self._configs(key, call.body["instances"]).items():
+            if path in members or path in self._resources:
+                raise Refused(409, "alreadyExists", f"The resource '{path}' already exists")
+            members[path] = Member(path, template_of(group), config=config, applied=config)
+            self._create(key, members[path])
+        return self._shrink(call, key, -len(call.body["instances"]))
+
+    def _update_configs(self, call: Call) -> Resource:
+        """A configuration takes effect when its instance is recreated."""
+        key = self._resources.key(call)
+        for path, config in self._configs(key, call.body["perInstanceConfigs"]).items():
+            if path not in self._members[key]:
+                raise invalid(f"Invalid value for field 'name': '{config['name']}'. Cannot find instance.")
+            self._members[key][path].config = config
+        return self._resources.operate(call, key, lambda: None)
+
+    def _configs(self, key: str, given: list[Resource]) -> dict[str, Resource]:
+        """The per-instance configurations of a zonal group by the paths of their instances, unless Google refuses them."""
+        zone, configs = key.rsplit("/", 2)[0], self._resources.references({"all": given}, key)["all"]
+        if self._resources[key]["updatePolicy"]["replacementMethod"] != "RECREATE":
+            raise invalid("Invalid value for field 'resource.updatePolicy': a stateful group needs RECREATE.")
+        for disk in (one for config in configs for one in _preserved_disks(config).values()):
+            if not disk["source"].startswith(f"{ROOT}{zone}/disks/"):
+                raise invalid(f"Invalid value for field 'source': '{disk['source']}'. It is in another zone.")
+        return {f"{zone}/instances/{one['name']}": one for one in configs}
+
+    def _list_configs(self, call: Call) -> Resource:
+        members = [one for one in self._members.get(self._resources.key(call), {}).values() if one.config]
+        items = [
+            (one.config or {}) | {"status": "EFFECTIVE" if one.config == one.applied else "UNAPPLIED"}
+            for one in members
+        ]
+        return {"items": items} if items else {}
 
     def _delete_instances(self, call: Call) -> Resource:
         key = self._resources.key(call)
@@ -447,6 +508,12 @@ def template_of(group: Resource) -> str:
     """The template of new instances. Versions with a `targetSize` are canaries."""
     versions = [one["instanceTemplate"] for one in group.get("versions", []) if "targetSize" not in one]
     return str(versions[0] if versions else group.get("instanceTemplate", ""))
+
+
+def _preserved_disks(config: Resource | None) -> dict[str, Resource]:
+    """The disks of a per-instance configuration by the names of their devices."""
+    found: dict[str, Resource] = (config or {}).get("preservedState", {}).get("disks", {})
+    return found
 
 
 def autoscaler_of(resources: Resources, group: str) -> str:

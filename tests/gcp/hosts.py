@@ -6,10 +6,13 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
-from bootstrap.lab import paths
+from bootstrap.lab import data_disks, paths, records, state
+from bootstrap.lab.records import HostRecord
 from bootstrap.lab.roster import Roster
+from tests.gcp.disks import Contents
 from tests.gcp.firewall import firewall_rules
 from tests.gcp.project import FakeGcp
 from tests.gcp.resources import Resource
@@ -43,6 +46,23 @@ def guest_agent() -> Path:
     return folder
 
 
+class DiskFiles(Contents):
+    """The content of disks and snapshots as sparse files, which hosts get as loop devices."""
+
+    def __init__(self, cluster: str) -> None:
+        self._cluster = cluster
+
+    def create(self, name: str, size: int, source: str) -> None:
+        image = data_disks.folder(self._cluster, source) / paths.DISK if source else None
+        data_disks.create(self._cluster, name, {}, size << 30, image)
+
+    def enlarge(self, name: str, size: int) -> None:
+        data_disks.enlarge(self._cluster, name, size << 30)
+
+    def delete(self, name: str) -> None:
+        data_disks.delete(self._cluster, name)
+
+
 class Hosts(RegionHosts):
     """Hosts by the names of their instances."""
 
@@ -54,7 +74,17 @@ class Hosts(RegionHosts):
         for one in Roster(paths.cluster_dir(self.cluster)).hosts():
             if one.instance != instance["id"] and (one.hostname == instance["name"] or one.address == address):
                 self.delete(one.hostname)
-        self.start(instance["id"], instance["name"], instance["zone"].rsplit("/", 1)[1], address)
+        given = instance["id"], instance["name"], instance["zone"].rsplit("/", 1)[1], address
+        data = next((one for one in instance["disks"] if "source" in one), None)
+        if data is not None and self.record(instance["name"]) is None:
+            self._attach(self._create(*given), data)
+        self.start(*given)
+
+    def _attach(self, record: HostRecord, disk: Resource) -> None:
+        """Give a new host the disk, with the link that udev creates in Google's images."""
+        link = f"L /dev/disk/by-id/google-{disk['deviceName']} - - - - /dev/data\n"
+        write_files(state.folder(record) / "upper", {"etc/tmpfiles.d/google-disks.conf": link})
+        records.save_host(paths.cluster_dir(self.cluster), replace(record, data=disk["source"].rsplit("/", 1)[1]))
 
     def furnish(self, disk: Path) -> None:
         shutil.copytree(guest_agent(), disk, dirs_exist_ok=True, symlinks=True)

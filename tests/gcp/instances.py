@@ -43,6 +43,7 @@ class Instances:
             "instances.getSerialPortOutput": self._console,
         }
         self.has_account: Callable[[str], bool] = lambda _: True
+        self.check_disk: Callable[[str, str], None] = lambda _disk, _zone: None  # whether it can be attached there
         self.consoles: dict[str, str] = {}  # output of the serial port
         self._stopping: dict[str, Callable[[], None]] = {}  # what happens when the instance is off
         self._hurry: dict[str, Callable[[], None]] = {}  # ends a graceful shutdown early
@@ -54,11 +55,7 @@ class Instances:
         kind = properties["machineType"].rsplit("/", 1)[-1]
         if kind not in self._catalog.types[zone]:
             raise OperationFailed("RESOURCE_NOT_FOUND", f"The resource '{zone}/machineTypes/{kind}' was not found", 404)
-        for disk in properties["disks"]:
-            type_ = disk.get("initializeParams", {}).get("diskType", "")
-            if type_.startswith("pd-") and kind.startswith("c4"):
-                said = f"{type_} disk type cannot be used by {kind} machine type."
-                raise OperationFailed("UNSUPPORTED_OPERATION", said, 400)
+        self._check_disks(properties["disks"], zone, kind)
         if self._resources.faults.take("exhausted", zone=zone):
             raise OperationFailed("ZONE_RESOURCE_POOL_EXHAUSTED", STOCKOUT.format(zone=zone), 503)
         for account in properties.get("serviceAccounts", []):
@@ -73,6 +70,15 @@ class Instances:
         self._resources.add(key := f"{parent}/instances/{name}", body)
         self._boot(key)
         return key
+
+    def _check_disks(self, disks: list[Resource], zone: str, kind: str) -> None:
+        for disk in disks:
+            if "source" in disk:
+                self.check_disk(disk["source"], zone)
+            type_ = disk.get("initializeParams", {}).get("diskType", "")
+            if type_.startswith("pd-") and kind.startswith("c4"):
+                said = f"{type_} disk type cannot be used by {kind} machine type."
+                raise OperationFailed("UNSUPPORTED_OPERATION", said, 400)
 
     def end(self, key: str, then: Callable[[], None] = lambda: None) -> None:
         """Shut an instance down and delete it, and then do this."""
@@ -181,6 +187,8 @@ class Instances:
             raise invalid("Invalid value for field 'resource': an instance needs a disk and a network interface.")
         instance |= {"status": "PROVISIONING", "cpuPlatform": "Intel Broadwell", "startRestricted": False}
         instance["lastStartTimestamp"] = self._resources.timeline.stamp()
+        for number, disk in enumerate(instance["disks"]):
+            disk.setdefault("deviceName", f"persistent-disk-{number}")
         for number, interface in enumerate(instance["networkInterfaces"]):
             self._connect(number, interface)
 

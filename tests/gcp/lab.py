@@ -85,6 +85,11 @@ class LabGcp(LabRegion):
         """Reclaim a spot instance."""
         self.ask("POST", "lab/preempt", instance["selfLink"].partition("/compute/v1/")[2])
 
+    def run_schedules(self) -> list[str]:
+        """Make the snapshots that are due next, and return their names."""
+        found: list[str] = self.ask("POST", "lab/snapshots")
+        return found
+
     def violations(self) -> list[str]:
         found: list[str] = self.ask("GET", "lab/violations")
         return found

@@ -48,7 +48,7 @@ class Metadata:
         """
         if headers.get("metadata-flavor") != "Google" or "x-forwarded-for" in headers:
             return 403, FLAVOR, b"Missing Metadata-Flavor:Google header."
-        key = next((key for key in self._resources if key.endswith((f"/instances/{instance}", instance))), "")
+        key = next((key for key in self._resources if key.endswith(f"/instances/{instance}") or key == instance), "")
         names = path.removeprefix("/computeMetadata/v1").strip("/").split("/")
         if not key or not path.startswith("/computeMetadata/v1"):
             return 404, FLAVOR, b"Not Found"
@@ -115,6 +115,7 @@ class Metadata:
                 "attributes": metadata_of(instance),
                 "cpu-platform": instance["cpuPlatform"],
                 "description": instance.get("description", ""),
+                "disks": [{"device-name": one["deviceName"], "index": at} for at, one in enumerate(instance["disks"])],
                 "guest-attributes": self._instances.attributes.get(key, {}),
                 "hostname": f"{name}.{zone}.c.{self._resources.project}.internal",
                 "id": int(instance["id"]),

@@ -20,6 +20,7 @@ from tests.gcp.accounts import Accounts
 from tests.gcp.autoscalers import Autoscalers
 from tests.gcp.calls import Call
 from tests.gcp.catalog import Catalog
+from tests.gcp.disks import Disks
 from tests.gcp.faults import Fault, Faults
 from tests.gcp.fields import select
 from tests.gcp.groups import Groups
@@ -82,6 +83,7 @@ class FakeGcp:
         self.network = Network(self.resources, self.catalog)
         self.instances = Instances(self.resources, self.catalog)
         self.instances.has_account = self.accounts.has
+        self.disks = Disks(self.resources, self.instances)
         self.groups = Groups(self.resources, self.instances, self.catalog)
         self.autoscalers = Autoscalers(self.resources, self.groups)
         self.metadata = Metadata(self.resources, self.instances, self.settle, self._lock)
@@ -128,6 +130,11 @@ class FakeGcp:
         """A copy of every global resource of a collection, such as `firewalls`."""
         with self._lock:
             return self.resources.below(f"projects/{self.project}/global/{collection}")
+
+    def run_schedules(self) -> list[str]:
+        """Make the snapshots that are due next, and return their names."""
+        with self._lock:
+            return self.disks.run_schedules()
 
     def power_off(self, key: str) -> None:
         """The host of an instance is off."""
@@ -275,7 +282,8 @@ class FakeGcp:
             "update": self.resources.replace,
             "delete": self.resources.delete,
         }
-        return generic | self.network.methods | self.catalog.methods | self.instances.methods | self.groups.methods
+        services = (self.network, self.catalog, self.instances, self.disks, self.groups)
+        return generic | {name: method for one in services for name, method in one.methods.items()}
 
     def _wait(self, call: Call) -> Any:
         """Block until the operation is done, at most two minutes."""

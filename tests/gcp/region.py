@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,7 +18,7 @@ from bootstrap.lab.roster import Roster
 from tests.fakes.authority import issue
 from tests.gcp.faults import Fault
 from tests.gcp.firewall import tunnel
-from tests.gcp.hosts import Booter, Hosts, guest_agent
+from tests.gcp.hosts import Booter, DiskFiles, Hosts, guest_agent
 from tests.gcp.project import Answer, FakeGcp
 from tests.gcp.server import Server
 from tests.gcp.timeline import WallClock
@@ -83,6 +84,8 @@ class Desk:
             return tunnel(gcp, names[0], int(names[1]))
         if what == "faults":
             return gcp.faults.append(Fault(**given)) if method == "POST" else gcp.faults.clear()
+        if what == "snapshots":
+            return gcp.run_schedules()
         if what == "preempt":
             return gcp.instances.preempt(given)
         return gcp.violations
@@ -96,13 +99,17 @@ def standing(record: FabricRecord, region: str, zones: str) -> Iterator[int]:
     hosts = Hosts(record.cluster, record.uid, issue(folder, ["*.googleapis.com"]))
     gcp = FakeGcp(region=region, zones=zones, clock=WallClock())
     gcp.resources.pace = PACE
+    gcp.disks.contents = DiskFiles(record.cluster)
     gcp.instances.boots, gcp.instances.stops, gcp.instances.first = 1.0, 90.0, host.FIRST
     replace_services(record, services(gcp, folder / "endpoints.pem"))
     (folder / "endpoints.pem").unlink()  # read once
     server = Server(Desk(gcp))
     server.start()
-    with Booter(gcp, hosts):
-        yield server.server_address[1]
+    try:
+        with Booter(gcp, hosts):
+            yield server.server_address[1]
+    finally:
+        shutil.rmtree(paths.disks_dir(record.cluster), ignore_errors=True)
 
 
 if __name__ == "__main__":

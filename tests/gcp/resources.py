@@ -25,7 +25,7 @@ SECONDS = {"networks": 20.0, "subnetworks": 15.0}  # of an operation; others tak
 WAIT = 120.0  # the longest that `operations.wait` blocks
 ELSEWHERE = {"machineTypes", "diskTypes", "images", "acceleratorTypes"}  # read from the catalog, not stored
 GUARDED = {"instances", "instanceGroups", "instanceGroupManagers", "backendServices", "forwardingRules", "subnetworks"}
-LOOSE = {"instanceTemplates", "operations"}  # what they name can be deleted
+LOOSE = {"instanceTemplates", "operations", "snapshots"}  # what they name can be deleted
 Resource = dict[str, Any]
 
 
@@ -285,6 +285,8 @@ def collection_of(key: str) -> str:
 
 
 def singular(collection: str) -> str:
+    if collection.endswith("ies"):
+        return f"{collection[:-3]}y"
     return collection.removesuffix("es") if collection.endswith("sses") else collection.removesuffix("s")
 
 

@@ -87,7 +87,8 @@ VERBS = {
     "batchGet": "get",
     "generateAccessToken": "getAccessToken",
 }
-READING = {"listManagedInstances", "listErrors", "listInstances"}  # methods of groups that need only `get`
+# Methods of groups that need only `get`.
+READING = {"listManagedInstances", "listErrors", "listInstances", "listPerInstanceConfigs"}
 SERVICES = {"cloudresourcemanager": "resourcemanager", "iamcredentials": "iam"}
 
 

@@ -19,7 +19,13 @@ CANARY = "SWMTKN-1-canary"
 
 
 def doors_of(gcp: FakeGcp, cluster: Cluster, pool: str, monkeypatch: pytest.MonkeyPatch) -> GcpDoors:
-    """The store's calls of the first machine in a pool, answered by the fake project without a socket."""
+    """The store's calls of the first machine in a pool."""
+    store = {key: str(value) for key, value in node_target(cluster).store.items()}
+    return GcpDoors(google_of(gcp, cluster, pool, monkeypatch), store)
+
+
+def google_of(gcp: FakeGcp, cluster: Cluster, pool: str, monkeypatch: pytest.MonkeyPatch) -> Google:
+    """The calls of the first machine in a pool, answered by the fake project without a socket."""
     wanted = {"bootstrap-cluster": cluster.name, "bootstrap-pool": pool}
     name = min(one["name"] for one in gcp.machines().values() if wanted.items() <= one["labels"].items())
 
@@ -39,4 +45,4 @@ def doors_of(gcp: FakeGcp, cluster: Cluster, pool: str, monkeypatch: pytest.Monk
 
     others = fetch.exchange
     monkeypatch.setattr(fetch, "exchange", exchange)
-    return GcpDoors(Google(f"http://{name}"), {key: str(value) for key, value in node_target(cluster).store.items()})
+    return Google(f"http://{name}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -12,6 +12,7 @@ from typing import Any
 from bootstrap import inventory
 from bootstrap.clouds.gcp import Gcp
 from bootstrap.engine.apply import apply
+from bootstrap.engine.disks import plan_disks
 from bootstrap.engine.planning import diff
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
@@ -51,24 +52,23 @@ class Project:
         return GcpProvider(cluster, self.said.append, Gcp(settings.project, settings.region, sleep), sleep)
 
     def plan(self, cluster: Cluster) -> Plan:
-        provider = self.open(cluster)
-        with provider.one_pass():
-            return diff(cluster.name, provider.desired(None), provider.existing())
+        return _plan(self.open(cluster))
 
     def up(self, cluster: Cluster, *, parallel: int = 4) -> list[str]:
         """Apply the plan, and return it as lines."""
         provider = self.open(cluster)
         with provider.locked("up"):
-            with provider.one_pass():
-                plan = diff(cluster.name, provider.desired(None), provider.existing())
+            plan = _plan(provider)
+            if plan.refusals:
+                raise plan.refusals[0]
             list(apply(plan, parallel=parallel))
         return shown(plan)
 
-    def down(self, cluster: Cluster, *, parallel: int = 4) -> list[str]:
+    def down(self, cluster: Cluster, *, parallel: int = 4, purge: bool = False) -> list[str]:
         provider = self.open(cluster)
         with provider.locked("down"):
             with provider.one_pass():
-                plan = diff(cluster.name, [], provider.existing())
+                plan = diff(cluster.name, [], provider.existing(purge=purge))
             provider.retire()
             list(apply(plan, parallel=parallel))
         return shown(plan)
@@ -82,6 +82,15 @@ class Project:
         for kind, found in stores.items():
             named |= {f"{kind}/{name}": copy.deepcopy(one) for name, one in found.items()}
         return named | {key: gcp.resources.read(key) for key in gcp.resources if "/operations/" not in key}
+
+
+def _plan(provider: GcpProvider) -> Plan:
+    cluster = provider.cluster
+    with provider.one_pass():
+        desired, existing = provider.desired(None), provider.existing()
+        disks = plan_disks(cluster, provider, provider.control(), provider.instances())
+    plan = diff(cluster.name, [*desired, *disks.desired], [*existing, *disks.existing])
+    return replace(plan, refusals=tuple(disks.refusals))
 
 
 def shown(plan: Plan) -> list[str]:
