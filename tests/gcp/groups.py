@@ -224,7 +224,7 @@ class Groups:
         ]
         return template | {
             "metadata": {"items": [*template.get("metadata", {}).get("items", []), *items]},
-            "labels": template.get("labels", {}) | every.get("labels", {}),
+            **({"labels": template.get("labels", {}) | every["labels"]} if "labels" in every else {}),
             "disks": [*template["disks"], *preserved],
         }
 

@@ -196,7 +196,7 @@ def test_a_pool_gets_the_balancing_mode_of_its_load_balancer(prod: Project, scop
     assert prod.gcp.request("POST", path, {"name": "kind", "loadBalancingScheme": scheme})[0] == 200
     prod.gcp.settle(30)
 
-    set_backends(context, "prod-pool-web", ["kind"], ())
+    set_backends(context, context.region, "prod-pool-web", ["kind"], ())
 
     assert [one["balancingMode"] for one in prod.gcp.request("GET", f"{path}/kind")[1]["backends"]] == [mode]
     context.delete(f"{scope}/backendServices/kind")
@@ -221,8 +221,8 @@ def test_pools_can_join_the_same_load_balancer_at_the_same_time(prod: Project) -
 
     with first.gcp.reads.one_pass():
         first.find("global/backendServices/both")
-        set_backends(second, "prod-pool-web", ["both"], ())
-        set_backends(first, "prod-pool-api", ["both"], ())
+        set_backends(second, second.region, "prod-pool-web", ["both"], ())
+        set_backends(first, first.region, "prod-pool-api", ["both"], ())
 
     service = prod.gcp.below("backendServices")[0]
     assert [one["group"].rsplit("/", 1)[1] for one in service["backends"]] == ["prod-pool-web", "prod-pool-api"]
