@@ -1,4 +1,4 @@
-"""Data disks on GCP with real hosts, while a service writes to one of them. Each test leaves a healthy cluster."""
+"""Data disks on GCP with real hosts, while a service writes to one of them. The tests share a cluster."""
 
 import subprocess
 
@@ -19,7 +19,7 @@ HOST = "prod-disk-db-1"
 def write(face, lab, data=""):
     face.file.write_text(
         f"version: 1\ncluster: prod\nprovider: gcp\ngcp: {Gcp(lab, face.file.parent).settings(lab.cidr)}\n"
-        f"managers: {{count: 1}}\ntimeouts: {{healthy: 3m}}\n{rows.SETTINGS}"
+        f"managers: {{count: 1}}\ntimeouts: {{healthy: 3m}}\nupkeep: {{dead: 20s}}\n{rows.SETTINGS}"
         f"pools: {{db: {{count: 1, data: {{size: 10GiB, snapshots: {{keep: 2}}{data}}}}}}}\n"
     )
 
@@ -35,6 +35,16 @@ def snapshots(lab):
 
 def machine(lab):
     return next(one for one in lab.instances() if one["name"] == HOST)
+
+
+def wait_for_successor(face, old):
+    """The new node. The leader removes the old one only after minutes."""
+
+    def look():
+        node = rows.node_of(face)
+        return node["instance"] != old["instance"] and node
+
+    return eventually("a successor is in service", look, rows.LONG)
 
 
 @pytest.fixture(scope="module")
@@ -58,34 +68,11 @@ def face(lab, tmp_path_factory):
     return face
 
 
-def test_rows_survive_replace_and_a_deleted_machine(face, lab):
+def test_rows_survive_replace(face):
     with rows.kept(face) as old:
         face.insist("replace", HOST, "--yes")
     assert rows.node_of(face)["instance"] != old["instance"]
-
-    with rows.kept(face) as old:
-        lab.delete(machine(lab), graceful=False)
-        face.gone(old)
     assert face.plan()["changes"] == []
-
-
-def test_a_hanging_machine_has_ended_before_its_successor_gets_the_disk(face, lab):
-    with rows.kept(face) as old:
-        image = data_disks.folder(lab.cluster, rows.disk_of(face.status())["id"]) / paths.DISK
-        power.pause(lab.host(HOST))
-        lab.delete(machine(lab), graceful=False)
-        seen = []
-
-        def has_ended():
-            devices = subprocess.run(["losetup", "-j", image], capture_output=True, text=True, check=True).stdout
-            seen.append((len(devices.splitlines()), sum(len(one.get("users", ())) for one in disks(lab))))
-            return getattr(lab.host(HOST), "instance", old["instance"]) != old["instance"]
-
-        eventually("the successor boots", has_ended, rows.LONG)
-        face.gone(old)
-
-    assert len(seen) > 10, "the machine did not hang"
-    assert max(max(one) for one in seen) == 1
 
 
 def test_roll_gives_the_machine_a_restored_disk(face, lab):
@@ -113,6 +100,33 @@ def test_a_smaller_count_removes_the_last_machine_and_keeps_its_disk(face):
     face.gone(last)
     (disk,) = (one for one in face.status()["disks"] if one["name"] == "db-2")
     assert (disk["kept"], disk["machine"], rows.node_of(face)["instance"]) == (True, None, first)
+
+
+def test_rows_survive_a_deleted_machine(face, lab):
+    with rows.kept(face) as old:
+        lab.delete(machine(lab), graceful=False)
+        successor = wait_for_successor(face, old)
+
+    assert rows.disk_of(face.status())["instance"] == successor["instance"]
+
+
+def test_a_hanging_machine_has_ended_before_its_successor_gets_the_disk(face, lab):
+    with rows.kept(face) as old:
+        image = data_disks.folder(lab.cluster, rows.disk_of(face.status())["id"]) / paths.DISK
+        power.pause(lab.host(HOST))
+        lab.delete(machine(lab), graceful=False)
+        seen = []
+
+        def has_ended():
+            devices = subprocess.run(["losetup", "-j", image], capture_output=True, text=True, check=True).stdout
+            seen.append((len(devices.splitlines()), sum(len(one.get("users", ())) for one in disks(lab))))
+            return getattr(lab.host(HOST), "instance", old["instance"]) != old["instance"]
+
+        eventually("the successor boots", has_ended, rows.LONG)
+        wait_for_successor(face, old)
+
+    assert len(seen) > 10, "the machine did not hang"
+    assert max(max(one) for one in seen) == 1
 
 
 def test_down_keeps_disks_and_snapshots_until_it_purges(face, lab):
