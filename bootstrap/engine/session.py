@@ -181,7 +181,7 @@ class Session:
             lacking=self.provider.lacking,
             reserve=self._reserve(),
             unlisted=unlisted,
-            disks=survey_disks(self.cluster, self.provider, control, instances),
+            disks=replace(survey_disks(self.cluster, self.provider, control, instances), complete=not unlisted),
         )
         problems = add_causes(document["problems"], instances, self._cause, self.clock.now(), self._causes)
         return Survey({**document, "problems": problems, "running": self.running()}, instances, sizes)

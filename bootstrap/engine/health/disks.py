@@ -30,6 +30,7 @@ class DiskSurvey:
     found: Sequence[Disk] = ()
     instances: Sequence[Instance] = ()
     reports: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    complete: bool = True  # whether the provider has listed all zones
 
     def document(self) -> list[dict[str, Any]]:
         """The `disks` of the status."""
@@ -49,7 +50,10 @@ class DiskSurvey:
         """Every disk of the inventory exists, and its machine can write to it."""
         file, current, ids = self.cluster.file, current_disks(self.found), {one.id for one in self.found}
         for name in (name for pool in self.cluster.pools for name in pool.disks):
-            if (known := self.listed.get(name, {}).get("id")) and known not in ids:
+            known = self.listed.get(name, {}).get("id")
+            if not self.complete and known not in ids:  # it may be in a zone that is not listed
+                continue
+            if known and known not in ids:
                 fix = f"restore a snapshot with `from`, or run `bootstrap up {file} --new-disks` to get an empty disk"
                 yield Problem("disk_lost", None, f"disk {name} ({known}) does not exist any more", fix)
             elif name not in current:

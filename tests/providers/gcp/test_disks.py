@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from bootstrap.agent.gcp.metadata import GcpMetadata
+from bootstrap.engine.health.disks import DiskSurvey
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, KeptDisks
 from bootstrap.providers.base import Instance
@@ -150,6 +151,16 @@ def test_nodes_cannot_attach_disks(project: Project, prod: Cluster, monkeypatch:
     answers = [project.gcp.request("POST", API + path, body, token) for path, body in calls.items()]
 
     assert [(status, "Required" in answer["error"]["message"]) for status, answer in answers] == [(403, True)] * 4
+
+
+def test_a_disk_in_a_zone_that_is_not_listed_is_not_called_lost(project: Project, prod: Cluster) -> None:
+    provider = project.open(prod)
+    project.gcp.fault("silent", zone=f"europe-west3-{provider.disks()[0].zone}")
+
+    with provider.partial_lists() as unlisted:
+        survey = DiskSurvey(prod, (provider.control() or {})["disks"], provider.disks(), complete=not unlisted)
+
+    assert ([one.name for one in survey.found], list(survey.problems())) == (["db-2"], [])
 
 
 def test_disks_need_no_further_roles() -> None:
