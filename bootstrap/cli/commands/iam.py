@@ -14,6 +14,7 @@ from bootstrap.providers.base import Permitting
 
 WHOSE = {
     "operator": "for you, the user of `bootstrap`",
+    "disks": "also for you, because the cluster has data disks",
     "manager": "for the managers; `up` creates this, unless the inventory names existing profiles or accounts",
     "worker": "for the workers; `up` creates this, unless the inventory names existing profiles or accounts",
 }
@@ -41,5 +42,6 @@ def command(run: Run, file: Path) -> None:
         run.emit({"cluster": cluster.name, "account": account, **documents}, "")
         return
     for name, whose in WHOSE.items():
-        run.say(f"{name}: {whose}")
-        run.put(json.dumps(documents[name], indent=2))
+        if name in documents:
+            run.say(f"{name}: {whose}")
+            run.put(json.dumps(documents[name], indent=2))
