@@ -51,6 +51,7 @@ def read(request: Any) -> Call | None:
     """The call in an HTTP request; None if it is for no known service."""
     url = f"{request.scheme}://{request.host}{request.raw_path}"
     service = next((name for name, pattern in backend_index.backend_url_patterns if pattern.match(url)), None)
+    service = "dlm" if request.host.startswith("dlm.") else service  # moto does not know it
     if service is None:
         return None
     service = MODELS.get(service, service)
@@ -91,6 +92,7 @@ class Fault:
     - barren: a group whose name matches `calls` gets no instance, because of `message`
     - exhausted: `zone`, such as eu-central-1a, has no capacity left
     - invisible: DescribeInstances omits instances younger than `seconds`
+    - stuck: the real host of an instance whose ID matches `calls` does not end when it is terminated
     - pages: of `size`
 
     `calls` is a pattern such as `ssm:*` or `ec2:Create*`. The fault ends after `times` calls and affects a `share` of

@@ -76,6 +76,8 @@ def pass_time() -> None:
         for instance in backend.all_instances():
             if instance.state == "shutting-down" and current().machines.gone(instance.id):
                 instance._state.name, instance._state.code = "terminated", 48
+            if instance.state == "terminated" and instance.block_device_mapping:
+                instance.teardown_defaults()
     for backend in _everywhere(autoscaling_backends):
         for state in backend.describe_auto_scaling_instances([]):
             _go_on(state)

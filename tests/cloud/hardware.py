@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,8 @@ from bootstrap.errors import BootstrapError
 from bootstrap.lab import paths, power, state
 from bootstrap.lab.host import HostRunner
 from bootstrap.lab.records import HostRecord
+from tests.cloud.cloud import current
+from tests.cloud.hotplug import Hotplug, list_volumes
 from tests.cloud.overlay import ONE_AT_A_TIME
 from tests.cloud.reserve import pass_time
 from tests.regions.firewall import Firewall, accept
@@ -114,8 +117,13 @@ class Booter(RegionBooter):
         super().__init__()
         self._hardware, self._account, self._region = hardware, account, region
         self._firewall = Firewall(hardware.cluster)
+        self._hotplug = Hotplug(hardware.cluster, hardware.record)
         self._made: set[str] = set()  # instances that may have a host
         self._booted: set[str] = set()  # instances whose host was started
+
+    def __exit__(self, *_: object) -> None:
+        super().__exit__()
+        self._hotplug.close()
 
     def changes(self) -> Iterator[tuple[str, Work]]:
         with ONE_AT_A_TIME:
@@ -124,7 +132,9 @@ class Booter(RegionBooter):
             instances = backend.all_instances()
             alive = [one for one in instances if one.state != "terminated"]
             rules = firewall_rules(alive, backend.describe_security_groups())
+            volumes = list_volumes(backend)
         self._firewall.update(rules)
+        self._hotplug.update(volumes)
         for instance in instances:
             if instance.id not in self.busy and (work := self._due(instance)):
                 yield instance.id, work
@@ -133,7 +143,8 @@ class Booter(RegionBooter):
         """The change that brings the host into the instance's state."""
         state, one = instance.state, instance.id
         if state in {"shutting-down", "terminated"} and one in self._made:
-            return lambda: self._take(one)
+            stuck = current().faults.on("stuck")
+            return None if stuck and fnmatchcase(one, stuck.calls) else lambda: self._take(one)
         if state == "stopped" and one in self._booted:
             return lambda: self._stop(one)
         if state == "running" and one not in self._booted:

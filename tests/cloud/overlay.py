@@ -25,7 +25,7 @@ from moto.core.botocore_stubber import BotocoreStubber
 from moto.core.request import normalize_request
 
 from bootstrap.clouds.aws import Aws
-from tests.cloud import commands, ec2, groups, reserve, scaling, speed
+from tests.cloud import commands, ec2, groups, lifecycle, reserve, scaling, speed, volumes
 from tests.cloud.cloud import FABRIC, Call, Cloud, Fault, Faults, Imagined, current, error, read, refusal, start
 from tests.cloud.patches import applied, replaces
 from tests.cloud.permissions import OWNER, DeniedError, check, identify, keeps
@@ -38,7 +38,7 @@ ONE_AT_A_TIME = threading.RLock()  # moto's compare-and-swap has two steps
 __all__ = ["Cloud", "Fault", "Faults", "Imagined", "install", "raised"]
 
 # Importing these modules registers their patches.
-PATCHED = (commands, ec2, groups, reserve, scaling)
+PATCHED = (commands, ec2, groups, lifecycle, reserve, scaling, volumes)
 
 
 loader = cache(loaders.create_loader)  # cached, since loading a model takes half a second
@@ -62,6 +62,7 @@ def answer(original: Any, self: Any, request: Any) -> Any:
         raise ConnectionClosedError(endpoint_url=request.url)
     with ONE_AT_A_TIME:
         pass_time()
+        lifecycle.make_snapshots()
         refused = next((why for why in (refusal(fault, call) for fault in faults) if why), None)
         if refused:
             found = refused

@@ -31,7 +31,7 @@ OBJECTS = {
     "GetBucketLifecycleConfiguration": "GetLifecycleConfiguration",
     "DeleteBucketTagging": "PutBucketTagging",
 }  # fmt: skip
-KINDS = {"i": "instance", "sg": "security-group", "lt": "launch-template", "eni": "network-interface"}
+KINDS = {"i": "instance", "sg": "security-group", "lt": "launch-template", "eni": "network-interface", "vol": "volume"}
 PREFIXES = {"resourcegroupstaggingapi": "tag", "service-quotas": "servicequotas"}  # of actions
 PUBLIC = "/aws/service/"  # parameters of AWS, which belong to no account
 
@@ -298,12 +298,42 @@ def _machines(call: Call) -> Iterator[Demand]:
         return
     named, tags = list(resource_ids(call)), request_tags(call)
     for one in named:
-        where = f"{KINDS.get(one.partition('-')[0], one.partition('-')[0])}/{one}"
-        yield Demand(call.name, _arn(call, "ec2", where), {**tags, **resource_tags(call.region, one)})
+        yield Demand(call.name, ec2_arn(call.region, one), {**tags, **resource_tags(call.region, one)})
     if tags and call.operation != "CreateTags":
         yield Demand("ec2:CreateTags", _arn(call, "ec2", "new/*"), {**tags, "ec2:createaction": call.operation})
-    if not named:
+    if call.operation == "CreateVolume":
+        yield Demand(call.name, _arn(call, "ec2", "volume/*"), tags)
+    elif not named:
         yield Demand(call.name, "*", tags)
+
+
+def ec2_arn(region: str, name: str) -> str:
+    """The ARN for the ID of an EC2 resource. That of a snapshot has no account."""
+    kind = name.partition("-")[0]
+    if kind == "snap":
+        return f"arn:aws:ec2:{region}::snapshot/{name}"
+    return f"arn:aws:ec2:{region}:{ACCOUNT}:{KINDS.get(kind, kind)}/{name}"
+
+
+def lifecycle_policies(region: str) -> dict[str, dict[str, Any]]:
+    """Lifecycle Manager's policies by ID. They are stored in EC2's backend, so that moto resets them."""
+    found: dict[str, dict[str, Any]] = vars(ec2_backends[ACCOUNT][region]).setdefault("lifecycle_policies", {})
+    return found
+
+
+def _lifecycle(call: Call) -> Iterator[Demand]:
+    """For Lifecycle Manager. The caller must also be allowed to pass the policy's role."""
+    given = call.parameters
+    tags = {f"aws:requesttag/{key}".lower(): value for key, value in given.get("Tags", {}).items()}
+    if "PolicyId" in given:
+        known = lifecycle_policies(call.region).get(given["PolicyId"], {})
+        yield Demand(call.name, _arn(call, "dlm", f"policy/{given['PolicyId']}"), tag_keys(known.get("Tags", {})))
+    else:
+        yield Demand(call.name, "*", tags)
+    if tags:
+        yield Demand("dlm:TagResource", _arn(call, "dlm", "policy/*"), tags)
+    if "ExecutionRoleArn" in given:
+        yield Demand("iam:PassRole", given["ExecutionRoleArn"], {"iam:passedtoservice": "dlm.amazonaws.com"})
 
 
 def _arn(call: Call, service: str, resource: str) -> str:
@@ -312,4 +342,5 @@ def _arn(call: Call, service: str, resource: str) -> str:
 
 BY_SERVICE: Mapping[str, Callable[[Call], Iterator[Demand]]] = {
     "s3": _objects, "ssm": _systems_manager, "kms": _keys, "autoscaling": _groups, "iam": _identities, "ec2": _machines,
+    "dlm": _lifecycle,
 }  # fmt: skip
