@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import glob
 import json
+import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 
 HOOK = "bootstrap-drain"  # the lifecycle hook of every group: an instance is terminated after our answer or a timeout
 ARRIVAL = "bootstrap-arrival"  # that of groups with a reserve, for new instances
+DEVICE, XEN_DEVICE = "/dev/sdf", "/dev/xvdf"  # of a data disk: EC2 refuses a second disk with the same name
+_BY_ID = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"
 _STATES = {"stopping": "stopped", "shutting-down": "terminating"}  # EC2's names that differ from ours
 _ADDRESSES = "networkInterfaceSet/item/privateIpAddressesSet/item/privateIpAddress"  # of all interfaces
 _BATCH = 50  # instances that Auto Scaling describes at once
@@ -41,6 +44,8 @@ class AwsMetadata(Metadata):
         with translated(MetadataUnavailable, "this machine's metadata"):
             if self._me is None:
                 self._me = self._who()
+            if self._me.role == "worker" and not self._me.disk:  # its group sets this tag, which may appear late
+                self._me = self._me._replace(disk=self._aws.metadata("tags/instance/bootstrap:disk") or "")
             if self._aws.metadata("spot/instance-action"):
                 return self._me._replace(state="terminating", taken_by=SPOT)
             target = self._aws.metadata("autoscaling/target-lifecycle-state")
@@ -94,6 +99,21 @@ class AwsMetadata(Metadata):
             token = base64.b64decode(answer["authorizationData"][0]["authorizationToken"]).decode()
             username, _, password = token.partition(":")
             return username, password
+
+    def disk_device(self, disk_id: str) -> str:
+        """See Metadata. Xen does not show the IDs of volumes. On Nitro, its names can be links to any volume."""
+        named = (one for one in (XEN_DEVICE, DEVICE) if os.path.exists(one) and not os.path.islink(one))
+        return next(named, _BY_ID + disk_id.replace("-", ""))
+
+    def attach_disk(self, machine: Machine, disk_id: str) -> None:
+        """See Metadata. EC2 refuses a volume that is attached, so a repeated or late call changes nothing."""
+        given = {"InstanceId": machine.instance, "VolumeId": disk_id, "Device": DEVICE}
+        with translated(MetadataUnavailable, f"disk {machine.disk} ({disk_id})"):
+            try:
+                query(self._aws, "ec2", "AttachVolume", given, tries=1)  # the next round repeats it
+            except RefusedError as error:
+                if error.code != "VolumeInUse":  # by the machine's predecessor, or after an earlier call
+                    raise
 
     def keep(self, machine: Machine) -> None:
         """See Metadata."""
@@ -231,7 +251,10 @@ def open_metadata(config: Mapping[str, Any], _store: object) -> AwsMetadata:
 
 def _machine(item: Element) -> Machine:
     tags = {tag.findtext("key", ""): tag.findtext("value", "") for tag in item.iterfind("tagSet/item")}
-    ours = {key: tags.get(f"bootstrap:{key}", "") for key in ("cluster", "uid", "role", "pool")}
+    ours = {key: tags.get(f"bootstrap:{key}", "") for key in ("cluster", "uid", "role", "pool", "disk")}
+    mapped = {one.findtext("deviceName"): one for one in item.iterfind("blockDeviceMapping/item")}
+    if ours["disk"] and DEVICE in mapped and mapped[DEVICE].findtext("ebs/status") != "detached":
+        ours["disk_id"] = mapped[DEVICE].findtext("ebs/volumeId", "")
     instance, state = item.findtext("instanceId", ""), item.findtext("instanceState/name", "")
     state = _STATES.get(state, state)
     if "bootstrap:leaving" in tags and state != "terminated":

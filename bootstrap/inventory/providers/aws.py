@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Network, ip_network
 from typing import Annotated, Any, Literal, Self
 
-from bootstrap.inventory.draft import Draft, Group, InventoryProvider, Range, packages_of
+from bootstrap.inventory.draft import DiskType, Draft, Group, InventoryProvider, Range, packages_of
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.providers.clouds import check_network, check_tags, check_zones, short_zone, tag_layers
 from bootstrap.inventory.redaction import quoted
@@ -47,6 +47,13 @@ DEFAULT_ZONES = ("a", "b", "c")
 OTHER_ZONES = {"ap-northeast-1": ("a", "c", "d"), "ca-central-1": ("a", "b", "d"), "us-west-1": ("a", "b")}
 ECR = r"([0-9]{12})\.dkr\.ecr\.([a-z0-9-]+)\.amazonaws\.com(\.cn)?"  # a registry of an account in a region
 MACHINE_TYPE = r"[a-z][a-z0-9-]*\.[a-z0-9-]+"
+# The types of data disks that need no number of IOPS, with the prices of us-east-1.
+DISK_TYPES = {
+    "gp3": DiskType((1, 65_536), 0.08),
+    "gp2": DiskType((1, 16_384), 0.10),
+    "st1": DiskType((125, 16_384), 0.045),
+    "sc1": DiskType((125, 16_384), 0.015),
+}
 
 Region = Annotated[
     str, TextPattern("E059", "[a-z]{2}(-[a-z]+){1,3}-[0-9]", "AWS region", "use a value such as eu-central-1", 32)
@@ -171,6 +178,10 @@ class Aws(InventoryProvider):
     user_data_limit = 16_384  # before base64
     compresses_user_data = True
     registries = ECR
+    data_keys = frozenset({"size", "type", "snapshots", "from"})
+    disk_types = DISK_TYPES
+    snapshot_hours = (1, 2, 3, 4, 6, 8, 12, 24)
+    snapshot_id = "snap-[0-9a-f]{1,17}"
 
     def zones(self, draft: Draft, block: AwsSettings) -> tuple[str, ...]:
         """Short zone names, from the list or from the subnets."""

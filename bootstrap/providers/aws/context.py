@@ -21,6 +21,7 @@ from bootstrap.userdata import Download, NodeTarget
 CLUSTER, UID, NAME = "bootstrap:cluster", "bootstrap:uid", "Name"
 RESOURCE_NAME = "bootstrap:name"  # the resource's name again, since people may change the tag `Name`
 POOL, ROLE, STORE = "bootstrap:pool", "bootstrap:role", "bootstrap:store"  # tags of instances that their agents read
+DISK = "bootstrap:disk"  # the name of a data disk: of its volumes, its group and its instance
 TEMPLATE = "bootstrap:template"  # of an instance: the `template_digest` when it was created
 RESERVE = "bootstrap:reserve"  # of an instance whose group has a reserve: changes with the template's settings
 LEAVING = "bootstrap:leaving"  # of an instance: set by `leave`

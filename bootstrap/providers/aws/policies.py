@@ -19,7 +19,7 @@ from bootstrap.clouds.aws import Aws
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.naming import pool_group
-from bootstrap.providers.aws.context import CLUSTER, own_registries, settings_of
+from bootstrap.providers.aws.context import CLUSTER, DISK, own_registries, settings_of
 from bootstrap.providers.aws.names import aws_bucket, aws_key, aws_role
 from bootstrap.providers.fleet import reserve_of
 from bootstrap.providers.object_store import SECRETS
@@ -63,15 +63,14 @@ class Scope:
     registries: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     scales: bool = False  # whether the leader changes the size of a pool
     reserves: bool = False  # whether a pool has machines in reserve
+    disks: bool = False  # whether a pool has data disks
 
     @classmethod
     def of(cls, cluster: Cluster, account: str) -> Scope:
         """The scope for an inventory and a 12-digit account ID."""
         settings = settings_of(cluster)
-        reserves = any(map(reserve_of, cluster.pools))
-        return cls(
-            cluster.name, settings.region, account, settings, cluster.registries, cluster.follows_tasks, reserves
-        )
+        needs = cluster.follows_tasks, any(map(reserve_of, cluster.pools)), any(pool.data for pool in cluster.pools)
+        return cls(cluster.name, settings.region, account, settings, cluster.registries, *needs)
 
     @property
     def partition(self) -> str:
@@ -129,7 +128,7 @@ def worker_policy(scope: Scope) -> Document:
     """
     managers = scope.arn("ssm", "parameter/bootstrap-manager")
     sealed = {"StringLike": {"kms:EncryptionContext:PARAMETER_ARN": f"{managers}/*"}}
-    arrive = allow("Arrive", "autoscaling:CompleteLifecycleAction", scope.pools, _tagged(scope))
+    arrive = allow("Arrive", "autoscaling:CompleteLifecycleAction", scope.pools, has_tag(scope))
     return document(
         *_node(scope, Role.WORKER),
         *([arrive] if scope.reserves else []),
@@ -166,7 +165,23 @@ def manager_policy(scope: Scope) -> Document:
               scope.arn("autoscaling", "autoScalingGroup:*"), tagged),
         *_images(scope),
         *(_scaling(scope, tagged) if scope.scales else ()),
+        *(_attaching(scope) if scope.disks else ()),
     )  # fmt: skip
+
+
+def _attaching(scope: Scope) -> list[Statement]:
+    """Attach the cluster's data disks to its machines for such disks, so not to a manager. Nothing can be detached."""
+    both = [scope.arn("ec2", "instance/*"), scope.arn("ec2", "volume/*")]
+    of_disk = {**has_tag(scope), "Null": {f"aws:ResourceTag/{DISK}": "false"}}
+    return [allow("Attach", "ec2:AttachVolume", both, of_disk), use_disk_key(scope)]
+
+
+def use_disk_key(scope: Scope, *more: str) -> Statement:
+    """Let EC2 use the account's key for EBS on the caller's behalf. Only a key that the account manages needs this."""
+    actions = ["kms:CreateGrant", "kms:Decrypt", "kms:DescribeKey", "kms:GenerateDataKeyWithoutPlaintext", *more]
+    services = sorted({f"ec2.{scope.region}.amazonaws.com", scope.service(f"ec2.{scope.region}")})
+    keys = f"arn:{scope.partition}:kms:{scope.region}:*:key/*"  # the key may belong to another account
+    return allow("DiskKey", actions, keys, {"StringEquals": {"kms:ViaService": services}})
 
 
 def _scaling(scope: Scope, tagged: Mapping[str, Any]) -> list[Statement]:
@@ -283,8 +298,8 @@ def _tagged_resources(scope: Scope) -> list[Statement]:
         allow("Look", [*READ, *zones], "*"),
         allow("Make", list(CREATE), "*", {"StringEquals": {"aws:RequestedRegion": scope.region}}),
         allow("Mark", "ec2:CreateTags", "*", {"Null": {"ec2:CreateAction": "false"}}),
-        allow("New", ["autoscaling:Create*", *new_keys], "*", _tagged(scope, "Request")),
-        allow("Change", [*CHANGE, *OUR_KEYS], "*", _tagged(scope)),
+        allow("New", ["autoscaling:Create*", *new_keys], "*", has_tag(scope, "Request")),
+        allow("Change", [*CHANGE, *OUR_KEYS], "*", has_tag(scope)),
         allow("Rules", "ec2:*SecurityGroup*", scope.arn("ec2", "security-group-rule/*")),
         allow("Services", "iam:CreateServiceLinkedRole", "*", services),
     ]
@@ -369,5 +384,6 @@ def _nodes(scope: Scope) -> list[Statement]:
     ]
 
 
-def _tagged(scope: Scope, what: str = "Resource") -> dict[str, dict[str, str]]:
+def has_tag(scope: Scope, what: str = "Resource") -> dict[str, dict[str, str]]:
+    """A condition: the `Resource` or the `Request` has the cluster's tag."""
     return {"StringEquals": {f"aws:{what}Tag/{CLUSTER}": scope.cluster}}

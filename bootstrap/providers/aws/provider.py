@@ -17,12 +17,14 @@ from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import fleet
 from bootstrap.providers.aws import doctor
 from bootstrap.providers.aws.context import AwsContext, node_target, settings_of
-from bootstrap.providers.aws.machines import instances, limits, scaling_groups
+from bootstrap.providers.aws.disk_policies import disks_policy
+from bootstrap.providers.aws.machines import instances, limits, scaling_groups, snapshots
 from bootstrap.providers.aws.machines.access import SsmAccess, open_access
 from bootstrap.providers.aws.machines.instances import AwsHost
 from bootstrap.providers.aws.machines.launch_templates import LaunchTemplate, existing_templates, wanted_templates
 from bootstrap.providers.aws.machines.refusals import LASTING
 from bootstrap.providers.aws.machines.scaling_groups import ScalingGroup, existing_groups, wanted_groups
+from bootstrap.providers.aws.machines.volumes import AwsDisks, find_disks
 from bootstrap.providers.aws.network import existing_network, wanted_network
 from bootstrap.providers.aws.policies import Scope, policies
 from bootstrap.providers.aws.roles import existing_roles, wanted_roles
@@ -31,13 +33,14 @@ from bootstrap.providers.aws.state.secrets import existing_keys, existing_parame
 from bootstrap.providers.aws.state.store import S3Bucket, S3Lock, cluster_bucket, lock_file
 from bootstrap.providers.base import Instance, Refusal
 from bootstrap.providers.cloud import Access, CloudProvider, list_in_parallel, with_dependencies
+from bootstrap.providers.disks import purged_disks, with_former_disks
 from bootstrap.providers.object_store import existing_control
 from bootstrap.remote.runner import Runner
 from bootstrap.userdata import NodeTarget
 
 
 @dataclass(frozen=True)
-class AwsProvider(CloudProvider[Aws, AwsContext]):
+class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
     """One cluster in one region. Its resources are found by their tags; its control object is in S3."""
 
     _updated: set[str] = field(default_factory=set, init=False, compare=False, repr=False)  # pools with a new template
@@ -47,8 +50,10 @@ class AwsProvider(CloudProvider[Aws, AwsContext]):
         return doctor.checks(self.cluster, self.api, self.placed)
 
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
-        """See Permitting."""
-        return policies(self.cluster)
+        """See Permitting. With data disks, operators also need the policy `disks`."""
+        account, found = policies(self.cluster)
+        scope = Scope.of(self.cluster, account)
+        return account, {**found, "disks": disks_policy(scope)} if scope.disks else found
 
     def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         """Network, bucket, control object, keys, roles, launch templates and groups. The groups create the machines."""
@@ -57,7 +62,8 @@ class AwsProvider(CloudProvider[Aws, AwsContext]):
             *wanted_network(self._placed, context),
             *wanted_prerequisites(self.cluster, context, replacing),
         ]
-        groups = wanted_groups(self._placed, context, replacing["zone"] if replacing else None)
+        disks = find_disks(context) if self._has_data else ()
+        groups = wanted_groups(self._placed, context, replacing["zone"] if replacing else None, disks)
         scaling_groups.refuse_manager_move(context, groups)
         known = list(existing_groups(context, self.control))
         changed = {one.pool for one in groups if one not in known}
@@ -73,7 +79,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext]):
         if fleet.missing_machines(self.cluster, there):
             self._warn(limits.check_quota(self.cluster, self.api))
         surplus = fleet.additional_manager(self._hosts_to_delete(context) if replacing else (), replacing)
-        return [*base, *templates, *groups, *surplus]
+        return [*base, *templates, *groups, *surplus, *snapshots.wanted_schedules(self.cluster, context)]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """Everything with this cluster's tags. The different kinds of resources are listed in parallel."""
@@ -84,9 +90,29 @@ class AwsProvider(CloudProvider[Aws, AwsContext]):
             lambda: existing_network(context),
             lambda: existing_prerequisites(self.cluster, context, purge=purge),
             lambda: existing_templates(context),
+            lambda: self._existing_for_disks(context, purge=purge),
             self._render_early,
         )
         return with_dependencies(list_in_parallel(listings), LaunchTemplate, (ScalingGroup, AwsHost))
+
+    def _existing_for_disks(self, context: AwsContext, *, purge: bool) -> Sequence[Resource]:
+        """The schedules of snapshots; with `purge` also disks and snapshots. Otherwise `plan_disks` lists the disks."""
+        if not purge:
+            return snapshots.existing_schedules(context) if self._may_have_schedules() else ()
+        disks = purged_disks(self.cluster.name, self)
+        orphans = snapshots.purged_snapshots(context, (one.name for one in disks))
+        return [*disks, *orphans, *snapshots.existing_schedules(context, disks)]
+
+    @property
+    def _has_data(self) -> bool:
+        return any(pool.data for pool in self.cluster.pools)
+
+    def _may_have_schedules(self) -> bool:
+        """False for a cluster that never had a disk, so that its plans need no further call."""
+        try:
+            return self._has_data or bool((self.control() or {}).get("disks"))
+        except BootstrapError:  # `down` also deletes a cluster whose control object is damaged
+            return True
 
     def _render_early(self) -> Sequence[Resource]:
         """Render the scripts for `desired` while AWS answers. `desired` raises the errors, since `down` needs no scripts."""
@@ -101,6 +127,8 @@ class AwsProvider(CloudProvider[Aws, AwsContext]):
             return ()
         found = [*instances.find_former_profiles(self.cluster, machines)]
         found += fleet.outdated(self._placed, machines, self.scripts())
+        if with_disk := [one.instance for one in machines if one.instance.disk and not one.leaving]:
+            found += with_former_disks(find_disks(self._context), with_disk)
         return {one.name: one for one in found}.values()  # one reason for each
 
     def instances(self) -> Sequence[Instance]:

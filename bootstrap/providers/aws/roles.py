@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Self
 
@@ -22,7 +22,7 @@ from bootstrap.providers.aws.context import (
     profile_of,
 )
 from bootstrap.providers.aws.names import aws_role
-from bootstrap.providers.aws.policies import Scope, digest, manager_policy, trust_policy, worker_policy
+from bootstrap.providers.aws.policies import Document, Scope, digest, manager_policy, trust_policy, worker_policy
 
 POLICY = "bootstrap"  # name of its inline policy; other attached policies are not changed
 REPEATED = frozenset({"EntityAlreadyExists", "LimitExceeded"})  # the latter if a profile already has a role
@@ -30,7 +30,7 @@ REPEATED = frozenset({"EntityAlreadyExists", "LimitExceeded"})  # the latter if 
 
 @dataclass(frozen=True)
 class InstanceRole(Resource):
-    """A role, and the instance profile of the same name through which machines use it."""
+    """A role, and the instance profile of the same name through which machines use it, if it has a `profile`."""
 
     kind: ClassVar[str] = "role"
     digests: ClassVar[frozenset[str]] = frozenset({"policy"})
@@ -42,11 +42,12 @@ class InstanceRole(Resource):
     path: str = field(default="/", compare=False, repr=False, kw_only=True)  # of a new role: IAM cannot change it
     policy_document: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
     trust_document: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
+    depends: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object."""
-        return (f"control/{self.context.cluster}",)
+        """The control object, and the resources in `depends`."""
+        return (f"control/{self.context.cluster}", *self.depends)
 
     def create(self) -> None:
         """Create or complete role and profile. BootstrapError if one of that name does not belong to the cluster.
@@ -65,6 +66,8 @@ class InstanceRole(Resource):
             )
         policy = {"PolicyName": POLICY, "PolicyDocument": json.dumps(self.policy_document)}
         call_until_ready(self.context, "iam", "put_role_policy", RoleName=self.name, **policy)
+        if not self.profile:
+            return
         profile = _found(self.context, "instance_profile", self.name)
         if not profile:
             aws.call("iam", "create_instance_profile", InstanceProfileName=self.name, **given)
@@ -110,14 +113,17 @@ def wanted_roles(context: AwsContext, scope: Scope) -> list[InstanceRole]:
             find_profile_roles(context, getattr(iam.profiles, role))
         return existing_roles(context)
     made = {Role.WORKER: worker_policy(scope), Role.MANAGER: manager_policy(scope)}
+    return [wanted_role(context, scope, role, policy, trust_policy(scope)) for role, policy in made.items()]
+
+
+def wanted_role(context: AwsContext, scope: Scope, role: str, policy: Document, trust: Document) -> InstanceRole:
+    """A role with the inventory's path and permissions boundary. `role` is the end of its name."""
+    iam = scope.settings.iam
     boundary, path = (iam.permissions_boundary, iam.path or "/") if iam else (None, "/")
-    return [
-        InstanceRole(
-            aws_role(context.cluster, scope.region, role), digest(policy_document), boundary,
-            context=context, path=path, policy_document=policy_document, trust_document=trust_policy(scope),
-        )
-        for role, policy_document in made.items()
-    ]  # fmt: skip
+    return InstanceRole(
+        aws_role(context.cluster, scope.region, role), digest(policy), boundary,
+        context=context, path=path, policy_document=policy, trust_document=trust,
+    )  # fmt: skip
 
 
 def find_profile_roles(context: AwsContext, name: str) -> list[str]:
@@ -129,7 +135,7 @@ def find_profile_roles(context: AwsContext, name: str) -> list[str]:
     return [str(role["Arn"]) for role in found["InstanceProfile"]["Roles"]]
 
 
-def find_role_arn(context: AwsContext, region: str, role: Role) -> str:
+def find_role_arn(context: AwsContext, region: str, role: str) -> str:
     """The ARN of the cluster's own role, "" if it does not exist. It keeps its path if the inventory's path changes."""
     return str(_found(context, "role", aws_role(context.cluster, region, role), strict=False).get("Arn") or "")
 
@@ -146,19 +152,21 @@ def find_roles_in_use(context: AwsContext) -> set[str]:
 def existing_roles(context: AwsContext) -> list[InstanceRole]:
     """The cluster's roles, including incomplete ones."""
     names = [aws_role(context.cluster, context.aws.region, role) for role in Role]
-    return [one for found in read_all(lambda name: list(_existing(context, name)), names) for one in found]
+    return [one for found in read_all(lambda name: existing_role(context, name), names) for one in found]
 
 
-def _existing(context: AwsContext, name: str) -> Iterator[InstanceRole]:
+def existing_role(context: AwsContext, name: str) -> list[InstanceRole]:
+    """The cluster's role with that name; [] if there is none."""
     role, profile, policy = call_all(
         lambda: _found(context, "role", name, strict=False),
         lambda: _found(context, "instance_profile", name, strict=False),
         lambda: call_or_empty(context, "iam", "get_role_policy", RoleName=name, PolicyName=POLICY),
     )
-    if role or profile:
-        boundary = (role.get("PermissionsBoundary") or {}).get("PermissionsBoundaryArn")
-        document, complete = policy.get("PolicyDocument"), bool(profile.get("Roles"))
-        yield InstanceRole(name, digest(document), boundary, profile=complete, context=context)
+    if not (role or profile):
+        return []
+    boundary = (role.get("PermissionsBoundary") or {}).get("PermissionsBoundaryArn")
+    document, complete = policy.get("PolicyDocument"), bool(profile.get("Roles"))
+    return [InstanceRole(name, digest(document), boundary, profile=complete, context=context)]
 
 
 def _found(context: AwsContext, kind: str, name: str, *, strict: bool = True) -> dict[str, Any]:

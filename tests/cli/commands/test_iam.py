@@ -37,6 +37,14 @@ def test_policies_are_printed_without_credentials(tmp_path: Path) -> None:
     assert printed == [policies["operator"], policies["manager"], policies["worker"]]
 
 
+def test_a_cluster_with_data_disks_has_a_fourth_policy(tmp_path: Path) -> None:
+    path = tmp_path / "prod.yml"
+    path.write_text(TEXT + "pools: {db: {count: 1, data: 50GiB}}\n")
+
+    assert "ec2:CreateVolume" in json.dumps(document(iam(path, "-o", "json"))["disks"])
+    assert [line.partition(":")[0] for line in iam(path).stderr.splitlines()][:2] == ["operator", "disks"]
+
+
 def test_bindings_for_gcp_name_resource_role_and_member(tmp_path: Path) -> None:
     path = tmp_path / "prod.yml"
     path.write_text("version: 1\ncluster: prod\nprovider: gcp\ngcp: {project: my-project, region: europe-west3}\n"

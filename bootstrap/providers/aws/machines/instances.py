@@ -16,6 +16,7 @@ from bootstrap.model.resource import Outdated
 from bootstrap.providers import fleet
 from bootstrap.providers.aws.context import (
     BUSY,
+    DISK,
     LEAVING,
     POOL,
     ROLE,
@@ -76,6 +77,7 @@ def _machine(raw: Mapping[str, Any], terminating: frozenset[str]) -> Machine:
         address=str(raw.get("PrivateIpAddress") or ""),
         state="terminating" if leaving or is_terminating else STATES[raw["State"]["Name"]],
         age=max(0.0, (datetime.now(UTC) - launched).total_seconds()),
+        disk=tags.get(DISK, ""),
     )
     return Machine(
         instance,

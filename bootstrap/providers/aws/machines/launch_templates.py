@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, ClassVar, Self
 
 from bootstrap.agent.aws.fetch import agent_key
+from bootstrap.agent.aws.metadata import DEVICE, XEN_DEVICE
 from bootstrap.clouds import or_none
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.clouds.reads import read_all
@@ -148,6 +149,7 @@ def wanted_templates(
         one = _wanted_template(cluster, context, pool, image, scripts[pool.name], depends=depends)
         if pool.name not in unchanged or one not in known:
             _refuse_small_disk(pool, image())
+            _refuse_used_device(pool, image())
         made.append(one)
     return made
 
@@ -160,6 +162,13 @@ def _refuse_small_disk(pool: Pool, image: Image) -> None:
     if pool.image in FAMILIES and pool.disk.size and pool.disk.size < image.size:
         what = f"the image {image.id} needs a disk of at least {image.size} GiB, not {pool.disk.size} GiB"
         raise BootstrapError(what, where=pool.name, fix=f"set disk.size to {image.size}GiB or more", code="disk_small")
+
+
+def _refuse_used_device(pool: Pool, image: Image) -> None:
+    """BootstrapError if the image has a disk in the place of the data disk. Machines could mistake it for that one."""
+    if pool.data and (used := image.devices & {DEVICE, XEN_DEVICE}):
+        what = f"the image {image.id} has a disk at {min(used)}, which the data disk needs"
+        raise BootstrapError(what, where=pool.name, fix="use an image without this device", code="disk_refused")
 
 
 def _wanted_template(
@@ -292,11 +301,12 @@ def _user_tags(data: Mapping[str, Any]) -> str:
 
 @dataclass(frozen=True)
 class Image:
-    """An image: its ID, and the device name and size (GiB) of its root disk."""
+    """An image: its ID, the device name and size (GiB) of its root disk, and the device names of all its disks."""
 
     id: str
     root: str
     size: int
+    devices: frozenset[str] = frozenset()
 
 
 class Catalogue:
@@ -360,4 +370,4 @@ class Catalogue:
             raise BootstrapError(what, where=image, fix="choose another image or other machines", code="machine_mix")
         root = str(found[0].get("RootDeviceName") or "/dev/sda1")
         disks = {one["DeviceName"]: one.get("Ebs") or {} for one in found[0].get("BlockDeviceMappings") or ()}
-        return Image(image, root, int(disks.get(root, {}).get("VolumeSize") or 0))
+        return Image(image, root, int(disks.get(root, {}).get("VolumeSize") or 0), frozenset(disks))

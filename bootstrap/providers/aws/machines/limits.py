@@ -10,12 +10,23 @@ from math import ceil
 from typing import Any
 
 from bootstrap.clouds.aws import Aws, AwsError
+from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.finding import Finding, fail, ok, warn
 from bootstrap.providers.aws.context import CLUSTER, POOL, SUBNETS, AwsContext, find_resources, settings_of, tags_of
 from bootstrap.providers.aws.machines.launch_templates import existing_templates
 from bootstrap.providers.aws.machines.scaling_groups import ScalingGroup, find_groups, pool_of
-from bootstrap.providers.fleet import Failure, Offers, check_zones, missing_machines, suitable_zones, template_name
+from bootstrap.providers.aws.machines.volumes import find_disks
+from bootstrap.providers.disks import current_disks, disk_zones
+from bootstrap.providers.fleet import (
+    MAX_ZONES,
+    Failure,
+    Offers,
+    check_zones,
+    missing_machines,
+    suitable_zones,
+    template_name,
+)
 
 QUOTA = "L-1216C47A"  # "Running On-Demand Standard instances", in vCPUs: 5 in a new account
 YOUNG = 16  # vCPUs: with a quota up to this, the account may be on the Free plan
@@ -29,14 +40,24 @@ RECENT = 20  # activities to read per group
 def placed(cluster: Cluster, context: AwsContext) -> Cluster:
     """The cluster with its zones. AWS is only asked if the inventory names none.
 
-    An existing cluster keeps its zones. A new one gets up to three zones that offer its machine types.
+    An existing cluster keeps its zones. A new one gets those of its kept disks, and up to three zones in all that offer
+    its machine types.
     """
     settings = settings_of(cluster)
     if not settings.network.guessed:
         return cluster
-    zones = _current_zones(context) or suitable_zones(cluster, find_offers(context.aws, cluster)) or cluster.zones
+    zones = _current_zones(context) or _choose_zones(cluster, context)
     network = settings.network.changed(zones=zones)
     return replace(cluster, zones=zones, settings=settings.changed(network=network))
+
+
+def _choose_zones(cluster: Cluster, context: AwsContext) -> tuple[str, ...]:
+    suitable = suitable_zones(cluster, find_offers(context.aws, cluster)) or cluster.zones
+    if not (names := {name for pool in cluster.pools for name in pool.disks}):
+        return suitable
+    kept = {one.zone for one in current_disks(find_disks(context)).values() if one.name in names}
+    others = [zone for zone in suitable if zone not in kept]
+    return tuple(sorted([*kept, *others[: max(0, MAX_ZONES - len(kept))]]))
 
 
 def _current_zones(context: AwsContext) -> tuple[str, ...]:
@@ -82,6 +103,16 @@ def refuse_unsuitable_zones(cluster: Cluster, context: AwsContext, groups: Seque
     offered = find_offers(context.aws, cluster)
     where = "aws.network.subnets" if settings_of(cluster).network.vpc else "aws.network.zones"
     check_zones(cluster, pools, offered, context.aws.region, fix=lambda: zone_advice(cluster, offered), where=where)
+    for pool in pools:
+        _refuse_disk_zones(cluster, context, pool, offered)
+
+
+def _refuse_disk_zones(cluster: Cluster, context: AwsContext, pool: Pool, offered: Offers) -> None:
+    """The machine of a data disk cannot start in another zone."""
+    for disk, zone in (disk_zones(cluster, pool, find_disks(context)) if pool.disks else {}).items():
+        if not offered[zone].intersection(pool.machines):
+            what = f"zone {zone} of disk {disk} does not offer {' or '.join(pool.machines)}"
+            raise BootstrapError(what, where=pool.name, fix="choose another machine type", code="zone_unsuitable")
 
 
 def zone_advice(cluster: Cluster, offered: Offers) -> str:

@@ -1,4 +1,4 @@
-"""Auto Scaling groups: one for the managers of each zone, and one for each worker pool."""
+"""Auto Scaling groups: one for the managers of each zone, one for each data disk, and one for each other pool."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from bootstrap.clouds.aws import AwsError
 from bootstrap.clouds.reads import call_all
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, spread
-from bootstrap.model.naming import manager_group, pool_group
+from bootstrap.model.naming import disk_group, manager_group, pool_group
 from bootstrap.model.resource import Resource
 from bootstrap.providers import fleet
-from bootstrap.providers.aws.context import BUSY, CLUSTER, SUBNETS, UID, AwsContext, find_names, is_owned, tags_of
+from bootstrap.providers.aws.context import BUSY, CLUSTER, DISK, SUBNETS, UID, AwsContext, find_names, is_owned, tags_of
 from bootstrap.providers.aws.machines.refusals import LASTING
 from bootstrap.providers.aws.machines.reserve import (
     arrival_hook,
@@ -25,6 +25,7 @@ from bootstrap.providers.aws.machines.reserve import (
     lifecycle_hook,
 )
 from bootstrap.providers.aws.network import has_public_address, subnet_ids, subnet_names
+from bootstrap.providers.disks import Disk, disk_key, disk_zones
 from bootstrap.providers.fleet import template_name
 
 HOOK_TIMEOUT = 600  # seconds until the hook ends without an answer; the leader asks for more time every minute
@@ -42,7 +43,8 @@ class ScalingGroup(Resource):
     """The group of a worker pool has any size between `minimum` and `maximum`.
 
     For managers, both numbers are the group's size. The group is protected from scale-in, so it never chooses which
-    manager to terminate: it only shrinks when a plan terminates one.
+    manager to terminate: it only shrinks when a plan terminates one. For a data disk, they are its size too: it can be
+    reduced to 0, so that `remove` gets no successor for a machine that the inventory lacks.
     """
 
     kind: ClassVar[str] = "auto-scaling-group"
@@ -62,6 +64,7 @@ class ScalingGroup(Resource):
     reserve: int = 0  # number of stopped machines that it starts first
     arrival: int = 0  # seconds that it waits for a new machine if it has a reserve
     context: AwsContext = field(compare=False, repr=False, kw_only=True)
+    disk: str = field(default="", compare=False, repr=False, kw_only=True)  # name of its machine's data disk
     desired: int = field(default=0, compare=False, repr=False, kw_only=True)  # initial size
     distribution: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
     template: str = field(default="", compare=False, repr=False, kw_only=True)
@@ -69,8 +72,9 @@ class ScalingGroup(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Its launch template, which depends on everything that a machine needs."""
-        return (f"launch-template/{self.template}",) if self.template else ()
+        """Its launch template, which depends on everything that a machine needs, and its disk."""
+        template = (f"launch-template/{self.template}",) if self.template else ()
+        return (*template, disk_key(self.disk)) if self.disk else template
 
     @property
     def managers(self) -> bool:
@@ -81,6 +85,8 @@ class ScalingGroup(Resource):
         """Create it. Its machines boot immediately."""
         hooks = [departure_hook(self.departure), *([arrival_hook(self.arrival)] if self.reserve else [])]
         tags = [{**one, "PropagateAtLaunch": False} for one in self.context.new_tags(self.name)]
+        if self.disk:  # not in the template, which all groups of the pool share
+            tags.append({"Key": DISK, "Value": self.disk, "PropagateAtLaunch": True})
         given = {"DesiredCapacity": self.desired, "Tags": tags, "LifecycleHookSpecificationList": hooks}
         try:
             self._create_or_update("create_auto_scaling_group", {**self._settings(), **given, **self._target_groups()})
@@ -104,7 +110,8 @@ class ScalingGroup(Resource):
         """Update settings, hooks, scaling policy and reserve. Adds managers only; `Host` removes them one by one."""
         if not self.reserve and (old.reserve or old.arrival):  # AWS may refuse other settings while it has a reserve
             self._end_reserve()
-        grows = {"DesiredCapacity": self.maximum} if self.managers and self.maximum > old.maximum else {}
+        sized = self.disk or (self.managers and self.maximum > old.maximum)
+        grows = {"DesiredCapacity": self.maximum} if sized else {}
         self._create_or_update("update_auto_scaling_group", {**self._settings(), **grows})
         if old.departure != self.departure:
             self._call("put_lifecycle_hook", **departure_hook(self.departure))
@@ -180,7 +187,7 @@ class ScalingGroup(Resource):
 
     def _settings(self) -> dict[str, Any]:
         """Arguments for both creating and updating the group."""
-        limits = (0, MAX_MANAGERS) if self.managers else (self.minimum, self.maximum)
+        limits = (0, MAX_MANAGERS) if self.managers else (0 if self.disk else self.minimum, self.maximum)
         template = {"LaunchTemplateName": self.template, "Version": "$Latest"}
         made: dict[str, Any] = {"LaunchTemplate": template}
         if self.distribution:
@@ -233,8 +240,10 @@ def _is_temporary(error: AwsError) -> bool:
     return error.reason in {"ServiceLinkedRoleFailure", BUSY} or any(message in error.what for message in messages)
 
 
-def wanted_groups(cluster: Cluster, context: AwsContext, extra_zone: str | None = None) -> list[ScalingGroup]:
-    """One group for the managers of each zone, and one for each pool. The zone `extra_zone` has one more manager."""
+def wanted_groups(
+    cluster: Cluster, context: AwsContext, extra_zone: str | None = None, disks: Sequence[Disk] = ()
+) -> list[ScalingGroup]:
+    """The groups of managers and pools. The zone `extra_zone` has one more manager. `disks` are the existing ones."""
     zones = spread(cluster.managers.size.desired, cluster.zones)
     if extra_zone in zones:
         zones[extra_zone] += 1
@@ -245,8 +254,15 @@ def wanted_groups(cluster: Cluster, context: AwsContext, extra_zone: str | None 
     pools = [
         _wanted_group(cluster, context, pool, pool_group(cluster.name, pool.name), cluster.zones)
         for pool in cluster.pools
+        if not pool.data
     ]
-    return [*managers, *pools]
+    with_disk = [
+        replace(_wanted_group(cluster, context, pool, disk_group(cluster.name, disk), (zone,), size=1), disk=disk)
+        for pool in cluster.pools
+        if pool.data
+        for disk, zone in disk_zones(cluster, pool, disks).items()
+    ]
+    return [*managers, *pools, *with_disk]
 
 
 def _wanted_group(
@@ -318,8 +334,8 @@ def _existing_group(
 ) -> ScalingGroup:
     name = one["AutoScalingGroupName"]
     pool = pool_of(context.cluster, name)
-    managers = pool == MANAGERS
-    limits = (one["DesiredCapacity"],) * 2 if managers else (one["MinSize"], one["MaxSize"])
+    managers, disk = pool == MANAGERS, disk_of(context.cluster, name)
+    limits = (one["DesiredCapacity"],) * 2 if managers or disk else (one["MinSize"], one["MaxSize"])
     mixed = one.get("MixedInstancesPolicy") or {}
     machines = tuple(each["InstanceType"] for each in (mixed.get("LaunchTemplate") or {}).get("Overrides") or ())
     return ScalingGroup(
@@ -334,6 +350,7 @@ def _existing_group(
         target_groups=tuple(sorted(one.get("TargetGroupARNs") or ())),
         reserve=int((one.get("WarmPoolConfiguration") or {}).get("MinSize") or 0),
         context=context,
+        disk=disk,
         template=template_name(context.cluster, pool),
         control=control,
     )
@@ -370,7 +387,15 @@ def _existing_spot(distribution: Mapping[str, Any]) -> str:
 
 def pool_of(cluster: str, group: str) -> str:
     """The name of the pool to which a group belongs."""
+    if disk := disk_of(cluster, group):
+        return disk.rpartition("-")[0]
     return MANAGERS if group.startswith(f"{cluster}-{MANAGERS}-") else group.removeprefix(pool_group(cluster, ""))
+
+
+def disk_of(cluster: str, group: str) -> str:
+    """The name of the data disk to which a group belongs, or ""."""
+    prefix = disk_group(cluster, "")
+    return group.removeprefix(prefix) if group.startswith(prefix) else ""
 
 
 def group_sizes(context: AwsContext) -> dict[str, int]:

@@ -1,0 +1,184 @@
+"""Snapshots of data disks: a policy of Data Lifecycle Manager for each pool, and the role with which it makes them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any, ClassVar
+
+from bootstrap.clouds.aws import AwsError
+from bootstrap.model.cluster import Cluster
+from bootstrap.model.resource import Resource
+from bootstrap.providers.aws.context import CLUSTER, POOL, UID, AwsContext, call_or_empty, tag_list, tags_of
+from bootstrap.providers.aws.disk_policies import SNAPSHOTS, snapshot_policy, snapshot_trust_policy
+from bootstrap.providers.aws.names import aws_role
+from bootstrap.providers.aws.policies import Scope
+from bootstrap.providers.aws.roles import existing_role, find_role_arn, wanted_role
+from bootstrap.providers.disks import disk_key
+
+TARGET = "bootstrap:snapshots"  # of a volume: selects its policy, which takes every volume with any of its target tags
+SCHEDULE, SCHEDULE_TAG = "bootstrap", "aws:dlm:lifecycle-schedule-name"  # only AWS can set this tag of a snapshot
+ENABLED = "ENABLED"
+
+
+@dataclass(frozen=True)
+class SnapshotSchedule(Resource):
+    """Makes a snapshot of each disk of a pool every `hours`, and keeps the last `keep`. Its deletion keeps them."""
+
+    kind: ClassVar[str] = "snapshot-schedule"
+
+    pool: str
+    hours: int
+    keep: int
+    state: str = ENABLED
+    policies: int = 1  # their creation has no client token, so a repeated call creates a second one
+    context: AwsContext = field(compare=False, repr=False, kw_only=True)
+    disks: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)  # keys
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """Its role, and the disks that are deleted with it."""
+        return (f"role/{_role_name(self.context)}", *self.disks)
+
+    def create(self) -> None:
+        """Create or update the pool's policy, and delete duplicates."""
+        context = self.context
+        role = context.wait_for(_role_name(context), lambda: find_role_arn(context, context.aws.region, SNAPSHOTS))
+        given = {"ExecutionRoleArn": role, "Description": self.name, "State": ENABLED, "PolicyDetails": self._details()}
+        if found := self._find():
+            self._call("update_lifecycle_policy", PolicyId=found[0], **given)
+        else:
+            tags = tags_of({"Tags": context.new_tags(self.name, {POOL: self.pool})})
+            allowed = {key: value for key, value in tags.items() if "@" not in key}  # by this service
+            self._call("create_lifecycle_policy", Tags=allowed, **given)
+        self._delete(context.wait_for(self.name, self._find)[1:])
+
+    def delete(self) -> None:
+        """Delete the pool's policy."""
+        self._delete(self._find())
+
+    def _find(self) -> list[str]:
+        return _find_policies(self.context).get(self.pool, [])
+
+    def _delete(self, policies: Iterable[str]) -> None:
+        for one in policies:
+            call_or_empty(self.context, "dlm", "delete_lifecycle_policy", PolicyId=one)
+
+    def _call(self, operation: str, **given: Any) -> None:
+        """Retries until the service knows a new role."""
+        self.context.retry(partial(self.context.aws.call, "dlm", operation, **given), _is_role_late)
+
+    def _details(self) -> dict[str, Any]:
+        schedule = {
+            "Name": SCHEDULE,
+            "CopyTags": True,  # snapshots are found, and may be deleted, by the cluster's tag
+            "CreateRule": {"Interval": self.hours, "IntervalUnit": "HOURS"},
+            "RetainRule": {"Count": self.keep},
+        }
+        return {
+            "PolicyType": "EBS_SNAPSHOT_MANAGEMENT",
+            "ResourceTypes": ["VOLUME"],
+            "TargetTags": tag_list({TARGET: target_of(self.context.uid, self.pool)}),
+            "Schedules": [schedule],
+        }
+
+
+def _is_role_late(error: AwsError) -> bool:
+    return error.reason == "InvalidRequestException" and "role" in error.what.lower()
+
+
+def target_of(uid: str, pool: str) -> str:
+    """The value of the tag TARGET. With the UID, disks that the cluster has not taken over get no snapshots."""
+    return f"{uid}/{pool}"
+
+
+def _role_name(context: AwsContext) -> str:
+    return aws_role(context.cluster, context.aws.region, SNAPSHOTS)
+
+
+def wanted_schedules(cluster: Cluster, context: AwsContext) -> list[Resource]:
+    """A schedule for each pool with `snapshots`, and their role."""
+    plans = [(pool, pool.data.snapshots) for pool in cluster.pools if pool.disks and pool.data and pool.data.snapshots]
+    if not plans:
+        return []
+    scope = Scope.of(cluster, context.aws.account)
+    role = wanted_role(context, scope, SNAPSHOTS, snapshot_policy(scope), snapshot_trust_policy(scope))
+    first = disk_key(plans[0][0].disks[0])  # later runs look for the role only if the control object lists a disk
+    return [
+        replace(role, profile=False, depends=(first,)),
+        *(
+            SnapshotSchedule(f"{cluster.name}-{pool.name}", pool.name, plan.every // 3600, plan.keep, context=context)
+            for pool, plan in plans
+        ),
+    ]
+
+
+def existing_schedules(context: AwsContext, disks: Sequence[Resource] = ()) -> list[Resource]:
+    """The schedules and their role. `disks` are deleted after them.
+
+    Without the role there are no schedules, so operators need no permission for Lifecycle Manager then.
+    """
+    if not (role := existing_role(context, _role_name(context))):
+        return []
+    found = (_existing_schedule(context, pool, ids) for pool, ids in _find_policies(context).items())
+    return [*role, *(replace(one, disks=tuple(disk.key for disk in disks)) for one in found)]
+
+
+def _existing_schedule(context: AwsContext, pool: str, ids: Sequence[str]) -> SnapshotSchedule:
+    policy = context.aws.call("dlm", "get_lifecycle_policy", PolicyId=ids[0])["Policy"]
+    schedule: Mapping[str, Any] = next(iter(policy["PolicyDetails"].get("Schedules") or ()), {})
+    hours, keep = schedule.get("CreateRule", {}).get("Interval", 0), schedule.get("RetainRule", {}).get("Count", 0)
+    return SnapshotSchedule(f"{context.cluster}-{pool}", pool, hours, keep, policy["State"], len(ids), context=context)
+
+
+def _find_policies(context: AwsContext) -> dict[str, list[str]]:
+    """The sorted IDs of exactly this cluster's policies, by pool."""
+    found: dict[str, list[str]] = {}
+    for one in context.aws.call("dlm", "get_lifecycle_policies").get("Policies") or ():
+        tags = one.get("Tags") or {}
+        if (tags.get(CLUSTER), tags.get(UID)) == (context.cluster, context.uid):
+            found.setdefault(tags.get(POOL, ""), []).append(one["PolicyId"])
+    return {pool: sorted(ids) for pool, ids in found.items()}
+
+
+def find_snapshots(context: AwsContext) -> list[dict[str, Any]]:
+    """The snapshots that schedules of clusters with this name have made. Others can have the same tags of ours."""
+    wanted = {CLUSTER: context.cluster, SCHEDULE_TAG: SCHEDULE}
+    filters = [{"Name": f"tag:{key}", "Values": [value]} for key, value in wanted.items()]
+    found = context.aws.list_all("ec2", "describe_snapshots", "Snapshots", OwnerIds=["self"], Filters=filters)
+    return [one for one in found if wanted.items() <= tags_of(one).items()]
+
+
+def delete_snapshot(context: AwsContext, snapshot: str) -> None:
+    """Succeeds if it does not exist."""
+    call_or_empty(context, "ec2", "delete_snapshot", SnapshotId=snapshot)
+
+
+@dataclass(frozen=True)
+class PurgedSnapshot(Resource):
+    """A scheduled snapshot whose volume does not exist any more. Its `name` is its ID."""
+
+    kind: ClassVar[str] = "snapshot"
+
+    context: AwsContext = field(compare=False, repr=False, kw_only=True)
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """The control object: the run's lock is deleted after it."""
+        return (f"control/{self.context.cluster}",)
+
+    def create(self) -> None:
+        """Never called."""
+        raise AssertionError(self.name)
+
+    def delete(self) -> None:
+        """Delete the snapshot."""
+        delete_snapshot(self.context, self.name)
+
+
+def purged_snapshots(context: AwsContext, volumes: Iterable[str]) -> list[PurgedSnapshot]:
+    """The snapshots for `down --purge`, without those of these volumes, which are deleted with them."""
+    known = set(volumes)
+    found = (one["SnapshotId"] for one in find_snapshots(context) if one["VolumeId"] not in known)
+    return [PurgedSnapshot(one, context=context) for one in found]

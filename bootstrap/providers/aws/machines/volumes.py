@@ -1,0 +1,237 @@
+"""Data disks as EBS volumes. They are found by the cluster's name without its UID, since they outlive the cluster."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC
+from typing import Any
+
+from bootstrap.clouds.aws import AGAIN, AwsError
+from bootstrap.errors import BootstrapError
+from bootstrap.inventory.providers.aws import DISK_TYPES
+from bootstrap.model.naming import short_hash
+from bootstrap.providers.aws.context import CLUSTER, DISK, POOL, SLOW, UID, AwsContext, call_or_empty, tag_list, tags_of
+from bootstrap.providers.aws.machines.instances import find_machines
+from bootstrap.providers.aws.machines.snapshots import TARGET, delete_snapshot, find_snapshots, target_of
+from bootstrap.providers.base import Instance
+from bootstrap.providers.disks import Disk
+
+GENERATION = "bootstrap:generation"
+CHANGE, PAUSE = 300.0, 2.0  # seconds until a new or modified volume can be used, and between checks
+TOKENS = 5  # a client token stays used after its volume was deleted
+DELETED = frozenset({"deleting", "deleted"})
+Refusal = tuple[str, str]  # the reason and the fix
+
+
+class AwsDisks(ABC):
+    """The methods of `Storing`."""
+
+    disk_type = next(iter(DISK_TYPES))
+
+    @property
+    @abstractmethod
+    def _context(self) -> AwsContext:
+        """The cluster with its current UID."""
+
+    def disks(self) -> Sequence[Disk]:
+        """See Storing. Without disks, this needs one call."""
+        context = self._context
+        if not (volumes := _find_volumes(context)):
+            return []
+        machines = {one.instance.id: one.instance for one in find_machines(context)}
+        complete = sorted(
+            (one["StartTime"], one["VolumeId"]) for one in find_snapshots(context) if one["State"] == "completed"
+        )
+        last = {volume: f"{time.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}" for time, volume in complete}
+        return [
+            replace(disk, snapshot=last.get(disk.id, ""), fault=_find_fault(context, disk, raw["State"], machines))
+            for disk, raw in ((_disk(raw), raw) for raw in volumes)
+        ]
+
+    def create_disk(self, disk: Disk) -> str:
+        """See Storing. It is encrypted with the account's key for EBS, since `down` deletes the cluster's keys."""
+        context = self._context
+        volume = _create_volume(context, disk)
+        fix = f"check that the account's KMS key for EBS is enabled and that you may use it, then {AGAIN}"
+        _wait_until_shown(context, replace(disk, id=volume), fix)
+        return volume
+
+    def change_disk(self, old: Disk, new: Disk) -> None:
+        """See Storing."""
+        context = self._context
+        if new.owner != old.owner:
+            context.aws.call("ec2", "create_tags", Resources=[old.id], Tags=tag_list(_owner_tags(new)))
+        if (new.size, new.type) != (old.size, old.type):
+            context.aws.call("ec2", "modify_volume", VolumeId=old.id, Size=new.size, VolumeType=new.type)
+        _wait_until_shown(context, new, f"see the volume's state in the AWS console, then {AGAIN}")
+
+    def refuse_disk(self, old: Disk | None, new: Disk) -> Refusal | None:
+        """See Storing. The inventory may not name the type, which the disk then keeps."""
+        least, most = DISK_TYPES[new.type].sizes if new.type in DISK_TYPES else (new.size, new.size)
+        if not least <= new.size <= most:
+            return f"a disk of type {new.type} cannot have {new.size} GiB", f"set `type: {self.disk_type}`"
+        if old is not None:
+            return _refuse_modification(self._context, old)
+        return _refuse_source(self._context, new) if new.source else None
+
+    def delete_disk(self, disk: Disk) -> None:
+        """See Storing. If the volume cannot be deleted, its snapshots stay too."""
+        context = self._context
+        _delete_volume(context, disk)
+        for one in find_snapshots(context):
+            if one["VolumeId"] == disk.id:
+                delete_snapshot(context, one["SnapshotId"])
+        context.wait_for(disk.id, lambda: all(one.id != disk.id for one in find_disks(context)))
+
+    def describe_disk_cost(self, kind: str, size: int) -> str:
+        """See Storing."""
+        if kind not in DISK_TYPES:
+            return f"at AWS's price for {kind}"
+        return f"about {DISK_TYPES[kind].price * size:.2f} USD per month at list prices"
+
+
+def find_disks(context: AwsContext) -> list[Disk]:
+    """The disks without `snapshot` and `fault`, which need more calls."""
+    return [_disk(one) for one in _find_volumes(context)]
+
+
+def _find_volumes(context: AwsContext) -> list[dict[str, Any]]:
+    """Root volumes have the cluster's tag too, but no generation. The tags are compared again: filters are patterns."""
+    filters = [{"Name": f"tag:{CLUSTER}", "Values": [context.cluster]}, {"Name": "tag-key", "Values": [DISK]}]
+    listed = context.aws.list_all("ec2", "describe_volumes", "Volumes", Filters=filters)
+    found = [
+        one
+        for one, tags in zip(listed, map(tags_of, listed), strict=True)
+        if tags.get(CLUSTER) == context.cluster
+        and tags.get(DISK)
+        and tags.get(GENERATION, "").isdecimal()
+        and one["State"] not in DELETED
+    ]
+    return sorted(found, key=lambda one: str(one["VolumeId"]))
+
+
+def _disk(raw: Mapping[str, Any]) -> Disk:
+    tags = tags_of(raw)
+    users = (one.get("InstanceId", "") for one in raw.get("Attachments") or () if one.get("State") != "detached")
+    return Disk(
+        name=tags[DISK],
+        pool=tags.get(POOL, ""),
+        zone=raw["AvailabilityZone"][-1],
+        size=int(raw["Size"]),
+        type=raw["VolumeType"],
+        generation=int(tags[GENERATION]),
+        owner=tags.get(UID, ""),
+        source=raw.get("SnapshotId") or "",
+        id=raw["VolumeId"],
+        machine=next(users, ""),
+    )
+
+
+def _find_fault(context: AwsContext, disk: Disk, state: str, machines: Mapping[str, Instance]) -> str:
+    """Why the disk's machine cannot get it; "" if it has it, or will get it."""
+    if state == "error":
+        return f"AWS reports that {disk.id} has failed"
+    own = {one.id: one for one in machines.values() if one.disk == disk.name}
+    staying = [one for one in own.values() if one.state != "terminating"]
+    if not disk.machine:
+        away = (one for one in staying if one.zone != disk.zone)
+        return next((f"it is in zone {disk.zone}, but its machine {one.id} is in zone {one.zone}" for one in away), "")
+    if any(one.id == disk.machine for one in staying):
+        return ""
+    if disk.machine in own or _is_shutting_down(context, disk.machine):
+        return f"it is still attached to {disk.machine}, which is terminating"
+    return f"it is attached to {disk.machine}, which is not its machine"
+
+
+def _is_shutting_down(context: AwsContext, instance: str) -> bool:
+    found = call_or_empty(context, "ec2", "describe_instances", InstanceIds=[instance]).get("Reservations", ())
+    return all(one["State"]["Name"] in {"shutting-down", "terminated"} for each in found for one in each["Instances"])
+
+
+def _owner_tags(disk: Disk) -> dict[str, str]:
+    return {UID: disk.owner, TARGET: target_of(disk.owner, disk.pool)}
+
+
+def _create_volume(context: AwsContext, disk: Disk) -> str:
+    """Return the volume's ID. Because of the client token, a repeated call returns the same one."""
+    marks = {DISK: disk.name, POOL: disk.pool, GENERATION: str(disk.generation), **_owner_tags(disk)}
+    tags = replace(context, uid=disk.owner).new_tags(f"{context.cluster}-{disk.name}", marks)
+    given = {
+        "AvailabilityZone": f"{context.aws.region}{disk.zone}",
+        "Size": disk.size,
+        "VolumeType": disk.type,
+        "Encrypted": True,
+        "TagSpecifications": [{"ResourceType": "volume", "Tags": tags}],
+        **({"SnapshotId": disk.source} if disk.source else {}),
+    }
+    for attempt in range(TOKENS):
+        token = f"{disk.owner}-{short_hash(context.cluster, disk.name)}-{disk.generation}-{attempt}"
+        try:
+            found = context.aws.call("ec2", "create_volume", ClientToken=token, **given)
+        except AwsError as error:
+            if error.reason != "IdempotentParameterMismatch":
+                raise
+            continue
+        if found.get("State") not in DELETED:
+            return str(found["VolumeId"])
+    fix = f"check that the account's KMS key for EBS is enabled, then {AGAIN} in some hours"
+    raise BootstrapError(f"its volume was deleted {TOKENS} times", where=disk.name, fix=fix, code="aws_refused")
+
+
+def _wait_until_shown(context: AwsContext, disk: Disk, fix: str) -> None:
+    """Wait until AWS lists the volume as usable, with its size, type and owner."""
+
+    def is_shown() -> bool:
+        usable = (_disk(one) for one in _find_volumes(context) if one["State"] in {"available", "in-use"})
+        return (disk.id, disk.size, disk.type, disk.owner) in {
+            (one.id, one.size, one.type, one.owner) for one in usable
+        }
+
+    try:
+        context.wait_for(f"disk {disk.name} ({disk.id})", is_shown, CHANGE, PAUSE)
+    except BootstrapError as error:
+        if error.code == "aws_late":
+            error.fix = fix
+        raise
+
+
+def _refuse_modification(context: AwsContext, disk: Disk) -> Refusal | None:
+    filters = [{"Name": "volume-id", "Values": [disk.id]}]
+    for one in context.aws.list_all("ec2", "describe_volumes_modifications", "VolumesModifications", Filters=filters):
+        if one["ModificationState"] in {"modifying", "optimizing"}:
+            what = f"AWS has not completed its last modification ({one.get('Progress', 0)}%)"
+            return what, f"wait, which can take hours, then {AGAIN}"
+    return None
+
+
+def _refuse_source(context: AwsContext, disk: Disk) -> Refusal | None:
+    answer = call_or_empty(
+        context, "ec2", "describe_snapshots", "InvalidSnapshotID.Malformed", SnapshotIds=[disk.source]
+    )
+    found = next(iter(answer.get("Snapshots") or ()), None)
+    if found is None:
+        fix = "check its ID, and that it is shared with this account"
+        return f"there is no snapshot {disk.source} in {context.aws.region}", fix
+    if found["State"] != "completed":
+        return f"snapshot {disk.source} is in state {found['State']}", "wait until it is completed, or use another one"
+    if found["VolumeSize"] > disk.size:
+        return f"snapshot {disk.source} is larger than {disk.size} GiB", f"write at least {found['VolumeSize']}GiB"
+    return None
+
+
+def _delete_volume(context: AwsContext, disk: Disk) -> None:
+    """AWS refuses this while the volume is attached."""
+    try:
+        context.retry(
+            lambda: call_or_empty(context, "ec2", "delete_volume", VolumeId=disk.id),
+            lambda error: error.reason == "VolumeInUse",
+            SLOW,
+        )
+    except AwsError as error:
+        if error.reason == "VolumeInUse":
+            fix = f"wait until its machine has ended, or unmount and detach it there, then {AGAIN}"
+            raise BootstrapError(error.what, where=f"disk {disk.name}", fix=fix, code="aws_in_use") from error
+        if error.reason != "IncorrectState" or any(one.id == disk.id for one in find_disks(context)):
+            raise  # otherwise a call whose answer was lost has deleted it
