@@ -31,6 +31,8 @@ VERBS = {  # the changes of each kind of resource
     "group": ("create", "update", "delete"),
     "host": ("create", "update", "delete"),
     "disk": ("create", "update", "delete"),
+    "snapshot": ("delete",),
+    "snapshot-schedule": ("create", "update", "delete"),
     "network": ("create", "delete"),  # it has only immutable fields
     "stack": ("create", "update", "delete"),
     **dict.fromkeys((*AWS, *GCP), ("create", "update", "delete")),  # an update completes an incomplete resource

@@ -44,6 +44,7 @@ ELSEWHERE = {
     **dict.fromkeys(checkpoints.applied(checkpoints.GCP), "tests/providers/gcp/test_interrupted.py"),
     **dict.fromkeys(("host.left", "host.leaving", "host.prepared", "host.pushing"), "tests/e2e/ssh/test_racks.py"),
     **dict.fromkeys(checkpoints.applied(["disk"]), "tests/engine/test_disks.py"),
+    **dict.fromkeys(checkpoints.applied(["snapshot", "snapshot-schedule"]), "tests/providers/gcp/test_disks.py"),
     "apply.agent.update.begin": "tests/compatibility/test_upgrade.py",
     "apply.agent.update.end": "tests/compatibility/test_upgrade.py",
     "apply.node.update.begin": "tests/chaos/crashes_changes.py",

@@ -7,6 +7,7 @@ import pytest
 
 from bootstrap.engine.disks import plan_disks
 from bootstrap.engine.health.disks import DiskSurvey
+from bootstrap.engine.health.volumes import _find_emptied
 from bootstrap.engine.planning import diff
 from bootstrap.model.cluster import Data, KeptDisks, Role
 from bootstrap.model.resource import Action
@@ -232,3 +233,10 @@ def test_only_named_volumes_are_said_to_stay_on_a_disk():
 
     assert kept.startswith("service db (rows) has data on this node; this data stays on disk db-1")
     assert deleted == f"service db (/srv/logs) has data on this node; {Fate.DELETED}"
+
+
+def test_a_smaller_count_empties_only_the_last_node():
+    common = {"pool": "db", "role": "worker", "availability": "active"}
+    nodes = [{**common, "id": one, "instance": one, "labels": {"bootstrap.disk": one}} for one in ("db-1", "db-2")]
+
+    assert _find_emptied(inventory(1), nodes, diff("prod", [], []), {}) == {Fate.DELETED: nodes[1:]}

@@ -8,6 +8,7 @@ from typing import Any
 
 from bootstrap.engine.health import Note
 from bootstrap.model.cluster import Availability, Cluster
+from bootstrap.model.naming import LABEL_DISK
 from bootstrap.model.resource import Plan
 from bootstrap.swarm.node import Node
 from bootstrap.swarm.view import View
@@ -26,15 +27,21 @@ def volume_notes(
 def _find_emptied(
     cluster: Cluster, nodes: Sequence[Mapping[str, Any]], plan: Plan, sizes: Mapping[str, int]
 ) -> dict[Fate, list[Mapping[str, Any]]]:
-    """The nodes by the fate of their data. A cloud's group chooses by itself which machines it deletes."""
+    """The nodes by the fate of their data. A cloud's group chooses by itself which machines it deletes, except with disks."""
     removed = {one.resource.id for one in plan.changes if isinstance(one.resource, Node)}
     staying = Counter(node["pool"] for node in nodes if node["id"] not in removed and node["instance"])
     found: dict[Fate, list[Mapping[str, Any]]] = {}
     for node in nodes:
         pool = cluster.pool(node["pool"] or "")
-        if node["id"] in removed or (pool is None and node["instance"]):
+        disk = (node.get("labels") or {}).get(LABEL_DISK) if pool and pool.data and not cluster.by_hosts else None
+        if node["id"] in removed or (pool is None and node["instance"]) or (pool and disk and disk not in pool.disks):
             found.setdefault(fate_of_leaving(cluster), []).append(node)
-        elif pool and node["role"] == "worker" and staying[pool.name] > sizes.get(pool.name, pool.size.maximum):
+        elif (
+            pool
+            and node["role"] == "worker"
+            and not disk
+            and staying[pool.name] > sizes.get(pool.name, pool.size.maximum)
+        ):
             found.setdefault(Fate.AT_RISK, []).append(node)
         elif pool and pool.availability is Availability.DRAIN and node["availability"] != "drain":
             found.setdefault(Fate.STAYS, []).append(node)

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from bootstrap.agent.member.data_disk import MOUNT
 from bootstrap.lab import power, state
 from tests.cloud.cloud import Fault
 from tests.cloud.hotplug import image_of
@@ -44,7 +45,7 @@ def edit(face, old, new):
 
 def has_disk(cloud, instance):
     """Whether the host has the data disk mounted. A frozen host cannot be asked."""
-    return "/var/lib/bootstrap/data" in Path(f"/proc/{state.init_pid(cloud.host(instance))}/mounts").read_text()
+    return MOUNT in Path(f"/proc/{state.init_pid(cloud.host(instance))}/mounts").read_text()
 
 
 def attempts(cloud, first):
