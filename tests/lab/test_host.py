@@ -161,7 +161,7 @@ def test_a_partly_deleted_host_has_no_record(disk: Path, monkeypatch: pytest.Mon
 
 def test_a_reboot_does_not_need_this_installation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     given: dict[str, str] = {}
-    monkeypatch.setattr(command, "detach", lambda argv, log, environment: given.update(environment))
+    monkeypatch.setattr(command, "detach", lambda argv, log, environment, keep: given.update(environment))
 
     power.start_supervisor({"FOLDER": str(tmp_path)}, tmp_path / "console.log")
 

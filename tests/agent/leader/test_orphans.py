@@ -220,9 +220,9 @@ def test_the_former_node_stays_until_the_new_one_has_its_drain(
     """The leader can fail to label the new node at first, for example because `up` labels it at the same time."""
     engine, label, end = formed.hosts["i-05"].engine, Upkeep._label_and_activate, formed.clock.now() + 30
 
-    def label_later(self: Upkeep, change: LabelChange) -> None:
+    def label_later(self: Upkeep, change: LabelChange, machines: Any) -> None:
         if formed.clock.now() >= end:
-            label(self, change)
+            label(self, change, machines)
 
     monkeypatch.setattr(Upkeep, "_label_and_activate", label_later)
     nodes.set_availability(formed.leader.engine, engine.node_id, "drain", hold=True)
