@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from bootstrap.inventory.draft import Draft, Group, packages_of
 from bootstrap.inventory.files import MOMENTS
 from bootstrap.inventory.schema.document import SwarmBlock, TokensBlock
 from bootstrap.inventory.schema.groups import DataBlock, HostBlock, PoolBlock
 from bootstrap.model import cluster as model
+
+if TYPE_CHECKING:
+    from bootstrap.model.https import Https
 
 
 def build(draft: Draft, path: Path) -> model.Cluster:
@@ -32,6 +35,7 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         networks=tuple(model.Network(name, **one.as_map()) for name, one in (file.networks or {}).items()),
         stacks=tuple(one.stack for one in draft.stacks),
         registries={name: one.as_map(written=True) for name, one in (file.registries or {}).items()},
+        https=_build_https(draft),
         metrics=file.metrics,
         rotate_every=tokens.rotate_every,
         upkeep={} if file.upkeep is None else file.upkeep.as_map(written=True),
@@ -40,6 +44,14 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         settings=provider.settings(settings),
         path=path,
     )
+
+
+def _build_https(draft: Draft) -> Https | None:
+    if draft.file.https is None:
+        return None
+    from bootstrap.model.https import Https  # noqa: PLC0415 - not always needed
+
+    return Https(draft.file.https.pool, draft.file.https.load_balancer)
 
 
 def _build_pool(draft: Draft, name: str, group: Group) -> model.Pool:

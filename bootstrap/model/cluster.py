@@ -7,11 +7,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from bootstrap.model.engines import engine_of
 from bootstrap.model.naming import disk_name
 from bootstrap.model.secret import Secret
+
+if TYPE_CHECKING:
+    from bootstrap.model.https import Https
 
 METRICS_PORT = 9323
 METRICS_ADDRESS = f"private-address:{METRICS_PORT}"  # each agent replaces the first part with its node's address
@@ -312,6 +315,7 @@ class Cluster:
     networks: tuple[Network, ...] = ()
     stacks: tuple[Stack, ...] = ()
     registries: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    https: Https | None = None
     metrics: bool = False
     rotate_every: int | None = 24 * 3600  # interval of the token rotation in seconds; None: off
     upkeep: Mapping[str, int] = field(default_factory=dict)  # the timers that the inventory sets, in seconds

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 from bootstrap.inventory.problems import InvalidValue
 from bootstrap.inventory.schema.blocks import Block, Within, field
 from bootstrap.inventory.schema.groups import Layer, ManagersBlock, PoolBlock, ShortForms, StackBlock
+from bootstrap.inventory.schema.https import HttpsBlock
 from bootstrap.inventory.schema.value_types import (
     BackupEvery,
     CertExpiry,
@@ -190,6 +191,7 @@ class Inventory(Layer):
     stacks: dict[StackName, Annotated[StackBlock, _STACK_PATH]] | None = field(
         default=None, description="Compose stacks by name."
     )
+    https: HttpsBlock | None = field(default=None, description="Sites that the entry nodes serve over HTTPS.")
     metrics: bool = field(
         default=False,
         description="Serve the metrics of each engine to the other nodes, on port 9323 of the node's private address.",

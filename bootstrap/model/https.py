@@ -1,0 +1,41 @@
+"""The inventory's block `https`, as immutable values."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+ACME, INTERNAL, OWN = "acme", "internal", "own"  # the sources of a certificate
+
+
+@dataclass(frozen=True)
+class Backend:
+    """A service by its name in the swarm, and the port on which its tasks accept HTTP."""
+
+    service: str
+    port: int
+
+
+@dataclass(frozen=True)
+class Site:
+    """A DNS name that the entry nodes serve. `paths` take precedence over `backend` or `redirect`."""
+
+    name: str
+    tls: str = ACME
+    backend: Backend | None = None
+    paths: Mapping[str, Backend] = field(default_factory=dict)
+    redirect: str | None = None
+
+    @property
+    def backends(self) -> tuple[Backend, ...]:
+        """All services of the site, without duplicates."""
+        return tuple(dict.fromkeys(one for one in (self.backend, *self.paths.values()) if one))
+
+
+@dataclass(frozen=True)
+class Https:
+    """The sites, and the pool whose nodes serve them on the ports 80 and 443. `pool` can name the managers."""
+
+    pool: str
+    load_balancer: bool = False
+    sites: tuple[Site, ...] = ()
