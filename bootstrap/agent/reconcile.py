@@ -13,6 +13,7 @@ from .errors import RETRYABLE, Attempts, explain
 from .member.arrival import Arrival
 from .member.hooks import POST_JOIN, find_hooks, start_hooks
 from .member.membership import Membership, Observation
+from .member.recent_state import RecentState
 from .member.steps import DONE
 from .metadata import RESERVE, Machine
 from .store import control as rules
@@ -30,7 +31,7 @@ class Reconciler:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._attempts = Attempts(context.clock.now)
-        self._membership = Membership(context)
+        self._membership = Membership(context, RecentState(context))
         self._arrival = Arrival(context)
         self._post_join = PostJoin(context)
         self._departure: OwnDeparture | None = None

@@ -6,6 +6,8 @@ import base64
 import json
 import re
 import socket
+import time
+from collections.abc import Sequence
 from typing import Any
 
 from bootstrap.agent.errors import AgentError
@@ -16,6 +18,7 @@ SOCKET = "/var/run/docker.sock"
 NEWEST = "1.52"  # newest version of the API that this client was tested with
 DEADLINE = 25.0  # seconds; swarm's slowest answer takes 20
 REMOVAL = 5.0  # additional seconds per container: before `leave` answers, the engine removes them one by one
+_EVENTS = 0.5  # seconds in which the engine ends a request for events after its last time
 
 # Parts of the engine's messages, and our names for them. The first match counts.
 KINDS = (
@@ -88,16 +91,19 @@ class Engine:
 
         `login`: see `registries.auth_header`.
         """
-        if not self._version:
-            self._version = _negotiated(self._send("GET", "/_ping", None)[1])
         text = "&".join(f"{key}={_quoted(value)}" for key, value in query.items() if value is not None)
-        raw, _ = self._send(method, f"/v{self._version}{path}" + (f"?{text}" if text else ""), body, login)
+        raw, _ = self._send(method, self._versioned(path) + (f"?{text}" if text else ""), body, login)
         try:
             return json.loads(raw) if raw.strip() else None
         except ValueError:
             raise EngineError("the engine's answer is not valid JSON", kind="down") from None
 
-    def _send(self, method: str, url: str, body: Any, login: str = "") -> tuple[bytes, str]:
+    def _versioned(self, path: str) -> str:
+        if not self._version:
+            self._version = _negotiated(self._send("GET", "/_ping", None)[1].get("api-version", ""))
+        return f"/v{self._version}{path}"
+
+    def _send(self, method: str, url: str, body: Any, login: str = "") -> tuple[bytes, dict[str, str]]:
         content = None if body is None else json.dumps(body)
         try:
             answer = unix_http.send(self._path, method, url, content, self.deadline, login=login)
@@ -106,7 +112,26 @@ class Engine:
             raise _unanswered(error, self.deadline) from None
         if answer.status >= 400:
             raise EngineError(_message(answer.body), status=answer.status)
-        return answer.body, answer.headers.get("api-version", "")
+        return answer.body, answer.headers
+
+    def swarm_state(self) -> str:
+        """The header `Swarm` of GET /_ping, such as "active/worker"; "" before Docker 23."""
+        return self._send("GET", "/_ping", None)[1].get("swarm", "")
+
+    def events(self, kinds: Sequence[str], since: float, until: float, *, first: bool) -> list[dict[str, Any]]:
+        """GET /events about these kinds of objects, between two times in seconds since 1970.
+
+        It waits until the second time, with `first` only until there is an event.
+        """
+        query = f"since={since:.6f}&until={until:.6f}&filters={_quoted(json.dumps({'type': list(kinds)}))}"
+        url, deadline = self._versioned(f"/events?{query}"), max(0.0, until - time.time()) + _EVENTS
+        try:
+            answer = unix_http.read_lines(self._path, url, deadline, first=first)
+        except OSError as error:
+            raise _unanswered(error, deadline) from None
+        if answer.status >= 400:
+            raise EngineError(_message(answer.body), status=answer.status)
+        return [_dict(json.loads(line)) for line in answer.body.splitlines()]
 
     def info(self) -> dict[str, Any]:
         """GET /info."""

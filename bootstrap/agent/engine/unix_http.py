@@ -35,18 +35,32 @@ def send(path: str, method: str, url: str, body: str | None, deadline: float, *,
         return _parse(_read(peer, until))
 
 
+def read_lines(path: str, url: str, deadline: float, *, first: bool) -> Answer:
+    """GET an answer whose lines arrive one by one. With `first`, do not wait for more once a line is complete.
+
+    The body has only complete lines. Raises OSError like `send`.
+    """
+    until, raw = time.monotonic() + deadline, b""
+    with socket.socket(socket.AF_UNIX) as peer:
+        peer.settimeout(deadline)
+        peer.connect(path)
+        peer.sendall(f"GET {url} HTTP/1.0\r\nHost: docker\r\n\r\n".encode())  # this version has no chunks
+        while not (first and b"\n" in raw.partition(b"\r\n\r\n")[2]) and (part := _receive(peer, until)):
+            raw += part
+    return _parse(raw[: raw.rfind(b"\n") + 1])
+
+
 def _read(peer: socket.socket, until: float) -> bytes:
     """Read until the other side closes the connection."""
-    parts: list[bytes] = []
-    while True:
-        left = until - time.monotonic()
-        if left <= 0:
-            raise TimeoutError("deadline")
-        peer.settimeout(left)
-        part = peer.recv(65536)
-        if not part:
-            return b"".join(parts)
-        parts.append(part)
+    return b"".join(iter(lambda: _receive(peer, until), b""))
+
+
+def _receive(peer: socket.socket, until: float) -> bytes:
+    left = until - time.monotonic()
+    if left <= 0:
+        raise TimeoutError("deadline")
+    peer.settimeout(left)
+    return peer.recv(65536)
 
 
 def _parse(raw: bytes) -> Answer:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import Callable, NamedTuple
+from typing import TYPE_CHECKING, Callable, NamedTuple
 
 from bootstrap.agent import this_node
 from bootstrap.agent.checkpoint import reach
@@ -16,7 +16,10 @@ from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, observe
 
 from . import daemon, enter, hooks, mtu, steps
-from .watchdog import Watchdog
+from .watchdog import Watchdog, longest_unchecked
+
+if TYPE_CHECKING:
+    from .recent_state import RecentState
 
 # Seconds. If the store is on this machine, a waiting node reads it more often and continues when it changes.
 _POLL, _GLANCE, _ALARM = 1.0, 0.2, 900.0
@@ -51,10 +54,13 @@ class Turn(NamedTuple):
 
 
 class Membership:
-    """Joins the published swarm and keeps this node in it. It never gives up and never creates a second swarm."""
+    """Joins the published swarm and keeps this node in it. It never gives up and never creates a second swarm.
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    With `recent`, a member that has nothing to do does not ask its engine for the whole state in each turn.
+    """
+
+    def __init__(self, context: Context, recent: RecentState | None = None) -> None:
+        self._context, self._recent = context, recent
         self._refused = 0
         self._claim_seen: tuple[object, float] = (None, 0.0)
         self._refusal = (float("-inf"), False)  # when the managers' answers were read, and the result
@@ -94,7 +100,7 @@ class Membership:
             return Turn(None, self._after_refusal(error), error=error)
         except RETRYABLE as error:
             if isinstance(error, EngineError) and error.kind == "down":
-                self._watchdog.silent()
+                self._watchdog.silent(self._recent.unchecked if self._recent else 0.0)
             self._log_once(explain(error))
             return Turn(None, self._context.random.uniform(1, 4), error=error)
 
@@ -120,7 +126,14 @@ class Membership:
     def _observe(self) -> Observation:
         me = self._context.metadata.identity()
         # The engine comes first: on ssh, the store is in the engine too, and only reports that it is not available.
-        local = observe(self._context)  # each time, because another process of this machine may have joined since
+        if self._recent and (local := self._recent.confirm()):
+            observed = self._add_control(local, me)
+            if steps.next_step(*observed).action == steps.DONE:  # all other steps need a new answer
+                return observed
+        # Each time, because another process of this machine may have joined since.
+        return self._add_control(self._recent.observe() if self._recent else observe(self._context), me)
+
+    def _add_control(self, local: Local, me: Machine) -> Observation:
         self._watchdog.answered()
         if local.state == "pending" and local.was_member and me.role == "worker":
             local = local._replace(refused=self._is_refused(local.joined_as))
@@ -248,6 +261,8 @@ class Membership:
         this_node.progress(self._context, this_node.JOINED)
         mtu.measure_once(self._context, me)
         daemon.restore_settings(self._context, me.instance)
+        if self._recent:
+            self._recent.keep_for(longest_unchecked(control))
 
     def _claim_is_stale(self, observed: Observation) -> bool:
         """True if the holder's machine is gone, or if its claim is unchanged for the time of the `takeover` timer."""

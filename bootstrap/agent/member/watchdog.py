@@ -21,6 +21,15 @@ _TURN = 300.0  # seconds of each manager's turn on ssh, in which no other one re
 _START = 120.0  # seconds after the beginning of its turn in which it may restart: that takes up to three minutes
 
 
+def longest_unchecked(control: Control) -> float:
+    """Seconds for which an engine may get only pings: a quarter of the time until a restart, and at most a minute."""
+    return min(_PATIENCE, _patience(control) / 4)
+
+
+def _patience(control: Control) -> float:
+    return max(_PATIENCE, rules.timer(control, "dead"))
+
+
 class Watchdog:
     """Is informed after each request whether the engine responded.
 
@@ -36,10 +45,13 @@ class Watchdog:
         """The engine responded."""
         self._silent_since = None
 
-    def silent(self) -> None:
-        """The engine did not respond. Errors of a restart are logged, and the next call tries again."""
+    def silent(self, unchecked: float = 0.0) -> None:
+        """The engine did not respond. Errors of a restart are logged, and the next call tries again.
+
+        `unchecked`: see RecentState. These seconds count as silence, so that they do not delay the restart.
+        """
         now = self._context.clock.now()
-        self._silent_since = now if self._silent_since is None else self._silent_since
+        self._silent_since = now - unchecked if self._silent_since is None else self._silent_since
         if now - self._silent_since < _VOID:
             return
         try:
@@ -49,7 +61,7 @@ class Watchdog:
 
     def _restart_if_due(self, control: Control, silence: float) -> None:
         void = this_node.recall(self._context).get("node_id") in control.get("removed", [])
-        pause, patience = (_PATIENCE, _VOID) if void else (_SELDOM, max(_PATIENCE, rules.timer(control, "dead")))
+        pause, patience = (_PATIENCE, _VOID) if void else (_SELDOM, _patience(control))
         if silence < patience or self._last() < pause or self._context.service.state() == "inactive":
             return  # inactive: an operator stopped it on purpose
         if not void and not self._has_turn(control):

@@ -212,3 +212,16 @@ def test_a_timeout_has_its_own_code(tmp_path: Path) -> None:
         errors.append((caught.value.kind, caught.value.code))
     silent.close()
     assert errors == [("down", "engine_slow"), ("down", "engine_down"), ("down", "engine_down")]
+
+
+def test_a_ping_reports_the_swarm_state(server: Server, engine: Engine) -> None:
+    server.say(200, "OK", "Swarm: active/worker")
+    server.say(200, "OK")
+    assert [engine.swarm_state(), engine.swarm_state()] == ["active/worker", ""]
+
+
+def test_only_complete_events_are_returned(server: Server, engine: Engine) -> None:
+    server.say(200, "OK", "Api-Version: 1.45")
+    server.answers.append(b'HTTP/1.0 200 OK\r\n\r\n{"Type": "node"}\n{"Type": "ser')
+    assert engine.events(["node"], 1.5, 2, first=True) == [{"Type": "node"}]
+    assert server.requests[1].startswith("GET /v1.45/events?since=1.500000&until=2.000000&filters=%7B%22type%22")

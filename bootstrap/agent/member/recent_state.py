@@ -1,0 +1,86 @@
+"""Reuse the engine's last answer to `GET /info` while cheaper requests and the engine's files show no change.
+
+For each answer, the engine starts two programs and calls containerd. That costs 25 times as much CPU time as a ping.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import Any, NamedTuple
+
+from bootstrap.agent import this_node
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.files import read_file
+from bootstrap.agent.this_node import Local
+
+# In the swarm's directory: this node's identity, the CAs that it trusts, its addresses, and the managers that it knows.
+_FILES = ("certificates/swarm-node.crt", "certificates/swarm-root-ca.crt", "docker-state.json", "state.json")
+_PROMPT = 0.5  # seconds in which a manager with a quorum answers; without one, it would wait for 20
+
+
+class _Answer(NamedTuple):
+    """The engine's state, the files as they were before the request, and the time of the request."""
+
+    local: Local
+    files: list[Any]
+    asked: float
+
+
+class RecentState:
+    """The state of an engine that is an active member of a swarm.
+
+    `unchecked` is the number of seconds in which only cheap requests were sent, if the engine still answers these and
+    has not answered `GET /info` since. It may have been hanging for that long.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._answer: _Answer | None = None
+        self._confirmed = self._longest = self.unchecked = 0.0
+
+    def observe(self) -> Local:
+        """Ask the engine for its whole state, and keep the answer. Raises EngineError."""
+        self._answer = None
+        files, self._confirmed = self._read_files(), self._context.clock.now()
+        local, self.unchecked = this_node.observe(self._context), 0.0
+        complete = bool(local.swarm_id) or not local.control_available  # a manager without a quorum reports no ID
+        if local.state == "active" and not local.error and complete and all(files):
+            self._answer = _Answer(local, files, self._confirmed)
+        return local
+
+    def keep_for(self, seconds: float) -> None:
+        """Set the age at which an answer is not used any more."""
+        self._longest = seconds
+
+    def confirm(self) -> Local | None:
+        """The last answer, or None if it may be outdated. Raises EngineError if the engine does not respond."""
+        answer, self._answer, self.unchecked = self._answer, None, 0.0
+        if answer is None:
+            return None
+        state, now = self._context.engine.swarm_state(), self._context.clock.now()
+        self.unchecked = self._confirmed - answer.asked
+        manager = answer.local.control_available
+        if state != ("active/manager" if manager else "active/worker") or now - answer.asked >= self._longest:
+            return None
+        if self._read_files() != answer.files or (manager and not self._serves(answer.local.swarm_id)):
+            return None
+        self._answer, self._confirmed, self.unchecked = answer, now, 0.0
+        return answer.local
+
+    def _serves(self, swarm_id: str) -> bool:
+        """Whether this manager answers requests for the swarm. A ping also reports a manager that is still starting."""
+        engine = self._context.engine
+        usual, engine.deadline = engine.deadline, _PROMPT
+        try:
+            return engine.swarm().get("ID") == swarm_id
+        except EngineError:
+            return False
+        finally:
+            engine.deadline = usual
+
+    def _read_files(self) -> list[Any]:
+        """The content of all files that change with the state. The process ID changes with each start of the engine."""
+        folder = self._context.swarm_dir
+        paths = (self._context.paths.at("/run/docker.pid"), *(os.path.join(folder, name) for name in _FILES))
+        return [*map(read_file, paths), this_node.recall(self._context)]
