@@ -46,7 +46,11 @@ class Reconciler:
         """Run ticks until the process ends. `wake` ends the pause between two of them."""
         while True:
             wake.clear()
-            wake.wait(self.tick())
+            pause = self.tick()
+            if self.upkeep is None:
+                wake.wait(pause)
+            else:
+                self.upkeep.rest(pause, wake)
 
     def tick(self) -> float:
         """Maintain the membership, on managers also the cluster. Returns the seconds to wait."""

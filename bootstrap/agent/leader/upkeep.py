@@ -25,13 +25,17 @@ from bootstrap.agent.swarm.nodes import Machines, Node, identify, named_instance
 from bootstrap.agent.swarm.watch import Watch
 
 from . import duties, removal
+from .changes import NODE, SERVICE, Changes
 from .departures import ROUND, Departures
 from .duties import LabelChange
 from .tokens import StoredSecrets, publish
 
 if TYPE_CHECKING:
+    from threading import Event
+
     from .scaling import Scaling
 
+_SCHEDULING = 0.3  # seconds after the change of a service in which swarm finds out that its tasks have to wait
 _AGAIN = 900.0  # seconds for which the attempts to change a node are remembered
 _PATIENCE = 30.0  # seconds with a wrong description: usually the engine opens a new session before that
 _RESENT = 300.0  # seconds between two attempts to correct it; the engine looks for changes every 20 s
@@ -49,6 +53,10 @@ class Upkeep:
         self._heartbeat = Heartbeat(context)
         self._watch: Watch | None = None
         self._due = context.clock.now()
+        self._changes = Changes(context)
+        self._awaited: tuple[str, ...] = ()  # the kinds of events that end the pause; none unless this manager leads
+        self._last_round = float("-inf")
+        self._tasks_known: float | None = None  # when the tasks of a changed service can be read
         self._removed_nodes = RemovedNodes(context)
         self._description = Description(context)
         self._breaker = LeaseBreaker(context)
@@ -60,6 +68,7 @@ class Upkeep:
 
     def report_health(self, turn: Turn) -> None:
         """Report this manager's health after a turn, even if its swarm has removed it."""
+        self._awaited = ()
         if turn.observed is not None:
             control, local, me = turn.observed
             self._heartbeat.observe(me.instance, local, rules.timer(control, "stable"))
@@ -80,6 +89,7 @@ class Upkeep:
         if self._watch is None or self._watch.history.window != rules.timer(control, "stable"):
             self._watch = Watch(self._context, control, self._heartbeat)
         self._watch.control = control
+        self._changes.begin_tick()
         found = self._watch.sample()
         self._watch.save()
         self._attempts.run(partial(self._removed_nodes.detect, control, found))
@@ -88,15 +98,31 @@ class Upkeep:
         self._attempts.run(partial(unlock.keep_node_key, self._context, control))
         if all(node.is_healthy for node in found if node.member):
             self._attempts.run(partial(aside.delete_old, self._context))
-        if own and own.leader:
-            self._as_leader(control, found, mine, period)
-        return self._watch.history.pause
+        if not (own and own.leader):
+            return self._watch.history.pause
+        self._as_leader(control, found, mine, period)
+        if control.get("reconcile", True):
+            self._awaited = (NODE, SERVICE) if _scales(control) else (NODE,)
+        return max(0.0, min(self._watch.history.pause, self._early_round(period) - self._context.clock.now()))
+
+    def rest(self, seconds: float, wake: Event) -> None:
+        """Wait for the next tick. On the leader, it begins at once if a node or a service changes."""
+        if not self._awaited:
+            wake.wait(seconds)
+        elif SERVICE in self._changes.wait(seconds, self._awaited, wake):
+            self._tasks_known = self._context.clock.now() + _SCHEDULING
+
+    def _early_round(self, period: float) -> float:
+        """When the round for a changed service is due. There are at most three per period, since they call the cloud."""
+        return float("inf") if self._tasks_known is None else max(self._tasks_known, self._last_round + period / 3)
 
     def _as_leader(self, control: Control, found: list[Node], mine: str, period: float) -> None:
         now, new = self._context.clock.now(), any(_is_new(node) for node in found)
-        due, paused = now >= self._due, not control.get("reconcile", True)
+        due, paused = now >= min(self._due, self._early_round(period)), not control.get("reconcile", True)
         if due:
-            self._due = now + period * 0.9
+            self._due, self._last_round = now + period * 0.9, now
+            if self._tasks_known is not None and now >= self._tasks_known:
+                self._tasks_known = None
             self._attempts.run(partial(self._breaker.check, control, mine))
         if self._watch is None or not (due or (new and not paused)):
             return
@@ -152,8 +178,7 @@ class Upkeep:
 
     def _scale(self, control: Control, found: list[Node], mine: str, machines: Machines, settled: bool) -> None:
         """Adapt the pools to their tasks, if a pool has this rule."""
-        rule = any(pool.get("scale") for pool in control["pools"].values())
-        if not rule or duties.too_many_doubtful(control, found, machines):
+        if not _scales(control) or duties.too_many_doubtful(control, found, machines):
             return
         if self._scaling is None:
             from .scaling import Scaling
@@ -273,6 +298,11 @@ class Upkeep:
             return False
         listed = (machines or {}).get(node.instance or "")
         return machines is None or (listed is not None and listed.state == "running")
+
+
+def _scales(control: Control) -> bool:
+    """Whether the size of a pool follows its tasks."""
+    return any(pool.get("scale") for pool in control["pools"].values())
 
 
 def _is_new(node: Node) -> bool:
