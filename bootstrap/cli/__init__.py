@@ -20,7 +20,11 @@ def main(argv: Sequence[str] | None = None) -> NoReturn:
     # Otherwise Python collects all of them when the process ends, which takes a tenth of a second.
     atexit.register(gc.freeze)
     try:
-        from bootstrap.cli.root import execute  # noqa: PLC0415 - inside `try`: Ctrl-C during the import prints no traceback
+        # The imports are inside `try`, so that Ctrl-C during them prints no traceback.
+        from bootstrap.cli.fast_dataclasses import defer_methods  # noqa: PLC0415
+
+        defer_methods()
+        from bootstrap.cli.root import execute  # noqa: PLC0415
 
         code = execute(sys.argv[1:] if argv is None else list(argv))
     except KeyboardInterrupt:

@@ -378,3 +378,31 @@ def test_completion_suggests_commands(
 def test_every_option_of_every_command_has_a_variable() -> None:
     for name in COMMANDS:
         assert all(isinstance(one, Option) for one in loaded(name).params if isinstance(one, click.Option))
+
+
+@pytest.mark.process
+def test_importing_a_command_compiles_few_methods_of_dataclasses() -> None:
+    """Each takes a tenth of a millisecond or more, and there are more than five hundred."""
+    script = """
+import dataclasses, sys
+from bootstrap.cli import main
+try:
+    main(["--help"])
+except SystemExit:
+    compiled = []
+    sys.addaudithook(lambda event, given: compiled.append(1) if event == "compile" and b"__create_fn__" in given[0] else 0)
+import bootstrap.cli.commands.up, bootstrap.providers.ssh.provider
+from bootstrap.remote.way import Keys
+print(len(compiled), file=sys.stderr)
+assert {Keys(only=True), dataclasses.replace(Keys(), only=True)} == {Keys(only=True)} != {Keys()}
+assert repr(Keys()) == "Keys(files=(), certificates=(), only=False, agent='')"
+try:
+    Keys().only = True
+except dataclasses.FrozenInstanceError:
+    print("frozen", file=sys.stderr)
+"""
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
+
+    count, frozen = done.stderr.split()
+    assert int(count) < (40 if sys.version_info < (3, 13) else 150)
+    assert frozen == "frozen"
