@@ -12,8 +12,9 @@ from pathlib import Path
 from bootstrap import __version__
 
 _AGENT = Path(__file__).resolve().parent.parent / "agent"
-_DOCSTRING = re.compile(r'((?<=:\n) +|\A)"""(?:[^"\\]|\\.|"(?!""))*"""\n(?=\n*\1\S)')  # if more code follows
-_COMMENT = re.compile(r"^ *# .*$|  # [^'\"\n]*$", re.MULTILINE)  # after code without quotes, as it may be in a string
+# Only if more code follows. The pattern begins with fixed text, which is much faster than a look behind.
+_DOCSTRING = re.compile(r':\n( *)"""[^"\\]*(?:(?:\\.|"(?!""))[^"\\]*)*"""\n(?=\n*\1\S)')
+_COMMENT = re.compile(r"^ *# .*$|  # [^'\"\n]*$")  # after code without quotes, as it may be in a string
 _WEB = "web.py"  # the part of the fetching program that all clouds share
 _JOINED = re.compile(r"^from (?:__future__|bootstrap\.\S+) import .*$", re.MULTILINE)  # what that part already has
 _EPOCH = (1980, 1, 1, 0, 0, 0)  # the earliest time that a zip file supports
@@ -96,7 +97,9 @@ def fetching_program(folder: str) -> str:
 
 def _without_comments(text: str) -> str:
     """The source without comments and docstrings, a quarter of the zip file. Lines keep their number."""
-    return _COMMENT.sub("", _DOCSTRING.sub(lambda found: "\n" * found[0].count("\n"), text))
+    start = ":\n"  # in front of the module's docstring, as in front of all others
+    code = _DOCSTRING.sub(lambda found: ":" + "\n" * found[0].count("\n"), start + text).removeprefix(start)
+    return "\n".join(_COMMENT.sub("", line) if "# " in line else line for line in code.split("\n"))
 
 
 def _sources() -> Mapping[str, str]:

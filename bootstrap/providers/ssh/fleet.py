@@ -36,6 +36,7 @@ SILENT = 30.0  # minimum number of seconds before a host that did not respond is
 PAUSE = 3.0  # the same as a multiple of the time that the attempt took: a frozen host can still accept connections
 SOON = 2.0  # seconds in which one manager must respond, otherwise all are asked
 JUST_JOINED = 30.0  # seconds after its join in which a worker need not be asked for its state
+UNTOUCHED = 10.0  # the same after a worker was asked, if other hosts have joined; swarm needs 15 to detect a failure
 FRESH = 1.0  # seconds for which a state is reused, because making one plan reads it several times
 OTHER_MACHINE = "other_machine"  # error code of a removed host whose address belongs to another machine now
 
@@ -70,6 +71,9 @@ class Fleet:
         self.founded = threading.Event()  # creating the swarm has ended, successfully or not
         self.joined: deque[tuple[str, str]] = deque()  # node and machine IDs of workers without a label
         self._renewed: dict[str, tuple[float, Facts]] = {}  # by name: when a worker has joined, and its state then
+        # Workers in service on which no command has run since they were asked: when that was, and their state.
+        self._untouched: dict[SshWay, tuple[float, Facts]] = {}
+        self._keeps_workers = False  # the next inspection does not ask them
         self.inviting = {str(role): threading.Lock() for role in Role}
         self.leaving, self.rendering, self.recording = threading.Lock(), threading.Lock(), threading.Lock()
         self.script: Callable[[], str] | None = None  # renders the script of a host that is not prepared
@@ -120,6 +124,9 @@ class Fleet:
             if fresh or read or not self._is_recent():
                 changes = self._changes
                 self.invitations.clear()  # they contain the list of nodes, which may have changed
+                if fresh or read or not self._keeps_workers:
+                    self._untouched.clear()
+                self._keeps_workers = False
                 state = self._inspect(read or self.read)
                 self._last = (self._clock() if changes == self._changes else -math.inf, state)
             self._kept = self._passes > 0 and self._last[0] > -math.inf
@@ -136,11 +143,12 @@ class Fleet:
         """The last known state, however old, with the changes that this run has made since."""
         return self._last[1] if self._last[1].hosts else self.inspect()
 
-    def forget(self, *, wholly: bool = False) -> None:
+    def forget(self, *, wholly: bool = False, workers: bool = True) -> None:
         """Make the next `inspect` read the state again. An inspection that is running is not reused either.
 
-        With `wholly`, `state` reads it again too.
+        With `wholly`, `state` reads it again too. Without `workers`, those that this run has not touched are not asked.
         """
+        self._keeps_workers = not workers
         self._changes += 1
         self._last = (-math.inf, FleetState(()) if wholly else self._last[1])
         self._status, self._kept = None, False
@@ -167,6 +175,7 @@ class Fleet:
 
         def find() -> SshWay:
             self.guard()  # again for each command: a plan keeps its runners while the user is asked
+            self._untouched.pop(way, None)
             return way
 
         self.guard()
@@ -319,19 +328,30 @@ class Fleet:
         """
         if self._skips_workers and host.role is Role.WORKER:
             return host
-        when, facts = self._renewed.pop(host.name, (-math.inf, None))
-        if facts is not None and self._clock() - when < JUST_JOINED:
+        if facts := self._take_known(host):
             return replace(host, facts=facts, error=None)
         if (error := self._find_silence(host)) is not None:
             return replace(host, error=error)
         began = self._clock()
         try:
-            return replace(host, facts=read(host), error=None)
+            facts = read(host)
         except BootstrapError as found:
             if found.code in {"unreachable", "timeout"}:
                 now = self._clock()
                 self._silent[host.way] = (now + max(SILENT, PAUSE * (now - began)), found)
             return replace(host, error=found)
+        if host.role is Role.WORKER and facts.runs and facts.progress == "joined":
+            self._untouched[host.way] = (began, facts)
+        return replace(host, facts=facts, error=None)
+
+    def _take_known(self, host: HostState) -> Facts | None:
+        """Return the state of a worker that need not be asked. It is returned only once."""
+        joined, renewed = self._renewed.pop(host.name, (-math.inf, None))
+        asked, untouched = self._untouched.pop(host.way, (-math.inf, None))
+        if self._clock() - joined < JUST_JOINED:
+            return renewed
+        # A worker that is asked as a manager sends more.
+        return untouched if host.role is Role.WORKER and self._clock() - asked < UNTOUCHED else None
 
     def _find_silence(self, host: HostState) -> BootstrapError | None:
         """Return the error of a host that did not respond a moment ago."""

@@ -254,7 +254,7 @@ class WantedHost(SshHost):
             if node and self.role is Role.WORKER:
                 record_machine(self.fleet, node, machine)
                 self.fleet.record_member(self.name, self._describe_member(machine))
-            self.fleet.forget()
+            self.fleet.forget(workers=False)
 
     def _wait_for_swarm(self) -> None:
         """Wait until the swarm exists. Raises NoSwarmError if its first manager did not create it."""

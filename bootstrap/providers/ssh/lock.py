@@ -197,7 +197,7 @@ class Locks:
         except BaseException:
             script.close()
             raise
-        if not facts.applied:
+        if not facts.applied or _lacks_hosts(self._fleet, facts):
             self._fleet.start_rendering()
         if not first.startswith("held"):
             script.close()
@@ -245,6 +245,11 @@ class Locks:
             for host in every.values():
                 self._read(host)
         return True
+
+
+def _lacks_hosts(fleet: Fleet, facts: Facts) -> bool:
+    """Return whether the inventory has more hosts than a manager's copy of the control object."""
+    return sum(len(pool.hosts) for pool in fleet.cluster.groups) > len(facts.control.get("machines") or ())
 
 
 def _beat(script: Held) -> None:

@@ -19,8 +19,10 @@ from bootstrap.cli.run import Run
 from bootstrap.engine.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import SshWay
+from bootstrap.providers.ssh.fleet import UNTOUCHED, Fleet
 from bootstrap.providers.ssh.state import STORE
 from bootstrap.remote.runner import Result, Runner
+from bootstrap.remote.ssh import SshRunner
 from tests.providers.ssh.answers import Answers
 
 SIZE = 5
@@ -230,6 +232,39 @@ def test_a_worker_that_has_just_joined_is_not_asked_again(session: Session) -> N
     for _ in range(2):
         fleet.forget()
         assert not session.plan_up()
+    assert (rounds.unexpected, rounds.missing) == ([], [])
+
+
+def test_after_a_join_the_other_workers_are_not_asked_again(session: Session) -> None:
+    fleet = session.provider.fleet  # type: ignore[attr-defined] # only ssh has it
+    fleet.inspect()
+    rounds = count(session, STATE - {f"{host}: state" for host in HOSTS[3:]}, STATE)
+
+    for _ in range(2):
+        fleet.forget(workers=False)
+        assert not session.plan_up()
+    assert (rounds.unexpected, rounds.missing) == ([], [])
+
+
+@pytest.mark.parametrize("reason", ["time", "another change", "command"])
+def test_after_a_join_workers_are_asked_if_their_state_may_be_outdated(
+    session: Session, monkeypatch: pytest.MonkeyPatch, reason: str
+) -> None:
+    fleet = session.provider.fleet  # type: ignore[attr-defined] # only ssh has it
+    workers = fleet.inspect().hosts[3:]
+    rounds = count(session, STATE)
+
+    fleet.forget(workers=False)
+    if reason == "time":
+        fleet._clock = lambda: UNTOUCHED
+    elif reason == "another change":
+        fleet.forget()
+    else:
+        monkeypatch.setattr(SshRunner, "run", lambda runner, _: runner._find())
+        for host in workers:
+            Fleet.runner(fleet, host.way).run(["true"])
+
+    assert not session.plan_up()
     assert (rounds.unexpected, rounds.missing) == ([], [])
 
 
