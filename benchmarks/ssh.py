@@ -1,8 +1,8 @@
 """Compare `bootstrap` over SSH with Ansible, pyinfra and a shell script that runs `ssh` in parallel.
 
 All use the same hosts, one after another. Each creates a swarm with three managers, repeats the command without changes,
-adds a host, and rotates the join tokens. This needs root. The first run installs the other tools from PyPI into
-bench.results/peers. The tables are printed and written to bench.results/ssh.md.
+adds a host, and rotates the join tokens. Each step opens new connections. This needs root. The first run installs the
+other tools from PyPI into bench.results/peers. The tables are printed and written to bench.results/ssh.md.
 """
 
 from __future__ import annotations
@@ -136,14 +136,19 @@ class Bench:
 
 def life(bench: Bench, tool: Callable[..., Cost]) -> dict[str, Cost]:
     """Measure one tool: form a swarm without the last host, repeat, add the host, rotate the tokens."""
+
+    def step(names: list[str], *, rotate: bool = False) -> Cost:
+        cost = tool(names, rotate=rotate)
+        if tool == bench.bootstrap and (left := bench.client.count_programs()):
+            raise ProgramFailed(f"it has left {left} processes on the client")
+        bench.client.end_programs()  # otherwise the next step would use the shared connections of this one
+        until(lambda: bench.members() == len(names))
+        return cost
+
     bench.clear()
     most = bench.names[:-1]
-    taken = {"form": tool(most, rotate=False)}
-    until(lambda: bench.members() == len(most))
-    taken["again"] = tool(most, rotate=False)
-    taken["add"] = tool(bench.names, rotate=False)
-    until(lambda: bench.members() == len(bench.names))
-    taken["rotate"] = tool(bench.names, rotate=True)
+    taken = {"form": step(most), "again": step(most), "add": step(bench.names)}
+    taken["rotate"] = step(bench.names, rotate=True)
     if tool == bench.bootstrap:
         bench.ours("down", "--yes")
     return taken

@@ -82,6 +82,10 @@ class Client:
         others = 100 * max(0.0, busy - cpu) / (CORES * (took + SETTLE))
         return Cost(took, cpu, processes, max(_peak(group), _largest(used)), others)
 
+    def count_programs(self) -> int:
+        """Return the number of processes that continue in the background."""
+        return sum(len(cgroups.Group(self.name, name).pids()) for name in cgroups.names(self.name) - {"init"})
+
     def end_programs(self, *, every: bool = False) -> None:
         """End programs that continue in the background, such as shared SSH connections."""
         for name in cgroups.names(self.name) - (set() if every else {"init"}):
