@@ -84,6 +84,9 @@ def _add_verbs(verb: Callable[..., None]) -> None:
 def _add_data_verbs(verb: Callable[..., None]) -> None:
     verb("volumes", "print the services that have data on nodes", ("nodes", {"nargs": "+", "metavar": "NODE_ID"}))
     verb("data-disk", "print the state of this machine's data disk")
+    after = ("--after", {"default": "", "metavar": "VERSION", "help": "wait until they differ from this version"})
+    verb("workload", "print the services and their tasks", after, ("--timeout", {"type": float, "default": 0.0}))
+    verb("usage", "print the CPU, memory and disk space that are in use on this machine")
 
 
 def _add_install_verbs(verb: Callable[..., None]) -> None:
@@ -291,6 +294,18 @@ def _data_disk(context: Context, _: SimpleNamespace) -> Any:
     return report(context)
 
 
+def _workload(context: Context, given: SimpleNamespace) -> Any:
+    from .workload import report
+
+    return report(context, given.after, given.timeout)
+
+
+def _usage(context: Context, _: SimpleNamespace) -> Any:
+    from .usage import measure
+
+    return measure(context)
+
+
 def _found(context: Context, given: SimpleNamespace) -> Any:
     from bootstrap.agent.member.admit import create_swarm
 
@@ -341,5 +356,5 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "record-machine": _record_machine, "record-agent": _record_agent, "install": _install, "configure": _configure,
     "network-create": _network, "network-remove": _network, "stack-deploy": _stack, "stack-remove": _stack,
     "found": _found, "invite": _invite, "control": _control, "recover": _recover, "give-back": _give_back,
-    "handed": _handed, "volumes": _volumes, "data-disk": _data_disk,
+    "handed": _handed, "volumes": _volumes, "data-disk": _data_disk, "workload": _workload, "usage": _usage,
 }  # fmt: skip

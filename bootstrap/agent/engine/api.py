@@ -98,6 +98,11 @@ class Engine:
         except ValueError:
             raise EngineError("the engine's answer is not valid JSON", kind="down") from None
 
+    def read(self, path: str, **query: Any) -> bytes:
+        """GET an answer that is not one JSON document."""
+        text = "&".join(f"{key}={_quoted(value)}" for key, value in query.items())
+        return self._send("GET", f"{self._versioned(path)}?{text}", None)[0]
+
     def _versioned(self, path: str) -> str:
         if not self._version:
             self._version = _negotiated(self._send("GET", "/_ping", None)[1].get("api-version", ""))

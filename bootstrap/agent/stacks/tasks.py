@@ -33,14 +33,15 @@ def waiting(engine: Engine, services: list[Service]) -> list[dict[str, Any]]:
       have. This is intended for a migration, but not for a server that was stopped together with its engine.
     """
     lasting = (one for one in services if not any(mode.endswith("Job") for mode in one["Spec"].get("Mode") or {}))
-    return [late for service in lasting if (late := _describe_late(engine, service))]
+    return [late for service in lasting if (late := describe_late(engine, service))]
 
 
-def _describe_late(engine: Engine, service: Service) -> dict[str, Any] | None:
+def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = None) -> dict[str, Any] | None:
+    """A result of `waiting`, or None. The service's `tasks` are read if they are needed and not given."""
     name, counts, ended = service["Spec"]["Name"], service.get("ServiceStatus") or {}, list[str]()
     running, desired = int(counts.get("RunningTasks") or 0), int(counts.get("DesiredTasks") or 0)
     is_global, paused = "Global" in (service["Spec"].get("Mode") or {}), update_state(service) in _PAUSED
-    found = read_tasks(engine, name) if is_global or running < desired or paused else []
+    found = read_tasks(engine, name) if tasks is None and (is_global or running < desired or paused) else tasks or []
     if is_global:
         running, desired = _count_nodes(engine, service, found)
     elif running + len(complete := _find_complete(found)) >= desired and not (paused and running):

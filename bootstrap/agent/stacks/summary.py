@@ -1,0 +1,164 @@
+"""Summarise a service and its tasks for `status` and the dashboard.
+
+Only the fields that are named here leave the node. Variables, commands, labels and secrets of services are not among them.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from datetime import datetime, timezone
+from typing import Any
+
+from bootstrap.agent.engine.api import Engine
+
+from .record import Service, stack_of
+from .tasks import WANTED, Task, describe_late, error_of, update_state
+
+_MODES = {"Replicated": "replicated", "Global": "global", "ReplicatedJob": "job", "GlobalJob": "job"}
+_FAILED = ("failed", "rejected")
+_ENDED = ("complete", "shutdown", "remove", "orphaned", *_FAILED)
+_HOUR = 3600.0
+_FAILURES = 5  # the newest ones that are reported
+_LOOP, _LOOP_SECONDS = 3, 180.0  # failures in one place, and their time, that count as a crash loop
+
+
+def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str], now: float) -> dict[str, Any]:
+    """Return a service as in the status document (docs/cli.md), without its judgement. It also has:
+
+    - "placed": [node ID, image, state, count] of its tasks; the image is "" if it is the service's.
+    - "holds": {node ID: [billionths of a CPU, bytes]} that its tasks reserve.
+    - "late": see `tasks.waiting`, or None. "looping": its tasks fail again and again, even if they run at this moment.
+
+    `down` has the IDs of nodes that are down: swarm keeps their tasks in the state `running`. `now` is seconds since 1970.
+    """
+    spec, counts = service["Spec"], service.get("ServiceStatus") or {}
+    template, mode = spec.get("TaskTemplate") or {}, _MODES.get(next(iter(spec.get("Mode") or {}), ""), "replicated")
+    alive = [one for one in tasks if _state(one) not in _ENDED and one.get("NodeID") not in down]
+    running = sum(_describe_state(one) == "running" for one in alive)
+    counted = {**service, "ServiceStatus": {**counts, "RunningTasks": running}}
+    late = None if mode == "job" else describe_late(engine, counted, tasks)
+    waiting = [one for one in alive if _is_waiting(one)]
+    cpus, memory = _reservation(template)
+    return {
+        "name": spec["Name"], "stack": stack_of(service) or None, "mode": mode, "image": _image(template),
+        "running": running, "desired": _count_desired(service, mode, alive, late),
+        "waiting": len(waiting), "waiting_for": error_of(waiting[0]) if waiting else None,
+        "reserved": {"cpus": cpus / 1e9, "memory_bytes": memory},
+        "constraints": list((template.get("Placement") or {}).get("Constraints") or ()),
+        "ports": _describe_ports(service), "update": update_state(service) or None,
+        "changed_at": _cut_time((service.get("UpdateStatus") or {}).get("StartedAt") or service.get("UpdatedAt")),
+        "change": _describe_change(service), "failures": _list_failures(tasks, now),
+        "placed": _place(alive, _image(template)), "holds": _sum_reservations(alive),
+        "late": late, "looping": _is_looping(tasks, now),
+    }  # fmt: skip
+
+
+def is_settled(summary: Mapping[str, Any]) -> bool:
+    """Whether the tasks stay as they are until the service, its number of running tasks or a node changes."""
+    moves = any(state != "running" for _, _, state, _ in summary["placed"]) and summary["mode"] != "job"
+    short = summary["late"] is not None and not summary["late"]["ended"]
+    return not (moves or short or summary["looping"] or summary["update"] in ("updating", "rollback_started"))
+
+
+def _state(task: Task) -> str:
+    return str((task.get("Status") or {}).get("State") or "")
+
+
+def _describe_state(task: Task) -> str:
+    """`starting`, `running` or `stopping`. Swarm wants the tasks of jobs to be `complete`."""
+    if task.get("DesiredState") not in (*WANTED, "complete"):
+        return "stopping"
+    return "running" if _state(task) == "running" else "starting"
+
+
+def _is_waiting(task: Task) -> bool:
+    """Whether the scheduler has found no node for the task."""
+    return _state(task) == "pending" and bool(task["Status"].get("Err")) and _describe_state(task) == "starting"
+
+
+def _count_desired(service: Service, mode: str, alive: list[Task], late: Mapping[str, Any] | None) -> int:
+    if late is not None:
+        return int(late["desired"])
+    if mode == "replicated":
+        return int((service.get("ServiceStatus") or {}).get("DesiredTasks") or 0)
+    return sum(_describe_state(one) != "stopping" for one in alive)
+
+
+def _image(template: Mapping[str, Any] | None, *, exact: bool = False) -> str:
+    """The image without the digest that Docker adds to a tag. The digest is kept, shortened, if there is no tag or `exact`."""
+    name, _, digest = str(((template or {}).get("ContainerSpec") or {}).get("Image") or "").partition("@")
+    return f"{name}@{digest[:19]}" if digest and (exact or ":" not in name.rpartition("/")[2]) else name
+
+
+def _reservation(template: Mapping[str, Any] | None) -> tuple[int, int]:
+    reserved = ((template or {}).get("Resources") or {}).get("Reservations") or {}
+    return int(reserved.get("NanoCPUs") or 0), int(reserved.get("MemoryBytes") or 0)
+
+
+def _describe_ports(service: Service) -> list[dict[str, Any]]:
+    endpoint = service.get("Endpoint") or {}
+    ports = endpoint.get("Ports") or (service["Spec"].get("EndpointSpec") or {}).get("Ports") or ()
+    return [
+        {
+            "published": one.get("PublishedPort"), "target": one.get("TargetPort"),
+            "protocol": one.get("Protocol") or "tcp", "mode": one.get("PublishMode") or "ingress",
+        }
+        for one in ports
+    ]  # fmt: skip
+
+
+def _describe_change(service: Service) -> str:
+    """The last change of a service in a few words. Of its settings, only the image and the replicas are named."""
+    new, old = service["Spec"], service.get("PreviousSpec")
+    if update_state(service).startswith("rollback"):
+        return f"rolled back to {_image(new.get('TaskTemplate'))}"
+    if not old:
+        return "created"
+    same_tag = _image(old.get("TaskTemplate")) == _image(new.get("TaskTemplate"))
+    pairs: dict[str, list[Any]] = {
+        "image": [_image(one.get("TaskTemplate"), exact=same_tag) for one in (old, new)],
+        "replicas": [((one.get("Mode") or {}).get("Replicated") or {}).get("Replicas") for one in (old, new)],
+    }
+    return ", ".join(f"{name} {was} -> {now}" for name, (was, now) in pairs.items() if was != now) or "updated"
+
+
+def _place(alive: list[Task], image: str) -> list[list[Any]]:
+    placed = (one for one in alive if one.get("NodeID") and not _is_waiting(one))
+    counts = Counter((one["NodeID"], _image(one.get("Spec")), _describe_state(one)) for one in placed)
+    return [[node, "" if own == image else own, state, count] for (node, own, state), count in sorted(counts.items())]
+
+
+def _sum_reservations(alive: list[Task]) -> dict[str, list[int]]:
+    """A pending task of a global service has its node already, but reserves nothing there."""
+    found: dict[str, list[int]] = {}
+    for task in alive:
+        cpus, memory = _reservation(task.get("Spec"))
+        if task.get("NodeID") and (cpus or memory) and _state(task) not in ("new", "pending"):
+            before = found.get(task["NodeID"], [0, 0])
+            found[task["NodeID"]] = [before[0] + cpus, before[1] + memory]
+    return found
+
+
+def _find_failed(tasks: list[Task], since: float) -> list[Task]:
+    oldest = datetime.fromtimestamp(max(since, 0.0), timezone.utc).strftime("%Y-%m-%dT%H:%M:%S")
+    return [one for one in tasks if _state(one) in _FAILED and _ended_at(one) >= oldest]
+
+
+def _list_failures(tasks: list[Task], now: float) -> list[dict[str, Any]]:
+    newest = sorted(_find_failed(tasks, now - _HOUR), key=_ended_at)[-_FAILURES:]
+    return [{"time": _ended_at(one), "node": one.get("NodeID"), "error": error_of(one)} for one in newest]
+
+
+def _is_looping(tasks: list[Task], now: float) -> bool:
+    places = Counter(one.get("Slot") or one.get("NodeID") for one in _find_failed(tasks, now - _LOOP_SECONDS))
+    return max(places.values(), default=0) >= _LOOP
+
+
+def _ended_at(task: Task) -> str:
+    return _cut_time(task["Status"].get("Timestamp")) or ""
+
+
+def _cut_time(stamp: str | None) -> str | None:
+    """A time of the engine without the fractions of its second."""
+    return f"{stamp[:19]}Z" if stamp else None
