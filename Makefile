@@ -31,7 +31,7 @@ RUN      := .venv/.run-$(WANTED)
 DEV      := .venv/.dev-$(WANTED)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up down test long sweep unit lint e2e real bench fuzz chaos packages
+.PHONY: help setup up down test long sweep unit lint e2e real bench fuzz chaos packages browser
 
 help: ## list all targets
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 10
@@ -64,7 +64,7 @@ long: $(DEV) ## run the longer tests on real hosts, of which CI adds half
 	$(PYTEST) -m 'long and not sweep' --numprocesses 3 --dist loadgroup --no-loadscope-reorder --durations 30 $(ARGS) $(LONGEST) $(LAB)
 
 # With ARGS='--minutes 5', tests start only for this time, and each commit begins with other ones.
-sweep: $(DEV) ## run the long random tests, all variants, and rare faults on real hosts; CI runs a part
+sweep: $(DEV) browser ## run the long random tests, all variants, and rare faults on real hosts; CI runs a part
 	$(PYTEST) -m sweep --numprocesses 3 --dist loadgroup --no-loadscope-reorder --durations 30 $(ARGS)
 
 unit: $(DEV) ## run the quick tests, which do not need root
@@ -78,7 +78,7 @@ lint: $(DEV) ## run ruff, mypy, import contracts and shellcheck
 	.venv/bin/shellcheck .ci/run
 	.venv/bin/shfmt --diff --indent 2 .ci/run
 
-e2e: $(DEV) ## run only the tests on real hosts
+e2e: $(DEV) browser ## run only the tests on real hosts
 	$(PYTEST) -m lab $(ARGS)
 
 # It shows the expected cost and asks first. Tests run it only in simulated clouds.
@@ -121,7 +121,9 @@ chaos: $(DEV) $(if $(filter fuzz,$(PIECES)),fuzz) ## inject faults at every step
 
 # ---- system packages ---------------------------------------------------------------------------------------
 
-packages:
+# Only the tests of the dashboard need a browser.
+browser: PACKAGES := chromium chromium-driver fonts-dejavu-core
+packages browser:
 	@missing=; for name in $(PACKAGES); do \
 	  dpkg-query -W -f '$${Status}' $$name 2>/dev/null | grep -q 'ok installed' || missing="$$missing $$name"; \
 	done; \

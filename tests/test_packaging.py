@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap import __version__
+from bootstrap.cli.dashboard import page
 from tests.wheel import ROOT, build, install, run
 
 INVENTORY = ROOT / "inventories" / "local.yml"
@@ -43,6 +44,12 @@ def test_the_wheel_has_every_module(wheel: Path) -> None:
     ours = {str(path.relative_to(ROOT)) for path in (ROOT / "bootstrap").rglob("*.py")}
 
     assert ours <= set(zipfile.ZipFile(wheel).namelist())
+
+
+def test_the_installed_package_renders_the_page_of_the_dashboard(command: Path) -> None:
+    code = "from bootstrap.cli.dashboard import page; print(page.render(), end='')"
+
+    assert run([command.parent / "python", "-X", "utf8", "-c", code], Path("/")).strip() == page.render().strip()
 
 
 def test_the_sdist_has_all_templates(tmp_path: Path) -> None:

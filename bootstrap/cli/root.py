@@ -27,6 +27,7 @@ COMMANDS = {
     "plan": "Show what `up` would change.",
     "up": "Create or update the cluster.",
     "status": "Show nodes, quorum and problems.",
+    "dashboard": "Show clusters live in a browser.",
     "graph": "Draw zones, managers and pools.",
     "scale": "Change the size of a pool.",
     "drain": "Move all tasks off a node and keep it drained.",

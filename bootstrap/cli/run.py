@@ -100,7 +100,7 @@ class Run:
 
     def complete_commands(self, text: str) -> str:
         """The message with the inventory in its commands, so that they can be copied. Agents do not know its name."""
-        return _INCOMPLETE.sub(lambda found: f"{found[1]} {self.file}", text) if self.file else text
+        return complete_commands(text, self.file)
 
     def warn(self, path: Path, name: Path | None = None) -> None:
         """Print the warnings about the inventory on stderr, with the file name `name` if `path` is a draft.
@@ -207,6 +207,11 @@ class Run:
         if self.signals.received is not None:
             raise KeyboardInterrupt
         return False
+
+
+def complete_commands(text: str, file: str) -> str:
+    """The text with the inventory `file` in the commands that lack one."""
+    return _INCOMPLETE.sub(lambda found: f"{found[1]} {file}", text) if file else text
 
 
 def discard(stream: TextIO) -> None:

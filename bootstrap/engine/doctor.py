@@ -50,7 +50,7 @@ def examine(cluster: Cluster, provider: Provider, survey: Callable[[], Survey]) 
     """Every finding. Checks that others depend on come first."""
     yield from provider.checks()
     try:
-        document, instances, _ = survey()
+        document, instances, *_ = survey()
     except BootstrapError as error:
         yield fail("cluster", f"cannot determine the state of the cluster: {error}", error.fix)
         document, instances = {}, []

@@ -184,7 +184,7 @@ class Session:
             disks=replace(survey_disks(self.cluster, self.provider, control, instances), complete=not unlisted),
         )
         problems = add_causes(document["problems"], instances, self._cause, self.clock.now(), self._causes)
-        return Survey({**document, "problems": problems, "running": self.running()}, instances, sizes)
+        return Survey({**document, "problems": problems, "running": self.running()}, instances, sizes, view, control)
 
     def _reserve(self) -> Mapping[str, Mapping[str, int]]:
         """The machines in reserve, see Reserving. The provider is only asked if the inventory wants some."""

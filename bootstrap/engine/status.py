@@ -11,7 +11,7 @@ from bootstrap.engine.health.disks import DiskSurvey
 from bootstrap.engine.health.notes import notes
 from bootstrap.errors import BootstrapError
 from bootstrap.model import naming
-from bootstrap.model.cluster import MANAGERS, Cluster, Role
+from bootstrap.model.cluster import MANAGERS, Cluster, Pool, Role
 from bootstrap.model.resource import Outdated, Plan
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
@@ -33,6 +33,8 @@ class Survey(NamedTuple):
     document: dict[str, Any]
     instances: Sequence[Instance]
     sizes: Mapping[str, int]
+    view: View | Silence = Silence()
+    control: Mapping[str, Any] | None = None
 
 
 def status_document(
@@ -51,8 +53,7 @@ def status_document(
 ) -> dict[str, Any]:
     """The whole document. If no manager responds, `nodes` is empty and `problems` has the reason."""
     answered = view if isinstance(view, View) else None
-    nodes = describe_nodes(answered.nodes, instances) if answered else []
-    nodes.sort(key=lambda node: (node["role"], node["hostname"], node["id"]))
+    nodes = _list_nodes(answered, instances)
     joined = {node["instance"] for node in nodes}
     late = [one for one in instances if one.id not in joined and (answered or _may_be_booting(one, control))]
     document: dict[str, Any] = {
@@ -60,21 +61,28 @@ def status_document(
         "provider": cluster.provider,
         "swarm_id": (control or {}).get("swarm_id"),
         "epoch": (control or {}).get("epoch"),
-        "healthy": False,
-        "problems": [],
-        "notes": [],
+        "healthy": False, "problems": [], "notes": [],  # see _judge
         "quorum": _quorum(nodes) if answered else _describe_quorum(len(known_managers(control)), 0),
         "zones": _zones(cluster, nodes),
+        "pools": {pool.name: _describe_pool(pool, sizes) for pool in cluster.groups},
         "nodes": nodes,
+        "services": None,  # see services.py
         "unjoined": [_unjoined(one) for one in late if not _is_for_reserve(one, reserve or {})],
         "reserve": dict(reserve or {}),
         "disks": disks.document() if disks else [],
         "outdated": [{"name": one.name, "why": one.why} for one in outdated],
         "tokens": _tokens(control, answered),
         "last_backup": ((control or {}).get("last_backup") or {}).get("created"),
-    }
+    }  # fmt: skip
     known = dict(control) if control else None
     return _judge(Facts(cluster, document, dict(sizes), known, view, drift, instances, lacking, unlisted), disks)
+
+
+def _list_nodes(view: View | None, instances: Sequence[Instance]) -> list[dict[str, Any]]:
+    nodes = [
+        {**node, "resources": None, "tasks": None} for node in describe_nodes(view.nodes if view else (), instances)
+    ]
+    return sorted(nodes, key=lambda node: (node["role"], node["hostname"], node["id"]))
 
 
 def _judge(facts: Facts, disks: DiskSurvey | None) -> dict[str, Any]:
@@ -134,11 +142,11 @@ def _node(raw: Mapping[str, Any], instance: Instance | None) -> dict[str, Any]:
         "arch": raw["arch"],
         "labels": labels,
         "hold": naming.LABEL_HOLD in labels,
-        "machine": _machine(instance) if instance else None,
+        "machine": describe_machine(instance) if instance else None,
     }
 
 
-def _machine(one: Instance) -> str:
+def describe_machine(one: Instance) -> str:
     """The state of the machine. The swarm may notice a failure half a minute later."""
     if one.state == "stopped":
         return "off"
@@ -173,6 +181,11 @@ def _zones(cluster: Cluster, nodes: Sequence[Mapping[str, Any]]) -> dict[str, di
     return zones
 
 
+def _describe_pool(pool: Pool, sizes: Mapping[str, int]) -> dict[str, Any]:
+    size = sizes.get(pool.name, pool.size.desired)
+    return {"size": size, "min": pool.size.minimum, "max": pool.size.maximum, "follows_tasks": pool.follows_tasks}
+
+
 def _may_be_booting(one: Instance, control: Mapping[str, Any] | None) -> bool:
     """Whether the machine may not have joined yet, as far as this is known without a manager.
 
@@ -196,7 +209,7 @@ def _unjoined(one: Instance) -> dict[str, Any]:
         "state": one.state,
         "age_s": round(one.age),
     }
-    return {**fields, "machine": _machine(one)}
+    return {**fields, "machine": describe_machine(one)}
 
 
 def _tokens(control: Mapping[str, Any] | None, view: View | None) -> dict[str, Any]:

@@ -53,7 +53,7 @@ def interrupted(number: int) -> Made:
         def look() -> None:
             signal.raise_signal(number)
 
-        object.__setattr__(one, "status", look)
+        object.__setattr__(one, "survey", look)
         return one
 
     return make
@@ -129,7 +129,8 @@ def test_the_schemas_notice_every_missing_key(verb: str, schema: Schema) -> None
     """Except for keys that the user chose, old and new values of a plan, and keys that 48faf95 did not have."""
     validator = Draft202012Validator(schema)
     document = run(impaired, verb, code=3 if verb == "doctor" else 0)
-    free, later = ("labels", "zones", "old", "new"), [("agents",), ("reserve",), ("disks",)]
+    free, later = ("labels", "zones", "old", "new"), [("agents",), ("reserve",), ("disks",), ("services",)]
+    later += [path for path in paths(document) if path[0] == "pools" or path[-1] in {"resources", "tasks"}]
 
     not_noticed = [path for path, changed in without_a_key(document) if validator.is_valid(changed)]
 

@@ -194,6 +194,8 @@ class FakeRunner:
         world = self.world
         if verb == "status":
             return world.status(self.hostname)
+        if verb == "workload":
+            return {"version": "1", "health": "1", "services": [], "nodes": {}}
         if verb == "configure-swarm":
             world.options = document
             return document

@@ -57,7 +57,7 @@ def _make(session: Session) -> dict[str, Any]:
     cluster, folder = session.cluster.name, config_folder(os.environ)
     contexts, name = Contexts(folder), context_name(cluster)
     contexts.host(name)  # raises if the context is not ours, before anything is written
-    document, instances, _ = session.survey()
+    document, instances, *_ = session.survey()
     ways = _ways(session, instances)
     node = _chosen(document, ways, session.cluster.file)
     # Docker reads this as a URL, and a login name may contain an @ or a backslash.

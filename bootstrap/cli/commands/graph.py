@@ -12,16 +12,18 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show.graph import PLAIN, PRETTY, as_json, picture, text
 from bootstrap.cli.show.graph_svg import svg
 from bootstrap.cli.show.tables import width
+from bootstrap.engine.session import Session
+from bootstrap.engine.status import Survey
 from bootstrap.errors import BootstrapError, UsageError
 
 
-@verb(examples=["bootstrap graph prod.yml --to prod.svg"])
+@verb(examples=["bootstrap graph prod.yml --to prod.svg", "bootstrap graph prod.yml --to prod.html"])
 @file_argument()
 @option(
     "--to",
     metavar="x.svg",
     type=click.Path(path_type=Path, dir_okay=False, readable=False),
-    help="Also write an SVG file.",
+    help="Also write an SVG file, or with x.html the page of `dashboard` as one file.",
 )
 @click.pass_obj
 def command(run: Run, file: Path, to: Path | None) -> None:
@@ -29,15 +31,24 @@ def command(run: Run, file: Path, to: Path | None) -> None:
 
     Zones are columns, pools are rows. The picture also shows how many managers the quorum can lose.
     """
-    if to is not None and to.suffix != ".svg":
-        raise UsageError("the picture is written as SVG", where=str(to), fix=f"use a name such as {to.stem}.svg")
+    if to is not None and to.suffix not in {".svg", ".html"}:
+        fix = f"use a name such as {to.stem}.svg or {to.stem}.html"
+        raise UsageError("the picture is written as SVG or HTML", where=str(to), fix=fix)
     session = run.open(file)
-    drawn = picture(*session.survey())
+    survey = session.survey()
+    drawn = picture(survey.document, survey.instances, survey.sizes)
     if to is not None:
-        _write(to, svg(drawn))
+        _write(to, svg(drawn) if to.suffix == ".svg" else _render_page(session, survey))
         run.say(f"wrote {to}")
     glyphs = PRETTY if (sys.stdout.encoding or "").lower().startswith("utf") else PLAIN
-    run.emit(as_json(drawn, str(to) if to else None), lambda: text(drawn, width(), glyphs))
+    svg_file, html_file = (str(to) if to and to.suffix == suffix else None for suffix in (".svg", ".html"))
+    run.emit({**as_json(drawn, svg_file), "html": html_file}, lambda: text(drawn, width(), glyphs))
+
+
+def _render_page(session: Session, survey: Survey) -> str:
+    from bootstrap.cli.dashboard.board import render_once  # noqa: PLC0415 - only this format needs it
+
+    return render_once(session, survey)
 
 
 def _write(file: Path, content: str) -> None:

@@ -14,8 +14,11 @@ import click
 from bootstrap.cli import errors
 from bootstrap.cli.options import Duration, file_argument, option, verb
 from bootstrap.cli.run import Run
+from bootstrap.cli.show import services as service_tables
 from bootstrap.cli.show import status
 from bootstrap.cli.show.tables import width
+from bootstrap.engine.services import read_workload, with_services
+from bootstrap.engine.status import Survey
 from bootstrap.errors import EXIT_DIFFERENT, BootstrapError
 
 POLL = 1.0  # seconds between two checks with --wait
@@ -23,13 +26,20 @@ WATCH = 2.0  # seconds between two refreshes with --watch
 CLEAR = "\x1b[H\x1b[J"
 
 
-@verb(examples=["bootstrap status prod.yml --check", "bootstrap status prod.yml --wait 10m"])
+@verb(
+    examples=[
+        "bootstrap status prod.yml --check",
+        "bootstrap status prod.yml --wait 10m",
+        "bootstrap status prod.yml --services",
+    ]
+)
 @file_argument()
 @option("--check", is_flag=True, help="Exit 3 if the cluster is not healthy.")
 @option("--wait", type=Duration(), metavar="DURATION", help="Wait until the cluster is healthy; exit 3 on timeout.")
 @option("--watch", is_flag=True, help="Refresh until Ctrl-C.")
+@option("--services", is_flag=True, help="Show the services, their tasks by node, and what each node has reserved.")
 @click.pass_obj
-def command(run: Run, file: Path, check: bool, wait: float | None, watch: bool) -> int:
+def command(run: Run, file: Path, *, check: bool, wait: float | None, watch: bool, services: bool) -> int:
     """Show nodes, quorum and problems.
 
     A cluster is healthy if all managers are reachable and in their zones, every pool has its size, every node is ready,
@@ -39,20 +49,27 @@ def command(run: Run, file: Path, check: bool, wait: float | None, watch: bool) 
     if watch and (run.json or check or wait is not None):
         raise click.UsageError("--watch cannot be combined with -o json, --check or --wait")
     session = run.open(file)
+    show = service_tables.text if services else status.text
+
+    def complete(survey: Survey) -> dict[str, Any]:
+        if not (services or run.json):
+            return survey.document
+        return with_services(session.cluster, survey, read_workload(session.cluster, survey))
+
     if watch:
-        _watch(run, session.status)
-    document = session.status() if wait is None else _wait(run, session.status, wait)
-    run.emit(document, lambda: status.text(document, width()))
+        _watch(run, lambda: show(complete(session.survey()), width()))
+    document = complete(session.survey() if wait is None else _wait(run, session.survey, wait))
+    run.emit(document, lambda: show(document, width()))
     return EXIT_DIFFERENT if (check or wait is not None) and not document["healthy"] else 0
 
 
-def _wait(run: Run, look: Callable[[], dict[str, Any]], seconds: float) -> dict[str, Any]:
+def _wait(run: Run, look: Callable[[], Survey], seconds: float) -> Survey:
     """The first healthy status, or the last one at the timeout."""
     deadline = run.clock() + seconds
     reported = ""
     while True:
         try:
-            document = look()
+            survey = look()
         except BootstrapError as error:  # over SSH, nothing is known while the only manager boots
             if error.code != "unreachable" or error.__cause__ is not None:  # for example a refused login
                 raise
@@ -65,9 +82,9 @@ def _wait(run: Run, look: Callable[[], dict[str, Any]], seconds: float) -> dict[
             run.sleep(POLL)
             continue
         left = deadline - run.clock()
-        if document["healthy"] or left <= 0:
-            return document
-        first = _first(document)
+        if survey.document["healthy"] or left <= 0:
+            return survey
+        first = _first(survey.document)
         if (cause := re.sub(r"\d+ s old", "", first)) != reported:
             run.say(f"waiting: {first}")
             reported = cause
@@ -81,7 +98,7 @@ def _first(document: dict[str, Any]) -> str:
     return "not healthy"
 
 
-def _watch(run: Run, look: Callable[[], dict[str, Any]]) -> None:
+def _watch(run: Run, look: Callable[[], str]) -> None:
     """Show the status until the run is interrupted: in place on a terminal, else after each change.
 
     Errors are shown too, because the next attempt may succeed. Only the first attempt raises them.
@@ -90,7 +107,7 @@ def _watch(run: Run, look: Callable[[], dict[str, Any]]) -> None:
     shown = ""
     while True:
         try:
-            text = status.text(look(), width())
+            text = look()
         except BootstrapError as error:
             if not shown:
                 raise

@@ -39,7 +39,7 @@ def text(document: _Document, room: int) -> str:
         parts.append(table(COLUMNS, [_row(node) for node in document["nodes"]], room, _paint))
     if document.get("disks"):
         parts.append(table(DISKS, [_disk_row(disk) for disk in document["disks"]], room, _paint))
-    parts += ["\n".join(lines) for lines in (list(_waiting(document)), list(_verdict(document))) if lines]
+    parts += ["\n".join(lines) for lines in (list(_waiting(document)), list(verdict(document))) if lines]
     return "\n\n".join(parts)
 
 
@@ -124,17 +124,17 @@ def _waiting(document: _Document) -> Iterator[str]:
         yield f"not joined yet: {one.get('hostname') or one['instance']} (pool {one['pool']}{zone}): {one['machine']}{age}"
 
 
-def _verdict(document: _Document) -> Iterator[str]:
+def verdict(document: _Document) -> Iterator[str]:
     """The headline, every problem with its hint, and outdated machines."""
     yield headline(document)
-    yield from _entries(document["problems"], click.style("!", fg="red"))
-    yield from _entries(document["notes"], click.style("i", fg="cyan"))
+    yield from list_entries(document["problems"], click.style("!", fg="red"))
+    yield from list_entries(document["notes"], click.style("i", fg="cyan"))
     if running := document.get("running"):
         yield f"  {click.style('i', fg='cyan')} another run is active: `{running['what']}` by {running['who']} since {running['since']}"
     yield from _outdated(document)
 
 
-def _entries(entries: Iterable[_Document], mark: str) -> Iterator[str]:
+def list_entries(entries: Iterable[_Document], mark: str) -> Iterator[str]:
     """Each entry with its hint. Equal messages of several nodes are listed once."""
     nodes: dict[tuple[str, str], list[str]] = {}
     for one in entries:

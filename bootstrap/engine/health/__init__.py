@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -89,7 +90,7 @@ class Facts:
 
     def command(self, verb: str, *words: str) -> str:
         """`bootstrap VERB FILE …`."""
-        return " ".join(("bootstrap", verb, self.cluster.file, *words))
+        return " ".join(("bootstrap", verb, self.cluster.file, *map(shlex.quote, words)))
 
     @property
     def nodes(self) -> list[dict[str, Any]]:

@@ -12,7 +12,7 @@ from tests.cli.conftest import Invoke, document
 from tests.cli.fake_session import World
 from tests.fakes.clock import FakeClock
 
-KEYS = {"cluster", "provider", "swarm_id", "epoch", "healthy", "problems", "notes", "running", "quorum", "zones", "nodes", "unjoined",
+KEYS = {"cluster", "provider", "swarm_id", "epoch", "healthy", "problems", "notes", "running", "pools", "services", "quorum", "zones", "nodes", "unjoined",
         "outdated", "tokens", "last_backup"}  # fmt: skip
 
 
@@ -109,7 +109,7 @@ def test_equal_problems_of_several_nodes_are_one_entry() -> None:
     parted = {"code": "machine_fault", "message": "the network is parted", "fix": "bootstrap local heal prod.yml"}
     other = {**parted, "node": None, "message": "the quorum is lost"}
 
-    assert list(status._entries([other, {**parted, "node": "a"}, {**parted, "node": "b"}], "!")) == [
+    assert list(status.list_entries([other, {**parted, "node": "a"}, {**parted, "node": "b"}], "!")) == [
         "  ! the quorum is lost",
         "      bootstrap local heal prod.yml",
         "  ! a, b: the network is parted",

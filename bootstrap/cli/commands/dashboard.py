@@ -1,0 +1,74 @@
+"""`bootstrap dashboard`."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import click
+
+from bootstrap import inventory
+from bootstrap.cli.dashboard.board import Board
+from bootstrap.cli.dashboard.browser import name_program, open_browser
+from bootstrap.cli.dashboard.server import Server
+from bootstrap.cli.options import default_file, option, refuse_questions, verb
+from bootstrap.cli.run import Run
+from bootstrap.engine.session import Session
+
+
+@verb(examples=["bootstrap dashboard prod.yml staging.yml", "bootstrap dashboard prod.yml --port 8470 --no-open"])
+@click.argument("files", nargs=-1, metavar="[FILE]...", type=click.Path(path_type=Path, readable=False))
+@option("--port", type=click.IntRange(0, 65535), default=0, metavar="N", help="Listen on this port, not on a free one.")
+@option("--no-open", is_flag=True, help="Only print the address; do not open a browser.")
+@click.pass_obj
+def command(run: Run, files: Sequence[Path], port: int, no_open: bool) -> None:
+    """Show clusters live in a browser.
+
+    The page shows problems with their solutions, services, nodes and the changes of the last hour. It changes nothing.
+    It is served on 127.0.0.1 until Ctrl-C, and only to those who have the printed address.
+    """
+    sessions = [run.open(file) for file in dict.fromkeys(files or [default_file()])]
+    board = Board(sessions, partial(_reopen, run), name_program())
+    with Server(board, port) as server:
+        _read_first(board)
+        run.emit({"url": server.url, "clusters": [one.cluster.name for one in sessions]}, server.url)
+        run.say("serving the dashboard until Ctrl-C")
+        if not no_open:
+            threading.Thread(target=_open, args=(run, server), daemon=True).start()
+        try:
+            for follower in board.followers:
+                follower.start()
+            with suppress(KeyboardInterrupt):  # the usual end of this command
+                server.serve_forever()
+        finally:
+            for follower in board.followers:
+                follower.close()
+
+
+def _read_first(board: Board) -> None:
+    """Read each cluster while passwords can still be typed. Raises the first error if no cluster can be read."""
+    for follower in board.followers:
+        follower.check_status()
+    errors = [follower.snapshot.error for follower in board.followers]
+    if errors[0] is not None and all(errors):
+        raise errors[0]
+    if "-" not in {follower.snapshot.cluster.file for follower in board.followers}:
+        refuse_questions()
+
+
+def _reopen(run: Run, session: Session) -> Session:
+    """The session of the inventory as it is now. Otherwise each later `up` would look like a difference from it."""
+    path = session.cluster.path
+    if path is None or not path.is_file() or inventory.load(path) == session.cluster:
+        return session
+    return run.open_session(path, say=run.say)
+
+
+def _open(run: Run, server: Server) -> None:
+    if not open_browser(server.issue_ticket()):
+        port = server.server_address[1]
+        tunnel = f"from another machine, first run `ssh -L {port}:127.0.0.1:{port} THIS_MACHINE`"
+        run.say(f"no browser was found: open the address yourself; {tunnel}")

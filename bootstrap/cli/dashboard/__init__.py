@@ -1,0 +1,1 @@
+"""The page that shows clusters in a browser: its content, its files, its server, and opening it."""

@@ -1,0 +1,69 @@
+"""The clusters of one dashboard, and waiting for their next change."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from bootstrap.cli.dashboard import page
+from bootstrap.cli.dashboard.content import Content
+from bootstrap.engine.follow import LATE, Follower, Snapshot, take_snapshot
+from bootstrap.engine.history import format_time
+from bootstrap.engine.session import Session
+from bootstrap.engine.status import Survey
+from bootstrap.errors import BootstrapError
+
+HOLD = 10.0  # seconds for which a request waits for a change
+
+
+class Board:
+    """`reopen` is explained at Follower, `program` at Content."""
+
+    def __init__(self, sessions: Sequence[Session], reopen: Callable[[Session], Session], program: str) -> None:
+        self._changed, self._version = threading.Condition(), 0
+        self._contents = [Content(program) for _ in sessions]
+        self._described: dict[int, dict[str, Any]] = {}
+        self.followers = [Follower(one, reopen, partial(self._publish, at)) for at, one in enumerate(sessions)]
+        for at, follower in enumerate(self.followers):
+            self._publish(at, follower.snapshot)
+
+    def read(self, after: str = "") -> dict[str, Any]:
+        """Return {"version", "now", "clusters"}. If the version is `after`, wait for a change first."""
+        for follower in self.followers:
+            follower.want()
+        with self._changed:
+            self._changed.wait_for(lambda: str(self._version) != after, HOLD)
+            now = time.time()
+            clusters = [
+                {**self._described[at], "live": _is_live(follower, now), "usage_every": follower.pace.usage}
+                for at, follower in enumerate(self.followers)
+            ]
+            return {"version": str(self._version), "now": format_time(now), "clusters": clusters}
+
+    def measure_usage(self, cluster: int, instance: str) -> dict[str, Any]:
+        """Return {"usage"} of a machine, or {"error"}. `cluster` is its position; IndexError if there is none."""
+        try:
+            return {"usage": self.followers[cluster].measure_usage(instance)}
+        except BootstrapError as error:
+            return {"error": self._contents[cluster].describe_error(error)}
+
+    def _publish(self, at: int, snapshot: Snapshot) -> None:
+        described = self._contents[at].describe(snapshot)
+        with self._changed:
+            self._described[at] = described
+            self._version += 1
+            self._changed.notify_all()
+
+
+def render_once(session: Session, survey: Survey) -> str:
+    """Return the page with the present state of one cluster, which needs no server."""
+    now = time.time()
+    return page.render({"now": format_time(now), "clusters": [Content().describe(take_snapshot(session, survey, now))]})
+
+
+def _is_live(follower: Follower, now: float) -> bool:
+    snapshot = follower.snapshot
+    return snapshot.error is None and now - snapshot.read_at < follower.pace.wait + LATE

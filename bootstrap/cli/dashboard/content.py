@@ -1,0 +1,170 @@
+"""What the page shows of a cluster, as JSON. Sentences and commands are made here, so that the page's script knows no codes."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from bootstrap.cli.run import complete_commands
+from bootstrap.cli.show.plan import ROLL
+from bootstrap.cli.show.services import format_ports, without_repeats
+from bootstrap.engine.follow import Snapshot
+from bootstrap.engine.history import format_time
+from bootstrap.engine.log_output import redact
+from bootstrap.engine.services import NEEDS_PERSON, describe_reservation, service_command
+from bootstrap.engine.status import describe_machine
+from bootstrap.errors import BootstrapError
+from bootstrap.providers.base import Instance
+
+PERSON, ITSELF, NOTE = (
+    "person",
+    "itself",
+    "note",
+)  # what ends an entry: a person, the cluster itself, or it only informs
+PATIENCE = 300.0  # seconds after which a problem that should end by itself needs a person
+_SLOW = {"updating", "waiting"}  # states of services that may take longer
+# Text in backticks. In a command, a backtick between quotes belongs to a name.
+_MARKED = re.compile(r"""`((?:bootstrap|docker) (?:'[^']*'|"[^"]*"|[^`'"])*)`|`([^`]*)`""")
+_WORD = r"""(?:'[^']*'|"[^"]*"|[^\s;`'"])+"""
+_PLAIN = re.compile(rf"bootstrap(?: {_WORD})+")  # a fix that is nothing but a command
+_Document = Mapping[str, Any]
+Parts = list[dict[str, str]]  # each has "text", "code" or "command"
+
+
+class Content:
+    """Describes the snapshots of one cluster, and remembers since when it has each problem.
+
+    `program` replaces `bootstrap` in commands, such as `sudo .venv/bin/bootstrap`.
+    """
+
+    def __init__(self, program: str = "bootstrap") -> None:
+        self._program, self._file = program, "FILE"
+        self._first_seen: dict[tuple[Any, ...], float] = {}
+        self._began: float | None = None
+
+    def describe(self, snapshot: Snapshot) -> dict[str, Any]:
+        """Everything that the page shows of this cluster."""
+        cluster, document = snapshot.cluster, snapshot.document
+        self._file = cluster.file
+        known = {
+            "name": cluster.name, "provider": cluster.provider,
+            "read_at": format_time(snapshot.read_at) if document else None,
+            "error": snapshot.error and self.describe_error(snapshot.error),
+        }  # fmt: skip
+        if document is None:
+            return {**known, "entries": [], "nodes": [], "services": None, "changes": []}
+        services = document["services"]
+        return {
+            **known, "quorum": document["quorum"], "zones": list(document["zones"]), "pools": document["pools"],
+            "entries": self._describe_entries(snapshot, document), "nodes": self._describe_nodes(snapshot, document),
+            "services": services and [self._describe_service(snapshot, document, one) for one in services],
+            "services_at": snapshot.services_at and format_time(snapshot.services_at),
+            "exists": document["swarm_id"] is not None, "last_backup": document["last_backup"],
+            "services_error": snapshot.services_error and self.describe_error(snapshot.services_error),
+            "changes": list(snapshot.changes), "up": [self._command(f"bootstrap up {cluster.file}")],
+        }  # fmt: skip
+
+    def describe_error(self, error: BootstrapError) -> dict[str, Any]:
+        """{"message", "fix"}."""
+        return {"message": redact(str(error)), "fix": self.split(error.fix)}
+
+    def split(self, fix: str) -> Parts:
+        """Split advice into text, code, and commands to copy. Messages are never split: they quote the cluster."""
+        if _PLAIN.fullmatch(fix):
+            return [self._command(fix)]
+        fix, parts, end = complete_commands(fix, self._file), [], 0
+        if all(_PLAIN.fullmatch(one) for one in fix.split("; ")):
+            fix = "; ".join(f"`{one}`" for one in fix.split("; "))
+        for found in _MARKED.finditer(fix):
+            parts += [{"text": fix[end : found.start()]}, self._command(found[1]) if found[1] else {"code": found[2]}]
+            end = found.end()
+        return [one for one in (*parts, {"text": fix[end:]}) if any(one.values())]
+
+    def _command(self, command: str) -> dict[str, str]:
+        ours = command.startswith("bootstrap ")
+        return {"command": self._program + command.removeprefix("bootstrap") if ours else command}
+
+    def _describe_entries(self, snapshot: Snapshot, document: _Document) -> list[dict[str, Any]]:
+        """Problems and notes. Those of several nodes with the same text are one entry."""
+        now, entries, seen = snapshot.read_at, dict[tuple[str, ...], dict[str, Any]](), {}
+        if self._began is None and (document["services"] is not None or self._first_seen):
+            self._began = now
+        for kind, one in _list_entries(snapshot, document):
+            key = (one.get("code"), one.get("node"), one.get("service") or re.sub(r"\d+|:.*", "", one["message"]))
+            seen[key] = since = self._first_seen.get(key, now)
+            overdue = kind == ITSELF and one.get("code") not in _SLOW and now - since > PATIENCE
+            entry = {
+                "kind": PERSON if overdue else kind, "message": one["message"], "fix": self.split(one["fix"] or ""),
+                "since": format_time(since) if self._began is not None and since > self._began else None,
+                "service": one.get("service"), "nodes": [],
+            }  # fmt: skip
+            names = entries.setdefault((one["message"], one["fix"]), entry)["nodes"]
+            names += [one["node"]] if one.get("node") else []
+        self._first_seen = seen
+        return list(entries.values())
+
+    def _describe_service(self, snapshot: Snapshot, document: _Document, service: _Document) -> dict[str, Any]:
+        name = service["name"]
+        asks = {"Logs": ("logs", "--tail", "100", name), "Tasks": ("ps", "--no-trunc", name)}
+        commands = {key: service_command(snapshot.cluster, document, *words) for key, words in asks.items()}
+        return {
+            **service, "kind": _kind_of(service), "fix": self.split(service["fix"] or ""), "ports": format_ports(service),
+            "reserved": describe_reservation(service["reserved"]),
+            "commands": {key: [self._command(one)] for key, one in commands.items() if document["nodes"]},
+        }  # fmt: skip
+
+    def _describe_nodes(self, snapshot: Snapshot, document: _Document) -> list[dict[str, Any]]:
+        """The nodes, and machines without one: those that have not joined, or all if no manager responds."""
+        coming = {one["instance"] for one in document["unjoined"]}
+        others = (one for one in snapshot.machines if one.id in coming or not document["nodes"])
+        machines = [_describe_bare_machine(one, joins=one.id in coming) for one in others]
+        return [
+            {
+                **node, "disks": [one for one in document.get("disks") or () if one["machine"] == node["hostname"]],
+                "commands": self._list_node_commands(node) if node["instance"] else {},
+            }
+            for node in (*document["nodes"], *machines)
+        ]  # fmt: skip
+
+    def _list_node_commands(self, node: _Document) -> dict[str, Parts]:
+        verbs = {"Shell": "ssh", "Agent's log": "logs"}
+        if node["id"]:
+            verbs |= {"Return to service": "undrain"} if node["hold"] else {"Move tasks away": "drain"}
+        name = shlex.quote(node["instance"] if node["hostname"].startswith("-") else node["hostname"])
+        return {title: [self._command(f"bootstrap {verb} {self._file} {name}")] for title, verb in verbs.items()}
+
+
+def _kind_of(service: _Document) -> str | None:
+    return None if not service["message"] else PERSON if service["state"] in NEEDS_PERSON else ITSELF
+
+
+def _list_entries(snapshot: Snapshot, document: _Document) -> Iterator[tuple[str, _Document]]:
+    """Each problem and note with its kind. The checks advise to wait exactly if a problem should end by itself."""
+    current = snapshot.services_at is None
+    status = without_repeats(document) if current else document
+    for one in status["problems"]:
+        yield ITSELF if re.match(r"wait\b", one["fix"]) and one["code"] != "no_quorum" else PERSON, one
+    for one in document["services"] or () if current else ():
+        if kind := _kind_of(one):
+            yield kind, {"code": one["state"], "message": one["message"], "fix": one["fix"], "service": one["name"]}
+    if running := document.get("running"):
+        message = f"{running['who']} is running bootstrap {running['what']}"
+        yield NOTE, {"message": message, "fix": ""}
+    yield from ((NOTE, one) for one in status["notes"])
+    yield from ((NOTE, one) for one in _describe_outdated(document["outdated"]))
+
+
+def _describe_outdated(outdated: Sequence[_Document]) -> Iterator[_Document]:
+    for one in outdated:
+        fix = "" if "`bootstrap up`" in one["why"] else ROLL
+        yield {"node": one["name"], "message": f"outdated: {one['why']}", "fix": fix}
+
+
+def _describe_bare_machine(machine: Instance, *, joins: bool) -> dict[str, Any]:
+    return {
+        "id": None, "hostname": machine.hostname, "role": str(machine.role), "pool": machine.pool, "zone": machine.zone,
+        "instance": machine.id, "address": machine.address, "machine": describe_machine(machine),
+        "state": "joining" if joins else "unknown", "resources": None, "tasks": None, "labels": {},
+    }  # fmt: skip

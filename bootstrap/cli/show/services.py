@@ -1,0 +1,92 @@
+"""The services of a status document as text: what runs, where it runs, and what the nodes have reserved."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import click
+
+from bootstrap.cli.show.status import list_entries, verdict
+from bootstrap.cli.show.tables import Column, table
+from bootstrap.engine.services import NEEDS_PERSON, describe_reservation, format_bytes
+
+SERVICES = (Column("SERVICE"), Column("STATE"), Column("TASKS"), Column("IMAGE", 1), Column("RESERVES", 3),
+            Column("PORTS", 2), Column("CHANGED", 4))  # fmt: skip
+NODES = (Column("NODE"), Column("CPUS RESERVED"), Column("MEMORY RESERVED"), Column("TASKS"))
+_Document = Mapping[str, Any]
+
+
+def text(document: _Document, room: int) -> str:
+    """The services, the nodes with their tasks, and the problems, `room` characters wide."""
+    services, parts = document["services"], []
+    if services is not None:
+        rows = [_service_row(one) for one in services]
+        parts += [table(SERVICES, rows, room, _paint) if rows else "no services yet", _nodes(document, room)]
+    return "\n\n".join([*parts, "\n".join([*verdict(without_repeats(document)), *_troubles(services or [])])])
+
+
+def without_repeats(document: _Document) -> dict[str, Any]:
+    """The status without the problems and notes that its services describe too, in more detail."""
+    if document["services"] is None:
+        return dict(document)
+    repeated = {"stack_starting", "stack_failing", "stack_paused", "service_updating", "tasks_wait"}
+    kept = {key: [one for one in document[key] if one["code"] not in repeated] for key in ("problems", "notes")}
+    return {**document, **kept}
+
+
+def format_ports(service: _Document) -> list[str]:
+    """`80:8080/tcp`, as in a compose file. The engine chooses a missing published port for each task."""
+    return [
+        f"{one['published'] or '*'}:{one['target']}/{one['protocol']}{' (host)' * (one['mode'] == 'host')}"
+        for one in service["ports"]
+    ]
+
+
+def _service_row(one: _Document) -> list[str]:
+    changed = str(one["changed_at"] or "")[:16].replace("T", " ")
+    tasks, reserves = f"{one['running']}/{one['desired']}", describe_reservation(one["reserved"])
+    return [one["name"], one["state"], tasks, one["image"], reserves, ", ".join(format_ports(one)), changed]
+
+
+def _nodes(document: _Document, room: int) -> str:
+    """A row for each node, and below it all its tasks."""
+    images = {one["name"]: one["image"] for one in document["services"]}
+    head, *rows = table(NODES, [_node_row(node) for node in document["nodes"]], room).splitlines()
+    lines = [head]
+    for row, node in zip(rows, document["nodes"], strict=True):
+        tasks = ", ".join(_describe_tasks(one, images[one["service"]]) for one in node["tasks"])
+        lines += [row, *textwrap.wrap(tasks, room, initial_indent="  ", subsequent_indent="  ", break_on_hyphens=False)]
+    return "\n".join(lines)
+
+
+def _node_row(node: _Document) -> list[str]:
+    size, count = node["resources"], str(sum(one["count"] for one in node["tasks"]))
+    if not size:
+        return [node["hostname"], "", "", count]
+    memory = f"{format_bytes(size['reserved_memory_bytes'])} of {format_bytes(size['memory_bytes'])}"
+    return [node["hostname"], f"{round(size['reserved_cpus'], 2):g} of {size['cpus']:g}", memory, count]
+
+
+def _describe_tasks(tasks: _Document, image: str) -> str:
+    """`web x2 (nginx:1.26, stopping)`. The service's own image and the state `running` are left out."""
+    unusual = [one for one in (tasks["image"], tasks["state"]) if one not in {image, "running"}]
+    count = f" x{tasks['count']}" if tasks["count"] > 1 else ""
+    return f"{tasks['service']}{count}" + (f" ({', '.join(unusual)})" if unusual else "")
+
+
+def _troubles(services: list[_Document]) -> Iterator[str]:
+    """They have a heading of their own, because only the inventory's stacks count for the cluster's health."""
+    if count := sum(bool(one["message"]) for one in services):
+        yield f"services that do not run as they should: {count} of {len(services)}"
+    for person, mark in ((True, click.style("!", fg="red")), (False, click.style("i", fg="cyan"))):
+        found = (one for one in services if one["message"] and (one["state"] in NEEDS_PERSON) is person)
+        yield from list_entries(({**one, "node": None} for one in found), mark)
+
+
+def _paint(title: str, cell: str) -> str:
+    word = cell.strip()
+    if title != "STATE" or word == "ended":
+        return cell
+    return click.style(cell, fg="green" if word == "running" else "red" if word in NEEDS_PERSON else "yellow")

@@ -1,0 +1,138 @@
+"""A fake provider whose managers run the agent's real `workload` on a simulated engine."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from types import SimpleNamespace
+
+from bootstrap.agent.commands import workload
+from bootstrap.agent.commands.verbs import parse
+from bootstrap.agent.context import Clock
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.files import Paths
+from bootstrap.cli.dashboard.board import Board
+from bootstrap.cli.dashboard.server import Server
+from bootstrap.engine.session import Session
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Size
+from bootstrap.remote.runner import Result
+from tests.dashboard.engine import GIB, SimulatedEngine
+from tests.fakes.clock import FakeClock
+from tests.fakes.cluster import cluster, pool
+from tests.fakes.provider import FakeProvider, FakeRunner
+
+USAGE = {
+    "cpus": {"used": 1.5, "total": 4},
+    "memory_bytes": {"used": 3 * GIB, "total": 8 * GIB},
+    "disk_bytes": {"used": 5 * GIB, "total": 20 * GIB},
+}
+
+
+class WallClock(FakeClock):
+    def wall(self):
+        return 1_800_000_000 + self.time
+
+
+def agent_context(engine, clock):
+    return SimpleNamespace(engine=engine, clock=clock, swarm_dir="/", paths=Paths("/nonexistent"))
+
+
+@dataclass(frozen=True)
+class Provider(FakeProvider):
+    """`old` has the hostnames of machines whose agent lacks the commands of the dashboard."""
+
+    engine: SimulatedEngine = field(default_factory=SimulatedEngine)
+    clock: Clock = field(default_factory=Clock)
+    known: workload.Workload = field(default_factory=workload.Workload)
+    old: set[str] = field(default_factory=set)
+    errors: list[BootstrapError] = field(default_factory=list)  # of the provider's API
+
+    def instances(self):
+        if self.errors:
+            raise self.errors[0]
+        return [one for _, one in sorted(self.world.machines.items())]
+
+    def runner(self, instance):
+        return Runner(self, instance.hostname)
+
+
+@dataclass(frozen=True)
+class Runner:
+    provider: Provider
+    hostname: str
+
+    def run(self, argv, *, stdin="", timeout=60.0):
+        provider, world = self.provider, self.provider.world
+        if argv[3] not in {"workload", "usage"} or world.machines[self.hostname].state == "stopped":
+            return FakeRunner(world, self.hostname).run(argv, stdin=stdin)
+        world.calls.append((argv[3], self.hostname))
+        if self.hostname in provider.old:
+            return Result(2, "", "agent: error: argument VERB: invalid choice")
+        given, context = parse(list(argv[3:])), agent_context(provider.engine, provider.clock)
+        try:
+            found = (
+                USAGE if given.verb == "usage" else workload.report(context, given.after, given.timeout, provider.known)
+            )
+        except AgentError as error:
+            return Result(1, json.dumps({"error": {"code": error.code, "what": error.what}}))
+        return Result(0, json.dumps(found))
+
+
+def create(nodes=5, *, name="prod", clock=None, file="prod.yml") -> Session:
+    """A healthy cluster without services. Of its nodes, three are managers, and the others in the pools web and batch."""
+    batch = (nodes - 3) // 3
+    web = nodes - 3 - batch
+    pools = [
+        *([pool("web", Size(1, web + 4, web))] if web else []),
+        *([pool("batch", Size.of(batch))] if batch else []),
+    ]
+    spec = replace(cluster(*pools), name=name, path=Path(file))
+    provider = Provider(spec, engine=SimulatedEngine(clock.wall if clock else time.time), clock=clock or Clock())
+    session = Session(spec, provider, FakeClock(), say=lambda text: None)
+    list(session.apply(session.plan_up()))
+    for _, node in sorted(provider.world.nodes.items()):
+        provider.engine.add_node(node["id"], node["role"], dict(node["labels"]))
+    return session
+
+
+def deploy_shop(session: Session) -> Session:
+    """Add services that run well. The first node of them is full."""
+    engine = session.provider.engine
+    every = [key for key in engine.hosts if "managers" not in key] or list(engine.hosts)
+    engine.deploy("shop_web", "ghcr.io/acme/web:2.14.0", every * 2, memory=GIB, cpus=0.5, ago=7200)
+    engine.deploy("shop_api", "ghcr.io/acme/api:2.13.1", every[::2], memory=2.5 * GIB, cpus=0.25, ago=7200)
+    engine.deploy("shop_db", "postgres:17.2", every[:1], memory=3 * GIB, ago=1800)
+    engine.deploy("metrics", "prom/node-exporter:v1.9.1", list(engine.hosts), mode="Global", ago=7200)
+    return session
+
+
+def break_image(session: Session, name="mail", error="No such image: registry.example/mail:1.9") -> None:
+    engine = session.provider.engine
+    with engine.lock:
+        engine.deploy(name, "registry.example/mail:1.9", replicas=2)
+        engine.add_task(name, next(iter(engine.hosts)), "rejected", error)
+
+
+@contextmanager
+def serve(*sessions: Session) -> Iterator[Server]:
+    """The dashboard of these clusters, on a free port."""
+    board = Board(sessions, lambda session: session, "bootstrap")
+    with Server(board, 0) as server:
+        for follower in board.followers:
+            follower.check_status()
+            follower.start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+            for follower in board.followers:
+                follower.close()
+            for session in sessions:
+                session.provider.engine.quorum = False  # this ends the wait on the manager

@@ -1,0 +1,212 @@
+"""Following a cluster, step by step and with a fake clock."""
+
+import shlex
+from dataclasses import replace
+
+import pytest
+
+from bootstrap.cli.dashboard.content import PATIENCE, Content
+from bootstrap.engine.follow import IDLE, Follower, Pace, Snapshot
+from bootstrap.errors import BootstrapError
+from tests.dashboard.cluster import USAGE, WallClock, break_image, create, deploy_shop
+from tests.engine.formed import change
+
+
+class Page:
+    """What the page would show. The two threads of a follower take turns here."""
+
+    def __init__(self, *, old=False):
+        self.clock, self.content, self.shown = WallClock(), Content(), {}
+        self.session = deploy_shop(create(6, clock=self.clock))
+        self.provider, self.world = self.session.provider, self.session.provider.world
+        self.provider.old.update(self.world.machines if old else ())
+        self.follower = Follower(self.session, lambda one: one, self.publish, self.clock.wall)
+        self.step(3)
+
+    def publish(self, snapshot):
+        self.shown = self.content.describe(snapshot)
+
+    def step(self, times=2):
+        for _ in range(times):
+            self.follower.check_status()
+            self.follower.check_workload()
+            self.clock.sleep(1)
+            self.follower.check_status()
+
+    def entries(self, kind):
+        return [one["message"] for one in self.shown["entries"] if one["kind"] == kind]
+
+    def changes(self):
+        return [one["what"] for one in self.shown["changes"]]
+
+
+@pytest.fixture
+def page():
+    return Page()
+
+
+def test_a_calm_cluster_gets_one_command_for_each_wait_and_a_status_each_minute(page):
+    page.world.calls.clear()
+
+    page.step(20)
+
+    verbs = [call[0] for call in page.world.calls]
+    assert verbs.count("workload") == 20
+    assert 9 <= verbs.count("status") <= 11
+
+
+def test_a_problem_appears_with_its_start_and_disappears(page):
+    break_image(page.session)
+    page.step(1)
+
+    assert page.entries("person") == ["service mail runs 0 of 2 tasks: No such image: registry.example/mail:1.9"]
+    assert page.shown["entries"][0]["since"]
+
+    del page.provider.engine.services["mail"]
+    page.step(1)
+
+    assert page.entries("person") == []
+    assert {"service mail: removed", "service mail: created"} <= set(page.changes())
+
+
+def test_another_manager_takes_over(page):
+    change(page.world, "prod-managers-a-1", state="stopped")
+    page.follower.check_workload()
+    page.provider.engine.deploy("new", on=["n-prod-web-1"])
+
+    page.step(1)
+
+    assert ("workload", "prod-managers-b-1") in page.world.calls
+    assert "new" in [one["name"] for one in page.shown["services"]]
+    assert "prod-managers-a-1 is off" in page.changes()
+
+
+def test_without_a_quorum_machines_stay_and_services_have_their_age(page):
+    page.world.quorum = page.provider.engine.quorum = False
+    page.step()
+
+    assert page.entries("person")[0].startswith("no manager responds with a quorum")
+    assert [one["state"] for one in page.shown["nodes"]] == ["unknown"] * 6
+    assert page.shown["services"]
+    assert page.shown["services_at"]
+
+    page.world.quorum = page.provider.engine.quorum = True
+    page.step(3)
+
+    assert (page.shown["entries"], page.shown["services_at"]) == ([], None)
+    assert not [one for one in page.changes() if "has left" in one or "has joined" in one]
+
+
+def test_an_error_keeps_the_last_data_and_ends_by_itself(page):
+    read_at = page.shown["read_at"]
+    page.provider.errors.append(BootstrapError("the login has expired", fix="run `aws sso login`"))
+    page.follower.restart()
+    page.step(3)
+
+    assert page.shown["error"]["message"] == "the login has expired"
+    assert (page.shown["read_at"], len(page.shown["nodes"])) == (read_at, 6)
+
+    page.provider.errors.clear()
+    page.step(3)
+
+    assert page.shown["error"] is None
+    assert page.shown["read_at"] > read_at
+
+
+def test_an_older_agent_leaves_the_rest_of_the_page_until_it_is_updated():
+    page = Page(old=True)
+
+    assert (page.shown["services"], len(page.shown["nodes"])) == (None, 6)
+    assert "too old to report services" in page.shown["services_error"]["message"]
+    with pytest.raises(BootstrapError, match="too old"):
+        page.follower.measure_usage(page.world.machines["prod-web-1"].id)
+
+    page.provider.old.clear()
+    page.step(4)
+
+    assert page.shown["services"]
+    assert page.shown["services_error"] is None
+
+
+def test_demand_ends_without_a_page_and_its_return_reads_at_once(page):
+    page.clock.sleep(IDLE)
+    assert not page.follower.is_wanted
+    page.follower.check_status()
+    page.world.calls.clear()
+
+    page.follower.want()
+    page.follower.check_status()
+
+    assert page.follower.is_wanted
+    assert ("status",) in page.world.calls
+
+
+def test_several_pages_share_one_measurement_of_a_node(page):
+    instance = page.world.machines["prod-web-1"].id
+
+    assert [page.follower.measure_usage(instance) for _ in range(3)] == [USAGE] * 3
+    page.clock.sleep(Pace().usage)
+    page.follower.measure_usage(instance)
+
+    assert page.world.calls.count(("usage", "prod-web-1")) == 2
+
+
+def test_the_last_hour_has_one_line_for_a_run_and_forgets_older_changes(page):
+    run = {"time": "2027-01-15T08:00:10.5Z", "who": "ann@laptop", "what": "drain", "node": "prod-web-1", "run": "r1"}
+    page.world.trail += [{**run, "outcome": "began"}, {**run, "outcome": "refused", "detail": "no room"}]
+    page.follower.restart()
+    page.step(1)
+
+    assert page.changes() == ["bootstrap drain prod-web-1: refused", "service shop_db: created"]
+
+    page.clock.sleep(3600)
+    page.step(1)
+
+    assert page.changes() == []
+
+
+def describe(page, content, read_at=0.0, **changed):
+    snapshot = page.follower.snapshot
+    return content.describe(replace(snapshot, document={**snapshot.document, **changed}, read_at=read_at))
+
+
+def test_unknown_codes_are_shown_and_waiting_has_a_limit(page):
+    problems = [
+        {"code": "new_a", "node": None, "message": "a certificate has expired", "fix": "bootstrap up prod.yml"},
+        *({"code": "new_b", "node": name, "message": "it starts", "fix": "wait a minute"} for name in ("n1", "n2")),
+    ]
+    found = {"problems": problems, "notes": [{"code": "new_c", "node": None, "message": "a note", "fix": ""}]}
+    content = Content()
+
+    first, later = (describe(page, content, now, **found)["entries"] for now in (0.0, PATIENCE + 1))
+
+    assert [(one["kind"], one["nodes"]) for one in first] == [("person", []), ("itself", ["n1", "n2"]), ("note", [])]
+    assert [one["kind"] for one in later] == ["person", "person", "note"]
+
+
+@pytest.mark.parametrize("name", ["a b", "a'b\"c", "$(id);x", "a` `docker rm x` `b", "a\nb"])
+def test_a_name_stays_one_word_in_commands_to_copy(page, name):
+    page.world.machines[name] = replace(page.world.machines.pop("prod-web-1"), hostname=name)
+    page.world.nodes["prod-web-1"]["state"] = "down"
+    page.follower.restart()
+    page.step(1)
+
+    advice = [part["command"] for part in page.shown["entries"][0]["fix"] if "command" in part]
+    node = next(one for one in page.shown["nodes"] if one["hostname"] == name)
+    commands = [*advice, *(parts[0]["command"] for parts in node["commands"].values())]
+
+    assert len(commands) == 5
+    assert {shlex.split(one)[3] for one in commands} == {name}
+
+
+def test_advice_is_split_into_text_code_and_commands_as_the_user_types_them(page):
+    content = Content("sudo .venv/bin/bootstrap")
+    content.describe(Snapshot(page.session.cluster))
+
+    assert content.split("set `a: 1`, then run `bootstrap up`") == [
+        {"text": "set "}, {"code": "a: 1"}, {"text": ", then run "}, {"command": "sudo .venv/bin/bootstrap up prod.yml"},
+    ]  # fmt: skip
+    assert content.split("bootstrap up a.yml; bootstrap plan a.yml")[2] == {
+        "command": "sudo .venv/bin/bootstrap plan a.yml"
+    }
+    assert content.split("") == []

@@ -1,0 +1,265 @@
+"""The page in Chromium, with simulated clusters. With DASHBOARD_PICTURES=FOLDER, the screenshots are kept there."""
+
+import os
+import shlex
+import threading
+from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+from selenium.webdriver import Keys
+
+from bootstrap.cli.dashboard.board import render_once
+from bootstrap.errors import BootstrapError
+from tests.dashboard.browser import SCREENS, open_chromium
+from tests.dashboard.cluster import break_image, create, deploy_shop, serve
+from tests.dashboard.engine import CANARY, GIB
+from tests.engine.formed import change
+
+pytestmark = [pytest.mark.sweep, pytest.mark.process]
+
+# Elements that extend beyond the window, or tiles whose content is wider than they are.
+OVERFLOWING = """return [...document.querySelectorAll("header *, main *")].filter((one) =>
+  one.getBoundingClientRect().right > innerWidth + 1 || (one.matches(".node, .node .title *") && one.scrollWidth > one.clientWidth + 1 && one.clientWidth)
+).map((one) => one.outerHTML.slice(0, 120))"""
+# The lowest contrast of any text against its background, as WCAG defines it.
+CONTRAST = """
+const light = (colour) => colour.match(/[\\d.]+/g).slice(0, 3).map((part) => part / 255)
+  .map((part) => part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4)
+  .reduce((sum, part, at) => sum + part * [0.2126, 0.7152, 0.0722][at], 0.05);
+const behind = (one) => { const colour = getComputedStyle(one).backgroundColor; return colour.endsWith(", 0)") ? behind(one.parentElement) : colour; };
+return Math.min(...[...document.querySelectorAll("header *, main *")].filter((one) => [...one.childNodes].some((child) => child.data?.trim()))
+  .map((one) => light(getComputedStyle(one).color) / light(behind(one))).map((ratio) => Math.max(ratio, 1 / ratio)))"""
+
+
+@pytest.fixture(scope="module")
+def chromium():
+    with open_chromium() as browser:
+        yield browser
+
+
+@pytest.fixture
+def browser(chromium):
+    chromium.show()
+    yield chromium
+    chromium.get("about:blank")
+    assert chromium.errors() == []
+
+
+def keep(browser, name):
+    if folder := os.environ.get("DASHBOARD_PICTURES"):
+        browser.save_screenshot(Path(folder) / f"{name}.png")
+
+
+def troubled(nodes):
+    """A service that cannot start; with workers also waiting tasks, a new machine, one that is off, and a drained one."""
+    session = deploy_shop(create(nodes))
+    world, engine = session.provider.world, session.provider.engine
+    break_image(session)
+    if nodes > 3:
+        world.control["pools"] = {"web": {"scale": {"max": 99}}}
+        world.machines["prod-web-99"] = replace(world.machines["prod-web-1"], id="i-new", hostname="prod-web-99")
+        engine.deploy("render", "ghcr.io/acme/render:0.8.3", replicas=3, memory=7 * GIB, only=["node.role == worker"])
+        engine.add_waiting("render", 3)
+        change(world, "prod-web-2", state="stopped")
+        engine.set_node("n-prod-web-2", "down")
+        world.mark("n-prod-batch-2", "drain", {"bootstrap.hold": "true"})
+        drain = {"who": "anna@laptop", "what": "drain", "node": "prod-batch-2", "outcome": "done"}
+        world.trail.append({**drain, "time": engine.stamp(400)})
+    return session
+
+
+@pytest.mark.parametrize("nodes", [3, 15, 100])
+def test_each_size_fits_each_screen_and_can_be_read_in_light_and_dark(browser, nodes):
+    with serve(troubled(nodes)) as server:
+        browser.get(server.url)
+        browser.wait_for("No such image")
+        assert len(browser.texts(".node")) == nodes + (nodes > 3)
+        for details in ("", "-details"):
+            for screen in SCREENS:
+                for scheme in ("light", "dark"):
+                    browser.show(screen, scheme)
+                    browser.execute_script(
+                        "document.querySelector('.node[aria-expanded=true]')?.scrollIntoView({block: 'nearest'})"
+                    )
+                    keep(browser, f"{nodes}-{screen}-{scheme}{details}")
+                    assert browser.execute_script(OVERFLOWING) == [], screen
+                    assert browser.execute_script(CONTRAST) >= 4.5, scheme
+            if not details:
+                browser.show()
+                browser.one("[data-service=shop_db]").click()
+                browser.one(".node.full").click()
+                browser.wait_for("3 GiB of 8 GiB used", "#detail")
+
+
+def test_a_wall_screen_shows_100_nodes_without_scrolling(browser):
+    with serve(deploy_shop(create(100))) as server:
+        browser.show((1920, 1080))
+        browser.get(server.url)
+        browser.wait_for("shop_web")
+        keep(browser, "100-full-hd")
+
+        assert browser.execute_script("return document.documentElement.scrollHeight <= innerHeight")
+
+
+def test_states_are_words_and_shapes_for_those_who_cannot_see_red_and_green(browser):
+    with serve(troubled(100)) as server:
+        browser.get(server.url)
+        browser.wait_for("No such image")
+        for vision in ("deuteranopia", "protanopia"):
+            browser.show((1920, 1080), vision=vision)
+            keep(browser, f"100-{vision}")
+
+        words = [browser.text(f".node.{kind} .word") for kind in ("person", "itself", "resting", "full")]
+        shapes = {
+            browser.one(f"[data-service={name}] path").get_attribute("d") for name in ("mail", "render", "shop_db")
+        }
+
+        assert words == ["off", "joining", "draining", "full"]
+        assert len(shapes) == 3
+
+
+@pytest.mark.parametrize("nodes", [15, 100])
+def test_the_accessibility_tree_has_the_facts(browser, nodes):
+    with serve(troubled(nodes)) as server:
+        browser.get(server.url)
+        browser.wait_for("No such image")
+
+        tree = browser.accessible()
+
+    buttons = [name for role, name in tree if role == "button"]
+    full = next(name for name in buttons if name.startswith("prod-batch-1,"))
+    assert ("heading", "prod: 2 things to do") in [(role, name.strip()) for role, name in tree]
+    assert {"To do", "In progress, needs no action", "Services", "Nodes", "Last hour"} <= {
+        name for role, name in tree if role == "region"
+    }
+    assert "mail, failing, 0 of 2 tasks, image registry.example/mail:1.9" in buttons
+    assert "full, zone b, 31% of CPU reserved, 94% of memory reserved, 5 tasks: metrics v1.9.1, " in full
+    assert full.endswith("shop_web 2.14.0 × 2")  # noqa: RUF001
+    assert sum(name.startswith("prod-") for name in buttons) == nodes + 1
+    assert all(buttons)
+    assert any("1 machine of pool web is starting" in name for _, name in tree)
+
+
+def test_everything_works_with_the_keyboard_and_the_focus_survives_changes(browser):
+    def tab_to(selector):
+        for _ in range(20):
+            browser.press(Keys.TAB)
+            if browser.execute_script("return document.activeElement.matches(arguments[0])", selector):
+                return
+        pytest.fail(f"Tab does not reach {selector}")
+
+    session = deploy_shop(create(15))
+    with serve(create(name="blogs"), session) as server:
+        browser.get(server.url)
+        browser.wait_for("No services yet")
+        keep(browser, "no-services")
+        tab_to("[data-cluster='1']")
+        browser.press(Keys.ENTER)
+        browser.wait_for("shop_db")
+        tab_to(".service")
+        browser.press(Keys.DOWN, Keys.DOWN, Keys.ENTER)
+        assert [text.split()[0] for text in browser.texts(".node:not(.dim)")] == ["batch-1"]
+        tab_to(".node")
+        browser.press(Keys.RIGHT, Keys.ENTER)
+        browser.wait_for("1.5 of 4 used", "#detail")
+        tab_to("#detail .copy")
+        break_image(session)
+        browser.wait_for("No such image")
+        browser.press(Keys.ENTER)
+        assert browser.clipboard() == "bootstrap ssh prod.yml prod-managers-b-1"
+        browser.press(Keys.ESCAPE)
+        assert browser.switch_to.active_element.text.startswith("managers-b-1")
+        assert browser.texts("#detail, .dim") == []
+        browser.press("/", "postgres")
+        assert (len(browser.texts(".service")), len(browser.texts(".node:not(.dim)"))) == (1, 1)
+
+
+def test_markup_quotes_and_shell_characters_stay_text(browser, tmp_path):
+    name = """<img src=x onerror=alert(1)>"'$(id)`docker rm x`</script>"""
+    session = deploy_shop(create(6, file="my prod's.yml"))
+    world = session.provider.world
+    world.machines[name] = replace(world.machines.pop("prod-web-1"), hostname=name)
+    world.nodes["prod-web-1"] |= {"state": "down", "labels": {name: name}}
+    world.trail.append({"time": session.provider.engine.stamp(), "who": name, "what": name, "outcome": "done"})
+    break_image(session, name, f"{name} run `bootstrap down prod.yml`")
+    (tmp_path / "prod.html").write_text(render_once(session, session.survey()))
+
+    with serve(session) as server:
+        for url in (server.url, (tmp_path / "prod.html").as_uri()):
+            browser.get(url)
+            browser.wait_for(f"service {name} runs 0 of 2 tasks")
+            browser.one(".service").click()
+            browser.one(".node.person").click()
+            keep(browser, f"markup-{url[:4]}")
+
+            commands = [shlex.split(text) for text in browser.texts(".copy")]
+            assert browser.texts("img, main script") == []
+            assert f"{name}={name}" in browser.text("#detail")
+            assert {(*words[:1], words[2]) for words in commands} == {("bootstrap", "my prod's.yml")}
+            assert all(name in words or words[1] == "up" for words in commands)
+            assert CANARY not in browser.page_source
+
+
+def test_the_file_of_graph_needs_no_server_and_says_its_time(browser, tmp_path):
+    session = troubled(15)
+    (tmp_path / "prod.html").write_text(render_once(session, session.survey()))
+
+    browser.get((tmp_path / "prod.html").as_uri())
+    browser.one(".node.full").click()
+
+    assert "as of" in browser.text("header")
+    assert "7.5 GiB of 8 GiB reserved" in browser.text("#detail")
+    assert "measuring" not in browser.text("#detail")
+    assert browser.execute_script("return performance.getEntriesByType('resource').length") == 0
+
+
+def test_the_page_says_how_old_its_data_is_and_continues_by_itself(browser):
+    session = deploy_shop(create())
+    with serve(session) as server:
+        browser.get(server.url)
+        browser.wait_for("prod: healthy", "h1")
+        session.provider.errors.append(BootstrapError("the login has expired", fix="run `aws sso login`"))
+        browser.wait_for("the login has expired")
+        keep(browser, "error")
+        assert " s old" in browser.text("h1")
+        session.provider.errors.clear()
+        browser.wait_for("prod: healthy", "h1")
+
+        browser.set_network_conditions(offline=True, latency=0, throughput=-1)
+        try:
+            browser.wait_for("bootstrap dashboard does not respond", seconds=40)
+            assert " s old" in browser.text("h1")
+            break_image(session)
+        finally:
+            browser.delete_network_conditions()
+        browser.wait_for("prod: 1 thing to do", "h1")
+
+
+def test_another_site_gets_nothing_even_with_the_key(browser):
+    class Site(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response_only(200)
+            self.send_header("Content-Type", "text/html")
+            self.end_headers()
+            self.wfile.write(f"<iframe src='{server.url}'></iframe><a href='{server.url}'>link</a>".encode())
+
+    with serve(deploy_shop(create())) as server, ThreadingHTTPServer(("127.0.0.1", 0), Site) as site:
+        threading.Thread(target=site.serve_forever, daemon=True).start()
+        browser.get(f"http://localhost:{site.server_port}/")
+        fetch = "fetch(arguments[0]).then((answer) => answer.text(), () => 'refused').then(arguments[1])"
+        assert browser.execute_async_script(fetch, f"{server.url}data") == "refused"
+        browser.switch_to.frame(0)
+        assert "prod" not in browser.text()
+        browser.switch_to.default_content()
+        browser.one("a").click()
+        browser.wait_for("Forbidden")
+        site.shutdown()
+
+        browser.get(server.url.replace("127.0.0.1", "other.test"))
+        browser.wait_for("Forbidden")
+        browser.errors()  # the refusals
+
+        browser.get(server.issue_ticket())
+        browser.wait_for("prod: healthy")
