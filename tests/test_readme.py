@@ -26,6 +26,7 @@ CLAIMED = {
     "test: restore",
     "test: autoscaling",
     "test: data",
+    "test: logs",
     "test: suite",
 }
 SUITE = {"make test", ".ci/run", "make lint"}  # they run this test, so they are not run here

@@ -10,10 +10,10 @@ commands/            what the command line runs on a node
 recovery/            backups, restoring them, and a lost quorum
 leader/              labels, removals, tokens and scaling
 member/, stacks/     this node's boot, settings and membership; compose stacks
-swarm/               nodes, their health, networks, and the lease for changes
+swarm/, logs/        nodes, their health, networks, and the lease for changes; the logs of tasks
 this_node, context   what this machine remembers; its engine, store and metadata service
 aws/, gcp/           each cloud's store and metadata service
 metadata, store/     their interfaces, the other stores, and the control object
 engine/              Docker's API and unit
-guard                the rules of the quorum
+guard, log_entry     the rules of the quorum; the messages of containers
 """

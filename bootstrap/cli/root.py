@@ -45,7 +45,7 @@ COMMANDS = {
     "context": "Create a docker context that connects over SSH.",
     "ssh": "Open a shell on a node or run a command there.",
     "exec": "Run a command on many nodes in parallel.",
-    "logs": "Show why a machine joined the swarm or failed to.",
+    "logs": "Show the logs of a service, or why a machine did not join.",
     "events": "Show the audit trail.",
     "dump": "Write a redacted archive for a bug report.",
     "force-unlock": "Release the lock of a run that has ended.",

@@ -19,7 +19,7 @@ from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
 
 SDK = "boto3>=1.36"  # has S3's conditional writes; the same version as in pyproject.toml
-READS = ("describe_", "get_", "head_", "list_", "simulate_")  # prefixes of operations that change nothing
+READS = ("describe_", "filter_", "get_", "head_", "list_", "simulate_")  # prefixes of operations that change nothing
 COMMANDS = frozenset({"send_command", "cancel_command", "get_command_invocation"})  # they concern only one machine
 TRIES = 10  # attempts per call by botocore: about two minutes if AWS throttles
 EXTRAS = frozenset({"service-quotas"})  # optional services: give up soon if a firewall blocks them

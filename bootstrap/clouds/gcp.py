@@ -42,6 +42,7 @@ ENDPOINTS = {
     "secretmanager": "https://secretmanager.googleapis.com/",
     "iam": "https://iam.googleapis.com/",
     "cloudresourcemanager": "https://cloudresourcemanager.googleapis.com/",
+    "logging": "https://logging.googleapis.com/",
     "serviceusage": "https://serviceusage.googleapis.com/",
     "storage": "https://storage.googleapis.com/",
 }

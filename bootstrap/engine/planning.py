@@ -9,6 +9,7 @@ from typing import Any
 
 from bootstrap.engine.disks import plan_disks
 from bootstrap.engine.health import Facts, Note
+from bootstrap.engine.health.logs import note_new_containers
 from bootstrap.engine.health.notes import mixed_engines, newer_agent, with_notes
 from bootstrap.engine.health.stacks import repeated_versions
 from bootstrap.engine.health.volumes import volume_notes
@@ -18,6 +19,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
 from bootstrap.model.resource import Action, Change, FieldChange, Outdated, Plan, Resource, shown_fields
 from bootstrap.providers.base import Ejecting, Instance, Provider
+from bootstrap.providers.logs import Logging
 from bootstrap.swarm.agents import outdated_agents
 from bootstrap.swarm.network import desired_networks, existing_networks
 from bootstrap.swarm.node import (
@@ -87,10 +89,11 @@ def plan_replacing(
         desired, existing = (_without_hosts(one, listed.leaving) for one in (listed.desired, listed.existing))
         listed = replace(listed, desired=desired, existing=existing)
     disks = plan_disks(cluster, provider, control, listed.instances)
+    logs = provider.plan_logs() if cluster.logs_in_cloud and isinstance(provider, Logging) else ((), ())
     plan = diff(
         cluster.name,
-        [*listed.desired, *disks.desired],
-        [*listed.existing, *disks.existing],
+        [*listed.desired, *disks.desired, *logs[0]],
+        [*listed.existing, *disks.existing, *logs[1]],
         outdated=[one for one in _outdated(cluster, provider, view, listed) if one.name not in listed.leaving],
         unknown=() if isinstance(view, View) else unknown_kinds(cluster, made=bool(listed.existing)),
     )
@@ -109,6 +112,7 @@ def _consequences(cluster: Cluster, view: View | Silence, plan: Plan, instances:
     if not isinstance(view, View) or not plan:
         return
     yield from repeated_versions(Facts(cluster, {"nodes": []}, {}, None, view, plan))
+    yield from note_new_containers(plan)
     yield from volume_notes(cluster, view, describe_nodes(view.nodes, instances), plan)
 
 

@@ -14,6 +14,7 @@ from bootstrap import inventory
 from bootstrap.engine.apply import apply
 from bootstrap.engine.events import Event
 from bootstrap.engine.health.disks import survey_disks
+from bootstrap.engine.health.logs import ask_nodes, log_notes
 from bootstrap.engine.health.nodes import describe_unlisted
 from bootstrap.engine.health.volumes import volume_notes
 from bootstrap.engine.planning import diff, drift_of, list_ejectable, plan_replacing, plan_up
@@ -153,6 +154,13 @@ class Session:
     def status(self) -> dict[str, Any]:
         """The status document (docs/cli.md)."""
         return self.survey().document
+
+    def with_log_notes(self, survey: Survey) -> Survey:
+        """The status with the notes about logs. They need a call to each node, so waits do without them."""
+        ready = {node["instance"] for node in survey.document["nodes"] if node["state"] == "ready"}
+        reports = ask_nodes([one for one in survey.instances if one.id in ready], self.runner)
+        notes = [*survey.document["notes"], *(one.as_json() for one in log_notes(self.cluster, reports))]
+        return survey._replace(document={**survey.document, "notes": notes})
 
     def survey(self) -> Survey:
         """The status with the machines and sizes from which it was made."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from bootstrap.inventory.draft import Draft, Group, packages_of
 from bootstrap.inventory.files import MOMENTS
+from bootstrap.inventory.rules.logs import build_logs, with_logs
 from bootstrap.inventory.schema.document import SwarmBlock, TokensBlock
 from bootstrap.inventory.schema.groups import DataBlock, HostBlock, PoolBlock
 from bootstrap.model import cluster as model
@@ -37,6 +38,7 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         registries={name: one.as_map(written=True) for name, one in (file.registries or {}).items()},
         https=_build_https(draft),
         metrics=file.metrics,
+        logs=build_logs(draft),
         rotate_every=tokens.rotate_every,
         upkeep={} if file.upkeep is None else file.upkeep.as_map(written=True),
         backup=model.Backup(**file.backup.as_map()) if file.backup else model.Backup(),
@@ -104,7 +106,7 @@ def _build_shared_settings(draft: Draft, merged: Mapping[str, Any], image: str |
             version=_version(packages, docker.get("version")),
             daemon={
                 **({"metrics-addr": model.METRICS_ADDRESS} if draft.file.metrics else {}),
-                **docker.get("daemon", {}),
+                **with_logs(draft, docker.get("daemon", {})),
             },
             proxy=model.Proxy(**docker.get("proxy", {})),
         ),

@@ -106,6 +106,7 @@ class InventoryProvider:
     data_keys: ClassVar[frozenset[str]] = frozenset()  # keys of a pool's `data` with an effect
     disk_types: ClassVar[Mapping[str, DiskType]] = {}  # of data disks; the first is the default
     snapshot_hours: ClassVar[tuple[int, ...]] = ()  # the possible intervals of snapshots
+    log_days: ClassVar[tuple[int, ...]] = ()  # for how long its own store can keep logs; empty if it has none
     snapshot_id: ClassVar[str | None] = None  # a pattern
 
     def zones(self, draft: Draft, block: Any) -> tuple[str, ...]:

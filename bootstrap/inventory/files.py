@@ -29,7 +29,7 @@ def check_files(draft: Draft) -> Iterator[Finding]:
                 yield from _check_hook(draft, (*loc, "hooks", moment, index), path)
     for name, stack in (draft.file.stacks or {}).items():
         for index, path in enumerate(stack.files):
-            yield from _read_file(draft, ("stacks", name, "files", index), path, MAX_BYTES)
+            yield from read_file(draft, ("stacks", name, "files", index), path, MAX_BYTES)
         _read_stack(draft, name, stack)
     yield from _check_hook_size(draft)
 
@@ -51,7 +51,7 @@ def _check_hook(draft: Draft, loc: Loc, path: str) -> Iterator[Finding]:
             f"{quoted(Path(path).name)} is not a valid file name for a hook",
             "use letters, digits, dots and dashes",
         )
-    yield from _read_file(draft, loc, path, MAX_HOOK)
+    yield from read_file(draft, loc, path, MAX_HOOK)
     text = draft.texts.get(path)
     if text is not None and file_looks_secret(text):
         what = f"{quoted(path)} seems to contain a secret, which would be sent unencrypted"
@@ -60,7 +60,8 @@ def _check_hook(draft: Draft, loc: Loc, path: str) -> Iterator[Finding]:
         yield Finding("W070", loc, f"{quoted(path)} has no #! line and runs with /bin/sh", "start it with #!/bin/sh")
 
 
-def _read_file(draft: Draft, loc: Loc, path: str, limit: int) -> Iterator[Finding]:
+def read_file(draft: Draft, loc: Loc, path: str, limit: int) -> Iterator[Finding]:
+    """Read a file of at most `limit` bytes into `draft.texts`, or report why that is not possible."""
     try:
         if path not in draft.texts:
             draft.texts[path] = read_text(inside(draft.directory / path, draft.directory), limit)[0]

@@ -27,6 +27,7 @@ from bootstrap.inventory.rules.document import (
 from bootstrap.inventory.rules.engine import check_daemon, check_engine, convert_daemon_variables
 from bootstrap.inventory.rules.groups import check_duplicate_hosts, check_machines, check_sizes, check_zones
 from bootstrap.inventory.rules.https import check_https
+from bootstrap.inventory.rules.logs import check_logs
 from bootstrap.inventory.schema.blocks import Block
 from bootstrap.inventory.source import STDIN, STDIN_NAMES, Unreadable, inside, misplaced_space, read_inventory
 from bootstrap.inventory.tree import Entry, Map, Scalar
@@ -41,6 +42,7 @@ RULES: tuple[Callable[[Draft], Iterator[Finding]], ...] = (
     check_duplicate_hosts,
     check_machines,
     check_data,
+    check_logs,
     check_daemon,
     check_engine,
     check_address_ranges,

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from bootstrap.model.engines import engine_of
+from bootstrap.model.logs import Logs
 from bootstrap.model.naming import disk_name
 from bootstrap.model.secret import Secret
 
@@ -317,6 +318,7 @@ class Cluster:
     registries: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     https: Https | None = None
     metrics: bool = False
+    logs: Logs | None = None
     rotate_every: int | None = 24 * 3600  # interval of the token rotation in seconds; None: off
     upkeep: Mapping[str, int] = field(default_factory=dict)  # the timers that the inventory sets, in seconds
     backup: Backup = Backup()
@@ -331,6 +333,11 @@ class Cluster:
     def follows_tasks(self) -> bool:
         """Whether the swarm's leader changes the size of a pool."""
         return any(pool.follows_tasks for pool in self.pools)
+
+    @property
+    def logs_in_cloud(self) -> bool:
+        """Whether the provider's own store gets the logs of services."""
+        return self.logs is not None and self.logs.to is None
 
     @property
     def file(self) -> str:

@@ -336,11 +336,20 @@ def _lifecycle(call: Call) -> Iterator[Demand]:
         yield Demand("iam:PassRole", given["ExecutionRoleArn"], {"iam:passedtoservice": "dlm.amazonaws.com"})
 
 
+def _logs(call: Call) -> Iterator[Demand]:
+    """For CloudWatch Logs. The ARN of a group ends in an empty stream, except in calls for tags."""
+    given = call.parameters
+    group = _arn(call, "logs", f"log-group:{given.get('logGroupName', '')}")
+    yield Demand(call.name, given.get("resourceArn") or f"{group}:log-stream:{given.get('logStreamName', '')}")
+    if given.get("tags"):
+        yield Demand("logs:TagResource", group)
+
+
 def _arn(call: Call, service: str, resource: str) -> str:
     return f"arn:aws:{service}:{call.region}:{ACCOUNT}:{resource}"
 
 
 BY_SERVICE: Mapping[str, Callable[[Call], Iterator[Demand]]] = {
     "s3": _objects, "ssm": _systems_manager, "kms": _keys, "autoscaling": _groups, "iam": _identities, "ec2": _machines,
-    "dlm": _lifecycle,
+    "dlm": _lifecycle, "logs": _logs,
 }  # fmt: skip

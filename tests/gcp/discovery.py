@@ -77,6 +77,8 @@ def find(verb: str, path: str) -> tuple[Method, dict[str, str]] | None:
         apis: tuple[str, ...] = SMALL if path.startswith("/v1/") else ("cloudresourcemanager.v3",)
         start, binding, name = path.partition("/tagBindings/")  # whose name has several segments
         segments = f"{start}{binding}{name.replace('/', '%2F')}".strip("/").split("/")
+    elif path.startswith("/v2/"):
+        apis, segments = ("logging.v2",), path.strip("/").split("/")
     else:
         api, _, *segments = path.strip("/").split("/")
         apis = (f"{api}.v1",) if api in {"compute", "storage"} else ()

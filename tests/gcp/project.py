@@ -25,6 +25,7 @@ from tests.gcp.faults import Fault, Faults
 from tests.gcp.fields import select
 from tests.gcp.groups import Groups
 from tests.gcp.instances import Instances
+from tests.gcp.logs import Logs
 from tests.gcp.metadata import Metadata
 from tests.gcp.network import Network
 from tests.gcp.policies import Policies
@@ -45,7 +46,7 @@ Answer = tuple[int, dict[str, str], bytes]
 def environment(port: int, project: str) -> dict[str, str]:
     """The variables for a project whose APIs are at a port of loopback."""
     root = f"http://127.0.0.1:{port}/"
-    names = ("SECRETMANAGER", "IAM", "CLOUDRESOURCEMANAGER", "SERVICEUSAGE")
+    names = ("SECRETMANAGER", "IAM", "CLOUDRESOURCEMANAGER", "SERVICEUSAGE", "LOGGING")
     return {
         "CLOUDSDK_API_ENDPOINT_OVERRIDES_COMPUTE": f"{root}compute/v1/",
         "CLOUDSDK_API_ENDPOINT_OVERRIDES_STORAGE": f"{root}storage/v1/",
@@ -76,6 +77,7 @@ class FakeGcp:
         self.policies = Policies(project, self._timeline, self.faults)
         self.accounts = Accounts(project, NUMBER, self.policies, self._timeline, self.faults)
         self.secrets = Secrets(project, NUMBER, self.policies, self._timeline)
+        self.logs = Logs()
         self.storage = Storage(NUMBER, self.policies, self._timeline)
         self.resources = Resources(project, NUMBER, self._timeline, self.faults)
         self.tags = Tags(project, NUMBER, self.resources, self.faults)
@@ -260,6 +262,7 @@ class FakeGcp:
         services: dict[str, dict[str, Callable[[Call], Any]]] = {
             "compute": self._compute,
             "storage": self.storage.methods,
+            "logging": self.logs.methods,
             "secretmanager": self.secrets.methods,
             "cloudresourcemanager": self.accounts.methods | self.tags.methods,
         }

@@ -33,6 +33,8 @@ ROLES = {
         f"iam.serviceAccounts.{verb}" for verb in ("get", "getAccessToken", "getOpenIdToken", "list")
     ),
     "roles/iap.tunnelResourceAccessor": ("iap.tunnelInstances.accessViaIAP",),
+    "roles/logging.admin": (*PROJECT, "logging.*"),
+    "roles/logging.logWriter": ("logging.logEntries.create", "logging.logEntries.route"),
     "roles/resourcemanager.projectIamAdmin": tuple(
         f"resourcemanager.projects.{verb}" for verb in ("get", "getIamPolicy", "setIamPolicy")
     ),
@@ -107,6 +109,8 @@ def permission(method: str) -> str:
             if verb == "list"
             else f"resourcemanager.tagValueBindings.{verb}"
         )
+    if collection == "entries":
+        return f"logging.logEntries.{'create' if verb == 'write' else verb}"
     if verb == "addVersion":
         return f"{api}.versions.add"
     return f"{SERVICES.get(api, api)}.{collection}.{VERBS.get(verb, verb)}"

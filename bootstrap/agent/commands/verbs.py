@@ -87,6 +87,9 @@ def _add_data_verbs(verb: Callable[..., None]) -> None:
     after = ("--after", {"default": "", "metavar": "VERSION", "help": "wait until they differ from this version"})
     verb("workload", "print the services and their tasks", after, ("--timeout", {"type": float, "default": 0.0}))
     verb("usage", "print the CPU, memory and disk space that are in use on this machine")
+    verb("send-logs", "send the logs of this node's tasks to the cluster's store")
+    verb("logs-state", "print whether this node's logs reach the store")
+    verb("read-logs", "print the logs of a service that this node has; JSON on stdin")
 
 
 def _add_install_verbs(verb: Callable[..., None]) -> None:
@@ -306,6 +309,17 @@ def _usage(context: Context, _: SimpleNamespace) -> Any:
     return measure(context)
 
 
+def _logs(context: Context, given: SimpleNamespace) -> Any:
+    from bootstrap.agent.logs import containers, shipper, volume
+
+    if given.verb == "read-logs":
+        wish = read_document(given.input)
+        return volume.read(context, wish) if wish.get("volume") else containers.read(context, wish)
+    if given.verb == "send-logs":
+        shipper.run(context)
+    return shipper.report(context)
+
+
 def _found(context: Context, given: SimpleNamespace) -> Any:
     from bootstrap.agent.member.admit import create_swarm
 
@@ -336,9 +350,13 @@ def _recover(context: Context, given: SimpleNamespace) -> Any:
 
 
 def _give_back(context: Context, _: SimpleNamespace) -> Any:
+    import shutil
+
+    from bootstrap.agent.logs.buffer import find_folder
     from bootstrap.agent.member import daemon
 
     daemon.give_back(context)
+    shutil.rmtree(find_folder(context), ignore_errors=True)
     return {"given": True}
 
 
@@ -357,4 +375,5 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "network-create": _network, "network-remove": _network, "stack-deploy": _stack, "stack-remove": _stack,
     "found": _found, "invite": _invite, "control": _control, "recover": _recover, "give-back": _give_back,
     "handed": _handed, "volumes": _volumes, "data-disk": _data_disk, "workload": _workload, "usage": _usage,
+    "send-logs": _logs, "logs-state": _logs, "read-logs": _logs,
 }  # fmt: skip

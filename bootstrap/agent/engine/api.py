@@ -91,8 +91,7 @@ class Engine:
 
         `login`: see `registries.auth_header`.
         """
-        text = "&".join(f"{key}={_quoted(value)}" for key, value in query.items() if value is not None)
-        raw, _ = self._send(method, self._versioned(path) + (f"?{text}" if text else ""), body, login)
+        raw, _ = self._send(method, self._versioned(path) + _encode_query(query), body, login)
         try:
             return json.loads(raw) if raw.strip() else None
         except ValueError:
@@ -100,8 +99,7 @@ class Engine:
 
     def read(self, path: str, **query: Any) -> bytes:
         """GET an answer that is not one JSON document."""
-        text = "&".join(f"{key}={_quoted(value)}" for key, value in query.items())
-        return self._send("GET", f"{self._versioned(path)}?{text}", None)[0]
+        return self._send("GET", self._versioned(path) + _encode_query(query), None)[0]
 
     def _versioned(self, path: str) -> str:
         if not self._version:
@@ -180,6 +178,11 @@ class Engine:
         except EngineError as error:
             if error.status != 404:
                 raise
+
+
+def _encode_query(query: dict[str, Any]) -> str:
+    text = "&".join(f"{key}={_quoted(value)}" for key, value in query.items() if value is not None)
+    return f"?{text}" if text else ""
 
 
 def _quoted(value: object) -> str:

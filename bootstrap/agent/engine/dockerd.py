@@ -23,6 +23,7 @@ AGENT = "/etc/bootstrap/agent.json"
 SCRIPT, PREPARED = "/var/lib/bootstrap/node.sh", "/var/lib/bootstrap/prepared"  # of the first boot: see again.sh.j2
 UNITS = ("docker-swarm-join.service", "bootstrap-agent.service", "bootstrap-rotate.timer")
 INSTANCE, SETTINGS, VERSION = "bootstrap.instance", "bootstrap.daemon", "bootstrap.agent"  # labels of the engine
+LOGS = "logs"  # the one setting of the inventory that is for the agent, and not for the engine
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 NOBODY = 65534
 START = 40.0  # seconds that a test engine gets to start
@@ -271,7 +272,7 @@ def host_settings(config: dict[str, Any], kept: dict[str, Any]) -> dict[str, Any
 
 def merge_settings(own: dict[str, Any], settings: dict[str, Any]) -> dict[str, Any]:
     """The host's own settings, overridden by the inventory's, without live-restore, which swarm mode refuses."""
-    both = {**own, **settings}
+    both = {**own, **{key: value for key, value in settings.items() if key != LOGS}}
     # Set to false and not removed, because a reload of the engine ignores missing keys.
     return {**both, "live-restore": False} if both.get("live-restore") else both
 

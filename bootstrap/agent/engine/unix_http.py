@@ -80,15 +80,14 @@ def _parse(raw: bytes) -> Answer:
 def _join_chunks(body: bytes) -> bytes:
     """The content of a chunked body: each chunk follows its size in hexadecimal, and the last one is empty."""
     parts: list[bytes] = []
-    while True:
-        size, end, body = body.partition(b"\r\n")
-        length = int(size or b"0", 16)
-        if end and not length:
+    at = 0
+    while (end := body.find(b"\r\n", at)) >= 0:
+        length = int(body[at:end] or b"0", 16)
+        if not length:
             return b"".join(parts)
-        if len(body) <= length:
-            raise _incomplete()
-        parts.append(body[:length])
-        body = body[length + 2 :]
+        parts.append(body[end + 2 : end + 2 + length])
+        at = end + length + 4
+    raise _incomplete()
 
 
 def _incomplete() -> OSError:

@@ -9,6 +9,7 @@ import os
 from bootstrap.agent import this_node
 from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context
+from bootstrap.agent.engine.dockerd import LOGS
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain, log
 from bootstrap.agent.files import read_file, replace_file
 from bootstrap.agent.metadata import Machine
@@ -28,6 +29,10 @@ def run(context: Context) -> None:
     Later starts of the same boot wait only for the data disk, because the machine is identified by then.
     """
     _prepare_engine(context)
+    if LOGS in daemon.inventory_settings(context):
+        from bootstrap.agent.logs import shipper
+
+        shipper.start(context)
     if context.config.get("data"):
         from .data_disk import wait_until_mounted  # most pools have no disks
 

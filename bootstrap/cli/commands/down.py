@@ -19,18 +19,21 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
 from bootstrap.providers.disks import Disk
+from bootstrap.providers.logs import KIND as LOGS
 
 
 @verb(examples=["bootstrap down prod.yml", "bootstrap down prod.yml --confirm prod"])
 @file_argument()
 @option("--confirm", metavar="NAME", help="The cluster's name; required if the inventory sets `protect: true`.")
-@option("--purge", is_flag=True, help="Also delete backups and data disks, and on ssh the engines and their data.")
+@option(
+    "--purge", is_flag=True, help="Also delete backups, data disks and logs, and on ssh the engines and their data."
+)
 @click.pass_obj
 def command(run: Run, file: Path, confirm: str | None, purge: bool) -> None:
     """Delete the cluster.
 
     Lists everything that will be deleted, then asks. Only resources with exactly this cluster's name and ID are deleted.
-    Backups and data disks are kept, and on ssh also the engines and their data, unless you add --purge.
+    Backups, data disks and logs are kept, and on ssh also the engines and their data, unless you add --purge.
     """
     down(run, file, confirm=confirm, purge=purge)
 
@@ -46,9 +49,7 @@ def down(run: Run, file: Path, *, confirm: str | None, purge: bool) -> None:
         reach("down.planned")
         if plan:
             show_plan(run, plan)
-            if disks and purge:
-                level = "warning" if run.yes else "question"
-                run.say(f"these data disks are deleted with all data and snapshots: {_name(disks)}", level=level)
+            _name_data(run, plan, disks if purge else ())
             _confirm_deletion(run, cluster, plan, confirm)
             reach("down.agreed")
             with Progress(run) as progress:
@@ -63,7 +64,18 @@ def down(run: Run, file: Path, *, confirm: str | None, purge: bool) -> None:
     if kept:
         text += f"\nthese data disks are kept: {_name(kept)}"
         text += f"\n`bootstrap up {cluster.file} --use-disks` uses them, `bootstrap down {cluster.file} --purge` deletes them"
+    if cluster.logs_in_cloud and not purge:
+        text += f"\nthe logs of its services are kept until they expire; `bootstrap down {cluster.file} --purge` deletes them"
     run.emit(_document(plan, kept), f"{cluster.name}: {text}")
+
+
+def _name_data(run: Run, plan: Plan, disks: Sequence[Disk]) -> None:
+    """Name the disks and the logs that --purge deletes."""
+    level = "warning" if run.yes else "question"
+    if disks:
+        run.say(f"these data disks are deleted with all data and snapshots: {_name(disks)}", level=level)
+    for one in (change.resource for change in plan.changes if change.resource.kind == LOGS):
+        run.say(f"the logs of all services are deleted: {one.name}", level=level)
 
 
 def _name(disks: Sequence[Disk]) -> str:

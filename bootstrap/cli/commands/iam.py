@@ -15,6 +15,7 @@ from bootstrap.providers.base import Permitting
 WHOSE = {
     "operator": "for you, the user of `bootstrap`",
     "disks": "also for you, because the cluster has data disks",
+    "logs": "also for you, because the cluster keeps logs",
     "manager": "for the managers; `up` creates this, unless the inventory names existing profiles or accounts",
     "worker": "for the workers; `up` creates this, unless the inventory names existing profiles or accounts",
 }

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import click
+from click.core import ParameterSource
 
 from bootstrap.cli.nodes import find_machine
-from bootstrap.cli.options import file_and, option, verb, words_argument
+from bootstrap.cli.options import Duration, default_file, file_and, option, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.engine.log_output import redact
 from bootstrap.errors import BootstrapError
@@ -33,16 +36,56 @@ BOOTING = {
 }  # fmt: skip
 
 
-@verb(examples=["bootstrap logs prod.yml prod-web-1", "bootstrap logs prod.yml prod-web-1 --boot"])
+EXAMPLES = [
+    "bootstrap logs prod.yml --service shop_web --since 1h --grep 'error|panic'",
+    "bootstrap logs prod.yml prod-web-1",
+    "bootstrap logs prod.yml prod-web-1 --boot",
+]
+
+
+@verb(examples=EXAMPLES)
 @words_argument("NODE")
 @option("--boot", is_flag=True, help="Show the first boot: cloud-init and user-data.")
+@option("--service", metavar="NAME", help="Show the logs of this service instead of a machine.")
+@option("--since", type=Duration(), metavar="DURATION", help="With --service: only lines of this last period.")
+@option("--grep", metavar="PATTERN", help="With --service: only messages that match this regular expression.")
+@option("-f", "--follow", is_flag=True, help="With --service: print new lines until Ctrl-C.")
 @click.pass_obj
-def command(run: Run, words: tuple[str, ...], boot: bool) -> None:
-    """Show why a machine joined the swarm or failed to.
+def command(
+    run: Run,
+    words: tuple[str, ...],
+    *,
+    boot: bool,
+    service: str | None,
+    since: float | None,
+    grep: str | None,
+    follow: bool,
+) -> None:
+    """Show the logs of a service, or why a machine did not join.
 
     NODE is a hostname, an instance ID, or a node ID or its first characters. The machine does not have to be in the swarm.
+
+    With --service in place of NODE, it prints the lines of all tasks in the order of time. If the inventory has `logs`, they
+    include those of machines that are gone.
     """
-    file, node = file_and(words, "NODE")
+    if service is None:
+        source = click.get_current_context().get_parameter_source
+        if typed := [name for name in ("since", "grep", "follow") if source(name) is ParameterSource.COMMANDLINE]:
+            raise click.UsageError(f"--{typed[0]} needs --service")
+        _show_machine(run, *file_and(words, "NODE"), boot=boot)
+        return
+    from bootstrap.cli.service_logs import build_query, show_service  # noqa: PLC0415 - not always needed
+
+    if boot or len(words) > 1:
+        raise click.UsageError("--service cannot be combined with NODE or --boot")
+    if follow and run.json:
+        raise click.UsageError("--follow cannot be combined with -o json")
+    show_service(
+        run, Path(words[0]) if words else default_file(), build_query(service, since, grep or ""), follow=follow
+    )
+
+
+def _show_machine(run: Run, file: Path, node: str, *, boot: bool) -> None:
     session = run.open(file)
     instance = find_machine(session, node)
     sections = _read(session.runner(instance), BOOTING if boot else JOINING)

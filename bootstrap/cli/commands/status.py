@@ -52,6 +52,7 @@ def command(run: Run, file: Path, *, check: bool, wait: float | None, watch: boo
     show = service_tables.text if services else status.text
 
     def complete(survey: Survey) -> dict[str, Any]:
+        survey = session.with_log_notes(survey) if session.cluster.logs else survey
         if not (services or run.json):
             return survey.document
         return with_services(session.cluster, survey, read_workload(session.cluster, survey))

@@ -178,6 +178,7 @@ class Aws(InventoryProvider):
     user_data_limit = 16_384  # before base64
     compresses_user_data = True
     registries = ECR
+    log_days = (1, 3, 5, 7, 14, 30, 60, 90, 120, 150, 180, 365, 400, 545, 731, 1096, 1827, 2192, 2557, 2922, 3288, 3653)
     data_keys = frozenset({"size", "type", "snapshots", "from"})
     disk_types = DISK_TYPES
     snapshot_hours = (1, 2, 3, 4, 6, 8, 12, 24)

@@ -129,6 +129,7 @@ class Gcp(InventoryProvider):
     default_machine = "e2-small"
     user_data_limit = 262_144  # for one metadata value, which cannot be compressed
     registries = ARTIFACT_REGISTRY
+    log_days = (30,)  # the default of the project's bucket, which other programs use too
     data_keys = frozenset({"size", "type", "snapshots", "from"})
     disk_types = DISK_TYPES
     snapshot_hours = (1, 2, 3, 4, 6, 8, 12, 24)  # a schedule starts again each day

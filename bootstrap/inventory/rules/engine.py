@@ -93,6 +93,7 @@ REFUSED: Mapping[str, tuple[str, str]] = {
     "https-proxy": (_OURS, "use docker.proxy"),
     "no-proxy": (_OURS, "use docker.proxy"),
     "pidfile": (_OURS, "remove it"),
+    "logs": ("the engine has no such setting", "write `logs` at the top of the inventory"),
 }
 REFUSED_PREFIXES = ("cluster-", "tls")
 REFUSED_VALUES: Mapping[str, tuple[Any, str]] = {

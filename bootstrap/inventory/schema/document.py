@@ -9,6 +9,7 @@ from bootstrap.inventory.problems import InvalidValue
 from bootstrap.inventory.schema.blocks import Block, Within, field
 from bootstrap.inventory.schema.groups import Layer, ManagersBlock, PoolBlock, ShortForms, StackBlock
 from bootstrap.inventory.schema.https import HttpsBlock
+from bootstrap.inventory.schema.logs import LogsBlock
 from bootstrap.inventory.schema.value_types import (
     BackupEvery,
     CertExpiry,
@@ -195,6 +196,9 @@ class Inventory(Layer):
     metrics: bool = field(
         default=False,
         description="Serve the metrics of each engine to the other nodes, on port 9323 of the node's private address.",
+    )
+    logs: Annotated[LogsBlock, ShortForms({"type": "boolean"})] | None = field(
+        default=None, description="Keep the logs of all services in one place: true, or a map. Default: false."
     )
     registries: dict[RegistryName, RegistryBlock] | None = field(
         default=None,

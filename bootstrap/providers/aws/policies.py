@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from bootstrap.agent.aws.doors import parameter_path
+from bootstrap.agent.aws.logs import group_name
 from bootstrap.clouds.aws import Aws
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import Cluster, Role
@@ -64,13 +65,14 @@ class Scope:
     scales: bool = False  # whether the leader changes the size of a pool
     reserves: bool = False  # whether a pool has machines in reserve
     disks: bool = False  # whether a pool has data disks
+    logs: bool = False  # whether the cluster has a log group
 
     @classmethod
     def of(cls, cluster: Cluster, account: str) -> Scope:
         """The scope for an inventory and a 12-digit account ID."""
         settings = settings_of(cluster)
         needs = cluster.follows_tasks, any(map(reserve_of, cluster.pools)), any(pool.data for pool in cluster.pools)
-        return cls(cluster.name, settings.region, account, settings, cluster.registries, *needs)
+        return cls(cluster.name, settings.region, account, settings, cluster.registries, *needs, cluster.logs_in_cloud)
 
     @property
     def partition(self) -> str:
@@ -209,11 +211,13 @@ def _node(scope: Scope, *roles: Role) -> list[Statement]:
     versions = [f"{one}:*" for one in secrets]  # a version is requested as `name:3`
     reached = [allow("Reached", list(SSM_AGENT), "*")] if scope.settings.access == "ssm" else []
     read = ["control/cluster.json", "agent/*", *(f"handed/{role}/*" for role in roles)]
+    streams = scope.arn("logs", f"log-group:{group_name(scope.cluster)}:log-stream:*")
     return [
         allow("Read", "s3:GetObject", scope.objects(*read), scope.own_account()),
         allow("Secrets", "ssm:GetParameter", [*secrets, *versions]),
         allow("Unseal", "kms:Decrypt", scope.arn("kms", "key/*"), through_ssm(scope, secrets)),
         *reached,
+        *([allow("Logs", ["logs:CreateLogStream", "logs:PutLogEvents"], streams)] if scope.logs else []),
     ]
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -13,9 +13,10 @@ from bootstrap.clouds.aws import Aws
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, spread
 from bootstrap.model.finding import Finding
+from bootstrap.model.logs import Line, Logs, Query
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import fleet
-from bootstrap.providers.aws import doctor
+from bootstrap.providers.aws import doctor, logs
 from bootstrap.providers.aws.context import AwsContext, node_target, settings_of
 from bootstrap.providers.aws.disk_policies import disks_policy
 from bootstrap.providers.aws.machines import instances, limits, scaling_groups, snapshots
@@ -50,10 +51,19 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         return doctor.checks(self.cluster, self.api, self.placed)
 
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
-        """See Permitting. With data disks, operators also need the policy `disks`."""
+        """See Permitting. With data disks or logs, operators also need the policies `disks` or `logs`."""
         account, found = policies(self.cluster)
         scope = Scope.of(self.cluster, account)
-        return account, {**found, "disks": disks_policy(scope)} if scope.disks else found
+        found |= {"disks": disks_policy(scope)} if scope.disks else {}
+        return account, found | ({"logs": logs.logs_policy(scope)} if scope.logs else {})
+
+    def plan_logs(self) -> tuple[Sequence[Resource], Sequence[Resource]]:
+        """See Logging."""
+        return logs.plan_group(self._context, self.cluster.logs or Logs())
+
+    def read_logs(self, query: Query) -> Iterator[Sequence[Line]]:
+        """See Logging."""
+        return logs.read_group(self.api, self.cluster.name, query)
 
     def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         """Network, bucket, control object, keys, roles, launch templates and groups. The groups create the machines."""
@@ -91,6 +101,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
             lambda: existing_prerequisites(self.cluster, context, purge=purge),
             lambda: existing_templates(context),
             lambda: self._existing_for_disks(context, purge=purge),
+            lambda: logs.existing_group(context) if purge and self.cluster.logs_in_cloud else (),
             self._render_early,
         )
         return with_dependencies(list_in_parallel(listings), LaunchTemplate, (ScalingGroup, AwsHost))

@@ -52,6 +52,7 @@ def _project(gcp: Gcp) -> str:
 def _apis(cluster: Cluster, gcp: Gcp) -> str:
     """BootstrapError if an API is disabled. Only registry logins without a password need access tokens of accounts."""
     needed = (*APIS, *(["iamcredentials.googleapis.com"] if pulls_with_own_login(cluster) else []))
+    needed += ("logging.googleapis.com",) if cluster.logs_in_cloud else ()
     names = [f"projects/{gcp.project}/services/{one}" for one in needed]
     found = gcp.rest("serviceusage", "GET", f"v1/projects/{gcp.project}/services:batchGet", query={"names": names}).data
     missing = [one["name"].rsplit("/", 1)[-1] for one in found.get("services") or () if one.get("state") != "ENABLED"]

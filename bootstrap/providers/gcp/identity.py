@@ -25,6 +25,8 @@ from bootstrap.providers.object_store import SECRETS
 
 LONGEST = 30  # characters in the ID of a service account
 LIST_MACHINES, PULL = "roles/compute.viewer", "roles/artifactregistry.reader"
+WRITE_LOGS = "roles/logging.logWriter"  # Google cannot limit it to one log
+OWN_LOGS = "roles/logging.admin"  # the only predefined role of Logging that may delete a log
 RESIZE = "roles/compute.instanceAdmin.v1"  # the smallest predefined role that may change the size of a group
 TAG = "leader"  # the value of the cluster's tag, see machines/tags.py
 GET_TOKENS = (
@@ -43,9 +45,10 @@ def pulls_with_own_login(cluster: Cluster) -> bool:
 
 def project_roles(cluster: Cluster, role: Role) -> tuple[str, ...]:
     """What nodes may do in the whole project."""
+    logs = (WRITE_LOGS,) if cluster.logs_in_cloud else ()
     if role is Role.MANAGER:
-        return (LIST_MACHINES,)
-    return (PULL,) if pulls_with_own_login(cluster) else ()
+        return (LIST_MACHINES, *logs)
+    return (PULL, *logs) if pulls_with_own_login(cluster) else logs
 
 
 @dataclass(frozen=True)
@@ -322,6 +325,7 @@ def policies(cluster: Cluster) -> tuple[str, dict[str, dict[str, Any]]]:
         *OPERATOR,
         *(() if settings.service_accounts else NEW_ACCOUNTS),
         *(TAGS if cluster.follows_tasks else ()),
+        *([OWN_LOGS] if cluster.logs_in_cloud else ()),
     ]
     bindings = [*(_binding(project, role, "user:YOU") for role in sorted(operator)), *_in_host_project(cluster)]
     found = {"operator": {"bindings": bindings}}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -13,6 +13,7 @@ from bootstrap.clouds.gcp import Gcp
 from bootstrap.inventory.providers.gcp import DISK_TYPES
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, spread
 from bootstrap.model.finding import Finding
+from bootstrap.model.logs import Line, Query
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import fleet
 from bootstrap.providers.base import Instance, Refusal
@@ -21,6 +22,7 @@ from bootstrap.providers.disks import Disk, purged_disks, with_former_disks
 from bootstrap.providers.gcp import doctor
 from bootstrap.providers.gcp.context import GcpContext, node_target, settings_of
 from bootstrap.providers.gcp.identity import existing_accounts, policies, wanted_accounts
+from bootstrap.providers.gcp.logs import existing_log, read_log
 from bootstrap.providers.gcp.machines import disk_groups, disks, groups, instances, offers, snapshots
 from bootstrap.providers.gcp.machines.instances import GcpHost
 from bootstrap.providers.gcp.machines.tags import existing_tag, wanted_tag
@@ -66,6 +68,14 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
         """See Permitting."""
         return policies(self.cluster)
+
+    def plan_logs(self) -> tuple[Sequence[Resource], Sequence[Resource]]:
+        """See Logging. The first entry creates the log."""
+        return (), ()
+
+    def read_logs(self, query: Query) -> Iterator[Sequence[Line]]:
+        """See Logging."""
+        return read_log(self.api, self.cluster.name, query)
 
     def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
         """Bucket, control object, network, accounts, secrets, templates and groups. The groups create the machines."""
@@ -120,6 +130,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
             lambda: disk_groups.existing_disk_groups(context, self.control),
             lambda: snapshots.existing_schedules(context) if self._may_have_disks() else (),
             lambda: (*purged_disks(self.cluster.name, self), *snapshots.orphaned_snapshots(context)) if purge else (),
+            lambda: existing_log(self.api, self.cluster.name) if purge and self.cluster.logs_in_cloud else (),
         )
         later = (groups.InstanceGroup, GcpHost, snapshots.SnapshotSchedule)
         return with_dependencies(list_in_parallel(listings), InstanceTemplate, later)

@@ -119,7 +119,7 @@ def vpc_resources(cluster: Cluster, context: AwsContext, network: AwsNetwork) ->
     yield VpcEndpoint(f"{context.cluster}-{STORE}", store, tables=tuple(names), context=context)
     if network.egress == "none":
         services = (*SERVICES, *(REGISTRY if own_registries(cluster.registries) else ()))
-        yield from _services(context, zones, services)
+        yield from _services(context, zones, (*services, *(["logs"] if cluster.logs_in_cloud else [])))
 
 
 def has_public_address(cluster: Cluster, pool: Pool) -> bool:

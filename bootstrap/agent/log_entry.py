@@ -1,0 +1,63 @@
+"""The messages of containers, and the interface of the stores that they are sent to."""
+
+from __future__ import annotations
+
+import calendar
+import re
+import time
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import NamedTuple, Protocol
+
+
+class Source(NamedTuple):
+    """The names of a task. They have only letters, digits and `_.-`, so no format has to escape them."""
+
+    cluster: str
+    stack: str
+    service: str
+    task: str
+    node: str
+
+
+class Entry(NamedTuple):
+    """One message, which can have several lines. `time` is in microseconds since 1970, `stream` is stdout or stderr.
+
+    `id` is the same if the message is sent again, and the IDs of a container sort in the order of its output.
+    """
+
+    time: int
+    id: str
+    stream: str
+    message: str
+
+
+Batch = Sequence[tuple[Source, Sequence[Entry]]]
+
+
+class Sink(Protocol):
+    """A store for logs."""
+
+    def send(self, batch: Batch) -> int:
+        """Return the number of messages that the store rejects for good. Raises OSError unless it confirms the batch."""
+        ...
+
+
+def parse_time(text: str) -> int:
+    """Microseconds since 1970 for a time in UTC such as `2026-01-02T03:04:05.06Z`. Raises ValueError."""
+    return _parse_seconds(text[:19]) + int(text[20:-1][:6].ljust(6, "0"))
+
+
+def format_time(micros: int) -> str:
+    """The time in UTC with six decimals, so that such texts sort by time."""
+    return f"{_format_seconds(micros // 1_000_000)}.{micros % 1_000_000:06d}Z"
+
+
+@lru_cache(maxsize=8)
+def _parse_seconds(text: str) -> int:
+    return calendar.timegm(tuple(map(int, re.split("[-T:]", text)))) * 1_000_000
+
+
+@lru_cache(maxsize=8)
+def _format_seconds(seconds: int) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))

@@ -1,0 +1,119 @@
+"""Send messages to a server that accepts syslog (RFC 5424 and 5425) or GELF over TLS.
+
+Neither protocol has acknowledgements. So each batch has a connection of its own, and counts as received when the server
+has read it to the end and closed the connection.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import fcntl
+import json
+import os
+import socket
+import ssl
+import termios
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from bootstrap.agent.files import read_file
+from bootstrap.agent.log_entry import Batch, format_time
+
+APP_NAME = 48  # characters: the limit of syslog
+_PATIENCE = 10.0  # seconds for each step of a connection
+_CLOSE_WAIT = 8  # the state of a TCP connection that only the other side has closed
+_PRIORITY = {"stdout": 6, "stderr": 3}  # info and error, as with the engine's own drivers
+_DAEMON = 3 * 8  # syslog's facility
+
+
+def encode_syslog(batch: Batch) -> Iterator[bytes]:
+    """The frames of RFC 5425. The names are structured data, under the number that RFC 5612 reserves for examples."""
+    for source, entries in batch:
+        names = " ".join(f'{key}="{value}"' for key, value in source._asdict().items())
+        head = f"{source.node} {source.service[:APP_NAME]} {source.task or '-'}"
+        for time, key, stream, message in entries:
+            data = f'[swarm@32473 {names} stream="{stream}" id="{key}"]'
+            text = f"<{_DAEMON + _PRIORITY[stream]}>1 {format_time(time)} {head} {stream} {data} {message}"
+            frame = text.encode("utf-8", "replace")
+            yield b"%d %b" % (len(frame), frame)
+
+
+def encode_gelf(batch: Batch) -> Iterator[bytes]:
+    """The frames of GELF 1.1 for TCP. It forbids empty messages and the field `_id`."""
+    for source, entries in batch:
+        names = {"version": "1.1", "host": source.node, **{f"_{key}": value for key, value in source._asdict().items()}}
+        for time, key, stream, message in entries:
+            own = {"timestamp": time / 1e6, "level": _PRIORITY[stream], "_stream": stream, "_line_id": key}
+            yield json.dumps({**names, **own, "short_message": message if message.strip() else "-"}).encode() + b"\0"
+
+
+class Server:
+    """See Sink. `settings` has `to`, and can have `ca` and `client_cert`; `swarm_dir` is the engine's."""
+
+    def __init__(self, settings: Mapping[str, Any], swarm_dir: str) -> None:
+        scheme, _, address = settings["to"].partition("://")
+        host, _, port = address.rpartition(":")
+        self._address = host.strip("[]"), int(port)
+        self._encode = encode_gelf if scheme.startswith("gelf") else encode_syslog
+        self._ca, own = settings.get("ca"), settings.get("client_cert")
+        names = ("swarm-root-ca.crt", "swarm-node.crt", "swarm-node.key") if self._ca == "swarm" else ()
+        self._files = [own] if own else [os.path.join(swarm_dir, "certificates", name) for name in names]
+        self._texts: list[str] = []
+        self._trust: ssl.SSLContext | None = None
+
+    def send(self, batch: Batch) -> int:
+        """See Sink."""
+        trust, data = self._load_trust(), b"".join(self._encode(batch))
+        with socket.create_connection(self._address, _PATIENCE) as plain, plain.dup() as raw:
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            with trust.wrap_socket(plain, server_hostname=self._address[0]) as peer:
+                for start in range(0, len(data), 1 << 16):  # the timeout applies to a whole call
+                    peer.sendall(data[start : start + (1 << 16)])
+                with contextlib.suppress(ssl.SSLEOFError, ssl.SSLSyscallError):  # many servers only close the socket
+                    peer.unwrap()
+                _wait_until_read(raw)
+        return 0
+
+    def _load_trust(self) -> ssl.SSLContext:
+        """The settings of TLS with the current certificates. A node that has left its swarm keeps the last ones."""
+        texts = [read_file(path) for path in self._files]
+        if self._trust is None and not all(texts):
+            raise OSError(f"cannot read {self._files[texts.index('')]}")
+        if self._trust is None or (all(texts) and texts != self._texts):
+            self._trust, self._texts = self._build_trust(texts), texts
+        return self._trust
+
+    def _build_trust(self, texts: list[str]) -> ssl.SSLContext:
+        trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        trust.minimum_version = ssl.TLSVersion.TLSv1_2
+        if self._ca == "swarm":
+            trust.check_hostname = False  # the certificates of nodes have no host names
+            trust.load_verify_locations(cadata=texts[0])
+            texts = [] if "ENCRYPTED" in texts[2] else texts[1:]  # autolock encrypts the keys of managers
+        elif self._ca:
+            trust.load_verify_locations(cadata=b"".join(map(base64.b64decode, self._ca)))
+        else:
+            trust.load_default_certs()
+        if texts:
+            _load_identity(trust, "\n".join(texts))
+        return trust
+
+
+def _load_identity(trust: ssl.SSLContext, pem: str) -> None:
+    """Load a certificate and its key from memory, without swarm's headers, which OpenSSL refuses."""
+    with open(os.memfd_create("identity"), "w", encoding="utf-8") as file:
+        file.writelines(f"{line}\n" for line in pem.splitlines() if line and ":" not in line)
+        file.flush()
+        trust.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password="")
+
+
+def _wait_until_read(raw: socket.socket) -> None:
+    """Wait until the server closes the connection. Raises OSError if it has not read everything.
+
+    A server that closes with unread data resets the connection, and data that arrives later is not acknowledged.
+    """
+    ended = any(not raw.recv(1 << 16) for _ in range(16))
+    state = raw.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0]
+    if not ended or state != _CLOSE_WAIT or any(fcntl.ioctl(raw, termios.TIOCOUTQ, bytes(4))):
+        raise ConnectionResetError("the server closed the connection before it had read all lines")

@@ -1,0 +1,156 @@
+"""The process that sends this node's logs: `bootstrap-logs.service`, which exists only while the inventory has `logs`."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import threading
+from typing import Any
+
+from bootstrap.agent.context import Context, import_cloud
+from bootstrap.agent.engine import dockerd
+from bootstrap.agent.errors import RETRYABLE, AgentError, Attempts, explain, log
+from bootstrap.agent.files import read_json, replace_file
+from bootstrap.agent.log_entry import Sink
+
+from . import volume
+from .backlog import CHUNK
+from .buffer import Buffer, find_folder, mark_start
+
+UNIT = "bootstrap-logs.service"
+PROGRAM = "/usr/local/lib/bootstrap/agent.pyz"
+PERIOD = 0.2  # seconds between two checks for new lines
+_CLOUD = 1.0  # seconds between two batches for a cloud, which limits the calls of an account
+_RETRY = 2.0  # seconds after a failure
+_LAST = 10.0  # seconds for the remaining lines when the machine shuts down
+_SILENT = 30.0  # seconds after which a report is too old
+# It stops after the engine and before the network, so that it can send the last lines of the tasks.
+_PROPERTIES = (
+    "Description=Swarm node: send the logs of its tasks", "Before=docker.service", "After=network-online.target",
+    "Restart=on-failure", "RestartSec=1", "StartLimitIntervalSec=0", "TimeoutStopSec=15", "Nice=10", "CPUWeight=20",
+    "UMask=0077", "LimitCORE=0",
+)  # fmt: skip
+
+
+def start(context: Context) -> None:
+    """Start the unit unless it runs. A failure is only logged, because the engine must start without it too."""
+    Attempts(context.clock.now).run(lambda: mark_start(context))
+    if dockerd.run(["systemctl", "is-active", "--quiet", UNIT]).returncode:
+        options = ["--quiet", "--no-block", "--collect", f"--unit={UNIT}", *(f"--property={p}" for p in _PROPERTIES)]
+        done = dockerd.run(["systemd-run", *options, "/usr/bin/python3", "-IS", PROGRAM, "send-logs"])
+        if done.returncode:
+            log(f"cannot start {UNIT}: {done.stderr.strip()}")
+
+
+def read_settings(context: Context) -> dict[str, Any]:
+    """The inventory's `logs` from agent.json, which `configure` can change; {} if they are off."""
+    return dict((read_json(context.paths.config).get("daemon") or {}).get(dockerd.LOGS) or {})
+
+
+def report(context: Context) -> dict[str, Any]:
+    """{"running", "error", "failing_s", "waiting_bytes", "lost": None or {"lines", "ago_s"}}."""
+    found, now = read_json(_report_file(context)), context.clock.now()
+    lost = found.get("lost")
+    return {
+        "running": bool(found) and now - found["at"] < _SILENT,
+        "error": found.get("error", ""),
+        "failing_s": round(now - found["since"]) if found.get("error") else 0,
+        "waiting_bytes": found.get("waiting", 0),
+        "lost": {"lines": lost["lines"], "ago_s": round(context.clock.wall() - lost["at"])} if lost else None,
+    }
+
+
+def _report_file(context: Context) -> str:
+    return os.path.join(context.paths.run, "logs.json")
+
+
+class Shipper:
+    """Moves lines from the buffer to the sink."""
+
+    def __init__(self, context: Context, settings: dict[str, Any], sink: Sink) -> None:
+        self._context, self._settings, self._sink = context, settings, sink
+        self._attempts = Attempts(context.clock.now)
+        self._failure = ("", 0.0)  # why the last batch failed, and since when batches fail
+        self.buffer = Buffer(context, settings["buffer"])
+
+    def send(self) -> float:
+        """Send one batch. Returns the seconds to wait before the next one."""
+        try:
+            self.buffer.trim()
+            batch, positions = self.buffer.take(multiline=self._settings["multiline"])
+            if batch and (rejected := self._sink.send(batch)):
+                self.buffer.count_loss(rejected)
+            self.buffer.confirm(positions)
+        except RETRYABLE as error:
+            self._failure = explain(error), self._failure[1] or self._context.clock.now()
+            self._attempts.log_once(f"cannot send logs, will be retried: {explain(error)}")
+            return _RETRY
+        finally:
+            self.buffer.save()
+        self._failure = ("", 0.0)
+        pause = PERIOD if self._settings.get("to") else _CLOUD
+        return 0.0 if positions and self.buffer.waiting > CHUNK else pause
+
+    def publish(self) -> None:
+        """Write the file for `report`."""
+        error, since = self._failure
+        facts = {"error": error, "since": since, "waiting": self.buffer.waiting, "lost": self.buffer.lost}
+        replace_file(_report_file(self._context), json.dumps({**facts, "at": self._context.clock.now()}), lasting=False)
+
+    def keep_sending(self, stop: threading.Event) -> None:
+        """Send until `stop` is set, and then what is left."""
+        while not stop.wait(self.send()):
+            pass
+        while self.buffer.waiting and self.send() < _RETRY:
+            self._context.clock.sleep(0.05)
+
+
+def run(context: Context) -> None:
+    """Send logs until the unit is stopped. Raises AgentError if it must start again, with new settings or a new agent."""
+    settings = read_settings(context)
+    if settings:
+        _ship(context, settings)
+    if not read_settings(context):
+        shutil.rmtree(find_folder(context), ignore_errors=True)
+
+
+def _ship(context: Context, settings: dict[str, Any]) -> None:
+    """Collect in this thread and send in another one, so that a store that hangs does not cost a rotated file."""
+    shipper, attempts = Shipper(context, settings, _open_sink(context, settings)), Attempts(context.clock.now)
+    stop, signals, begun = threading.Event(), [], _describe_setup(context)
+    signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
+    sender = threading.Thread(target=shipper.keep_sending, args=(stop,), daemon=True)
+    sender.start()
+    rounds = 0
+    while not signals and sender.is_alive():
+        attempts.run(shipper.buffer.collect)
+        if rounds % 10 == 0:
+            if _describe_setup(context) != begun:
+                break
+            attempts.run(shipper.publish)
+        if rounds % 3000 == 0 and settings.get("volume"):
+            attempts.run(lambda: volume.expire(context, settings["volume"], settings["keep"]))
+        rounds += 1
+        context.clock.sleep(PERIOD)
+    if not signals and read_settings(context):
+        raise AgentError("restarting with the current agent and settings", code="restart")
+    attempts.run(shipper.buffer.collect)
+    stop.set()
+    sender.join(_LAST)
+
+
+def _describe_setup(context: Context) -> tuple[Any, ...]:
+    program = context.paths.at(PROGRAM)
+    return read_settings(context), context.docker_root, os.path.exists(program) and os.stat(program).st_mtime_ns
+
+
+def _open_sink(context: Context, settings: dict[str, Any]) -> Sink:
+    if settings.get("to"):
+        from .server import Server
+
+        return Server(settings, context.swarm_dir)
+    store = context.config["store"]
+    sink: Sink = import_cloud(store["kind"], "logs").open_sink(store)
+    return sink

@@ -1,0 +1,86 @@
+"""The files of a log server that runs on this node: `SERVICE/2026-01-02T03.log` in a volume, one for each hour in UTC.
+
+Each line has the time, the structured data of syslog, and the message as a JSON string: see
+inventories/stacks/logs/rsyslog.conf.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.log_entry import format_time
+
+from .server import APP_NAME
+
+PAGE = 8 << 20  # bytes that one call reads
+_FILE = re.compile(r"\d{4}-\d\d-\d\dT\d\d\.log")
+_LINE = re.compile(r'\0*(\S+) \[swarm@32473((?: \w+="[^"]*"){7})\] (".*")')
+_NAME = re.compile(r'(\w+)="([^"]*)"')
+_KEYS = {"cluster", "stack", "service", "task", "node", "stream", "id"}
+
+
+def read(context: Context, wish: Mapping[str, Any]) -> dict[str, Any]:
+    """The next page of a service's lines, all of one hour. `wish`: {"volume", "service", "since", "grep", "offsets"}.
+
+    Returns {"found": whether this node has the volume, "lines", "file": "" after the last page, "offset"}. The next call
+    has this offset under the file's name in `offsets`.
+    """
+    root = _find_root(context, wish["volume"])
+    folder = os.path.join(root, wish["service"][:APP_NAME])
+    for name in _list_hours(folder):
+        offset = wish["offsets"].get(name, 0)
+        data = _read_lines(os.path.join(folder, name), offset) if name[:13] >= wish["since"][:13] else b""
+        if data:
+            lines = [one for one in map(_parse, data.decode("utf-8", "replace").split("\n")) if one]
+            ours = [one for one in lines if _is_wanted(one, context.config["cluster"], wish)]
+            return {"found": True, "lines": ours, "file": name, "offset": offset + len(data)}
+    return {"found": os.path.isdir(root), "lines": [], "file": "", "offset": 0}
+
+
+def expire(context: Context, volume: str, keep: int) -> None:
+    """Delete the files whose newest line is older than `keep` seconds. Files with other names stay."""
+    root, oldest = _find_root(context, volume), format_time(int((context.clock.wall() - keep) * 1e6))[:13]
+    for folder in [one.path for one in os.scandir(root) if not one.is_symlink()] if os.path.isdir(root) else ():
+        for name in _list_hours(folder):
+            if name[:13] < oldest:
+                os.unlink(os.path.join(folder, name))
+
+
+def _find_root(context: Context, volume: str) -> str:
+    return os.path.join(context.docker_root, "volumes", volume, "_data")
+
+
+def _list_hours(folder: str) -> list[str]:
+    return sorted(filter(_FILE.fullmatch, os.listdir(folder))) if os.path.isdir(folder) else []
+
+
+def _read_lines(path: str, offset: int) -> bytes:
+    """The complete lines in the page at this offset."""
+    with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:  # it may have expired just now
+        file.seek(offset)
+        data = file.read(PAGE)
+        return data[: data.rfind(b"\n") + 1 or (PAGE if len(data) == PAGE else 0)]
+    return b""
+
+
+def _parse(text: str) -> dict[str, str] | None:
+    """None for a line that is damaged, or that another program has sent."""
+    found = _LINE.fullmatch(text)
+    names = dict(_NAME.findall(found[2])) if found else {}
+    if not found or names.keys() != _KEYS:
+        return None
+    try:
+        return {"time": found[1], **names, "message": json.loads(found[3], strict=False)}
+    except ValueError:
+        return None
+
+
+def _is_wanted(line: Mapping[str, str], cluster: str, wish: Mapping[str, Any]) -> bool:
+    named = (line["cluster"], line["service"]) == (cluster, wish["service"])
+    return named and line["time"] >= wish["since"] and bool(re.search(wish["grep"], line["message"]))

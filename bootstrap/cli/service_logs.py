@@ -1,0 +1,66 @@
+"""Print the logs of a service, for `bootstrap logs --service`."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import click
+
+from bootstrap.cli.run import Run
+from bootstrap.engine.service_logs import Timeline, open_reader
+from bootstrap.errors import BootstrapError
+from bootstrap.model.logs import Line, Query, format_time
+
+_OLDEST = 20 * 365 * 86400  # seconds
+
+
+def build_query(service: str, since: float | None, grep: str) -> Query:
+    """The query for the options. UsageError for a name or a pattern that is not valid."""
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}", service):
+        raise click.UsageError(f"{service!r} is not the name of a service, such as shop_web")
+    try:
+        re.compile(grep)
+    except (re.error, OverflowError, RecursionError) as error:
+        raise click.UsageError(f"--grep is not a valid regular expression: {error}") from None
+    start = "" if since is None else format_time(datetime.now(UTC) - timedelta(seconds=min(since, _OLDEST)))
+    return Query(service, start, grep)
+
+
+def show_service(run: Run, file: Path, query: Query, *, follow: bool) -> None:
+    """Print the lines; with `follow`, also new ones until the run is interrupted."""
+    reader = open_reader(run.open(file), query, lambda text: run.say(text, level="warning"))
+    timeline = Timeline(reader, query.grep)
+    if run.json:
+        lines = [one._asdict() for group in timeline.read() for one in group]
+        run.emit({"service": query.service, "source": reader.name, "lines": lines}, "")
+        return
+    if not _print_new(run, timeline) and not follow:
+        run.say(f"no lines of {query.service} were found; the services of a stack have names such as STACK_SERVICE")
+    reported = ""
+    while follow:
+        run.sleep(reader.pause)
+        try:
+            _print_new(run, timeline)
+            reported = ""
+        except BootstrapError as error:
+            if str(error) != reported:
+                run.say(f"cannot read new lines, retrying: {error}", level="warning")
+            reported = str(error)
+
+
+def _print_new(run: Run, timeline: Timeline) -> bool:
+    """Returns whether there were any lines."""
+    found = False
+    for group in timeline.read():
+        run.put("\n".join(map(_format, group)))
+        found = True
+    return found
+
+
+def _format(line: Line) -> str:
+    """As `docker service logs --timestamps` does, with a short task ID. Each line of a message gets the prefix."""
+    name, dot, task = line.task.rpartition(".")
+    prefix = f"{line.time} {name}{dot}{task[:12]}@{line.node} | "
+    return prefix + line.message.replace("\n", f"\n{prefix}")

@@ -1,0 +1,101 @@
+"""Checks of `logs`, and the settings that follow from it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from bootstrap.inventory.draft import Draft, InventoryProvider
+from bootstrap.inventory.files import read_file
+from bootstrap.inventory.problems import Finding
+from bootstrap.inventory.redaction import quoted
+from bootstrap.inventory.schema.logs import LogsBlock
+from bootstrap.model.logs import FILES, SETTING, SWARM_CA, Logs
+
+MAX_CA = 6 << 10  # bytes: the certificates are in the user-data and in a label of each engine
+_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END CERTIFICATE-----")
+
+
+def check_logs(draft: Draft) -> Iterator[Finding]:
+    """Check the store and the engines' log drivers."""
+    logs = draft.file.logs
+    if not logs or draft.provider is None:
+        return
+    yield from _check_server(draft, logs) if logs.to else _check_own_store(draft.provider, logs)
+    for loc, layer in draft.layers():
+        daemon, place = layer.settings().get("docker", {}).get("daemon", {}), (*loc, "docker", "daemon")
+        if daemon.get("log-driver", "json-file") != "json-file":
+            what = "'logs' needs the engine's default log driver, json-file"
+            yield Finding("E142", (*place, "log-driver"), what, "remove log-driver and its log-opts")
+        elif isinstance(options := daemon.get("log-opts"), Mapping):
+            for key in (key for key, value in (("compress", "true"), ("max-file", "1")) if options.get(key) == value):
+                what = "with this value, the engine can delete lines before they are sent"
+                yield Finding("E142", (*place, "log-opts", key), what, "remove it")
+
+
+def _check_own_store(provider: InventoryProvider, logs: LogsBlock) -> Iterator[Finding]:
+    if not provider.log_days:
+        hint = "write logs: {to: syslog+tls://HOST:PORT}; inventories/logs.yml runs a server in the swarm"
+        yield Finding("E141", ("logs",), f"{provider.name} has no store for logs, so 'to' is required", hint)
+        return
+    for key in sorted(logs.written & {"ca", "client_cert", "volume"}):
+        yield Finding("E141", ("logs", key), f"'{key}' is only possible with 'to'", "remove it, or add 'to'")
+    if logs.keep / 86400 not in provider.log_days:
+        hint = f"use {', '.join(f'{days}d' for days in provider.log_days)}"
+        yield Finding("E058", ("logs", "keep"), f"{provider.name} cannot keep logs for this time", hint)
+
+
+def _check_server(draft: Draft, logs: LogsBlock) -> Iterator[Finding]:
+    if "keep" in logs.written and not logs.volume:
+        what = "'keep' has no effect without 'volume'"
+        yield Finding("W097", ("logs", "keep"), what, "remove it, and set the retention on the server")
+    if logs.volume and str(logs.to).startswith("gelf"):
+        what = "only the files of a syslog server can be read"
+        yield Finding("E141", ("logs", "volume"), what, "remove it, or use syslog+tls")
+    if logs.ca == SWARM_CA and logs.client_cert:
+        what = "with `ca: swarm`, each node uses its own certificate"
+        yield Finding("E141", ("logs", "client_cert"), what, "remove it")
+    if logs.ca == SWARM_CA and draft.file.swarm and draft.file.swarm.autolock:
+        what = "autolock encrypts the keys of managers, so they send their logs without a client certificate"
+        yield Finding("W098", ("logs", "ca"), what, "run no tasks on managers, or let the server accept such clients")
+    if logs.ca and logs.ca != SWARM_CA:
+        yield from _check_ca(draft, logs.ca)
+
+
+def _check_ca(draft: Draft, path: str) -> Iterator[Finding]:
+    import base64  # noqa: PLC0415 - most inventories do not need these
+    import ssl  # noqa: PLC0415
+
+    yield from read_file(draft, ("logs", "ca"), path, MAX_CA)
+    if path not in draft.texts:
+        return
+    try:
+        content = b"".join(map(base64.b64decode, _find_certificates(draft.texts[path])))
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=content)
+    except (ValueError, ssl.SSLError):
+        hint = "use a PEM file with the certificate of the server's CA"
+        yield Finding("E143", ("logs", "ca"), f"{quoted(path)} has no valid certificate", hint)
+
+
+def _find_certificates(text: str) -> tuple[str, ...]:
+    """Only the certificates, so that a key in the same file is never sent."""
+    return tuple("".join(one.split()) for one in _CERTIFICATE.findall(text))
+
+
+def build_logs(draft: Draft) -> Logs | None:
+    """The `logs` of a valid draft; None if they are off."""
+    logs = draft.file.logs
+    if not logs:
+        return None
+    ca = _find_certificates(draft.texts[logs.ca]) if logs.ca and logs.ca != SWARM_CA else logs.ca
+    return Logs(logs.to, ca, logs.client_cert, logs.volume, logs.keep, logs.buffer, logs.multiline)
+
+
+def with_logs(draft: Draft, daemon: Mapping[str, Any]) -> Mapping[str, Any]:
+    """An engine's settings with those for `logs`. The inventory's own `log-opts` have priority."""
+    logs = build_logs(draft)
+    if logs is None:
+        return daemon
+    options = {**FILES, **(daemon.get("log-opts") or {})}
+    return {**daemon, "log-driver": "json-file", "log-opts": options, SETTING: logs.for_nodes()}

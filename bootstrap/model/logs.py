@@ -1,0 +1,58 @@
+"""Where the logs of a cluster's services are kept, and what is read from there."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass
+from datetime import datetime
+from typing import Any, NamedTuple
+
+SETTING = "logs"  # the key among an engine's settings; the agent does not pass it on to the engine
+SWARM_CA = "swarm"
+FILES = {"max-size": "20m", "max-file": "5"}  # of each container, for `docker logs`
+
+
+@dataclass(frozen=True)
+class Logs:
+    """The inventory's `logs`. Without `to`, the provider has the store. `keep` is in seconds, `buffer` in bytes.
+
+    `ca` is SWARM_CA, or certificates as base64 of DER.
+    """
+
+    to: str | None = None
+    ca: str | tuple[str, ...] | None = None
+    client_cert: str | None = None
+    volume: str | None = None
+    keep: int = 30 * 86400
+    buffer: int = 256 << 20
+    multiline: bool = True
+
+    def for_nodes(self) -> dict[str, Any]:
+        """What the agents need, in JSON types. A change restarts the engines, so `keep` is only there if they apply it."""
+        known = {**asdict(self), "keep": self.keep if self.volume else None}
+        return {key: list(one) if isinstance(one, tuple) else one for key, one in known.items() if one is not None}
+
+
+class Query(NamedTuple):
+    """The lines of a service since a time in the format of `Line`, or all of them. `grep` is a regular expression."""
+
+    service: str
+    since: str = ""
+    grep: str = ""
+
+
+class Line(NamedTuple):
+    """A message of a task. `time` is such as `2026-01-02T03:04:05.000006Z`. Lines sort by time, then as they were written."""
+
+    time: str
+    id: str
+    stack: str
+    service: str
+    task: str
+    node: str
+    stream: str
+    message: str
+
+
+def format_time(when: datetime) -> str:
+    """A time in UTC in the format of `Line`."""
+    return f"{when:%Y-%m-%dT%H:%M:%S.%f}Z"

@@ -1,0 +1,103 @@
+"""The cluster's log group in CloudWatch Logs: its resource, the operators' policy for it, and reading it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, ClassVar
+
+from bootstrap.agent.aws.logs import group_name
+from bootstrap.clouds.aws import Aws, AwsError
+from bootstrap.errors import BootstrapError
+from bootstrap.model.logs import Line, Logs, Query
+from bootstrap.model.resource import Resource
+from bootstrap.providers.aws.context import CLUSTER, AwsContext, call_or_empty, call_until_ready, name_taken
+from bootstrap.providers.aws.policies import Document, Scope, allow, document
+from bootstrap.providers.logs import KIND
+
+
+@dataclass(frozen=True)
+class LogGroup(Resource):
+    """`days` is the retention. The group has no tag with a UID, because the next cluster of this name continues it."""
+
+    kind: ClassVar[str] = KIND
+    meanings: ClassVar[Mapping[str, str]] = {"days": "older lines are deleted"}
+
+    days: int | None
+    context: AwsContext = field(compare=False, repr=False, kw_only=True)
+
+    def create(self) -> None:
+        """Create the group unless it exists, and set its retention."""
+        tags = {**self.context.tags, CLUSTER: self.context.cluster}
+        exists = "ResourceAlreadyExistsException"
+        call_or_empty(self.context, "logs", "create_log_group", exists, logGroupName=self.name, tags=tags)
+        call_until_ready(
+            self.context, "logs", "put_retention_policy", logGroupName=self.name, retentionInDays=self.days
+        )
+
+    def delete(self) -> None:
+        """Delete the group with all its lines."""
+        call_or_empty(self.context, "logs", "delete_log_group", logGroupName=self.name)
+
+
+def plan_group(context: AwsContext, logs: Logs) -> tuple[list[LogGroup], list[LogGroup]]:
+    """(wanted, existing). BootstrapError if a group of that name does not belong to the cluster."""
+    wanted = LogGroup(group_name(context.cluster), logs.keep // 86400, context=context)
+    return [wanted], existing_group(context, strict=True)
+
+
+def existing_group(context: AwsContext, *, strict: bool = False) -> list[LogGroup]:
+    """The cluster's group; [] if there is none."""
+    name = group_name(context.cluster)
+    listed = context.aws.list_all("logs", "describe_log_groups", "logGroups", logGroupNamePrefix=name)
+    found = next((one for one in listed if one["logGroupName"] == name), None)
+    if found is None:
+        return []
+    tags = call_or_empty(context, "logs", "list_tags_for_resource", resourceArn=found["arn"].removesuffix(":*"))
+    if tags.get("tags", {}).get(CLUSTER) == context.cluster:
+        return [LogGroup(name, found.get("retentionInDays"), context=context)]
+    if strict:
+        raise name_taken("there is a log group", name, f"delete it, or give it the tag {CLUSTER}={context.cluster}")
+    return []
+
+
+def read_group(aws: Aws, cluster: str, query: Query) -> Iterator[Sequence[Line]]:
+    """See `Logging.read_logs`. `interleaved` is always true at AWS, but not at services that imitate it."""
+    given: dict[str, Any] = {"logGroupName": group_name(cluster), "logStreamNamePrefix": f"{query.service}/"}
+    if query.since:
+        given["startTime"] = int(datetime.fromisoformat(query.since).timestamp()) * 1000
+    while True:
+        try:
+            page = aws.call("logs", "filter_log_events", interleaved=True, **given)
+        except AwsError as error:
+            if not error.gone:
+                raise
+            what, fix = "the log group does not exist", "run `bootstrap up` to create it"
+            raise BootstrapError(what, where=given["logGroupName"], fix=fix, code="no_log_store") from error
+        lines = (_parse_event(one["message"]) for one in page.get("events") or ())
+        yield [one for one in lines if one and one.service == query.service]
+        if not page.get("nextToken"):
+            return
+        given["nextToken"] = page["nextToken"]
+
+
+def _parse_event(text: str) -> Line | None:
+    """None for an event that no agent has written."""
+    try:
+        found = json.loads(text)
+        return Line(*(str(found[key]) for key in Line._fields))
+    except (ValueError, LookupError, TypeError):
+        return None
+
+
+def logs_policy(scope: Scope) -> Document:
+    """What operators need in addition. AWS cannot limit the list of groups."""
+    group = scope.arn("logs", f"log-group:{group_name(scope.cluster)}")
+    verbs = ("CreateLogGroup", "DeleteLogGroup", "FilterLogEvents", "ListTagsForResource", "PutRetentionPolicy",
+             "TagResource")  # fmt: skip
+    return document(
+        allow("ListLogGroups", "logs:DescribeLogGroups", scope.arn("logs", "log-group:*")),
+        allow("LogGroup", [f"logs:{one}" for one in verbs], [group, f"{group}:*"]),
+    )

@@ -1,0 +1,60 @@
+"""The cluster's log in Cloud Logging. It exists as soon as a node writes to it, in the project's bucket `_Default`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, ClassVar
+
+from bootstrap.agent.gcp.logs import log_name
+from bootstrap.clouds import or_none
+from bootstrap.clouds.gcp import Gcp
+from bootstrap.model.logs import Line, Query, format_time
+from bootstrap.model.resource import Resource
+from bootstrap.providers.logs import KIND
+
+PAGE = 1000  # entries in one answer
+
+
+@dataclass(frozen=True)
+class Log(Resource):
+    """A log with entries."""
+
+    kind: ClassVar[str] = KIND
+
+    gcp: Gcp = field(compare=False, repr=False, kw_only=True)
+
+    def create(self) -> None:
+        """Do nothing: its first entry creates it."""
+
+    def delete(self) -> None:
+        """Delete its entries."""
+        or_none(lambda: self.gcp.rest("logging", "DELETE", f"v2/{self.name}"))
+
+
+def existing_log(gcp: Gcp, cluster: str) -> list[Log]:
+    """The cluster's log; [] if it has no entries."""
+    name = log_name(gcp.project, cluster)
+    names: Sequence[Any] = gcp.rest_list("logging", f"v2/projects/{gcp.project}/logs", "logNames")
+    return [Log(name, gcp=gcp)] if name in names else []
+
+
+def read_log(gcp: Gcp, cluster: str, query: Query) -> Iterator[Sequence[Line]]:
+    """See `Logging.read_logs`."""
+    terms = [f'logName="{log_name(gcp.project, cluster)}"', f'labels.service="{query.service}"']
+    terms += [f'timestamp>="{query.since}"'] if query.since else []
+    given = {"resourceNames": [f"projects/{gcp.project}"], "filter": " AND ".join(terms), "pageSize": PAGE}
+    while True:
+        page = gcp.rest("logging", "POST", "v2/entries:list", given, changes=False).data
+        lines = map(_parse_entry, page.get("entries") or ())
+        yield [one for one in lines if one.service == query.service]  # Google's comparison ignores the case
+        if not page.get("nextPageToken"):
+            return
+        given["pageToken"] = page["nextPageToken"]
+
+
+def _parse_entry(entry: Mapping[str, Any]) -> Line:
+    names = (entry["labels"].get(key, "") for key in ("stack", "service", "task", "node", "stream"))
+    time = format_time(datetime.fromisoformat(entry["timestamp"]))
+    return Line._make((time, entry["insertId"], *names, entry.get("textPayload", "")))

@@ -1,0 +1,24 @@
+"""The interface of providers that have a store for the logs of services."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Protocol, runtime_checkable
+
+from bootstrap.model.logs import Line, Query
+from bootstrap.model.resource import Resource
+
+KIND = "logs"  # of the store in a plan
+
+
+@runtime_checkable
+class Logging(Protocol):
+    """A provider whose cloud keeps logs. They stay after `down`, so `existing` lists them only with `purge`."""
+
+    def plan_logs(self) -> tuple[Sequence[Resource], Sequence[Resource]]:
+        """(wanted, existing) for `up`."""
+        ...
+
+    def read_logs(self, query: Query) -> Iterator[Sequence[Line]]:
+        """Pages of lines, oldest first to the millisecond. They can have duplicates and lines that `grep` does not match."""
+        ...

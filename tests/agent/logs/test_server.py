@@ -1,0 +1,85 @@
+"""Syslog and GELF over TLS, with a server on loopback. A batch counts only if the server has read all of it."""
+
+from __future__ import annotations
+
+import base64
+import json
+import socket
+import ssl
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+
+import pytest
+
+from bootstrap.agent.log_entry import Entry, Source
+from bootstrap.agent.logs.server import Server
+
+pytestmark = pytest.mark.process
+
+SOURCE = Source("prod", "shop", "shop_web", "shop_web.1.t", "web-1")
+BATCH = [(SOURCE, [Entry(1_500_000, "a-1", "stderr", 'ü "x"]\n\0y'), Entry(2_000_000, "a-2", "stdout", "")])]
+
+
+@pytest.fixture(scope="module")
+def pem(tmp_path_factory):
+    """A file with a certificate for 127.0.0.1 and its key."""
+    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout - -subj /CN=logs"
+    done = subprocess.run([*command.split(), "-addext", "subjectAltName=IP:127.0.0.1"], capture_output=True, check=True)
+    file = tmp_path_factory.mktemp("tls") / "both.pem"
+    file.write_bytes(done.stdout)
+    return file
+
+
+@contextmanager
+def server(pem, manner="polite", scheme="syslog", *, certified=False):
+    """Yields the settings for one connection, and a function that returns what was read."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(pem)
+    context.load_verify_locations(pem)
+    context.verify_mode = ssl.CERT_REQUIRED if certified else ssl.CERT_NONE
+
+    def serve():
+        with suppress(OSError), context.wrap_socket(listener.accept()[0], server_side=True) as peer:
+            data = b"" if manner == "early" else b"".join(iter(lambda: peer.recv(4096), b""))
+            if manner == "polite":
+                peer.unwrap().close()
+            return data
+
+    text = pem.read_text()
+    ca = base64.b64encode(ssl.PEM_cert_to_DER_cert(text[text.index("-----BEGIN CERT") :])).decode()
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
+        listener.settimeout(10)
+        yield {"to": f"{scheme}+tls://127.0.0.1:{listener.getsockname()[1]}", "ca": [ca]}, pool.submit(serve).result
+
+
+@pytest.mark.parametrize("manner", ["polite", "abrupt"])
+def test_syslog_frames_begin_with_their_length(pem, manner):
+    with server(pem, manner) as (settings, read):
+        Server(settings, "").send(BATCH)
+
+    size, _, rest = read().partition(b" ")
+    assert rest[: int(size)].decode() == (
+        '<27>1 1970-01-01T00:00:01.500000Z web-1 shop_web shop_web.1.t stderr [swarm@32473 cluster="prod" stack="shop" '
+        'service="shop_web" task="shop_web.1.t" node="web-1" stream="stderr" id="a-1"] ü "x"]\n\0y'
+    )
+    assert rest.endswith(b'id="a-2"] ')
+
+
+def test_gelf_with_a_client_certificate(pem):
+    with server(pem, scheme="gelf", certified=True) as (settings, read):
+        Server({**settings, "client_cert": str(pem)}, "").send(BATCH)
+
+    first, second = map(json.loads, read().split(b"\0")[:-1])
+    assert (first["short_message"], first["timestamp"], first["_service"]) == ('ü "x"]\n\0y', 1.5, "shop_web")
+    assert second["short_message"] == "-"
+
+
+@pytest.mark.parametrize(
+    ("manner", "certified", "changed"), [("early", False, {}), ("polite", True, {}), ("polite", False, {"ca": None})]
+)
+def test_a_server_that_closes_early_refuses_the_node_or_is_not_trusted_confirms_nothing(
+    pem, manner, certified, changed
+):
+    with server(pem, manner, certified=certified) as (settings, _), pytest.raises(OSError):
+        Server({**settings, **changed}, "").send(BATCH)

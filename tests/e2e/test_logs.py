@@ -1,0 +1,118 @@
+"""`logs` on `local`, with the server of inventories/logs.yml: the manual's page, and no line lost while things fail."""
+
+import os
+import shutil
+
+import pytest
+
+from tests.e2e.face import Face, eventually
+from tests.e2e.logs import COUNTER, HOOK, HOOKS, IMAGES, RSYSLOG, by_task, example
+from tests.e2e.manual import inventory, quick_start, typed
+from tests.test_readme import ROOT
+
+pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+
+WRITER = (
+    "docker service create -d --name {} --endpoint-mode dnsrr --constraint node.labels.bootstrap.pool==app busybox:1.37"
+)
+
+
+def test_the_page_shows_a_line_of_a_deleted_machine(tmp_path):
+    (block,) = quick_start("logs")
+    if not shutil.which("sudo"):
+        (tmp_path / "sudo").write_text('#!/bin/sh\ncase $1 in --*) shift ;; esac\nexec "$@"\n')
+        (tmp_path / "sudo").chmod(0o755)
+    block = block.replace("10GiB}", f"10GiB, {RSYSLOG}}}").replace("provider: local", f"provider: local\n{HOOKS}")
+    with inventory("notes.yml"), inventory("notes-stack.yml"), inventory(HOOK):
+        (ROOT / HOOK).write_text(IMAGES)
+        try:
+            printed = typed(block, {"PATH": f"{os.environ['PATH']}:{tmp_path}"})
+        finally:
+            Face(ROOT / "notes.yml").run("down", str(ROOT / "notes.yml"), "--yes", "--purge", code=None)
+
+    before, _, after = printed.partition("notes-app-1: replaced")
+    (line,) = (one for one in before.splitlines() if "@notes-app-1 | hello from" in one)
+    assert line in after.splitlines()
+
+
+@pytest.fixture
+def face(tmp_path):
+    face = example(tmp_path, "e2e-logs")
+    yield face
+    face.run("down", str(face.file), "--yes", "--purge", code=None)
+
+
+def edit(face, old, new):
+    assert old in face.file.read_text()
+    face.file.write_text(face.file.read_text().replace(old, new, 1))
+
+
+def read(face, service="shop_count", *options):
+    return face.json("logs", "--service", service, *options)["lines"]
+
+
+def notes(face):
+    return {one["code"]: one for one in face.status()["notes"]}
+
+
+def test_every_line_is_there_once_after_moves_a_new_store_and_a_dead_leader(face):
+    (face.file.parent / "count.yml").write_text(COUNTER)
+    edit(face, "stacks:\n", "stacks:\n  shop: count.yml\n")
+    edit(face, "managers: {count: 1}", "managers: {count: 3}")
+    face.up()
+    face.ssh(face.leader(), "docker", "service", "update", "--force", "--detach=false", "shop_count")
+    assert face.output(face.leader(), "timeout", "20", "docker", "service", "logs", "-n1", "shop_count")
+    face.insist("replace", "e2e-logs-store-1", "--yes")
+    face.insist("replace", "e2e-logs-app-1", "--yes")
+    dead = face.leader()
+    face.run("local", "kill", str(face.file), dead)
+    eventually("another leader", lambda: face.leader() != dead)
+    face.output(face.leader(), "docker", "service", "rm", "shop_count")
+
+    tasks = eventually("the last lines", lambda: all_ended(face))
+    assert len(tasks) == 6
+    assert {(one["stack"], one["node"]) for one in read(face)} == {("shop", "e2e-logs-app-1")}
+    assert [one["message"] for one in read(face, "shop_count", "--grep", "^e", "--since", "1h")] == ["end"] * 6
+
+
+def all_ended(face):
+    tasks = by_task(read(face))
+    assert [task for task, messages in tasks.items() if messages[-1] != "end"] == []
+    return tasks
+
+
+def test_it_is_turned_on_reports_a_store_that_hangs_and_is_turned_off(face):
+    app, store, manager = "e2e-logs-app-1", "e2e-logs-store-1", "e2e-logs-managers-a-1"
+    edit(face, "  keep: 30d", "  enabled: false\n  buffer: 1MiB")
+    face.up()
+    trace = r'printf "early\nTraceback (most recent call last):\n  File x\nError: \"\303\274\"\n" >&2; exec sleep 999'
+    face.ssh(manager, *WRITER.format("trace").split(), "sh", "-c", trace)
+    assert len(eventually("the lines on the node", lambda: read(face, "trace"))) == 4
+
+    edit(face, "enabled: false", "enabled: true")
+    assert "logs_begin" in {one["code"] for one in face.plan()["notes"]}
+    face.up()
+    lines = eventually("the lines of the new task", lambda: read(face, "trace"))
+    assert [(one["stream"], one["message"]) for one in lines] == [
+        ("stderr", "early"),
+        ("stderr", 'Traceback (most recent call last):\n  File x\nError: "ü"'),
+    ]
+    assert face.plan()["changes"] == []
+    anonymous = f"echo '9 <30>1 - x' | openssl s_client -quiet -connect {store}:6514 2>&1; true"
+    assert "certificate required" in face.ssh(app, "sh", "-c", anonymous)
+
+    face.run("local", "pause", str(face.file), store)
+    face.ssh(manager, *WRITER.format("flood").split(), "perl", "-e", '$| = 1; print "$_\n" for 1 .. 50000; sleep 999')
+    eventually("both notes", lambda: {"logs_waiting", "logs_dropped"} <= notes(face).keys())
+    face.run("local", "resume", str(face.file), store)
+    eventually("the last line", lambda: read(face, "flood", "--grep", "^50000$"))
+    numbers, dropped = [int(one["message"]) for one in read(face, "flood")], notes(face)["logs_dropped"]["message"]
+    assert numbers == sorted(set(numbers))
+    assert numbers[-10_000:] == list(range(40_001, 50_001))
+    assert 0 < 50_000 - len(numbers) <= int(dropped.split()[0])
+
+    edit(face, "enabled: true", "enabled: false")
+    face.healthy()
+    face.up()
+    left = "systemctl is-active bootstrap-logs; ls -d /var/lib/docker/bootstrap-logs; true"
+    eventually("nothing is left", lambda: face.ssh(app, "sh", "-c", left) == "inactive\n")

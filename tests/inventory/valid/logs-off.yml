@@ -1,0 +1,6 @@
+version: 1
+cluster: c
+managers: {count: 3}
+provider: local
+logs: ${LOGS:-false}
+docker: {daemon: {log-driver: local}}
