@@ -339,7 +339,7 @@ class Gcp:
         kind = parts[0][0].upper() + parts[0][1:]
         if len(parts) > 1:
             plural = re.sub("[A-Z]", lambda letter: f"_{letter[0].lower()}", parts[0])
-            where[re.sub("ies$", "y", plural).removesuffix("s")] = parts[1]
+            where[re.sub("(?<=ss)es$|s$", "", re.sub("ies$", "y", plural))] = parts[1]
         with self._lock:
             sdk = _import_sdk("google.cloud.compute_v1")  # takes more than a second, so only changes use it
             name = (

@@ -99,6 +99,7 @@ class InventoryProvider:
     managers_run_tasks: ClassVar[bool] = False  # by default, even if there are worker pools
     by_hosts: ClassVar[bool] = False  # groups consist of hosts that the file lists
     measures_cpu: ClassVar[bool] = False  # groups can follow the CPU usage of their machines
+    has_firewall: ClassVar[bool] = False  # the internet reaches only open ports of public machines or load balancers
     ignored_keys: ClassVar[frozenset[str]] = frozenset()  # keys of managers, pools and hosts without an effect
     user_data_limit: ClassVar[int | None] = None  # bytes as they are sent
     compresses_user_data: ClassVar[bool] = False  # with gzip
@@ -124,6 +125,11 @@ class InventoryProvider:
     def ranges(self, draft: Draft) -> Iterator[Range]:
         """Address ranges that overlay networks must not overlap."""
         yield from ()
+
+    def is_public(self, group: Group, block: Any) -> bool:
+        """Whether the group's machines have public addresses, if the provider `has_firewall`."""
+        del block
+        return bool(getattr(group, "public", None))
 
     def known_image(self, image: str) -> bool:
         """Whether this is a family or an image ID of the provider."""

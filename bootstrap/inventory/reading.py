@@ -25,6 +25,7 @@ from bootstrap.inventory.rules.document import (
     check_version,
 )
 from bootstrap.inventory.rules.engine import check_daemon, check_engine, convert_daemon_variables
+from bootstrap.inventory.rules.entry import check_entry
 from bootstrap.inventory.rules.groups import check_duplicate_hosts, check_machines, check_sizes, check_zones
 from bootstrap.inventory.rules.https import check_https
 from bootstrap.inventory.rules.logs import check_logs
@@ -48,6 +49,7 @@ RULES: tuple[Callable[[Draft], Iterator[Finding]], ...] = (
     check_address_ranges,
     check_files,
     check_https,
+    check_entry,
 )
 
 

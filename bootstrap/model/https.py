@@ -39,3 +39,8 @@ class Https:
     pool: str
     load_balancer: bool = False
     sites: tuple[Site, ...] = ()
+
+
+ENTRY_PORTS = ((80, "tcp"), (443, "tcp"), (443, "udp"))  # UDP is for HTTP/3
+INTERNET = "0.0.0.0/0"
+HEALTH_PORT, HEALTH_PATH = 80, "/.bootstrap/ready"  # where an entry node answers the checks of a load balancer

@@ -2,8 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Protocol, runtime_checkable
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, Protocol, runtime_checkable
+
+from bootstrap.model.cluster import Cluster, Pool
+from bootstrap.model.https import ENTRY_PORTS, INTERNET
+from bootstrap.providers.fleet import Machine
+
+# A load balancer stops using a node after CHECKS failed requests, and starts after as many successful ones.
+INTERVAL, TIMEOUT, CHECKS = 5, 4, 2
+DRAINING = 30  # seconds for the open connections of a machine that its group deletes
 
 
 @runtime_checkable
@@ -17,3 +25,46 @@ class Exposing(Protocol):
         these are the public IP addresses of the entry nodes.
         """
         ...
+
+
+@runtime_checkable
+class Opening(Protocol):
+    """A resource with firewall rules."""
+
+    def public_ports(self, pool: str) -> Collection[str]:
+        """The ports of this pool that it opens to the whole internet, such as `443/tcp`."""
+        ...
+
+
+@runtime_checkable
+class Balancing(Protocol):
+    """The resource of a load balancer for which the cloud charges."""
+
+    def describe_balancer_cost(self) -> str:
+        """Such as `about 18 USD per month at list prices, and 0.008 USD per GiB`."""
+        ...
+
+
+def open_ports(cluster: Cluster, pool: Pool) -> tuple[Mapping[str, Any], ...]:
+    """The pool's `open`, and in the same form the ports of the entry nodes.
+
+    A load balancer keeps the clients' addresses, so they are open to all addresses behind one too.
+    """
+    ports = ENTRY_PORTS if cluster.https and cluster.https.pool == pool.name else ()
+    return (*pool.open, *({"port": port, "protocol": protocol, "from": [INTERNET]} for port, protocol in ports))
+
+
+def balanced_pool(cluster: Cluster) -> str | None:
+    """The name of the pool behind the cluster's own load balancer; None if the inventory wants no load balancer."""
+    return cluster.https.pool if cluster.https and cluster.https.load_balancer else None
+
+
+def entry_machines(cluster: Cluster, machines: Iterable[Machine]) -> list[Machine]:
+    """The machines of the entry pool that run and are not leaving."""
+    pool = cluster.https.pool if cluster.https else None
+    return [one for one in machines if (one.instance.pool, one.instance.state) == (pool, "running")]
+
+
+def describe_check(target: str, interval: int, timeout: int, healthy: int, unhealthy: int) -> str:
+    """A health check as plans show it. `target` is its protocol, port and path."""
+    return f"{target} every {interval} s, timeout {timeout} s, healthy after {healthy}, unhealthy after {unhealthy}"

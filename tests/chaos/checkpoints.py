@@ -22,6 +22,8 @@ GCP = (
     "bucket-access", "firewall-rule", "instance-group", "instance-template", "router", "secret", "service-account",
     "subnetwork", "tag", "vpc-network",
 )  # fmt: skip
+AWS_BALANCER = ("load-balancer", "target-group")
+GCP_BALANCER = ("address", "backend-service", "forwarding-rule", "health-check")
 VERBS = {  # the changes of each kind of resource
     "node": ("update", "delete"),  # a node is created when it joins
     "agent": ("update",),  # a machine installs its first agent when it boots
@@ -36,6 +38,7 @@ VERBS = {  # the changes of each kind of resource
     "network": ("create", "delete"),  # it has only immutable fields
     "stack": ("create", "update", "delete"),
     **dict.fromkeys((*AWS, *GCP), ("create", "update", "delete")),  # an update completes an incomplete resource
+    **dict.fromkeys((*AWS_BALANCER, *GCP_BALANCER), ("create", "update", "delete")),
 }
 
 

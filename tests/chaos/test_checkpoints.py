@@ -45,6 +45,8 @@ ELSEWHERE = {
     **dict.fromkeys(("host.left", "host.leaving", "host.prepared", "host.pushing"), "tests/e2e/ssh/test_racks.py"),
     **dict.fromkeys(checkpoints.applied(["disk"]), "tests/engine/test_disks.py"),
     **dict.fromkeys(checkpoints.applied(["snapshot", "snapshot-schedule"]), "tests/providers/gcp/test_disks.py"),
+    **dict.fromkeys(checkpoints.applied(checkpoints.AWS_BALANCER), "tests/providers/aws/test_load_balancer.py"),
+    **dict.fromkeys(checkpoints.applied(checkpoints.GCP_BALANCER), "tests/providers/gcp/test_interrupted.py"),
     "apply.agent.update.begin": "tests/compatibility/test_upgrade.py",
     "apply.agent.update.end": "tests/compatibility/test_upgrade.py",
     "apply.node.update.begin": "tests/chaos/crashes_changes.py",

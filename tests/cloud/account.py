@@ -63,6 +63,8 @@ def _things(client: Callable[[str], Any]) -> Iterator[tuple[str, Any]]:
     ]
     found["groups"] = look("autoscaling", "describe_auto_scaling_groups", "AutoScalingGroups")
     found["policies"] = look("autoscaling", "describe_policies", "ScalingPolicies")
+    found["balancers"] = look("elbv2", "describe_load_balancers", "LoadBalancers")
+    found["targets"] = look("elbv2", "describe_target_groups", "TargetGroups")
     found["parameters"] = look("ssm", "describe_parameters", "Parameters")
     found["roles"] = look("iam", "list_roles", "Roles")
     found["profiles"] = look("iam", "list_instance_profiles", "InstanceProfiles")

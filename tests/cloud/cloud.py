@@ -52,6 +52,7 @@ def read(request: Any) -> Call | None:
     url = f"{request.scheme}://{request.host}{request.raw_path}"
     service = next((name for name, pattern in backend_index.backend_url_patterns if pattern.match(url)), None)
     service = "dlm" if request.host.startswith("dlm.") else service  # moto does not know it
+    service = "elbv2" if service == "elb" else service  # both versions have the same host
     if service is None:
         return None
     service = MODELS.get(service, service)
@@ -93,6 +94,7 @@ class Fault:
     - exhausted: `zone`, such as eu-central-1a, has no capacity left
     - invisible: DescribeInstances omits instances younger than `seconds`
     - stuck: the real host of an instance whose ID matches `calls` does not end when it is terminated
+    - unprovisioned: a new load balancer ends in the state `failed`
     - pages: of `size`
 
     `calls` is a pattern such as `ssm:*` or `ec2:Create*`. The fault ends after `times` calls and affects a `share` of

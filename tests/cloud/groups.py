@@ -22,6 +22,7 @@ from moto.ec2.models import ec2_backends
 from moto.ec2.models.instances import Instance
 from moto.elbv2.models import elbv2_backends
 
+from tests.cloud.balancers import deregister
 from tests.cloud.cloud import current
 from tests.cloud.patches import replaces
 from tests.cloud.scaling import bars, remember, stocked_subnets, try_again
@@ -34,11 +35,12 @@ VERSION_TAG = "aws:ec2launchtemplate:version"
 
 def retire(state: Any) -> None:
     """Terminate an instance, at once or after its group's hook."""
+    draining = deregister(state)
     if _patience(state) is None:
         finish(state)
         return
     state.lifecycle_state = "Terminating"
-    state.waits = current().now() + LEAD
+    state.waits = current().now() + draining + LEAD
 
 
 def _patience(state: Any) -> int | None:

@@ -10,10 +10,12 @@ from typing import Any
 from moto.autoscaling.models import autoscaling_backends
 from moto.core.models import DEFAULT_ACCOUNT_ID as ACCOUNT
 from moto.ec2.models import ec2_backends
+from moto.elbv2.models import elbv2_backends
 from moto.iam.models import iam_backends
 from moto.kms.models import kms_backends
 from moto.ssm.models import ssm_backends
 
+from tests.cloud import balancers
 from tests.cloud.cloud import Call, current
 from tests.cloud.scaling import ROLE, SERVICE
 
@@ -31,7 +33,14 @@ OBJECTS = {
     "GetBucketLifecycleConfiguration": "GetLifecycleConfiguration",
     "DeleteBucketTagging": "PutBucketTagging",
 }  # fmt: skip
-KINDS = {"i": "instance", "sg": "security-group", "lt": "launch-template", "eni": "network-interface", "vol": "volume"}
+KINDS = {
+    "i": "instance",
+    "sg": "security-group",
+    "lt": "launch-template",
+    "eni": "network-interface",
+    "vol": "volume",
+    "sgr": "security-group-rule",
+}
 PREFIXES = {"resourcegroupstaggingapi": "tag", "service-quotas": "servicequotas"}  # of actions
 PUBLIC = "/aws/service/"  # parameters of AWS, which belong to no account
 
@@ -345,11 +354,31 @@ def _logs(call: Call) -> Iterator[Demand]:
         yield Demand("logs:TagResource", group)
 
 
+def _balancers(call: Call) -> Iterator[Demand]:
+    """For load balancers. A new listener is checked as its load balancer, and the first load balancer creates a role."""
+    given, service = call.parameters, "elasticloadbalancing"
+    action, tags = f"{service}:{call.operation}", request_tags(call)
+    if call.operation.startswith("Describe"):
+        yield Demand(action)
+    elif "Name" in given:
+        kind = f"loadbalancer/{given.get('Type', 'app')[:3]}" if "LoadBalancer" in call.operation else "targetgroup"
+        new = _arn(call, service, f"{kind}/{given['Name']}/*")
+        yield Demand(action, new, tags)
+        if tags:
+            yield Demand(f"{service}:AddTags", new, {**tags, f"{service}:createaction": call.operation})
+    else:
+        arn = given.get("LoadBalancerArn") or given.get("TargetGroupArn") or given["ListenerArn"]
+        known = elbv2_backends[ACCOUNT][call.region].tagging_service.get_tag_dict_for_resource(arn)
+        yield Demand(action, arn, tag_keys(known))
+    if call.operation == "CreateLoadBalancer" and balancers.SERVICE not in current().linked:
+        yield Demand("iam:CreateServiceLinkedRole", "*", {"iam:awsservicename": balancers.SERVICE})
+
+
 def _arn(call: Call, service: str, resource: str) -> str:
     return f"arn:aws:{service}:{call.region}:{ACCOUNT}:{resource}"
 
 
 BY_SERVICE: Mapping[str, Callable[[Call], Iterator[Demand]]] = {
     "s3": _objects, "ssm": _systems_manager, "kms": _keys, "autoscaling": _groups, "iam": _identities, "ec2": _machines,
-    "dlm": _lifecycle, "logs": _logs,
+    "dlm": _lifecycle, "logs": _logs, "elbv2": _balancers,
 }  # fmt: skip

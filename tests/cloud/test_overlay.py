@@ -11,7 +11,7 @@ from moto import mock_aws
 from moto.core.serialize import AttributePicker, XFormedAttributePicker
 
 from bootstrap.clouds.aws import Aws
-from tests.cloud import moto_gaps_of_disks, moto_gaps_over_time
+from tests.cloud import moto_gaps_of_balancers, moto_gaps_of_disks, moto_gaps_over_time
 from tests.cloud.cloud import Cloud
 from tests.cloud.moto_gaps import GAPS
 from tests.cloud.overlay import install, loader
@@ -22,6 +22,7 @@ from tests.samples import sampled
 
 assert moto_gaps_over_time.WAITING  # imported for its tests, which it adds to GAPS
 assert moto_gaps_of_disks.DEVICE  # likewise
+assert moto_gaps_of_balancers.DELAY  # likewise
 every_gap = pytest.mark.parametrize("name", sampled(sorted(GAPS), 8))
 
 

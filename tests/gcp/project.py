@@ -18,6 +18,7 @@ from urllib.parse import parse_qs, urlsplit
 from tests.gcp import discovery
 from tests.gcp.accounts import Accounts
 from tests.gcp.autoscalers import Autoscalers
+from tests.gcp.balancers import Balancers
 from tests.gcp.calls import Call
 from tests.gcp.catalog import Catalog
 from tests.gcp.disks import Disks
@@ -83,6 +84,7 @@ class FakeGcp:
         self.tags = Tags(project, NUMBER, self.resources, self.faults)
         self.catalog = Catalog(self.resources, region, zones)
         self.network = Network(self.resources, self.catalog)
+        self.balancers = Balancers(self.resources)
         self.instances = Instances(self.resources, self.catalog)
         self.instances.has_account = self.accounts.has
         self.disks = Disks(self.resources, self.instances)

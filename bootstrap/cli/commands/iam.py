@@ -16,6 +16,7 @@ WHOSE = {
     "operator": "for you, the user of `bootstrap`",
     "disks": "also for you, because the cluster has data disks",
     "logs": "also for you, because the cluster keeps logs",
+    "load_balancer": "also for you, because the cluster has a load balancer",
     "manager": "for the managers; `up` creates this, unless the inventory names existing profiles or accounts",
     "worker": "for the workers; `up` creates this, unless the inventory names existing profiles or accounts",
 }

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from bootstrap.engine.health import Facts, Note, shorten_list
+from bootstrap.engine.health.exposure import exposure_notes
 from bootstrap.engine.health.stacks import missing_ipsec, stack_notes
 from bootstrap.model.cluster import Cluster, Packages
 from bootstrap.model.engines import NEWEST, engine_of, flaws, oldest_api, split_incompatible
@@ -195,7 +196,7 @@ def _missing_backup(facts: Facts) -> Iterator[Note]:
 def with_notes(plan: Plan, cluster: Cluster, control: Mapping[str, Any]) -> Plan:
     """The plan with notes about what `up` does after its changes, what it does not do, and prices."""
     facts = Facts(cluster, {}, {}, dict(control), Silence(), plan)
-    added = (*configuration_notes(facts), *scaling_rules(cluster), *costs(cluster))
+    added = (*configuration_notes(facts), *scaling_rules(cluster), *costs(cluster), *exposure_notes(cluster, plan))
     return replace(plan, notes=(*plan.notes, *(one.as_json() for one in added)))
 
 

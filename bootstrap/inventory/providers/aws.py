@@ -169,6 +169,7 @@ class Aws(InventoryProvider):
 
     name = "aws"
     measures_cpu = True
+    has_firewall = True
     block = AwsSettings
     families = ("ubuntu-24.04", "ubuntu-22.04", "debian-12", "debian-13", "al2023")
     default_image = "ubuntu-24.04"
@@ -212,6 +213,10 @@ class Aws(InventoryProvider):
                 yield Finding("E034", (*group_loc, "public"), what, "add aws.network.public_subnets")
         for rule in RULES:
             yield from rule(draft, block)
+
+    def is_public(self, group: Group, block: AwsSettings) -> bool:
+        """With `egress: public`, all machines are."""
+        return _is_public(group, block)
 
     def ranges(self, draft: Draft) -> Iterator[Range]:
         """The range of a new VPC."""
@@ -357,6 +362,18 @@ def check_target_groups(draft: Draft, settings: AwsSettings) -> Iterator[Finding
                 yield Finding("E035", place, what, "use a target group in the cluster's region and account")
 
 
+def check_load_balancer(draft: Draft, settings: AwsSettings) -> Iterator[Finding]:
+    """Check that an existing VPC has a public subnet in each zone of the entry nodes. Others would get no traffic."""
+    https, network = draft.file.https, settings.network
+    pool = (draft.file.pools or {}).get(https.pool) if https and https.load_balancer and network.vpc else None
+    if pool is None or pool.public:  # a public pool only uses the zones with a public subnet
+        return
+    public = {short_zone(zone, settings.region) for zone in network.public_subnets or ()}
+    if missing := [zone for zone in draft.zones if zone not in public]:
+        what = f"the load balancer needs a public subnet in zone {', '.join(missing)}"
+        yield Finding("E139", ("https", "load_balancer"), what, "add one for each zone to aws.network.public_subnets")
+
+
 def check_prices(draft: Draft, settings: AwsSettings) -> Iterator[Finding]:
     """Warn if a price is missing, because `plan` then shows no cost for the group."""
     default = (draft.provider and draft.provider.default_machine) or ""
@@ -422,5 +439,6 @@ RULES = (
     check_ssh,
     check_open,
     check_target_groups,
+    check_load_balancer,
     check_prices,
 )

@@ -121,6 +121,7 @@ class Gcp(InventoryProvider):
 
     name = "gcp"
     measures_cpu = True
+    has_firewall = True
     block = GcpSettings
     families = ("debian-13", "debian-12", "ubuntu-24.04", "ubuntu-22.04")
     default_image = "debian-13"

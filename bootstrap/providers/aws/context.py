@@ -125,6 +125,19 @@ def is_owned(context: AwsContext, answer: Mapping[str, Any]) -> bool:
     return (tags.get(CLUSTER), tags.get(UID)) == (context.cluster, context.uid)
 
 
+def find_tagged(context: AwsContext) -> dict[str, dict[str, str]]:
+    """The tags of the cluster's keys, parameters, load balancer and target groups by ARN, from one call.
+
+    New ones are missing for some seconds, and deleted ones stay for longer.
+    """
+    types = ["kms:key", "ssm:parameter", "elasticloadbalancing:loadbalancer", "elasticloadbalancing:targetgroup"]
+    found = context.aws.list_all(
+        "resourcegroupstaggingapi", "get_resources", "ResourceTagMappingList", ResourceTypeFilters=types,
+        TagFilters=[{"Key": CLUSTER, "Values": [context.cluster]}, {"Key": UID, "Values": [context.uid]}],
+    )  # fmt: skip
+    return {str(one["ResourceARN"]): tags_of(one) for one in found}
+
+
 def call_or_empty(context: AwsContext, service: str, operation: str, *unknown: str, **given: Any) -> dict[str, Any]:
     """The answer of the call, or {} if the resource does not exist. `unknown`: further error codes that mean this."""
     try:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bootstrap.model.naming import fit
+from bootstrap.model.naming import fit, short_hash
 
 
 def aws_bucket(cluster: str, region: str, account: str) -> str:
@@ -18,3 +18,11 @@ def aws_role(cluster: str, region: str, role: str) -> str:
 def aws_key(cluster: str, role: str) -> str:
     """Alias of the KMS key for secrets that only this role and the managers can read."""
     return f"alias/bootstrap-{cluster}-{role}"
+
+
+def aws_balancer(cluster: str, suffix: str = "") -> str:
+    """Name of the load balancer, or with a suffix such as `-80` of a target group: 32 characters, without `--`."""
+    name = f"bootstrap-{cluster}"
+    if len(name) > 28 or "--" in name:
+        name = f"{name[:19].partition('--')[0].rstrip('-')}-{short_hash(cluster)}"
+    return name + suffix

@@ -17,6 +17,7 @@ from bootstrap.model.logs import Line, Logs, Query
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import fleet
 from bootstrap.providers.aws import doctor, logs
+from bootstrap.providers.aws.balancer_policy import balancer_policy
 from bootstrap.providers.aws.context import AwsContext, node_target, settings_of
 from bootstrap.providers.aws.disk_policies import disks_policy
 from bootstrap.providers.aws.machines import instances, limits, scaling_groups, snapshots
@@ -27,6 +28,7 @@ from bootstrap.providers.aws.machines.refusals import LASTING
 from bootstrap.providers.aws.machines.scaling_groups import ScalingGroup, existing_groups, wanted_groups
 from bootstrap.providers.aws.machines.volumes import AwsDisks, find_disks
 from bootstrap.providers.aws.network import existing_network, wanted_network
+from bootstrap.providers.aws.network.load_balancer import existing_balancer, find_balancer, wanted_balancer
 from bootstrap.providers.aws.policies import Scope, policies
 from bootstrap.providers.aws.roles import existing_roles, wanted_roles
 from bootstrap.providers.aws.state.bucket import existing_bucket, wanted_bucket, wanted_control
@@ -35,6 +37,7 @@ from bootstrap.providers.aws.state.store import S3Bucket, S3Lock, cluster_bucket
 from bootstrap.providers.base import Instance, Refusal
 from bootstrap.providers.cloud import Access, CloudProvider, list_in_parallel, with_dependencies
 from bootstrap.providers.disks import purged_disks, with_former_disks
+from bootstrap.providers.entry import balanced_pool, entry_machines
 from bootstrap.providers.object_store import existing_control
 from bootstrap.remote.runner import Runner
 from bootstrap.userdata import NodeTarget
@@ -51,10 +54,11 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         return doctor.checks(self.cluster, self.api, self.placed)
 
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
-        """See Permitting. With data disks or logs, operators also need the policies `disks` or `logs`."""
+        """See Permitting. Operators also need the policies `disks`, `logs` and `load_balancer` if the cluster has these."""
         account, found = policies(self.cluster)
         scope = Scope.of(self.cluster, account)
         found |= {"disks": disks_policy(scope)} if scope.disks else {}
+        found |= {"load_balancer": balancer_policy(scope)} if balanced_pool(self.cluster) else {}
         return account, found | ({"logs": logs.logs_policy(scope)} if scope.logs else {})
 
     def plan_logs(self) -> tuple[Sequence[Resource], Sequence[Resource]]:
@@ -89,7 +93,8 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         if fleet.missing_machines(self.cluster, there):
             self._warn(limits.check_quota(self.cluster, self.api))
         surplus = fleet.additional_manager(self._hosts_to_delete(context) if replacing else (), replacing)
-        return [*base, *templates, *groups, *surplus, *snapshots.wanted_schedules(self.cluster, context)]
+        balancer = wanted_balancer(self._placed, context, base)
+        return [*base, *balancer, *templates, *groups, *surplus, *snapshots.wanted_schedules(self.cluster, context)]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """Everything with this cluster's tags. The different kinds of resources are listed in parallel."""
@@ -100,6 +105,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
             lambda: existing_network(context),
             lambda: existing_prerequisites(self.cluster, context, purge=purge),
             lambda: existing_templates(context),
+            lambda: existing_balancer(self.cluster, context),
             lambda: self._existing_for_disks(context, purge=purge),
             lambda: logs.existing_group(context) if purge and self.cluster.logs_in_cloud else (),
             self._render_early,
@@ -145,6 +151,14 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
     def instances(self) -> Sequence[Instance]:
         """All machines, sorted by hostname, which is the instance ID."""
         return [one.instance for one in instances.find_machines(self._context)]
+
+    def dns_targets(self) -> Sequence[str]:
+        """See Exposing."""
+        if balanced_pool(self.cluster):
+            found = find_balancer(self._context)
+            return [found["DNSName"]] if found else []
+        machines = entry_machines(self.cluster, instances.find_machines(self._context))
+        return [address for one in machines if (address := one.raw.get("PublicIpAddress"))]
 
     def sizes(self) -> Mapping[str, int]:
         """The size of each pool's group, without machines that leave permanently."""

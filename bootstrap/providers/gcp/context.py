@@ -30,6 +30,7 @@ LEAVING = "bootstrap-leaving"  # label and metadata of a machine, set by `leave`
 # Google's images switch forwarding off whenever the settings are applied, such as after an upgrade of systemd. Containers
 # would lose their network until the engine restarts.
 FORWARDING = {"net.ipv4.ip_forward": "1"}
+API = "https://www.googleapis.com/compute/v1/"  # backend services accept no partial URLs
 VISIBLE, PAUSE = 120.0, 2.0  # seconds until Google's services know a new resource, and between two attempts
 
 
@@ -91,7 +92,7 @@ class GcpContext:
                 raise
             found = self.find(f"{path}/{resource['name']}")
             if found is not None and not self.owns(found):
-                raise name_taken(path.rsplit("/", 1)[-1].removesuffix("s"), str(resource["name"])) from error
+                raise name_taken(re.sub("(?<=ss)es$|s$", "", last_part(path)), str(resource["name"])) from error
 
     def delete(self, path: str, **more: Any) -> None:
         """Delete a resource, if it exists. Retries as long as something that is being deleted still uses it."""

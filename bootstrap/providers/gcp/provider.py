@@ -19,6 +19,7 @@ from bootstrap.providers import fleet
 from bootstrap.providers.base import Instance, Refusal
 from bootstrap.providers.cloud import CloudProvider, list_in_parallel, with_dependencies
 from bootstrap.providers.disks import Disk, purged_disks, with_former_disks
+from bootstrap.providers.entry import balanced_pool, entry_machines
 from bootstrap.providers.gcp import doctor
 from bootstrap.providers.gcp.context import GcpContext, node_target, settings_of
 from bootstrap.providers.gcp.identity import existing_accounts, policies, wanted_accounts
@@ -33,6 +34,7 @@ from bootstrap.providers.gcp.machines.templates import (
     wanted_template,
 )
 from bootstrap.providers.gcp.network.firewall import existing_rules, wanted_rules
+from bootstrap.providers.gcp.network.load_balancer import existing_balancer, find_addresses, wanted_balancer
 from bootstrap.providers.gcp.network.vpc import existing_network, wanted_network
 from bootstrap.providers.gcp.runner import SshAccess
 from bootstrap.providers.gcp.state.bucket import (
@@ -110,7 +112,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
             *disk_groups.wanted_disk_groups(self.cluster, context),
             *snapshots.wanted_schedules(self.cluster, context),
         )
-        return [*base, *templates, *made, *storing, *surplus]
+        return [*base, *wanted_balancer(self.cluster, context), *templates, *made, *storing, *surplus]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """Everything with this cluster's marks. The different kinds of resources are listed in parallel."""
@@ -125,6 +127,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
             lambda: existing_access(context, self._bucket),
             lambda: existing_secrets(self.cluster, context),
             lambda: existing_templates(context),
+            lambda: existing_balancer(self.cluster, context),
             lambda: existing_tag(self.cluster, context, self.control()),
             lambda: groups.existing_groups(self.cluster, context, self.control),
             lambda: disk_groups.existing_disk_groups(context, self.control),
@@ -194,6 +197,14 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
     def instances(self) -> Sequence[Instance]:
         """All machines, sorted by hostname."""
         return [one.instance for one in instances.find_machines(self._context)]
+
+    def dns_targets(self) -> Sequence[str]:
+        """See Exposing."""
+        if balanced_pool(self.cluster):
+            return find_addresses(self._context)
+        machines = entry_machines(self.cluster, instances.find_machines(self._context))
+        cards = (card for one in machines for card in one.raw.get("networkInterfaces") or ())
+        return [one["natIP"] for card in cards for one in card.get("accessConfigs") or () if one.get("natIP")]
 
     def partial_lists(self) -> AbstractContextManager[Collection[str]]:
         """See Tolerating."""

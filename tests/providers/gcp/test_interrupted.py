@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
 from bootstrap.engine.apply import apply
 from bootstrap.engine.planning import diff
 from bootstrap.errors import BootstrapError
+from bootstrap.model.https import Https
 from bootstrap.providers.gcp.provider import GcpProvider
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
 
 pytestmark = pytest.mark.process
 PROD = gcp_cluster(pools={"web": {**WEB, "autoscale": {"tasks": True}}})  # also with a tag
+PROD = replace(PROD, https=Https("web", load_balancer=True))
 READS = ("get", "list", "wait", "access", "batchGet")
 
 

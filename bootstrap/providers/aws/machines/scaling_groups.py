@@ -25,6 +25,13 @@ from bootstrap.providers.aws.machines.reserve import (
     lifecycle_hook,
 )
 from bootstrap.providers.aws.network import has_public_address, subnet_ids, subnet_names
+from bootstrap.providers.aws.network.target_groups import (
+    TargetGroup,
+    name_own_targets,
+    target_arns,
+    target_names,
+    targets_of,
+)
 from bootstrap.providers.disks import Disk, disk_key, disk_zones
 from bootstrap.providers.fleet import template_name
 
@@ -59,7 +66,7 @@ class ScalingGroup(Resource):
     cpu: int | None = None  # target CPU load in percent
     only_adds: bool = False  # whether that target never removes machines, because the swarm's leader does
     pinned: bool = False  # whether AWS must not rebalance its zones, because only the leader removes machines
-    target_groups: tuple[str, ...] = ()
+    target_groups: tuple[str, ...] = ()  # the user's by ARN, the cluster's own by name
     departure: int = HOOK_TIMEOUT  # seconds that it waits for the leader before it terminates a machine
     reserve: int = 0  # number of stopped machines that it starts first
     arrival: int = 0  # seconds that it waits for a new machine if it has a reserve
@@ -72,9 +79,10 @@ class ScalingGroup(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Its launch template, which depends on everything that a machine needs, and its disk."""
+        """Its launch template, which depends on everything that a machine needs, its disk and its target groups."""
         template = (f"launch-template/{self.template}",) if self.template else ()
-        return (*template, disk_key(self.disk)) if self.disk else template
+        disk = (disk_key(self.disk),) if self.disk else ()
+        return (*template, *disk, *(f"{TargetGroup.kind}/{one}" for one in self.target_groups))
 
     @property
     def managers(self) -> bool:
@@ -115,11 +123,7 @@ class ScalingGroup(Resource):
         self._create_or_update("update_auto_scaling_group", {**self._settings(), **grows})
         if old.departure != self.departure:
             self._call("put_lifecycle_hook", **departure_hook(self.departure))
-        gone, new = set(old.target_groups) - set(self.target_groups), set(self.target_groups) - set(old.target_groups)
-        if gone:
-            self._call("detach_load_balancer_target_groups", TargetGroupARNs=sorted(gone))
-        if new:
-            self._call("attach_load_balancer_target_groups", TargetGroupARNs=sorted(new))
+        self._set_target_groups(old.target_groups)
         self._set_cpu_target(old.cpu, only_adds=old.only_adds)
         self._set_pinned(before=old.pinned)
         self._set_reserve(old.reserve, old.arrival)
@@ -145,6 +149,16 @@ class ScalingGroup(Resource):
         except BootstrapError as error:
             fix = f"see the group's activity in the AWS console, then {error.fix}"
             raise BootstrapError(f"{what} after {patience:.0f} s", where=self.name, fix=fix, code="aws_late") from error
+
+    def _set_target_groups(self, before: Sequence[str]) -> None:
+        """Attach and detach target groups. Waits until the cluster's own are detached, since the plan deletes them next."""
+        if new := target_arns(self.context, set(self.target_groups) - set(before)):
+            self._call("attach_load_balancer_target_groups", TargetGroupARNs=new)
+        if gone := set(before) - set(self.target_groups):
+            self._call("detach_load_balancer_target_groups", TargetGroupARNs=target_arns(self.context, gone))
+        if own := set(target_arns(self.context, gone & set(target_names(self.context.cluster).values()))):
+            what = "its machines are still in the load balancer"
+            self._wait_until(what, TERMINATION, lambda group: own.isdisjoint(group.get("TargetGroupARNs") or ()))
 
     def _set_cpu_target(self, before: int | None, *, only_adds: bool) -> None:
         """Enable or disable scaling by CPU load. The arguments are the present settings."""
@@ -208,7 +222,7 @@ class ScalingGroup(Resource):
         }
 
     def _target_groups(self) -> dict[str, Any]:
-        return {"TargetGroupARNs": list(self.target_groups)} if self.target_groups else {}
+        return {"TargetGroupARNs": target_arns(self.context, self.target_groups)} if self.target_groups else {}
 
     def _call(self, operation: str, **given: Any) -> None:
         """Retries while AWS is changing the group, and until it knows the group's new template and roles."""
@@ -281,7 +295,7 @@ def _wanted_group(
         rule.get("cpu"),
         bool(rule.get("cpu") and rule.get("tasks")),
         bool(rule.get("tasks")),
-        tuple(sorted(pool.target_groups)),
+        targets_of(cluster, pool),
         departure_time(pool.timeouts.drain),
         reserve=fleet.reserve_of(pool),
         arrival=arrival_time(pool.timeouts.boot) if fleet.reserve_of(pool) else 0,
@@ -347,7 +361,7 @@ def _existing_group(
         machines,
         _existing_spot(mixed.get("InstancesDistribution") or {}),
         pinned=_is_pinned(one),
-        target_groups=tuple(sorted(one.get("TargetGroupARNs") or ())),
+        target_groups=name_own_targets(context, one.get("TargetGroupARNs") or ()),
         reserve=int((one.get("WarmPoolConfiguration") or {}).get("MinSize") or 0),
         context=context,
         disk=disk,

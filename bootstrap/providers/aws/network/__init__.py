@@ -47,6 +47,7 @@ from bootstrap.providers.aws.network.vpc import (
     subnet_name,
 )
 from bootstrap.providers.cloud import list_in_parallel
+from bootstrap.providers.entry import balanced_pool
 
 
 def wanted_network(cluster: Cluster, context: AwsContext) -> list[Resource]:
@@ -128,8 +129,8 @@ def has_public_address(cluster: Cluster, pool: Pool) -> bool:
 
 
 def needs_internet(cluster: Cluster, network: AwsNetwork) -> bool:
-    """Whether any machine needs the internet, and the VPC therefore public subnets."""
-    return network.egress != "none" or any(pool.public for pool in cluster.pools)
+    """Whether a machine or the load balancer needs the internet, and the VPC therefore public subnets."""
+    return network.egress != "none" or any(pool.public for pool in cluster.pools) or bool(balanced_pool(cluster))
 
 
 def _private(context: AwsContext, zones: Sequence[str], *, nat: bool) -> Iterator[Resource]:
@@ -183,7 +184,7 @@ def resources_in_use(
 
     A private machine needs its NAT gateway, and a public subnet with machines in it cannot be deleted.
     """
-    public = any(pool.public for pool in cluster.pools)
+    public = needs_internet(cluster, network)
     side = {"public": "private", "none": None if public else "public"}.get(str(network.egress))
     if side is None:
         return []

@@ -8,6 +8,7 @@ from ipaddress import ip_network
 from typing import Any, ClassVar
 
 from bootstrap.model.cluster import METRICS_PORT, Cluster, Pool, Role
+from bootstrap.model.https import INTERNET
 from bootstrap.model.naming import pool_group
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import (
@@ -23,6 +24,7 @@ from bootstrap.providers.aws.context import (
 )
 from bootstrap.providers.aws.network.resource import Ec2Resource
 from bootstrap.providers.aws.network.vpc import own_vpc_id
+from bootstrap.providers.entry import open_ports
 
 OUT = "all to 0.0.0.0/0"  # AWS adds this rule to a new group
 IPV6_OUT = "all to ::/0"  # likewise if the VPC has IPv6, so its presence is not a change
@@ -50,6 +52,11 @@ class SecurityGroup(Ec2Resource):
             f"vpc/{self.context.cluster}",
             *((f"security-group/{nodes}",) if self.name != nodes else ()),
         )
+
+    def public_ports(self, pool: str) -> list[str]:
+        """See Opening."""
+        rules = self.rules if self.name == pool_group(self.context.cluster, pool) else ()
+        return [one.partition(" ")[0] for one in rules if one.endswith(f" from {INTERNET}")]
 
     def create(self) -> None:
         """Create it if necessary, and set exactly its rules."""
@@ -127,7 +134,7 @@ def wanted_groups(cluster: Cluster, context: AwsContext, *, vpc: str = "", endpo
         nodes: [f"{port} from {nodes}" for port in ports],
         managers_group(cluster.name): [f"2377/tcp from {nodes}"],  # managers are in this group too
         **({endpoints_group(cluster.name): [f"443/tcp from {nodes}"]} if endpoints else {}),
-        **{pool_group(cluster.name, pool.name): _opened(pool) for pool in cluster.pools},
+        **{pool_group(cluster.name, pool.name): _opened(cluster, pool) for pool in cluster.pools},
     }
     return [SecurityGroup(name, _allowed([*texts, OUT]), vpc=vpc, context=context) for name, texts in inbound.items()]
 
@@ -148,9 +155,10 @@ def _allowed(texts: Iterable[str]) -> dict[str, str]:
     return dict.fromkeys(sorted(texts), "allowed")
 
 
-def _opened(pool: Pool) -> list[str]:
+def _opened(cluster: Cluster, pool: Pool) -> list[str]:
     """The rules for the ports that a pool opens. AWS writes ranges as `ip_network` does."""
-    return [f"{one['port']}/{one['protocol']} from {ip_network(source)}" for one in pool.open for source in one["from"]]
+    ports = open_ports(cluster, pool)
+    return [f"{one['port']}/{one['protocol']} from {ip_network(source)}" for one in ports for source in one["from"]]
 
 
 def _encrypts(cluster: Cluster) -> bool:

@@ -20,10 +20,10 @@ from bootstrap.providers.aws.context import (
     CLUSTER,
     NAME,
     POLL,
-    UID,
     AwsContext,
     call_or_empty,
     call_until_ready,
+    find_tagged,
     is_owned,
     name_taken,
     tags_of,
@@ -207,24 +207,11 @@ def decrypting_roles(context: AwsContext, scope: Scope, secrets: Role) -> list[s
 
 def find_keys(context: AwsContext, name: str) -> list[str]:
     """The IDs of the cluster's usable keys of that name. The one that the alias refers to comes first."""
-    tagged = [arn for arn, tags in _tagged(context).items() if ":key/" in arn and tags.get(NAME) == name]
+    tagged = [arn for arn, tags in find_tagged(context).items() if ":key/" in arn and tags.get(NAME) == name]
     target = describe_key(context, f"alias/{name}")
     others = [describe_key(context, arn) for arn in tagged if target is None or arn != target["Arn"]]
     usable = [one for one in (target, *others) if one is not None and one["KeyState"] != PENDING_DELETION]
     return [one["KeyId"] for one in usable if one["Arn"] in tagged or _has_our_tags(context, one["KeyId"])]
-
-
-def _tagged(context: AwsContext) -> dict[str, dict[str, str]]:
-    """The tags of the cluster's keys and parameters by ARN, from one call.
-
-    New ones are missing for some seconds, and deleted ones stay for longer.
-    """
-    found = context.aws.list_all(
-        "resourcegroupstaggingapi", "get_resources", "ResourceTagMappingList",
-        ResourceTypeFilters=["kms:key", "ssm:parameter"],
-        TagFilters=[{"Key": CLUSTER, "Values": [context.cluster]}, {"Key": UID, "Values": [context.uid]}],
-    )  # fmt: skip
-    return {str(one["ResourceARN"]): tags_of(one) for one in found}
 
 
 def describe_key(context: AwsContext, key: str) -> Mapping[str, Any] | None:
@@ -312,7 +299,7 @@ def wanted_parameters(context: AwsContext, own_key: str | None) -> list[Paramete
 def existing_parameters(context: AwsContext) -> list[Parameter]:
     """The cluster's parameters. One that was deleted by hand is missed only after a minute, when the index is new."""
     every = wanted_parameters(context, None)
-    listed = {arn.partition(":parameter")[2] for arn in _tagged(context)}
+    listed = {arn.partition(":parameter")[2] for arn in find_tagged(context)}
     there = read_all(lambda one: one.name in listed or _exists(context, one.name), every)
     return [one for one, exists in zip(every, there, strict=True) if exists]
 

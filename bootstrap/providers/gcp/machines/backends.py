@@ -7,9 +7,7 @@ from functools import partial
 from typing import Any
 
 from bootstrap.errors import BootstrapError
-from bootstrap.providers.gcp.context import GcpContext, last_part
-
-API = "https://www.googleapis.com/compute/v1/"  # backend services accept no partial URLs
+from bootstrap.providers.gcp.context import API, GcpContext, last_part
 
 
 def backends_by_group(context: GcpContext) -> dict[str, list[str]]:

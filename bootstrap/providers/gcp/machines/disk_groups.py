@@ -22,6 +22,7 @@ from bootstrap.providers.gcp.machines.disks import FoundDisk, find_current, find
 from bootstrap.providers.gcp.machines.groups import TERMINATION, Group, InstanceGroup, find_groups
 from bootstrap.providers.gcp.machines.members import LEAVING, change_members, list_members
 from bootstrap.providers.gcp.machines.templates import current_template
+from bootstrap.providers.gcp.network.load_balancer import backends_of
 
 # Google requires this of stateful groups: a successor has the name of the old machine, and never runs beside it.
 _RECREATE = {"replacementMethod": "RECREATE", "maxSurge": {"fixed": 0}, "maxUnavailable": {"fixed": 1}}
@@ -129,7 +130,7 @@ def wanted_disk_groups(cluster: Cluster, context: GcpContext) -> list[DiskGroup]
         _refuse_machine_type(cluster, context, pool, zones)
         found += [
             DiskGroup(
-                disk_group(cluster.name, name), pool.name, (zone,), 1, 1, backends=tuple(sorted(pool.target_groups)),
+                disk_group(cluster.name, name), pool.name, (zone,), 1, 1, backends=backends_of(cluster, pool),
                 disk=name, keys=(disk_key(name),), context=context, template=template_name(cluster.name, pool.name),
             )
             for name, zone in zones.items()

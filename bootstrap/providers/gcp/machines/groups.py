@@ -29,6 +29,7 @@ from bootstrap.providers.gcp.machines.reserve import (
 )
 from bootstrap.providers.gcp.machines.tags import set_tag, tagged_groups
 from bootstrap.providers.gcp.machines.templates import current_template
+from bootstrap.providers.gcp.network.load_balancer import BackendService, backends_of
 
 LONGEST_BASE = 54  # characters of a machine's name before its random suffix
 TERMINATION = 900.0  # seconds for machines to shut down after their tasks have ended
@@ -81,9 +82,10 @@ class InstanceGroup(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Its instance template, which depends on everything that a machine needs, and the tag."""
+        """Its instance template, which depends on everything that a machine needs, the tag and its backend services."""
         tag = (f"tag/{tag_key(self.context.cluster)}",) if self.leader else ()
-        return (f"instance-template/{self.template}", *tag) if self.template else tag
+        template = (f"instance-template/{self.template}",) if self.template else ()
+        return (*template, *tag, *(f"{BackendService.kind}/{one}" for one in self.backends))
 
     @property
     def managers(self) -> bool:
@@ -272,7 +274,7 @@ def _pool(cluster: Cluster, context: GcpContext, pool: Pool, zones: tuple[str, .
         pool.size.maximum,
         None if leader and rule.get("cpu") == NEVER else rule.get("cpu"),
         leader,
-        tuple(sorted(pool.target_groups)),
+        backends_of(cluster, pool),
         reserve_of(pool),
         preparation_time(pool.timeouts.boot) if reserve_of(pool) else 0,
         context=context,

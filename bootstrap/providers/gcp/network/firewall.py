@@ -10,8 +10,10 @@ from typing import Any, ClassVar, Self
 
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import METRICS_PORT, Cluster, Pool, Role
+from bootstrap.model.https import INTERNET
 from bootstrap.model.naming import fit, pool_group
 from bootstrap.model.resource import Resource
+from bootstrap.providers.entry import open_ports
 from bootstrap.providers.gcp.context import GcpContext, last_part, settings_of
 from bootstrap.providers.gcp.identity import account_email
 from bootstrap.providers.gcp.network.vpc import network_of, network_url, subnetwork_of
@@ -41,6 +43,10 @@ class FirewallRule(Resource):
         """The network, and the service accounts that it names."""
         accounts = (f"service-account/{one.partition('@')[0]}" for one in (*self.sources, *self.targets) if "@" in one)
         return (f"vpc-network/{self.context.cluster}", f"control/{self.context.cluster}", *accounts)
+
+    def public_ports(self, pool: str) -> tuple[str, ...]:
+        """See Opening."""
+        return self.ports if INTERNET in self.sources and pool_tag(self.context.cluster, pool) in self.targets else ()
 
     def create(self) -> None:
         """Create it."""
@@ -97,7 +103,7 @@ def wanted_rules(cluster: Cluster, context: GcpContext) -> list[FirewallRule]:
     if settings.access == "iap":
         wanted.append(rule(f"{cluster.name}-iap", ["22/tcp"], [IAP], nodes))
     for pool in cluster.pools:
-        for (port, version), sources in _opened(pool).items():
+        for (port, version), sources in _opened(cluster, pool).items():
             more = f"{port.replace('/', '-')}{'-ipv6' if version == 6 else ''}"
             name = f"{pool_group(cluster.name, pool.name)}-{more}"
             wanted.append(rule(name, [port], sources, [pool_tag(cluster.name, pool.name)]))
@@ -133,13 +139,13 @@ def _rules_of(network: tuple[str, str]) -> str:
     return f"projects/{network[0]}/global/firewalls"
 
 
-def _opened(pool: Pool) -> dict[tuple[str, int], set[str]]:
+def _opened(cluster: Cluster, pool: Pool) -> dict[tuple[str, int], set[str]]:
     """The sources of each port that a pool opens, by port and IP version. Google refuses both versions in one rule.
 
     Each port has its own rule. If ports moved between rules, they would be closed for some seconds.
     """
     found: dict[tuple[str, int], set[str]] = {}
-    for one in pool.open:
+    for one in open_ports(cluster, pool):
         for net in map(ip_network, one["from"]):
             found.setdefault((f"{one['port']}/{one['protocol']}", net.version), set()).add(str(net))
     return found

@@ -1,0 +1,42 @@
+"""Checks that the internet can reach the entry nodes of `https`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from ipaddress import ip_network
+
+from bootstrap.inventory.draft import Draft
+from bootstrap.inventory.problems import Finding
+from bootstrap.inventory.schema.groups import PoolBlock
+from bootstrap.model.cluster import MANAGERS
+from bootstrap.model.https import ENTRY_PORTS, INTERNET
+
+
+def check_entry(draft: Draft) -> Iterator[Finding]:
+    """Check the entry pool on a cloud, and `load_balancer` elsewhere."""
+    block, provider = draft.file.https, draft.provider
+    if block is None or provider is None or draft.settings is None:
+        return
+    pool = (draft.file.pools or {}).get(block.pool)
+    if not provider.has_firewall:
+        if block.load_balancer:
+            what = f"provider '{provider.name}' cannot create a load balancer"
+            yield Finding("E138", ("https", "load_balancer"), what, "remove it, and point DNS to the entry nodes")
+    elif block.pool == MANAGERS:
+        what = f"the internet cannot reach the managers: on {provider.name}, they are always private"
+        yield Finding("E137", ("https", "pool"), what, "use a pool, such as edge: {count: 2, public: true}")
+    elif pool is not None:
+        if not (block.load_balancer or pool.target_groups or provider.is_public(pool, draft.settings)):
+            what = f"the internet cannot reach pool '{block.pool}': its machines have only private addresses"
+            hint = f"set https.load_balancer: true, or pools.{block.pool}.public: true"
+            yield Finding("E137", ("https", "pool"), what, hint)
+        yield from _check_sources(block.pool, pool)
+
+
+def _check_sources(name: str, pool: PoolBlock) -> Iterator[Finding]:
+    """Warn of a rule that looks as if it restricted the access to the sites."""
+    for index, one in enumerate(pool.open or ()):
+        ranges = {str(net) for net in map(ip_network, one.from_) if net.version == 4}
+        if (one.port, one.protocol) in ENTRY_PORTS and ranges and INTERNET not in ranges:
+            what = f"this does not restrict {one.port}/{one.protocol}: https opens it to all addresses"
+            yield Finding("W095", ("pools", name, "open", index, "from"), what, "remove this entry of 'open'")

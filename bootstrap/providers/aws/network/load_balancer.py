@@ -1,0 +1,176 @@
+"""The Network Load Balancer for `https`. It has no security group, since the entry nodes accept all addresses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, ClassVar
+
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster
+from bootstrap.model.resource import Resource
+from bootstrap.providers.aws.context import (
+    PAUSE,
+    SLOW,
+    SUBNETS,
+    AwsContext,
+    call_or_empty,
+    find_names,
+    find_tagged,
+    settings_of,
+)
+from bootstrap.providers.aws.names import aws_balancer
+from bootstrap.providers.aws.network import subnet_ids, subnet_names
+from bootstrap.providers.aws.network.target_groups import (
+    PROTOCOLS,
+    TargetGroup,
+    existing_target,
+    find_named,
+    name_own_targets,
+    target_names,
+    wait_for_arn,
+    wanted_targets,
+)
+from bootstrap.providers.aws.network.vpc import Subnet
+from bootstrap.providers.cloud import list_in_parallel
+from bootstrap.providers.entry import balanced_pool
+
+CROSS_ZONE = "load_balancing.cross_zone.enabled"  # otherwise its address in a zone without an entry node fails
+MONTHLY, ADDRESS, PER_GB = 16.43, 3.65, 0.006  # USD in us-east-1; it has an address in each zone
+_LATE = {"SubnetNotFound", "InvalidSubnet"}  # a new subnet or internet gateway is not known everywhere yet
+
+
+@dataclass(frozen=True)
+class LoadBalancer(Resource):
+    """`listeners` has texts by port, such as `TCP to bootstrap-prod-80`. It has `failed` if AWS could not set it up."""
+
+    kind: ClassVar[str] = "load-balancer"
+    immutable: ClassVar[frozenset[str]] = frozenset({"failed"})
+
+    subnets: tuple[str, ...]
+    listeners: Mapping[str, str] = field(metadata={"by_key": True})
+    cross_zone: bool = True
+    failed: bool = False
+    context: AwsContext = field(compare=False, repr=False, kw_only=True)
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """Its target groups, and its subnets with their route to the internet."""
+        cluster = self.context.cluster
+        return (
+            *(f"{TargetGroup.kind}/{name}" for name in target_names(cluster).values()),
+            *(f"{Subnet.kind}/{name}" for name in self.subnets),
+            f"internet-gateway/{cluster}",
+            f"route-table/{cluster}-public",
+            f"control/{cluster}",
+        )
+
+    def describe_balancer_cost(self) -> str:
+        """See Balancing."""
+        monthly = MONTHLY + ADDRESS * len(self.subnets)
+        return f"about {monthly:.0f} USD per month at list prices, and at least {PER_GB} USD per GB"
+
+    def create(self) -> None:
+        """Create or complete it, and wait until it is active. BootstrapError if its name is taken."""
+        subnets = subnet_ids(self.context, self.subnets)
+        if not find_named(self.context, "LoadBalancer", self.name, refuse_foreign=True):
+            given = {"Type": "network", "Scheme": "internet-facing", "Tags": self.context.new_tags(self.name)}
+            self._call("create_load_balancer", Name=self.name, Subnets=subnets, **given)
+        found = self.context.wait_for(self.key, lambda: find_balancer(self.context), SLOW, PAUSE)
+        arn = found["LoadBalancerArn"]
+        self._call(
+            "modify_load_balancer_attributes", LoadBalancerArn=arn, Attributes=[{"Key": CROSS_ZONE, "Value": "true"}]
+        )
+        self._set_listeners(arn)
+        self.context.wait_for(self.key, self._is_active, SLOW, PAUSE)
+        if set(subnets) != set(_subnet_ids(found)):
+            self._call("set_subnets", LoadBalancerArn=arn, Subnets=subnets)
+
+    def delete(self) -> None:
+        """Delete it with its listeners. AWS never assigns its DNS name again."""
+        if found := find_balancer(self.context):
+            call_or_empty(self.context, "elbv2", "delete_load_balancer", LoadBalancerArn=found["LoadBalancerArn"])
+
+    def _set_listeners(self, arn: str) -> None:
+        missing = dict(self.listeners)
+        for one in _find_listeners(self.context, arn):
+            if missing.get(str(one["Port"])) == _describe_listener(self.context, one):
+                del missing[str(one["Port"])]
+            else:
+                call_or_empty(self.context, "elbv2", "delete_listener", ListenerArn=one["ListenerArn"])
+        for port in map(int, missing):
+            target = wait_for_arn(self.context, target_names(self.context.cluster)[port])
+            given = {"Port": port, "Protocol": PROTOCOLS[port], "LoadBalancerArn": arn}
+            self._call("create_listener", DefaultActions=[{"Type": "forward", "TargetGroupArn": target}], **given)
+
+    def _is_active(self) -> bool:
+        """BootstrapError if AWS has given up."""
+        state = (find_balancer(self.context) or {}).get("State", {})
+        if state.get("Code") == "failed":
+            what = f"AWS could not set up the load balancer: {state.get('Reason') or 'it gives no reason'}"
+            raise BootstrapError(
+                what, where=self.name, fix="run `bootstrap up` again to replace it", code="aws_refused"
+            )
+        return state.get("Code") in {"active", "active_impaired"}
+
+    def _call(self, operation: str, **given: Any) -> None:
+        call = partial(self.context.aws.call, "elbv2", operation, **given)
+        self.context.retry(call, lambda error: error.gone or error.reason in _LATE)
+
+
+def wanted_balancer(cluster: Cluster, context: AwsContext, network: Iterable[Resource]) -> list[Resource]:
+    """The load balancer and its target groups, if the inventory wants them. `network` has the wanted subnets.
+
+    These include the subnets of a removed zone that still has machines, which get no traffic without them.
+    """
+    if not balanced_pool(cluster):
+        return []
+    zones = sorted({one.zone for one in network if isinstance(one, Subnet)}) or cluster.zones
+    subnets = tuple(sorted(subnet_names(cluster, zones, public=True)))
+    targets = wanted_targets(context, settings_of(cluster).network.vpc or "")
+    listeners = {str(one.port): f"{one.protocol} to {one.name}" for one in targets}
+    return [*targets, LoadBalancer(aws_balancer(cluster.name), subnets, listeners, context=context)]
+
+
+def existing_balancer(cluster: Cluster, context: AwsContext) -> list[Resource]:
+    """The cluster's load balancer and target groups. A cluster without them needs no permission to list them."""
+    if not balanced_pool(cluster) and not any(":elasticloadbalancing:" in arn for arn in find_tagged(context)):
+        return []
+    targets = (partial(existing_target, context, name) for name in target_names(cluster.name).values())
+    return list_in_parallel([lambda: _existing(context), *targets])
+
+
+def find_balancer(context: AwsContext) -> dict[str, Any] | None:
+    """AWS's description of the cluster's load balancer, or None."""
+    return find_named(context, "LoadBalancer", aws_balancer(context.cluster))
+
+
+def _existing(context: AwsContext) -> list[LoadBalancer]:
+    if not (found := find_balancer(context)):
+        return []
+    arn, names = found["LoadBalancerArn"], find_names(context, SUBNETS)
+    attributes = context.aws.call("elbv2", "describe_load_balancer_attributes", LoadBalancerArn=arn)["Attributes"]
+    return [
+        LoadBalancer(
+            found["LoadBalancerName"],
+            tuple(sorted(names.get(one, one) for one in _subnet_ids(found))),
+            {str(one["Port"]): _describe_listener(context, one) for one in _find_listeners(context, arn)},
+            cross_zone={"Key": CROSS_ZONE, "Value": "true"} in attributes,
+            failed=found["State"]["Code"] == "failed",
+            context=context,
+        )
+    ]
+
+
+def _subnet_ids(balancer: Mapping[str, Any]) -> list[str]:
+    return [str(one["SubnetId"]) for one in balancer["AvailabilityZones"]]
+
+
+def _find_listeners(context: AwsContext, arn: str) -> Sequence[Mapping[str, Any]]:
+    return context.aws.list_all("elbv2", "describe_listeners", "Listeners", LoadBalancerArn=arn)
+
+
+def _describe_listener(context: AwsContext, listener: Mapping[str, Any]) -> str:
+    arns = (str(one.get("TargetGroupArn", "")) for one in listener["DefaultActions"])
+    return f"{listener['Protocol']} to {', '.join(name_own_targets(context, arns))}"

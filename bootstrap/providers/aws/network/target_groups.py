@@ -1,0 +1,163 @@
+"""The target groups of the load balancer for `https`. The groups of the entry pool register their machines in them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, ClassVar
+
+from bootstrap.clouds.aws import AwsError
+from bootstrap.model.cluster import Cluster, Pool
+from bootstrap.model.https import HEALTH_PATH, HEALTH_PORT
+from bootstrap.model.resource import Resource
+from bootstrap.providers.aws.context import AwsContext, call_or_empty, is_owned, name_taken
+from bootstrap.providers.aws.names import aws_balancer
+from bootstrap.providers.aws.network.vpc import own_vpc_id
+from bootstrap.providers.entry import CHECKS, DRAINING, INTERVAL, TIMEOUT, balanced_pool, describe_check
+
+PROTOCOLS = {80: "TCP", 443: "TCP_UDP"}  # by port: AWS allows one listener for each, and HTTP/3 needs UDP
+_CHECK = {
+    "HealthCheckProtocol": "HTTP",
+    "HealthCheckPort": str(HEALTH_PORT),
+    "HealthCheckPath": HEALTH_PATH,
+    "HealthCheckIntervalSeconds": INTERVAL,
+    "HealthCheckTimeoutSeconds": TIMEOUT,
+    "HealthyThresholdCount": CHECKS,
+    "UnhealthyThresholdCount": CHECKS,
+}
+_ATTACH_POLICY = (
+    "attach the policy `load_balancer`, which `bootstrap iam FILE` prints with `https.load_balancer: true`, "
+    "then run the same command again"
+)
+_DRAINING = {"deregistration_delay.timeout_seconds": str(DRAINING)}
+_ATTRIBUTES = {  # with UDP, AWS always keeps the clients' addresses, and the connections of an unhealthy target
+    "TCP": {
+        **_DRAINING,
+        "preserve_client_ip.enabled": "true",
+        "target_health_state.unhealthy.connection_termination.enabled": "false",
+    },
+    "TCP_UDP": _DRAINING,
+}
+
+
+@dataclass(frozen=True)
+class TargetGroup(Resource):
+    """`vpc` is the ID of the user's VPC, "" for the cluster's own."""
+
+    kind: ClassVar[str] = "target-group"
+
+    port: int
+    protocol: str
+    health_check: str
+    attributes: Mapping[str, str] = field(metadata={"by_key": True})
+    context: AwsContext = field(compare=False, repr=False, kw_only=True)
+    vpc: str = field(default="", compare=False, repr=False, kw_only=True)
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """The control object and the VPC."""
+        return (f"control/{self.context.cluster}", f"vpc/{self.context.cluster}")
+
+    def create(self) -> None:
+        """Create it if necessary, and set its health check and attributes. BootstrapError if its name is taken."""
+        call = partial(self.context.aws.call, "elbv2")
+        if found := find_named(self.context, "TargetGroup", self.name, refuse_foreign=True):
+            call("modify_target_group", TargetGroupArn=found["TargetGroupArn"], **_CHECK)
+        else:
+            given = {"Name": self.name, "Port": self.port, "Protocol": self.protocol, "TargetType": "instance"}
+            vpc, tags = self.vpc or own_vpc_id(self.context), self.context.new_tags(self.name)
+            call("create_target_group", VpcId=vpc, Tags=tags, **given, **_CHECK)
+        attributes = [{"Key": key, "Value": value} for key, value in self.attributes.items()]
+        call(
+            "modify_target_group_attributes",
+            TargetGroupArn=wait_for_arn(self.context, self.name),
+            Attributes=attributes,
+        )
+
+    def delete(self) -> None:
+        """Delete it as soon as AWS has removed the listeners of the deleted load balancer."""
+        if found := find_named(self.context, "TargetGroup", self.name):
+            given = {"TargetGroupArn": found["TargetGroupArn"]}
+            delete = partial(call_or_empty, self.context, "elbv2", "delete_target_group", **given)
+            self.context.retry(delete, lambda error: error.reason == "ResourceInUse")
+
+
+def target_names(cluster: str) -> dict[int, str]:
+    """The names of the cluster's own target groups, by port."""
+    return {port: aws_balancer(cluster, f"-{port}") for port in PROTOCOLS}
+
+
+def targets_of(cluster: Cluster, pool: Pool) -> tuple[str, ...]:
+    """The target groups of a pool's machines: the user's by ARN, the cluster's own by name."""
+    own = target_names(cluster.name).values() if pool.name == balanced_pool(cluster) else ()
+    return tuple(sorted([*pool.target_groups, *own]))
+
+
+def target_arns(context: AwsContext, targets: Iterable[str]) -> list[str]:
+    """The ARNs for a result of `targets_of`, sorted. Waits until AWS lists the cluster's own."""
+    return sorted(one if one.startswith("arn:") else wait_for_arn(context, one) for one in targets)
+
+
+def name_own_targets(context: AwsContext, arns: Iterable[str]) -> tuple[str, ...]:
+    """These ARNs in the form of `targets_of`. That of a deleted target group stays an ARN, so a plan detaches it."""
+    own = target_names(context.cluster).values()
+
+    def shorten(arn: str) -> str:
+        name = arn.partition("/")[2].partition("/")[0]
+        found = find_named(context, "TargetGroup", name) if name in own else None
+        return name if found and found["TargetGroupArn"] == arn else arn
+
+    return tuple(sorted(map(shorten, arns)))
+
+
+def wait_for_arn(context: AwsContext, name: str) -> str:
+    """The ARN of one of the cluster's target groups. Waits until AWS lists it, else BootstrapError."""
+    found = context.wait_for(f"{TargetGroup.kind}/{name}", lambda: find_named(context, "TargetGroup", name))
+    return str(found["TargetGroupArn"])
+
+
+def wanted_targets(context: AwsContext, vpc: str) -> list[TargetGroup]:
+    """One target group for each port. `vpc`: see TargetGroup."""
+    names, check = target_names(context.cluster), _describe_check(_CHECK)
+    return [
+        TargetGroup(names[port], port, protocol, check, _ATTRIBUTES[protocol], context=context, vpc=vpc)
+        for port, protocol in PROTOCOLS.items()
+    ]
+
+
+def existing_target(context: AwsContext, name: str) -> list[TargetGroup]:
+    """The cluster's target group with this name, if it exists."""
+    if not (found := find_named(context, "TargetGroup", name)):
+        return []
+    protocol, arn = str(found["Protocol"]), found["TargetGroupArn"]
+    every = context.aws.call("elbv2", "describe_target_group_attributes", TargetGroupArn=arn)["Attributes"]
+    attributes = {one["Key"]: one["Value"] for one in every if one["Key"] in _ATTRIBUTES.get(protocol, ())}
+    return [TargetGroup(name, int(found["Port"]), protocol, _describe_check(found), attributes, context=context)]
+
+
+def find_named(context: AwsContext, kind: str, name: str, *, refuse_foreign: bool = False) -> dict[str, Any] | None:
+    """AWS's description of the cluster's `TargetGroup` or `LoadBalancer` with this name, or None.
+
+    With `refuse_foreign`, BootstrapError if it is not the cluster's: a call that creates one would return it.
+    """
+    words = {"TargetGroup": "target_group", "LoadBalancer": "load_balancer"}[kind]
+    try:
+        listed = call_or_empty(context, "elbv2", f"describe_{words}s", Names=[name]).get(f"{kind}s", ())
+    except AwsError as error:
+        if error.code == "aws_denied":  # `iam` no longer prints the policy when the load balancer is to be deleted
+            error.fix = _ATTACH_POLICY
+        raise
+    for found in listed:
+        tags = call_or_empty(context, "elbv2", "describe_tags", ResourceArns=[found[f"{kind}Arn"]])
+        if any(is_owned(context, one) for one in tags.get("TagDescriptions", ())):
+            return dict(found)
+        if refuse_foreign:
+            fix = "delete it in the AWS console if it is not needed, or choose another name for the cluster"
+            raise name_taken(f"there is a {words.replace('_', ' ')}", name, fix)
+    return None
+
+
+def _describe_check(group: Mapping[str, Any]) -> str:
+    protocol, port, path, *numbers = (group.get(key, "") for key in _CHECK)
+    return describe_check(f"{protocol} {port} {path}", *numbers)

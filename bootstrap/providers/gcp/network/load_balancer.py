@@ -1,0 +1,228 @@
+"""The regional external passthrough load balancer for `https`. The groups of the entry pool add themselves to it."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, ClassVar, Self
+
+from bootstrap.model.cluster import Cluster, Pool
+from bootstrap.model.https import ENTRY_PORTS, HEALTH_PATH, HEALTH_PORT
+from bootstrap.model.resource import Resource
+from bootstrap.providers.cloud import list_in_parallel
+from bootstrap.providers.entry import CHECKS, DRAINING, INTERVAL, TIMEOUT, balanced_pool, describe_check
+from bootstrap.providers.gcp.context import API, GcpContext
+
+MONTHLY, PER_GIB = 18, 0.008  # USD in us-central1, for up to five forwarding rules
+_NUMBERS = {
+    "checkIntervalSec": INTERVAL,
+    "timeoutSec": TIMEOUT,
+    "healthyThreshold": CHECKS,
+    "unhealthyThreshold": CHECKS,
+}
+_CHECK = {"type": "HTTP", "httpHealthCheck": {"port": HEALTH_PORT, "requestPath": HEALTH_PATH}, **_NUMBERS}
+
+
+@dataclass(frozen=True)
+class _Part(Resource):
+    """A resource of the load balancer, in a `collection` of the region."""
+
+    collection: ClassVar[str]
+
+    context: GcpContext = field(compare=False, repr=False, kw_only=True)
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """The control object."""
+        return (f"control/{self.context.cluster}",)
+
+    @classmethod
+    def of(cls, context: GcpContext, raw: Mapping[str, Any]) -> Self:
+        """The resource for Google's description."""
+        return cls(raw["name"], *cls._read(raw), context=context)
+
+    @classmethod
+    def list_existing(cls, context: GcpContext) -> Iterator[Self]:
+        """The cluster's resources of this kind."""
+        return (cls.of(context, one) for one in context.find_all(f"{context.region}/{cls.collection}"))
+
+    @staticmethod
+    @abstractmethod
+    def _read(raw: Mapping[str, Any]) -> tuple[Any, ...]:
+        """The values of its own fields."""
+
+    @property
+    @abstractmethod
+    def _settings(self) -> dict[str, Any]:
+        """Its wanted fields in Google's API."""
+
+    def create(self) -> None:
+        """Create it. BootstrapError if its name is taken."""
+        self.context.insert(f"{self.context.region}/{self.collection}", {"name": self.name, **self._settings})
+
+    def update(self, old: Self) -> None:
+        """Restore its settings. The backends of a backend service stay."""
+        del old
+        self.context.gcp.patch(self._path, self._settings)
+
+    def delete(self) -> None:
+        """Delete it."""
+        self.context.delete(self._path)
+
+    @property
+    def _path(self) -> str:
+        return f"{self.context.region}/{self.collection}/{self.name}"
+
+    def _url_of(self, part: type[_Part]) -> str:
+        path = f"{self.context.region}/{part.collection}/{balancer_name(self.context.cluster)}"
+        return API + self.context.full_path(path)
+
+
+@dataclass(frozen=True)
+class Address(_Part):
+    """The reserved address to which DNS points."""
+
+    kind: ClassVar[str] = "address"
+    collection = "addresses"
+
+    def describe_balancer_cost(self) -> str:
+        """See Balancing."""
+        return f"about {MONTHLY} USD per month at list prices, and {PER_GIB} USD per GiB"
+
+    @staticmethod
+    def _read(raw: Mapping[str, Any]) -> tuple[Any, ...]:
+        del raw
+        return ()
+
+    @property
+    def _settings(self) -> dict[str, Any]:
+        return {"addressType": "EXTERNAL", "networkTier": "PREMIUM"}
+
+
+@dataclass(frozen=True)
+class HealthCheck(_Part):
+    """It only decides which machines get new connections. No group replaces a machine because of it."""
+
+    kind: ClassVar[str] = "health-check"
+    collection = "healthChecks"
+
+    check: str
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """The address: see `existing_balancer`."""
+        return (*super().after, f"{Address.kind}/{self.name}")
+
+    @staticmethod
+    def _read(raw: Mapping[str, Any]) -> tuple[Any, ...]:
+        http = raw.get("httpHealthCheck") or {}
+        target = f"{raw.get('type')} {http.get('port', '')} {http.get('requestPath', '')}"
+        return (describe_check(target, *(raw.get(key, 0) for key in _NUMBERS)),)
+
+    @property
+    def _settings(self) -> dict[str, Any]:
+        return _CHECK
+
+
+@dataclass(frozen=True)
+class BackendService(_Part):
+    """`draining` is in seconds. Without a protocol, it serves the forwarding rules for both TCP and UDP."""
+
+    kind: ClassVar[str] = "backend-service"
+    collection = "backendServices"
+
+    draining: int
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """Its health check."""
+        return (*super().after, f"{HealthCheck.kind}/{self.name}")
+
+    @staticmethod
+    def _read(raw: Mapping[str, Any]) -> tuple[Any, ...]:
+        return (int((raw.get("connectionDraining") or {}).get("drainingTimeoutSec", 0)),)
+
+    @property
+    def _settings(self) -> dict[str, Any]:
+        return {
+            "loadBalancingScheme": "EXTERNAL",
+            "protocol": "UNSPECIFIED",
+            "healthChecks": [self._url_of(HealthCheck)],
+            "connectionDraining": {"drainingTimeoutSec": self.draining},
+        }
+
+
+@dataclass(frozen=True)
+class ForwardingRule(_Part):
+    """Sends the packets for these ports of the address to the backend service, unchanged."""
+
+    kind: ClassVar[str] = "forwarding-rule"
+    immutable: ClassVar[frozenset[str]] = frozenset({"protocol", "ports"})
+    collection = "forwardingRules"
+
+    protocol: str
+    ports: tuple[int, ...]
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """The address and the backend service."""
+        name = balancer_name(self.context.cluster)
+        return (*super().after, f"{Address.kind}/{name}", f"{BackendService.kind}/{name}")
+
+    @staticmethod
+    def _read(raw: Mapping[str, Any]) -> tuple[Any, ...]:
+        return str(raw["IPProtocol"]).lower(), tuple(sorted(map(int, raw.get("ports") or ())))
+
+    @property
+    def _settings(self) -> dict[str, Any]:
+        return {
+            "loadBalancingScheme": "EXTERNAL",
+            "networkTier": "PREMIUM",
+            "IPAddress": self._url_of(Address),
+            "IPProtocol": self.protocol.upper(),
+            "ports": [str(one) for one in self.ports],
+            "backendService": self._url_of(BackendService),
+        }
+
+
+PARTS = (Address, HealthCheck, BackendService, ForwardingRule)
+
+
+def balancer_name(cluster: str) -> str:
+    """The name of the address, the health check and the backend service."""
+    return f"{cluster}-https"
+
+
+def backends_of(cluster: Cluster, pool: Pool) -> tuple[str, ...]:
+    """The names of the backend services that send traffic to a pool: the user's, and the cluster's own."""
+    own = [balancer_name(cluster.name)] if pool.name == balanced_pool(cluster) else []
+    return tuple(sorted({*pool.target_groups, *own}))
+
+
+def wanted_balancer(cluster: Cluster, context: GcpContext) -> list[Resource]:
+    """The resources of the load balancer, if the inventory wants it. A forwarding rule has only one protocol."""
+    if not balanced_pool(cluster):
+        return []
+    name = balancer_name(cluster.name)
+    ports = {protocol: tuple(port for port, one in ENTRY_PORTS if one == protocol) for _, protocol in ENTRY_PORTS}
+    return [
+        Address(name, context=context),
+        HealthCheck.of(context, {"name": name, **_CHECK}),
+        BackendService(name, DRAINING, context=context),
+        *(ForwardingRule(f"{name}-{protocol}", protocol, ports[protocol], context=context) for protocol in ports),
+    ]
+
+
+def existing_balancer(cluster: Cluster, context: GcpContext) -> list[Resource]:
+    """The existing resources of the load balancer. Its address exists longest, so one call shows that there are none."""
+    if not balanced_pool(cluster) and not any(Address.list_existing(context)):
+        return []
+    return list_in_parallel([partial(part.list_existing, context) for part in PARTS])
+
+
+def find_addresses(context: GcpContext) -> list[str]:
+    """The IP address of the cluster's load balancer, if it is reserved."""
+    found = context.find_all(f"{context.region}/{Address.collection}")
+    return [str(one["address"]) for one in found if one.get("address")]

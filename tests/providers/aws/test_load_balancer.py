@@ -1,0 +1,300 @@
+"""The entry pool's ports and its load balancer. The operator has only the policies that `bootstrap iam` prints."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import Any
+
+import boto3
+import pytest
+
+from bootstrap.clouds.aws import Aws
+from bootstrap.engine.apply import apply
+from bootstrap.engine.health.exposure import exposure_notes
+from bootstrap.engine.planning import diff
+from bootstrap.errors import BootstrapError
+from bootstrap.inventory.providers.aws import AwsNetwork
+from bootstrap.model.cluster import Cluster, Size
+from bootstrap.model.https import Https
+from bootstrap.model.resource import Plan
+from bootstrap.providers.aws.balancer_policy import balancer_policy
+from bootstrap.providers.aws.context import CLUSTER, settings_of
+from bootstrap.providers.aws.names import aws_balancer
+from bootstrap.providers.aws.policies import Scope, operator_policy
+from bootstrap.providers.aws.provider import AwsProvider
+from tests.cloud.overlay import Cloud, Fault, install
+from tests.cloud.permissions import key_of
+from tests.cloud.policies import Demand, allowed
+from tests.cloud.sketch import Sketch
+from tests.fakes.clock import FakeClock
+from tests.fakes.cluster import REGION, cluster, on_aws, pool
+from tests.providers.aws.prerequisite_runs import ACCOUNT, aws_cluster
+
+BALANCED = Https("edge", load_balancer=True)
+PARTS = {"load-balancer/bootstrap-prod", "target-group/bootstrap-prod-80", "target-group/bootstrap-prod-443"}
+GROUP = "auto-scaling-group/prod-pool-edge"
+rarely = pytest.mark.sweep
+
+
+def site(https: Https | None = BALANCED, *, public: bool = False, zones: str = "ab", **network: Any) -> Cluster:
+    edge = replace(pool("edge", 2, public=public), size=Size(1, 3, 2))
+    spec = on_aws(cluster(edge, managers=1, zones=tuple(zones)))
+    settings = settings_of(spec)
+    chosen = AwsNetwork(**network) if "vpc" in network else settings.network.changed(**network)
+    return replace(spec, https=https, settings=settings.changed(network=chosen))
+
+
+@dataclass
+class Region:
+    """`elb` and `iam` have the permissions of the account's owner."""
+
+    cloud: Cloud
+    elb: Any
+    iam: Any
+    monkeypatch: pytest.MonkeyPatch
+
+    def log_in(self, *, balancer: bool = True) -> None:
+        scope = Scope.of(site(egress="none"), ACCOUNT)
+        policy = operator_policy(scope)
+        policy["Statement"] += balancer_policy(scope)["Statement"] if balancer else []
+        for name, value in key_of(lambda _: self.iam, f"anna-{balancer}", policy).items():
+            self.monkeypatch.setenv(name, value)
+
+    def open(self, spec: Cluster) -> AwsProvider:
+        return AwsProvider(spec, lambda _: None, Aws(REGION), self.cloud.sleep)
+
+    def plan(self, spec: Cluster) -> Plan:
+        one = self.open(spec)
+        with one.one_pass():
+            return diff(spec.name, one.desired(), one.existing())
+
+    def up(self, spec: Cluster) -> set[str]:
+        plan = self.plan(spec)
+        list(apply(plan))
+        assert not self.plan(spec)
+        return {f"{one.action} {one.resource.key}" for one in plan.changes}
+
+    def notes(self, spec: Cluster) -> dict[str, str]:
+        return {one.code: one.message for one in exposure_notes(spec, self.plan(spec))}
+
+    def down(self, spec: Cluster) -> None:
+        one = self.open(spec)
+        with one.locked("down"):
+            plan = diff("prod", [], one.existing())
+            one.retire()
+            list(apply(plan))
+        assert (self.balancers(), self.targets(), list(one.existing())) == ([], {}, [])
+
+    def balancers(self) -> list[Any]:
+        return list(self.elb.describe_load_balancers()["LoadBalancers"])
+
+    def targets(self) -> dict[tuple[int, str], set[str]]:
+        """The registered instances by the port and protocol of their target group."""
+        return {
+            (one["Port"], one["Protocol"]): {each["Target"]["Id"] for each in health["TargetHealthDescriptions"]}
+            for one in self.elb.describe_target_groups()["TargetGroups"]
+            for health in [self.elb.describe_target_health(TargetGroupArn=one["TargetGroupArn"])]
+        }
+
+    def serves(self, spec: Cluster) -> bool:
+        """Whether exactly the running machines of the entry pool get the traffic."""
+        edge = {one.id for one in self.open(spec).instances() if (one.pool, one.state) == ("edge", "running")}
+        return bool(edge) and self.targets() == {(80, "TCP"): edge, (443, "TCP_UDP"): edge}
+
+
+@pytest.fixture
+def region(monkeypatch: pytest.MonkeyPatch) -> Iterator[Region]:
+    clock = FakeClock()
+    with install(Cloud(now=clock.now, sleep=clock.sleep, checked=True)) as cloud:
+        yield Region(cloud, *(boto3.client(one, region_name=REGION) for one in ("elbv2", "iam")), monkeypatch)
+
+
+def test_a_load_balancer_follows_the_entry_pool_until_down(region: Region) -> None:
+    region.log_in()
+    assert region.open(site()).dns_targets() == []
+    assert region.notes(site()) == {
+        "ports_opened": "pool edge is opened to the internet on 80/tcp, 443/tcp, 443/udp",
+        "cost": "load balancer: about 24 USD per month at list prices, and at least 0.006 USD per GB",
+    }
+    assert {f"create {one}" for one in PARTS} <= region.up(site())
+
+    (found,) = region.balancers()
+    assert (found["Type"], found["Scheme"], found["State"]["Code"]) == ("network", "internet-facing", "active")
+    assert region.open(site()).dns_targets() == [found["DNSName"]]
+    assert region.serves(site())
+    region.open(site()).set_size("edge", 1)
+    assert region.serves(site())
+    region.down(site(None))
+
+
+@rarely
+def test_it_is_switched_on_and_off_without_changing_a_machine(region: Region) -> None:
+    region.log_in()
+    direct, balanced = site(Https("edge"), public=True), site(public=True)
+    region.up(site(None, public=True))
+    assert set(region.notes(direct)) == {"ports_opened"}
+    assert region.up(direct) == {"update security-group/prod-pool-edge"}
+    assert len(set(region.open(direct).dns_targets())) == 2
+    assert not [one for one in region.cloud.calls if one.service == "elbv2"]
+
+    assert set(region.notes(balanced)) == {"cost"}
+    assert region.up(balanced) == {f"update {GROUP}", *(f"create {one}" for one in PARTS)}
+    assert region.serves(balanced)
+    assert not list(region.open(balanced).outdated())
+    assert set(region.notes(direct)) == {"address_released"}
+    assert region.up(direct) == {f"update {GROUP}", *(f"delete {one}" for one in PARTS)}
+    assert (region.balancers(), region.targets()) == ([], {})
+    assert region.up(site(None, public=True)) == {"update security-group/prod-pool-edge"}
+
+
+@rarely
+def test_a_replaced_machine_is_deregistered_and_released_in_the_same_run(region: Region) -> None:
+    region.log_in()
+    region.up(site())
+    old = next(one for one in region.open(site()).instances() if one.pool == "edge")
+    region.open(site()).leave(old, shrink=False)
+
+    assert region.up(site()) == {f"delete host/{old.id}"}
+    assert old.id not in {one.id for one in region.open(site()).instances()}
+    assert region.serves(site())
+
+
+@rarely
+def test_a_network_without_egress_has_public_subnets_only_for_the_load_balancer(region: Region) -> None:
+    region.log_in()
+    region.monkeypatch.setattr("bootstrap.providers.aws.network.offered_services", lambda *_: {})  # moto has none
+    assert "create internet-gateway/prod" in region.up(site(egress="none"))
+    assert {"delete internet-gateway/prod", "delete subnet/prod-public-a"} <= region.up(site(None, egress="none"))
+
+
+@rarely
+def test_it_keeps_a_removed_zone_until_its_last_machine_is_gone(region: Region) -> None:
+    region.log_in()
+    region.up(site(zones="a"))
+    region.up(site(zones="ab"))
+    region.open(site()).set_size("edge", 3)
+    region.up(site(zones="a"))
+    assert len(region.balancers()[0]["AvailabilityZones"]) == 2
+
+    provider = region.open(site(zones="a"))
+    provider.leave(next(one for one in provider.instances() if one.zone == "b"), shrink=True)
+    list(apply(region.plan(site(zones="a"))))
+    assert {"update load-balancer/bootstrap-prod", "delete subnet/prod-public-b"} <= region.up(site(zones="a"))
+
+
+@rarely
+def test_it_uses_the_public_subnets_of_an_existing_vpc(region: Region) -> None:
+    own = Sketch()
+    gateway = own.ec2.create_internet_gateway()["InternetGateway"]["InternetGatewayId"]
+    own.ec2.attach_internet_gateway(InternetGatewayId=gateway, VpcId=own.vpc)
+    public = own.ec2.create_subnet(VpcId=own.vpc, CidrBlock="10.0.9.0/24", AvailabilityZone=f"{REGION}a")["Subnet"]
+    spec = site(zones="a", vpc=own.vpc, subnets={"a": own.subnets[0]}, public_subnets={"a": public["SubnetId"]})
+    region.log_in()
+
+    region.up(spec)
+    assert [one["SubnetId"] for one in region.balancers()[0]["AvailabilityZones"]] == [public["SubnetId"]]
+    assert region.serves(spec)
+    region.down(spec)
+
+
+@rarely
+def test_up_reverts_manual_changes(region: Region) -> None:
+    region.log_in()
+    region.up(site())
+    elb, arn = region.elb, region.balancers()[0]["LoadBalancerArn"]
+    plain, secure = sorted(elb.describe_listeners(LoadBalancerArn=arn)["Listeners"], key=lambda one: one["Port"])
+    elb.delete_listener(ListenerArn=secure["ListenerArn"])
+    elb.delete_target_group(TargetGroupArn=secure["DefaultActions"][0]["TargetGroupArn"])
+    elb.create_listener(LoadBalancerArn=arn, Port=443, Protocol="TCP", DefaultActions=plain["DefaultActions"])
+    hidden = [{"Key": "preserve_client_ip.enabled", "Value": "false"}]
+    elb.modify_target_group_attributes(TargetGroupArn=plain["DefaultActions"][0]["TargetGroupArn"], Attributes=hidden)
+
+    assert region.up(site()) == {
+        "create target-group/bootstrap-prod-443",
+        "update target-group/bootstrap-prod-80",
+        "update load-balancer/bootstrap-prod",
+        f"update {GROUP}",
+    }
+    assert region.balancers()[0]["LoadBalancerArn"] == arn
+    assert region.serves(site())
+
+
+@rarely
+@pytest.mark.parametrize("call", ["ModifyTargetGroupAttributes", "ModifyLoadBalancerAttributes", "CreateListener"])
+def test_a_failed_run_is_continued_and_lost_answers_create_nothing_twice(region: Region, call: str) -> None:
+    region.log_in()
+    region.cloud.faults.add(Fault("error", f"elbv2:{call}", code="OperationNotPermitted", status=400))
+    for name in ("CreateLoadBalancer", "CreateTargetGroup", "CreateListener"):
+        region.cloud.faults.add(Fault("lost", f"elbv2:{name}", times=1))
+    with pytest.raises(BootstrapError, match="OperationNotPermitted"):
+        region.up(site())
+    region.cloud.faults.clear()
+
+    region.up(site())
+    assert len(region.balancers()) == 1
+    assert region.serves(site())
+
+
+@rarely
+def test_a_load_balancer_that_aws_could_not_set_up_is_replaced(region: Region) -> None:
+    region.log_in()
+    region.cloud.faults.add(Fault("unprovisioned"))
+    with pytest.raises(BootstrapError, match="could not set up the load balancer"):
+        region.up(site())
+    region.cloud.faults.clear()
+
+    assert "replace load-balancer/bootstrap-prod" in region.up(site())
+    assert [one["State"]["Code"] for one in region.balancers()] == ["active"]
+
+
+@rarely
+def test_a_target_group_of_others_with_the_same_name_is_not_changed(region: Region) -> None:
+    region.elb.create_target_group(Name="bootstrap-prod-80", Protocol="TCP", Port=80, VpcId=Sketch().vpc)
+    theirs = region.elb.describe_target_groups()
+    region.log_in()
+    with pytest.raises(BootstrapError, match="target group that does not belong to the cluster"):
+        region.up(site())
+
+    one = region.open(site())
+    list(apply(diff("prod", [], one.existing())))
+    assert region.elb.describe_target_groups()["TargetGroups"] == theirs["TargetGroups"]
+
+
+@rarely
+def test_its_policy_is_needed_until_it_is_deleted(region: Region) -> None:
+    region.log_in()
+    region.up(site())
+    region.log_in(balancer=False)
+
+    with pytest.raises(BootstrapError) as refused:
+        region.plan(site(None))
+    assert "policy `load_balancer`" in refused.value.fix
+
+
+@pytest.mark.parametrize(
+    ("action", "resource", "tags"),
+    [
+        ("DeleteLoadBalancer", "loadbalancer/net/bootstrap-prod-eu/1", {f"aws:resourcetag/{CLUSTER}": "prod-eu"}),
+        ("DeleteLoadBalancer", "loadbalancer/net/bootstrap-prod/1", {}),
+        ("AddTags", "loadbalancer/net/bootstrap-prod/1", {f"aws:requesttag/{CLUSTER}": "prod"}),
+        ("CreateTargetGroup", "targetgroup/web/*", {f"aws:requesttag/{CLUSTER}": "prod"}),
+        ("DeleteListener", "listener/net/bootstrap-prod-eu/1/2", {}),
+    ],
+)
+def test_the_policy_does_not_reach_other_load_balancers(action: str, resource: str, tags: dict[str, str]) -> None:
+    scope = Scope.of(site(), ACCOUNT)
+    demand = Demand(f"elasticloadbalancing:{action}", scope.arn("elasticloadbalancing", resource), tags)
+
+    assert allowed([balancer_policy(scope)], demand) is None
+
+
+def test_names_and_the_policy_are_short_enough() -> None:
+    clusters = ["internal", "a" * 18, "a" * 19, "a" * 32, "abcdefgh-" + "a" * 20, "a--b", "a--c", "a-b"]
+    names = {aws_balancer(one, "-443") for one in clusters}
+
+    assert len(names) == len(clusters)
+    assert all(re.fullmatch("bootstrap(-[a-z0-9]+)+", one) and len(one) <= 32 for one in names)
+    assert len(json.dumps(balancer_policy(Scope.of(aws_cluster("a" * 32, region="cn-northwest-1"), ACCOUNT)))) < 6144
