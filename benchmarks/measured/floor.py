@@ -25,7 +25,7 @@ MANAGERS = 3
 PARALLEL = 8  # as many as `bootstrap up` works on at once
 POLL = 0.1
 DEADLINE = 1200.0
-USER_DATA = "#cloud-config\nruncmd:\n- systemctl enable --now docker.service\n"
+USER_DATA = "#!/bin/sh\nsystemctl enable --now docker.service\n"  # a script, so the hosts boot as those of `bootstrap`
 LABELS = (
     'for node in "$@"; do docker node update --label-add pool=web --label-add zone=a "$node" >/dev/null || exit; done'
 )

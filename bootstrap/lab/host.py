@@ -14,7 +14,7 @@ from pathlib import Path
 
 from bootstrap.checkpoint import reach
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import cgroups, command, disk, image, network, paths, records, state
+from bootstrap.lab import cgroups, command, disk, image, network, paths, records, short_boot, state
 from bootstrap.lab.records import HostRecord
 from bootstrap.lab.state import folder, group, init_of, running, switch
 from bootstrap.remote.runner import Result, shown
@@ -55,7 +55,8 @@ def _make(record: HostRecord) -> HostRecord:
     cluster = paths.cluster_dir(record.cluster)
     fabric = records.require_fabric(cluster)
     home = folder(record)
-    if not (home / IMAGE).exists():  # written last, so without it the host has never booted
+    new = not (home / IMAGE).exists()  # written last, so without it the host has never booted
+    if new:
         record = with_user_data(record)
     records.save_host(cluster, record)
     home.chmod(0o711)
@@ -66,6 +67,8 @@ def _make(record: HostRecord) -> HostRecord:
         disk.make(home, record.disk)
         reach("host.formatted")
     _settle(home / "settings", record, fabric.gateway)
+    if new:
+        _shorten_boot(home)
     reach("host.settled")
     if not has_image(record):
         records.write_text(home / IMAGE, str(image.ensure(record.image, _silent)))
@@ -99,6 +102,15 @@ def _settle(settings: Path, record: HostRecord, resolver: str) -> None:
     }
     for name, text in files.items():
         records.write_text(settings / name, text)
+
+
+def _shorten_boot(home: Path) -> None:
+    """Add the files of `short_boot` to the settings of a new host. They are not synced: the host boots without them too."""
+    script = home / "user-data"
+    if script.exists() and script.read_bytes().startswith(b"#!/bin/sh"):
+        for name, text in short_boot.FILES.items():
+            (home / "settings" / name).parent.mkdir(parents=True, exist_ok=True)
+            (home / "settings" / name).write_text(text)
 
 
 def _silent(_line: str) -> None:

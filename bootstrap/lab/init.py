@@ -118,11 +118,13 @@ def mount_disk(folder: Path) -> Path:
 def move_settings(settings: Path, etc: Path) -> None:
     """Move new settings to the host's /etc. Later changes made on the host are kept."""
     etc.mkdir(parents=True, exist_ok=True)
-    for given in settings.glob("*"):
-        new = etc / f".{given.name}.new"
+    for given in [one for one in settings.rglob("*") if one.is_file()]:
+        target = etc / given.relative_to(settings)
+        target.parent.mkdir(parents=True, exist_ok=True)
+        new = target.with_name(f".{given.name}.new")
         new.write_bytes(given.read_bytes())
         new.chmod(0o644)
-        new.replace(etc / given.name)
+        new.replace(target)
         given.unlink()
 
 

@@ -13,7 +13,7 @@ import pytest
 
 from bootstrap import checkpoint
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import cgroups, command, host, image, init, network, paths, power, records, state
+from bootstrap.lab import cgroups, command, host, image, init, network, paths, power, records, short_boot, state
 from bootstrap.lab.records import HostRecord
 from bootstrap.remote.runner import Result
 from tests.lab.folders import MANAGER, WORKER, cluster
@@ -242,3 +242,18 @@ def test_parallel_claims_get_different_addresses(prod: Path) -> None:
 
     assert len({one.address for one in created}) == 20
     assert {one.address for one in created} < {one.address for one in records.load_hosts(prod)}
+
+
+@pytest.mark.parametrize(("user_data", "short"), [("#!/bin/sh\n", True), ("#cloud-config\n", False)])
+def test_only_a_new_host_with_a_script_boots_with_fewer_steps(disk: Path, user_data: str, *, short: bool) -> None:
+    etc = disk / "upper/etc"
+    init.move_settings(disk / "settings", disk / "earlier")
+    (disk / "user-data").write_text(user_data)
+    host.create(WORKER)
+    assert not (disk / "settings/default/locale").exists()
+
+    (disk / "image").unlink()
+    host.create(WORKER)
+    init.move_settings(disk / "settings", etc)
+
+    assert {(etc / name).exists() for name in short_boot.FILES} == {short}
