@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterable
 from typing import Any, Callable, NamedTuple
 
+from .engine import unix_http
 from .errors import Unavailable
 from .files import read_file
 from .store import Store
@@ -18,7 +19,6 @@ SPOT = "spot"
 NOWHERE = "nowhere"  # an address that equals no other
 LASTING = 120.0  # seconds for which an instance must be missing, in at least two lists, until it counts as gone
 _FORGOTTEN = 3600.0  # seconds after which a missing instance that no caller asks for is forgotten
-_LIMIT = 4 << 20  # maximum size of an answer in bytes
 
 
 class MetadataUnavailable(Unavailable):
@@ -252,18 +252,14 @@ class LocalMetadata(Metadata):
 
     def _get(self, path: str, given: dict[str, Any] | None = None) -> dict[str, Any]:
         """The answer of the service. With `given`, the request changes something."""
-        import http.client
-
-        connection = http.client.HTTPConnection(self._host, timeout=self._timeout)
+        address, _, port = self._host.partition(":")
         method, body = ("GET", None) if given is None else ("POST", json.dumps(given))
+        head = [f"{method} /bootstrap/v1/{path} HTTP/1.1", f"Host: {self._host}", "X-Bootstrap-Metadata: 1"]
         try:
-            connection.request(method, f"/bootstrap/v1/{path}", body, headers={"X-Bootstrap-Metadata": "1"})
-            response = connection.getresponse()
-            document = json.loads(response.read(_LIMIT)) if response.status == 200 else None
-        except (OSError, http.client.HTTPException, ValueError) as error:
+            response = unix_http.exchange((address, int(port or 80)), head, body, self._timeout)
+            document = json.loads(response.body) if response.status == 200 else None
+        except (OSError, ValueError, IndexError) as error:
             raise MetadataUnavailable(f"no answer: {type(error).__name__}", where=self._host) from None
-        finally:
-            connection.close()
         if not isinstance(document, dict):
             raise MetadataUnavailable(f"{path}: HTTP {response.status}", where=self._host)
         return document

@@ -142,7 +142,11 @@ class SystemdService:
         raise AgentError("the agent does not start", where=AGENT, fix=fix, code="agent_failed")
 
     def check(self, text: str) -> str:
-        """See Service."""
+        """See Service. dockerd takes a tenth of a second, and only a flag can conflict with our own labels."""
+        config = dockerd.parsed(text) or {}
+        ours = list(config) == ["labels"] and all(str(one).startswith("bootstrap.") for one in config["labels"])
+        if ours and not any(flag.startswith("--label") for flag in dockerd.flags()):
+            return ""
         return dockerd.refusal_of(text)
 
     def program(self) -> str:

@@ -1,4 +1,4 @@
-"""HTTP requests over a unix socket. http.client would double the agent's start time, because it imports ssl and email."""
+"""HTTP requests over a unix socket or TCP. http.client would double the agent's start time, because it imports ssl and email."""
 
 from __future__ import annotations
 
@@ -22,15 +22,19 @@ def send(path: str, method: str, url: str, body: str | None, deadline: float, *,
     `login`: see `registries.auth_header`.
     Raises OSError, also for an incomplete answer; a timeout is a TimeoutError or socket.timeout.
     """
+    head = [f"{method} {url} HTTP/1.1", "Host: docker", *([f"X-Registry-Auth: {login}"] if login else [])]
+    return exchange(path, head, body, deadline)
+
+
+def exchange(place: str | tuple[str, int], head: list[str], body: str | None, deadline: float) -> Answer:
+    """As `send`, to the path of a socket or to an IPv4 address and a port. `head` has the first lines of the request."""
     until, content = time.monotonic() + deadline, (body or "").encode()
-    head = [f"{method} {url} HTTP/1.1", "Host: docker", "Connection: close"]
-    if login:
-        head.append(f"X-Registry-Auth: {login}")
+    head = [*head, "Connection: close"]
     if body is not None:
         head += ["Content-Type: application/json", f"Content-Length: {len(content)}"]
-    with socket.socket(socket.AF_UNIX) as peer:
+    with socket.socket(socket.AF_UNIX if isinstance(place, str) else socket.AF_INET) as peer:
         peer.settimeout(deadline)
-        peer.connect(path)
+        peer.connect(place)
         peer.sendall("\r\n".join([*head, "", ""]).encode() + content)
         return _parse(_read(peer, until))
 

@@ -22,8 +22,8 @@ _START = 120.0  # seconds after the beginning of its turn in which it may restar
 
 
 def longest_unchecked(control: Control) -> float:
-    """Seconds for which an engine may get only pings: a quarter of the time until a restart, and at most a minute."""
-    return min(_PATIENCE, _patience(control) / 4)
+    """Seconds for which an engine may get only pings: half of the time until a restart, and at most a minute."""
+    return min(_PATIENCE, _patience(control) / 2)
 
 
 def _patience(control: Control) -> float:

@@ -60,3 +60,19 @@ def test_the_engine_s_log_says_whether_the_managers_refuse_it(monkeypatch, answe
     )
 
     assert service.SystemdService().is_refused("n1") is refused
+
+
+@pytest.mark.parametrize(
+    ("text", "flags", "asked"),
+    [
+        ('{"labels": ["bootstrap.instance=i-1"]}', ["-H", "fd://"], False),
+        ('{"labels": ["bootstrap.instance=i-1"]}', ["--label=a=b"], True),
+        ('{"labels": ["bootstrap.instance=i-1", "theirs"]}', [], True),
+        ('{"labels": ["bootstrap.instance=i-1"], "mtu": "x"}', [], True),
+    ],
+)
+def test_dockerd_is_only_started_for_a_configuration_that_it_may_refuse(monkeypatch, text, flags, asked):
+    monkeypatch.setattr(service.dockerd, "flags", lambda: flags)
+    monkeypatch.setattr(service.dockerd, "refusal_of", lambda _: "refused")
+
+    assert service.SystemdService().check(text) == "refused" * asked

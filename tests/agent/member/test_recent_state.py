@@ -66,13 +66,13 @@ def cluster(tmp_path: Path) -> Cluster:
     return formed_cluster(tmp_path, managers=3, workers=2)
 
 
-@pytest.mark.parametrize(("instance", "others"), [(WORKER, {}), (FOLLOWER, {"/nodes": 20, "/swarm": 16})])
-def test_an_idle_node_asks_for_the_whole_state_four_times_a_minute(
+@pytest.mark.parametrize(("instance", "others"), [(WORKER, {}), (FOLLOWER, {"/nodes": 20, "/swarm": 18})])
+def test_an_idle_node_asks_for_the_whole_state_twice_a_minute(
     cluster: Cluster, instance: str, others: dict[str, int]
 ) -> None:
     watched = Watched(cluster, instance)
 
-    assert sum((watched.tick(3.0) for _ in range(20)), Counter[str]()) == {"/info": 4, **others}
+    assert sum((watched.tick(3.0) for _ in range(20)), Counter[str]()) == {"/info": 2, **others}
 
 
 CHANGES: dict[str, Callable[[Watched], object]] = {
