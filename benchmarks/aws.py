@@ -9,18 +9,15 @@ from __future__ import annotations
 import argparse
 import json
 import os
-import statistics
-import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT))
-from measured import terraform  # noqa: E402 - of this checkout
+from measured import calls, terraform  # noqa: E402 - of this checkout
+from measured.calls import Cost, print_costs  # noqa: E402
 
 from tests.cloud.hostless import Region, hostless  # noqa: E402 - the region is the tests'
 from tests.e2e.aws.terraform import is_there  # noqa: E402
@@ -37,31 +34,11 @@ pools: {{web: {{min: 1, max: 500, desired: {workers}, machine: m7i.large, autosc
 SCRIPT = "import boto3; from measured.terraform import find_resources; list(find_resources(boto3.client))"
 
 
-class Cost(NamedTuple):
-    """The median of the elapsed seconds, and the number of API calls."""
-
-    seconds: float
-    calls: int
-
-
 def cost(region: Region, argv: Sequence[str], folder: Path, rounds: int) -> Cost:
-    """Run a command several times. If it fails, the benchmark exits with its output."""
-    taken, calls = [], 0
-    more = {
-        "PYTHONPATH": f"{ROOT}:{ROOT / 'benchmarks'}", "AWS_DEFAULT_REGION": region.name,
-        "PYTHONPYCACHEPREFIX": str(folder / "compiled"),  # as root, Python would write into the checkout
-        "CHECKPOINT_DISABLE": "1",  # otherwise terraform asks for newer versions of itself
-    }  # fmt: skip
-    for _ in range(rounds):
-        before, began = len(region.calls), time.monotonic()
-        done = subprocess.run(
-            argv, cwd=folder, env={**os.environ, **region.env, **more}, capture_output=True, text=True, check=False
-        )
-        taken.append(time.monotonic() - began)
-        calls = len(region.calls) - before
-        if done.returncode:
-            sys.exit(f"`{' '.join(argv)}` failed:\n{done.stdout[-1000:]}{done.stderr[-3000:]}")
-    return Cost(statistics.median(taken), calls)
+    """Run a command several times in the region."""
+    # Without the last variable, terraform asks for newer versions of itself.
+    env = {**region.env, "AWS_DEFAULT_REGION": region.name, "CHECKPOINT_DISABLE": "1"}
+    return calls.cost(region.calls, env, argv, folder, rounds)
 
 
 def measure(folder: Path, workers: int, rounds: int) -> dict[str, Cost]:
@@ -76,7 +53,8 @@ def measure(folder: Path, workers: int, rounds: int) -> dict[str, Cost]:
             "boto3 script": cost(region, [sys.executable, "-c", SCRIPT], folder, rounds),
         }
         if is_there():
-            terraform.write(folder, region.name, list(terraform.find_resources(region.client)))
+            settings = {"region": region.name, **terraform.PROVIDER}
+            terraform.write(folder, "aws", settings, list(terraform.find_resources(region.client)))
             for step in (["init"], ["apply", "-auto-approve"]):  # `apply` only imports
                 cost(region, ["terraform", *step, "-input=false", "-no-color"], folder, 1)
             found["terraform plan"] = cost(
@@ -98,10 +76,7 @@ def main() -> None:
     if options.json:
         print(json.dumps({name: one._asdict() for name, one in found.items()}, indent=2))
         return
-    base = found["bootstrap plan"]
-    print(f"aws: 3 managers and {options.workers} workers, medians of {options.rounds} runs (ratio to bootstrap)")
-    for name, one in found.items():
-        print(f"{name:15} {one.seconds:5.1f} s ({one.seconds / base.seconds:.1f}) {one.calls:4} calls")
+    print_costs(f"aws: 3 managers and {options.workers} workers, medians of {options.rounds} runs", found)
     if "terraform plan" not in found:
         print("terraform was not measured, because TF_CLI_CONFIG_FILE names no mirror of its AWS provider")
 

@@ -1,4 +1,4 @@
-"""Terraform for the same AWS resources as `bootstrap`. They are imported, so that `terraform plan` compares them all."""
+"""Terraform for the same resources as `bootstrap`. They are imported, so that `terraform plan` compares them all."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ OURS = [{"Name": "tag-key", "Values": ["bootstrap:cluster"]}]
 PROVIDER = {"skip_credentials_validation": True, "s3_use_path_style": True}
 
 
-def write(folder: Path, region: str, resources: list[Imported]) -> None:
-    """Write a configuration that imports the resources and changes nothing."""
+def write(folder: Path, provider: str, settings: dict[str, Any], resources: list[Imported]) -> None:
+    """Write a configuration that imports the resources and changes nothing. `settings` are those of the provider."""
     names = [f"r{number}" for number in range(len(resources))]
     blocks: dict[str, dict[str, Any]] = {}
     for name, (sort, _, body) in zip(names, resources, strict=True):
         blocks.setdefault(sort, {})[name] = {**body, "lifecycle": {"ignore_changes": "all"}}
     document = {
-        "terraform": {"required_providers": {"aws": {"source": "hashicorp/aws"}}},
-        "provider": {"aws": {"region": region, **PROVIDER}},
+        "terraform": {"required_providers": {provider: {"source": f"hashicorp/{provider}"}}},
+        "provider": {provider: settings},
         "import": [{"to": f"{one[0]}.{name}", "id": one[1]} for name, one in zip(names, resources, strict=True)],
         "resource": blocks,
     }
@@ -28,7 +28,7 @@ def write(folder: Path, region: str, resources: list[Imported]) -> None:
 
 
 def find_resources(client: Callable[[str], Any]) -> Iterator[Imported]:
-    """Everything that `bootstrap plan` compares in an account with one cluster. `client` returns boto3's clients."""
+    """Everything that `bootstrap plan` compares in an AWS account with one cluster. `client` returns boto3's clients."""
     yield from _network(client("ec2"))
     yield from _machines(client("ec2"), client("autoscaling"))
     yield from _identity(client("iam"), client("kms"), client("ssm"))
