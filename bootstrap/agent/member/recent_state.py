@@ -1,4 +1,4 @@
-"""Reuse the engine's last answer to `GET /info` while cheaper requests and the engine's files show no change.
+"""Reuse the engine's last answer to `GET /info` while a ping and the engine's files show no change.
 
 For each answer, the engine starts two programs and calls containerd. That costs 25 times as much CPU time as a ping.
 """
@@ -10,13 +10,11 @@ from typing import Any, NamedTuple
 
 from bootstrap.agent import this_node
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.files import read_file
 from bootstrap.agent.this_node import Local
 
 # In the swarm's directory: this node's identity, the CAs that it trusts, its addresses, and the managers that it knows.
 _FILES = ("certificates/swarm-node.crt", "certificates/swarm-root-ca.crt", "docker-state.json", "state.json")
-_PROMPT = 0.5  # seconds in which a manager with a quorum answers; without one, it would wait for 20
 
 
 class _Answer(NamedTuple):
@@ -30,7 +28,7 @@ class _Answer(NamedTuple):
 class RecentState:
     """The state of an engine that is an active member of a swarm.
 
-    `unchecked` is the number of seconds in which only cheap requests were sent, if the engine still answers these and
+    `unchecked` is the number of seconds in which only pings were sent, if the engine still answers these and
     has not answered `GET /info` since. It may have been hanging for that long.
     """
 
@@ -60,24 +58,11 @@ class RecentState:
             return None
         state, now = self._context.engine.swarm_state(), self._context.clock.now()
         self.unchecked = self._confirmed - answer.asked
-        manager = answer.local.control_available
-        if state != ("active/manager" if manager else "active/worker") or now - answer.asked >= self._longest:
-            return None
-        if self._read_files() != answer.files or (manager and not self._serves(answer.local.swarm_id)):
+        expected = "active/manager" if answer.local.control_available else "active/worker"
+        if state != expected or now - answer.asked >= self._longest or self._read_files() != answer.files:
             return None
         self._answer, self._confirmed, self.unchecked = answer, now, 0.0
         return answer.local
-
-    def _serves(self, swarm_id: str) -> bool:
-        """Whether this manager answers requests for the swarm. A ping also reports a manager that is still starting."""
-        engine = self._context.engine
-        usual, engine.deadline = engine.deadline, _PROMPT
-        try:
-            return engine.swarm().get("ID") == swarm_id
-        except EngineError:
-            return False
-        finally:
-            engine.deadline = usual
 
     def _read_files(self) -> list[Any]:
         """The content of all files that change with the state. The process ID changes with each start of the engine."""

@@ -66,7 +66,7 @@ def cluster(tmp_path: Path) -> Cluster:
     return formed_cluster(tmp_path, managers=3, workers=2)
 
 
-@pytest.mark.parametrize(("instance", "others"), [(WORKER, {}), (FOLLOWER, {"/nodes": 20, "/swarm": 18})])
+@pytest.mark.parametrize(("instance", "others"), [(WORKER, {}), (FOLLOWER, {"/nodes": 20})])
 def test_an_idle_node_asks_for_the_whole_state_twice_a_minute(
     cluster: Cluster, instance: str, others: dict[str, int]
 ) -> None:
@@ -96,12 +96,13 @@ def test_after_a_change_the_next_tick_asks_for_the_whole_state(cluster: Cluster,
     assert watched.tick()["/info"] > 0
 
 
-def test_a_manager_that_answers_only_pings_is_asked_for_the_whole_state(cluster: Cluster) -> None:
+def test_a_manager_that_stops_serving_reports_this_in_the_same_tick(cluster: Cluster) -> None:
     watched = Watched(cluster, FOLLOWER)
 
-    watched.hangs = {"/swarm"}
+    watched.host.engine.state = "pending"
+    watched.tick(3.0)
 
-    assert watched.tick()["/info"] == 1
+    assert cluster.store.health[FOLLOWER]["serves"] is False
 
 
 @pytest.mark.parametrize("only_info", [False, True], ids=["all requests", "all but pings"])
