@@ -133,6 +133,12 @@ packages browser:
 	$(if $(ROOT),sudo) env DEBIAN_FRONTEND=noninteractive sh -c "apt-get -qq update && \
 	  apt-get -qq -y --no-install-recommends -o Dpkg::Use-Pty=0 install $$missing" >/dev/null
 
+# Only the tests of `https` need these: a certificate authority, a tool for the browser's certificates, and a load generator.
+.PHONY: https-tools
+sweep e2e bench: https-tools
+https-tools:
+	@$(MAKE) --no-print-directory packages PACKAGES='jq libnss3-tools pebble wrk'
+
 # The stamps contain the hash of pyproject.toml, so that new dependencies are installed.
 $(RUN): | packages
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo 'Python 3.11 or newer is needed' >&2; exit 1; }

@@ -27,6 +27,7 @@ CLAIMED = {
     "test: autoscaling",
     "test: data",
     "test: logs",
+    "test: https",
     "test: suite",
 }
 SUITE = {"make test", ".ci/run", "make lint"}  # they run this test, so they are not run here

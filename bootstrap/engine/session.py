@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from bootstrap import inventory
 from bootstrap.engine.apply import apply
@@ -56,6 +56,9 @@ from bootstrap.remote.runner import Runner
 from bootstrap.swarm.settings import outdated_settings
 from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
 from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
+
+if TYPE_CHECKING:
+    from bootstrap.engine.health.https import HttpsSurvey
 
 ENGINE_ANSWER = 5.0  # seconds to wait for the engine version that the cluster was created with
 ANSWER = 60.0  # seconds that an agent may need in addition to its timeout
@@ -190,9 +193,17 @@ class Session:
             reserve=self._reserve(),
             unlisted=unlisted,
             disks=replace(survey_disks(self.cluster, self.provider, control, instances), complete=not unlisted),
+            https=self._survey_https(view, instances) if control else None,
         )
         problems = add_causes(document["problems"], instances, self._cause, self.clock.now(), self._causes)
         return Survey({**document, "problems": problems, "running": self.running()}, instances, sizes, view, control)
+
+    def _survey_https(self, view: View | Silence, instances: Sequence[Instance]) -> HttpsSurvey | None:
+        if self.cluster.https is None:
+            return None
+        from bootstrap.engine.health.https import survey_https  # noqa: PLC0415 - not always needed
+
+        return survey_https(self.cluster, self.provider, view, instances)
 
     def _reserve(self) -> Mapping[str, Mapping[str, int]]:
         """The machines in reserve, see Reserving. The provider is only asked if the inventory wants some."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bootstrap.agent.guard import can_lose, majority
 from bootstrap.engine.health import Facts, Problem, ProblemEntry, nodes, stacks, swarm
@@ -17,6 +17,9 @@ from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 from bootstrap.swarm.view import Silence, View, known_managers
+
+if TYPE_CHECKING:
+    from bootstrap.engine.health.https import HttpsSurvey
 
 BOOT = 60.0  # seconds in which a machine that has just started can still join
 AGAIN = 30.0  # seconds for which an answer is reused, because a wait asks every second
@@ -50,12 +53,12 @@ def status_document(
     reserve: Mapping[str, Mapping[str, int]] | None = None,
     unlisted: Collection[str] = (),
     disks: DiskSurvey | None = None,
+    https: HttpsSurvey | None = None,
 ) -> dict[str, Any]:
     """The whole document. If no manager responds, `nodes` is empty and `problems` has the reason."""
     answered = view if isinstance(view, View) else None
     nodes = _list_nodes(answered, instances)
-    joined = {node["instance"] for node in nodes}
-    late = [one for one in instances if one.id not in joined and (answered or _may_be_booting(one, control))]
+    late = [one for one in _without_node(instances, nodes) if answered or _may_be_booting(one, control)]
     document: dict[str, Any] = {
         "cluster": cluster.name,
         "provider": cluster.provider,
@@ -75,7 +78,7 @@ def status_document(
         "last_backup": ((control or {}).get("last_backup") or {}).get("created"),
     }  # fmt: skip
     known = dict(control) if control else None
-    return _judge(Facts(cluster, document, dict(sizes), known, view, drift, instances, lacking, unlisted), disks)
+    return _judge(Facts(cluster, document, dict(sizes), known, view, drift, instances, lacking, unlisted), disks, https)
 
 
 def _list_nodes(view: View | None, instances: Sequence[Instance]) -> list[dict[str, Any]]:
@@ -85,12 +88,26 @@ def _list_nodes(view: View | None, instances: Sequence[Instance]) -> list[dict[s
     return sorted(nodes, key=lambda node: (node["role"], node["hostname"], node["id"]))
 
 
-def _judge(facts: Facts, disks: DiskSurvey | None) -> dict[str, Any]:
+def _without_node(instances: Sequence[Instance], nodes: Sequence[Mapping[str, Any]]) -> list[Instance]:
+    joined = {node["instance"] for node in nodes}
+    return [one for one in instances if one.id not in joined]
+
+
+def _judge(facts: Facts, disks: DiskSurvey | None, https: HttpsSurvey | None) -> dict[str, Any]:
     """The document with its problems and notes. Those of disks come first, since they cause others."""
     disks = disks if facts.control else None
     found = [one.as_json() for one in (*(disks.problems() if disks else ()), *problems(facts))]
     noted = [one.as_json() for one in (*notes(facts), *(disks.notes() if disks else ()))]
-    return {**facts.document, "healthy": not found, "problems": found, "notes": noted}
+    if https:
+        found += [one.as_json() for one in https.problems(facts)]
+        noted += [one.as_json() for one in https.notes(facts)]
+    return {
+        **facts.document,
+        "healthy": not found,
+        "problems": found,
+        "notes": noted,
+        "https": https and https.document(),
+    }
 
 
 def unlisted_machines(view: View | Silence, listed: Iterable[Instance], zones: Collection[str]) -> list[Instance]:

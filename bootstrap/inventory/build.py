@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from bootstrap.inventory.draft import Draft, Group, packages_of
 from bootstrap.inventory.files import MOMENTS
@@ -12,9 +13,6 @@ from bootstrap.inventory.rules.logs import build_logs, with_logs
 from bootstrap.inventory.schema.document import SwarmBlock, TokensBlock
 from bootstrap.inventory.schema.groups import DataBlock, HostBlock, PoolBlock
 from bootstrap.model import cluster as model
-
-if TYPE_CHECKING:
-    from bootstrap.model.https import Https
 
 
 def build(draft: Draft, path: Path) -> model.Cluster:
@@ -26,7 +24,7 @@ def build(draft: Draft, path: Path) -> model.Cluster:
     assert settings is not None  # noqa: S101
     assert file.cluster is not None  # noqa: S101
     tokens = file.tokens or TokensBlock()
-    return model.Cluster(
+    cluster = model.Cluster(
         name=file.cluster,
         provider=provider.name,
         managers=groups.pop(model.MANAGERS),
@@ -36,7 +34,6 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         networks=tuple(model.Network(name, **one.as_map()) for name, one in (file.networks or {}).items()),
         stacks=tuple(one.stack for one in draft.stacks),
         registries={name: one.as_map(written=True) for name, one in (file.registries or {}).items()},
-        https=_build_https(draft),
         metrics=file.metrics,
         logs=build_logs(draft),
         rotate_every=tokens.rotate_every,
@@ -46,14 +43,17 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         settings=provider.settings(settings),
         path=path,
     )
+    return _add_https(draft, cluster)
 
 
-def _build_https(draft: Draft) -> Https | None:
+def _add_https(draft: Draft, cluster: model.Cluster) -> model.Cluster:
     if draft.file.https is None:
-        return None
-    from bootstrap.model.https import Https  # noqa: PLC0415 - not always needed
+        return cluster
+    from bootstrap.inventory.https import sites, stack  # noqa: PLC0415 - not always needed
 
-    return Https(draft.file.https.pool, draft.file.https.load_balancer)
+    https = sites.build_https(draft, draft.file.https)
+    written = stack.build_stack(draft, draft.file.https, https, cluster.pool(https.pool) or cluster.managers)
+    return replace(cluster, https=https, stacks=(*cluster.stacks, written))
 
 
 def _build_pool(draft: Draft, name: str, group: Group) -> model.Pool:

@@ -97,6 +97,7 @@ class InventoryProvider:
     default_machine: ClassVar[str | None] = None
     default_packages: ClassVar[Packages | None] = None  # the source of the engine; None: it depends on the image
     managers_run_tasks: ClassVar[bool] = False  # by default, even if there are worker pools
+    default_tls: ClassVar[str] = "acme"  # the source of the certificates of `https`
     by_hosts: ClassVar[bool] = False  # groups consist of hosts that the file lists
     measures_cpu: ClassVar[bool] = False  # groups can follow the CPU usage of their machines
     has_firewall: ClassVar[bool] = False  # the internet reaches only open ports of public machines or load balancers

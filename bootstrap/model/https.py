@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+STACK = "https"
+PROXY, CERTS = "https_entry-proxy", "https_certs"  # its services
+MANAGERS_SITE = "managers.bootstrap.invalid"  # see `bootstrap.agent.https.channel`
 ACME, INTERNAL, OWN = "acme", "internal", "own"  # the sources of a certificate
 
 

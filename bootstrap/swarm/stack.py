@@ -75,13 +75,14 @@ class SwarmStack(Resource):
     stack: Stack | None = field(compare=False, repr=False, kw_only=True)
     agent: Agent = field(compare=False, repr=False, kw_only=True)
     networks: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)
+    served: tuple[str, ...] | None = field(default=None, compare=False, repr=False, kw_only=True)  # see `_served`
     lost: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)  # see `lost_variables`
     say: Callable[[str], None] = field(default=lambda _: None, compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The networks, which a stack can use as external ones."""
-        return self.networks
+        """The networks, which a stack can use as external ones, and the stacks whose networks it may join."""
+        return (*self.networks, *(self.served or ()))
 
     def find_obstacle(self, old: Resource | None) -> BootstrapError | None:
         """What this shell lacks to deploy the stack: variables, or the password of a registry."""
@@ -106,6 +107,10 @@ class SwarmStack(Resource):
         if error := self.find_obstacle(old):
             raise error
         document = deployment(self.stack, self.logins)
+        if self.served is not None:
+            from bootstrap.swarm.https import create_link  # noqa: PLC0415 - not always needed
+
+            document["https"] = create_link()
         answer = self.agent.call("stack-deploy", self.name, document=document, timeout=DEPLOY_DEADLINE)
         for remark in answer.get("remarks") or ():
             self.say(f"warning: stack {self.name}: {remark}")
@@ -208,11 +213,17 @@ def existing_stacks(cluster: Cluster, view: View) -> list[SwarmStack]:
             stack=wanted.get(found["name"]),
             agent=view.agent,
             networks=networks,
+            served=_served(found["name"], (one["name"] for one in view.stacks)),
             lost=lost_variables(found, wanted.get(found["name"])),
         )
         for found in view.stacks
         if found["ours"] or found["name"] in wanted
     ]
+
+
+def _served(stack: str, names: Iterable[str]) -> tuple[str, ...] | None:
+    """For the stack of `https`, the keys of all other stacks. None for any other stack."""
+    return tuple(f"stack/{name}" for name in names if name != stack) if stack == "https" else None
 
 
 def _known_logins(found: Mapping[str, Any]) -> dict[str, str]:
@@ -261,6 +272,7 @@ def desired_stacks(
             stack=stack,
             agent=view.current_agent,
             networks=networks,
+            served=_served(stack.name, (one.name for one in cluster.stacks)) if cluster.https else None,
             say=say,
         )
         for stack in cluster.stacks

@@ -129,7 +129,7 @@ def test_the_schemas_notice_every_missing_key(verb: str, schema: Schema) -> None
     """Except for keys that the user chose, old and new values of a plan, and keys that 48faf95 did not have."""
     validator = Draft202012Validator(schema)
     document = run(impaired, verb, code=3 if verb == "doctor" else 0)
-    free, later = ("labels", "zones", "old", "new"), [("agents",), ("reserve",), ("disks",), ("services",)]
+    free, later = ("labels", "zones", "old", "new"), [("agents",), ("reserve",), ("disks",), ("services",), ("https",)]
     later += [path for path in paths(document) if path[0] == "pools" or path[-1] in {"resources", "tasks"}]
 
     not_noticed = [path for path, changed in without_a_key(document) if validator.is_valid(changed)]

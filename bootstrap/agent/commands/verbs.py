@@ -83,6 +83,7 @@ def _add_verbs(verb: Callable[..., None]) -> None:
 
 def _add_data_verbs(verb: Callable[..., None]) -> None:
     verb("volumes", "print the services that have data on nodes", ("nodes", {"nargs": "+", "metavar": "NODE_ID"}))
+    verb("https", "print the state of the entry nodes, the certificates and the sites")
     verb("data-disk", "print the state of this machine's data disk")
     after = ("--after", {"default": "", "metavar": "VERSION", "help": "wait until they differ from this version"})
     verb("workload", "print the services and their tasks", after, ("--timeout", {"type": float, "default": 0.0}))
@@ -281,8 +282,19 @@ def _stack(context: Context, given: SimpleNamespace) -> Any:
     from bootstrap.agent.stacks.deploy import deploy, remove
 
     if given.verb == "stack-deploy":
-        return deploy(context, given.name, read_document(given.input))
+        wanted = read_document(given.input)
+        if "https" in wanted:
+            from bootstrap.agent.https.secrets import prepare_deployment
+
+            wanted = prepare_deployment(context.engine, wanted)
+        return deploy(context, given.name, wanted)
     return remove(context, given.name)
+
+
+def _https(context: Context, _: SimpleNamespace) -> Any:
+    from bootstrap.agent.https.report import describe_https
+
+    return describe_https(context.engine)
 
 
 def _volumes(context: Context, given: SimpleNamespace) -> Any:
@@ -375,5 +387,5 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "network-create": _network, "network-remove": _network, "stack-deploy": _stack, "stack-remove": _stack,
     "found": _found, "invite": _invite, "control": _control, "recover": _recover, "give-back": _give_back,
     "handed": _handed, "volumes": _volumes, "data-disk": _data_disk, "workload": _workload, "usage": _usage,
-    "send-logs": _logs, "logs-state": _logs, "read-logs": _logs,
+    "send-logs": _logs, "logs-state": _logs, "read-logs": _logs, "https": _https,
 }  # fmt: skip

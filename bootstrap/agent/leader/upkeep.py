@@ -6,6 +6,7 @@ import json
 import os
 from collections.abc import Iterator, Set
 from functools import partial
+from itertools import count
 from typing import TYPE_CHECKING, Any, Callable
 
 from bootstrap.agent.checkpoint import reach
@@ -63,6 +64,7 @@ class Upkeep:
         self._departures = Departures(context)
         self._scaling: Scaling | None = None
         self._stored = StoredSecrets(context)
+        self._turns = count()
         self._tried: dict[str, float] = {}  # node ID -> time of the last attempt to change its membership
         self._renewed: dict[str, float] = {}  # service -> time of the last attempt to renew its registry login
 
@@ -157,6 +159,7 @@ class Upkeep:
         yield partial(self._label_all, control, found, machines)
         yield partial(watch.delete_old_reports, machines)
         yield self._renew_logins
+        yield self._copy_certificates
         settled = watch.history.leader_age(self._context.clock.now()) >= rules.timer(control, "settle")
         if settled:  # after a change of the leader, nodes look worse than they are
             yield partial(self._repair_managers, control, found, mine, watch, machines)
@@ -175,6 +178,12 @@ class Upkeep:
             from bootstrap.agent.stacks.logins import deployed_logins, renew_logins
 
             renew_logins(self._context, self._renewed, deployed_logins(self._context.engine))
+
+    def _copy_certificates(self) -> None:
+        if self._context.engine.labelled("secrets", "bootstrap.https"):  # other clusters do not load the modules
+            from bootstrap.agent.https.secrets import update_copy
+
+            update_copy(self._context.engine, next(self._turns))
 
     def _scale(self, control: Control, found: list[Node], mine: str, machines: Machines, settled: bool) -> None:
         """Adapt the pools to their tasks, if a pool has this rule."""

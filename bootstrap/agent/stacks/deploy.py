@@ -24,7 +24,8 @@ def deploy(context: Context, name: str, wanted: dict[str, Any]) -> dict[str, Any
 
     Optional keys: "beside" [{"name", "text"}] are env files that the files refer to; "objects": see
     `objects.create_missing`; "logins": see `registries.client_config`; "base" and "inherited": see `report`; "ports":
-    see `conflicts.free_ports`; "replicas" and "scalable": see `_keep_replicas`.
+    see `conflicts.free_ports`; "replicas" and "scalable": see `_keep_replicas`; "resolve": the client's
+    `--resolve-image`.
     """
     engine = context.engine
     before = _claim(engine, name)
@@ -32,7 +33,7 @@ def deploy(context: Context, name: str, wanted: dict[str, Any]) -> dict[str, Any
     with record.locked(context, name):
         services = record.read_services(engine, name)
         former = _former_replicas(engine, before, services, wanted)
-        resolve = "changed" if _differs_only_in_logins(before, services, wanted) else "always"
+        resolve = "changed" if _differs_only_in_logins(before, services, wanted) else wanted.get("resolve", "always")
         record.write(engine, name, _begun_record(before, wanted, former))
         placed = objects.create_missing(engine, name, wanted.get("objects") or [])
         remarks = _run(context, name, {**wanted, "env": {**wanted.get("env", {}), **placed}}, resolve, former)

@@ -18,6 +18,7 @@ BASE, INHERITED = "bootstrap.base", "bootstrap.inherited"
 LOGINS, REGISTRIES = "bootstrap.logins", "bootstrap.registries"  # the last `docker login`, and those of the inventory
 REPLICAS = "bootstrap.replicas"  # JSON {service: [number in the files, number in the files of the deployment before]}
 ROLLED_BACK = "bootstrap.rolled-back"  # JSON {service: error}, since swarm forgets a rollback when a service is scaled
+COPY = "bootstrap.https.copy."  # the start of the names of secrets that the leader replaces in a service
 Record = Mapping[str, str]
 Service = dict[str, Any]  # as the engine describes it
 
@@ -90,6 +91,9 @@ def fingerprint(services: list[Service], replicas: Mapping[str, int]) -> str:
     specs = json.loads(json.dumps(sorted((one["Spec"] for one in services), key=lambda spec: spec["Name"])))
     for spec in specs:
         (spec.get("TaskTemplate") or {}).pop("ForceUpdate", None)
+        for secret in ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Secrets") or ():
+            if secret.get("SecretName", "").startswith(COPY):
+                secret.clear()
         if spec["Name"] in replicas and "Replicated" in (spec.get("Mode") or {}):
             spec["Mode"]["Replicated"] = {"Replicas": replicas[spec["Name"]]}
     return digest(json.dumps(specs, sort_keys=True).encode())[:16]

@@ -26,6 +26,7 @@ COLUMNS = (
 )  # fmt: skip - as a table
 DISKS = (Column("DISK"), Column("ZONE", 3), Column("SIZE"), Column("FREE", 2), Column("MACHINE"), Column("LAST SNAPSHOT", 1),
          Column("ID", 4, fold=False))  # fmt: skip
+SITES = (Column("SITE"), Column("SERVICES", 1), Column("TLS", 3), Column("CERTIFICATE"), Column("EXPIRES", 2))
 MANY = 6  # names in one line
 _COLOURS = {"ready": "green", "unknown": "yellow", "leader": "", "reachable": ""}  # else red
 _WELL = {None, "running", "pending", "terminating"}  # machine states that add nothing to the node's state
@@ -39,6 +40,9 @@ def text(document: _Document, room: int) -> str:
         parts.append(table(COLUMNS, [_row(node) for node in document["nodes"]], room, _paint))
     if document.get("disks"):
         parts.append(table(DISKS, [_disk_row(disk) for disk in document["disks"]], room, _paint))
+    if https := document.get("https"):
+        dns = f"DNS must point to: {', '.join(https['addresses']) or 'no address yet'}"
+        parts.append(f"{table(SITES, [_site_row(site) for site in https['sites']], room, _paint)}\n{dns}")
     parts += ["\n".join(lines) for lines in (list(_waiting(document)), list(verdict(document))) if lines]
     return "\n\n".join(parts)
 
@@ -96,6 +100,10 @@ def _disk_row(disk: _Document) -> list[str]:
         disk["last_snapshot"] or "none",
         disk["id"],
     ]
+
+
+def _site_row(site: _Document) -> list[str]:
+    return [site["name"], ", ".join(site["services"]), site["tls"], site["certificate"], (site["expires"] or "")[:10]]
 
 
 def _state_of(node: _Document) -> tuple[str, str]:

@@ -9,8 +9,8 @@ from bootstrap.engine.health import Facts, Note, Problem
 from bootstrap.model.resource import Change
 from bootstrap.swarm.view import View
 
-STUCK = frozenset({"stack_rolled_back", "stack_paused"})  # codes of problems that only a person can solve
-OF_SERVICES = STUCK | {"stack_starting", "stack_failing"}
+STUCK = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired"})  # only a person can solve these
+OF_SERVICES = STUCK | {"stack_starting", "stack_failing", "https_starting", "entry_down", "site_down"}
 UPDATING = "service_updating"
 
 

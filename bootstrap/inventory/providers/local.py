@@ -31,6 +31,7 @@ class Local(InventoryProvider):
     default_image = DEFAULT_IMAGE
     default_packages = Packages.IMAGE
     managers_run_tasks = True
+    default_tls = "internal"
     ignored_keys = frozenset({"machine", "machines", "tags", "spot", "warm", "public", "open", "target_groups"})
     data_keys = frozenset({"size", "from"})
 

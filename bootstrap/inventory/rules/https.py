@@ -7,12 +7,29 @@ from collections.abc import Iterator
 from bootstrap.inventory.draft import Draft
 from bootstrap.inventory.problems import Finding, nearest
 from bootstrap.inventory.redaction import quoted
+from bootstrap.model.cluster import MANAGERS
 
 
 def check_https(draft: Draft) -> Iterator[Finding]:
     """Check the block, if the file has one."""
     block, names = draft.file.https, [name for name, _, _ in draft.groups()]
-    if block and block.pool not in names:
+    if block is None:
+        return
+    from bootstrap.inventory.https.checks import check_sites  # noqa: PLC0415 - not always needed
+
+    yield from check_sites(draft, block)
+    if block.pool not in names:
         guess = nearest(block.pool, names)
         hint = f"did you mean '{guess}'?" if guess else "add it to `pools`, or write `pool: managers`"
         yield Finding("E131", ("https", "pool"), f"there is no pool {quoted(block.pool)}", hint)
+    elif block.pool == MANAGERS and not _run_tasks(draft):
+        what = "managers accept no tasks by default if there are worker pools, so no proxy would start"
+        yield Finding("W092", ("https", "pool"), what, "set `availability: active` under `managers`, or use a pool")
+
+
+def _run_tasks(draft: Draft) -> bool:
+    """Whether a manager may accept tasks."""
+    managers = draft.file.managers
+    if managers is None or not draft.file.pools or draft.provider is None or draft.provider.managers_run_tasks:
+        return True
+    return any(draft.merged(managers, host).get("availability") for host in managers.hosts or (None,))

@@ -1,0 +1,123 @@
+"""The swarm secrets of the stack that do not come from the inventory.
+
+`link` has the certificate and key with which the two services verify each other. `keys` has the managers' token, and the
+key with which the certificate service encrypts its copy. Each copy is a new secret, because swarm cannot change one.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from contextlib import suppress
+from typing import Any
+
+from bootstrap.agent.engine.api import Engine, EngineError, encode
+from bootstrap.agent.errors import log
+from bootstrap.agent.stacks.record import COPY, NAMESPACE
+from bootstrap.agent.stacks.tasks import UPDATING, update_state
+
+from .channel import CERTS, Channel, find_entries
+
+LINK, KEYS = "bootstrap.https.link", "bootstrap.https.keys"
+# Labels. Swarm never returns the content of a secret, so the managers keep there what they need.
+OURS, DIGEST, _CERTIFICATE, _TOKEN = "bootstrap.https", "bootstrap.digest", "bootstrap.certificate", "bootstrap.token"
+_QUIET = 10.0  # seconds without a new certificate: a new copy restarts the service, which may be obtaining others
+_KEPT = 3  # copies; a rollback, or a deployment on another manager, may need an older one
+Labels = dict[str, dict[str, str]]  # of the secrets, by name
+
+
+def read_labels(engine: Engine) -> Labels:
+    """The labels of these secrets; empty in a cluster without `https`."""
+    return {one["Spec"]["Name"]: one["Spec"]["Labels"] for one in engine.labelled("secrets", OURS)}
+
+
+def open_channel(labels: Labels) -> Channel | None:
+    """The channel to the entry nodes; None before the first deployment."""
+    return Channel(labels[LINK][_CERTIFICATE], labels[KEYS][_TOKEN]) if {LINK, KEYS} <= labels.keys() else None
+
+
+def list_copies(labels: Labels) -> list[str]:
+    """The names of the copies, oldest first."""
+    return sorted((name for name in labels if name.startswith(COPY)), key=_number)
+
+
+def _number(copy: str) -> int:
+    return int(copy[len(COPY) :])
+
+
+def prepare_deployment(engine: Engine, wanted: dict[str, Any]) -> dict[str, Any]:
+    """Create the missing secrets, and return the deployment with their names. Its "https" is {"certificate", "key"}.
+
+    The deployment replaces the certificate service, so its newest certificates are copied first. Images keep their
+    digests, because a moved tag would restart the proxies at each change of a site.
+    """
+    labels, link, entries = read_labels(engine), wanted["https"], find_entries(engine)
+    if LINK not in labels:
+        _create(engine, LINK, link["certificate"] + link["key"], {_CERTIFICATE: link["certificate"]})
+    if KEYS not in labels:
+        token, seal = os.urandom(32).hex(), os.urandom(16).hex()
+        _create(engine, KEYS, json.dumps({"token": token, "seal": seal}), {_TOKEN: token})
+    if not list_copies(labels):
+        _create(engine, f"{COPY}0", "\n", {DIGEST: ""})
+    elif channel := open_channel(labels):
+        for entry in entries[:3]:
+            with suppress(OSError, EngineError):
+                _store_copy(engine, labels, channel.ask_certs(entry, _copy_path(labels)))
+                break
+    newest = list_copies(read_labels(engine))[-1]
+    names = {"BOOTSTRAP_LINK_PEM": LINK, "BOOTSTRAP_KEYS_JSON": KEYS, "BOOTSTRAP_COPY_TXT": newest}
+    count = max(len(entries), int(wanted["env"]["BOOTSTRAP_ENTRIES"]))  # the certificate service waits for these
+    return {**wanted, "env": {**wanted["env"], **names, "BOOTSTRAP_ENTRIES": str(count)}, "resolve": "changed"}
+
+
+def _create(engine: Engine, name: str, text: str, labels: dict[str, str]) -> None:
+    """With the stack's label, the secret is removed together with the stack."""
+    body = {"Name": name, "Labels": {**labels, OURS: "", NAMESPACE: "https"}, "Data": encode(text)}
+    engine.request("POST", "/secrets/create", body)
+
+
+def _copy_path(labels: Labels) -> str:
+    return f"copy.json?digest={labels[list_copies(labels)[-1]][DIGEST]}"
+
+
+def _store_copy(engine: Engine, labels: Labels, copy: dict[str, Any]) -> None:
+    if copy.get("data"):
+        name = f"{COPY}{_number(list_copies(labels)[-1]) + 1}"
+        _create(engine, name, str(copy["data"]), {DIGEST: str(copy["digest"])})
+        log(f"the certificates of the sites are copied to the secret {name}")
+
+
+def update_copy(engine: Engine, turn: int) -> None:
+    """Store new certificates, and let the certificate service start with the newest copy. `turn` selects the entry node.
+
+    Only one is asked, because the leader has other duties.
+    """
+    labels = read_labels(engine)
+    channel, entries = open_channel(labels), find_entries(engine) if list_copies(labels) else []
+    if channel is None or not entries:
+        return
+    with suppress(OSError):  # `status` reports it
+        copy = channel.ask_certs(entries[turn % len(entries)], _copy_path(labels))
+        if copy.get("age", 0) >= _QUIET:
+            _store_copy(engine, labels, copy)
+    copies = list_copies(read_labels(engine))
+    _mount(engine, copies[-1])
+    for name in copies[:-_KEPT]:
+        with suppress(EngineError):  # it is still in use
+            engine.delete("secrets", name)
+
+
+def find_mounted(service: dict[str, Any]) -> dict[str, Any]:
+    """The reference to the copy in the spec of the certificate service; {} if it has none."""
+    references = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Secrets") or ()
+    return next((one for one in references if one["SecretName"].startswith(COPY)), {})
+
+
+def _mount(engine: Engine, copy: str) -> None:
+    service = engine.request("GET", f"/services/{CERTS}")
+    reference = find_mounted(service)
+    if reference.get("SecretName", copy) != copy and update_state(service) not in UPDATING:
+        reference.update(SecretName=copy, SecretID=engine.request("GET", f"/secrets/{copy}")["ID"])
+        engine.request(
+            "POST", f"/services/{service['ID']}/update", service["Spec"], version=service["Version"]["Index"]
+        )

@@ -1,0 +1,55 @@
+"""Checks the certificates that the inventory names. Caddy would refuse them only on the nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+from bootstrap.inventory.problems import Finding
+from bootstrap.inventory.tree import Loc
+
+
+def check_root(loc: Loc, text: str) -> Iterator[Finding]:
+    """Check a file with root certificates."""
+    if _load_first(text) is None or "PRIVATE KEY" in text:
+        yield Finding("E135", loc, "the file must contain certificates, and no key", "use the root certificate as PEM")
+
+
+def check_pair(loc: Loc, name: str, chain: str, key: str) -> Iterator[Finding]:
+    """Check the certificate and the key of the site at `loc`."""
+    leaf, at = _load_first(chain), (*loc, "certificate")
+    if leaf is None:
+        yield Finding("E135", at, "the file contains no certificate", "use a PEM file, with the site's one first")
+        return
+    names = _list_names(leaf)
+    if not names & {name, f"*.{name.partition('.')[2]}"}:
+        valid = ", ".join(sorted(names)[:5]) or "no DNS name"
+        yield Finding("E135", at, f"the certificate is for {valid}, not for {name}", "put the site's certificate first")
+    if leaf.not_valid_after_utc < datetime.now(UTC):
+        yield Finding("W090", at, f"the certificate expired on {leaf.not_valid_after_utc:%Y-%m-%d}", "renew it")
+    try:
+        public = load_pem_private_key(key.encode(), None, unsafe_skip_rsa_key_validation=True).public_key()
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        yield Finding("E135", (*loc, "key"), "the file contains no usable key", "use a PEM file without a passphrase")
+        return
+    if public != leaf.public_key():
+        yield Finding("E135", (*loc, "key"), "the key does not belong to the certificate", "check both paths")
+
+
+def _load_first(text: str) -> x509.Certificate | None:
+    try:
+        first = x509.load_pem_x509_certificates(text.encode())[0]
+        _list_names(first)  # these parts are parsed when they are used
+        first.public_key()
+    except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension):
+        return None
+    return first
+
+
+def _list_names(leaf: x509.Certificate) -> set[str]:
+    found = (one.value for one in leaf.extensions if isinstance(one.value, x509.SubjectAlternativeName))
+    return {name.lower() for one in found for name in one.get_values_for_type(x509.DNSName)}

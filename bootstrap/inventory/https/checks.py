@@ -1,0 +1,129 @@
+"""Checks the sites against the stacks, and reads the files that the block names."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from bootstrap.inventory.draft import Draft
+from bootstrap.inventory.files import read_file
+from bootstrap.inventory.https.caddyfile import find_snippets
+from bootstrap.inventory.https.sites import build_https, choose_networks, map_networks, parse_backend
+from bootstrap.inventory.problems import Finding, nearest
+from bootstrap.inventory.redaction import quoted
+from bootstrap.inventory.schema.https import HttpsBlock, SiteBlock
+from bootstrap.inventory.tree import Loc
+from bootstrap.model.https import ACME, ENTRY_PORTS, PROXY, STACK, Site
+
+_MAX_PEM, _MAX_CONFIG = 32 << 10, 128 << 10
+_MAX_OWN = 400 << 10  # bytes of all own certificates and keys, which share one swarm secret
+_PRIVATE = (".example", ".internal", ".invalid", ".local", ".localhost", ".test", ".home.arpa")
+
+
+def check_sites(draft: Draft, block: HttpsBlock) -> Iterator[Finding]:
+    """Check everything in the block except for the pool."""
+    if block.config:
+        yield from read_file(draft, ("https", "config"), block.config, _MAX_CONFIG)
+    snippets = find_snippets(draft.texts.get(block.config or "", ""))
+    for site in build_https(draft, block).sites:
+        loc: Loc = ("https", "sites", site.name)
+        yield from _check_keys(loc, block.sites[site.name], has_snippet=site.name in snippets)
+        yield from _check_name(loc, site, block)
+    yield from _check_certificates(draft, block)
+    yield from _check_services(draft, block)
+    yield from _check_stacks(draft)
+
+
+def _check_keys(loc: Loc, site: SiteBlock, *, has_snippet: bool) -> Iterator[Finding]:
+    if site.service and site.redirect:
+        yield Finding("E133", (*loc, "redirect"), "a site cannot have 'service' and 'redirect'", "remove one of them")
+    if not (site.service or site.redirect or site.paths is not None or has_snippet):
+        yield Finding("E133", loc, "the site has nothing to serve", "add `service: STACK_SERVICE:PORT` or `redirect`")
+    if bool(site.certificate) != bool(site.key):
+        yield Finding("E133", loc, "'certificate' and 'key' must be set together", "add the missing one")
+    if site.certificate and site.tls:
+        yield Finding("E133", (*loc, "tls"), "a site with its own certificate needs no 'tls'", "remove it")
+
+
+def _check_name(loc: Loc, site: Site, block: HttpsBlock) -> Iterator[Finding]:
+    target, seen = site.redirect, set[str]()
+    while target in block.sites and target not in seen:
+        seen.add(target)
+        target = block.sites[target].redirect
+    if site.name in seen:
+        yield Finding("E133", (*loc, "redirect"), "the redirect leads back to this site", "redirect to another name")
+    if site.name.endswith(".bootstrap.invalid"):
+        yield Finding("E130", loc, "names below bootstrap.invalid are reserved", "choose another name", at_key=True)
+    elif site.tls == ACME and site.name.startswith("*"):
+        what = "a wildcard certificate needs ACME's DNS challenge, but the stock Caddy has no plugin for DNS providers"
+        hint = "list each name as a site, or set `certificate` and `key`"
+        yield Finding("E134", loc, what, hint, at_key=True)
+    elif site.tls == ACME and not block.acme and (site.name.endswith(_PRIVATE) or "." not in site.name):
+        what = f"Let's Encrypt issues no certificate for {site.name}, which is not a public name"
+        yield Finding("E134", loc, what, "set `tls: internal`, or `certificate` and `key`", at_key=True)
+
+
+def _check_certificates(draft: Draft, block: HttpsBlock) -> Iterator[Finding]:
+    root = block.acme.root if block.acme else None
+    own = {name: (one.certificate, one.key) for name, one in block.sites.items() if one.certificate and one.key}
+    if not (root or own):
+        return
+    from bootstrap.inventory.https import certificates  # noqa: PLC0415 - its library is slow to import
+
+    if root:
+        yield from read_file(draft, ("https", "acme", "root"), root, _MAX_OWN)
+        yield from certificates.check_root(("https", "acme", "root"), draft.texts[root]) if root in draft.texts else ()
+    for name, (chain, key) in own.items():
+        loc: Loc = ("https", "sites", name)
+        yield from read_file(draft, (*loc, "certificate"), chain, _MAX_PEM)
+        yield from read_file(draft, (*loc, "key"), key, _MAX_PEM)
+        if chain in draft.texts and key in draft.texts:
+            yield from certificates.check_pair(loc, name, draft.texts[chain], draft.texts[key])
+    if sum(len(draft.texts.get(path, "")) for pair in own.values() for path in pair) > _MAX_OWN:
+        what = f"the sites' own certificates and keys have more than {_MAX_OWN >> 10} KiB together"
+        yield Finding("E135", ("https", "sites"), what, "use ACME for some sites, or a wildcard site", at_key=True)
+
+
+def _list_services(block: HttpsBlock) -> Iterator[tuple[Loc, str]]:
+    for name, site in block.sites.items():
+        if site.service:
+            yield ("https", "sites", name, "service"), parse_backend(site.service).service
+        for path, one in (site.paths or {}).items():
+            yield ("https", "sites", name, "paths", path), parse_backend(one).service
+
+
+def _check_services(draft: Draft, block: HttpsBlock) -> Iterator[Finding]:
+    """The services of a stack whose files cannot be read are unknown, and that problem is reported already."""
+    chosen, members, alias = choose_networks(draft), map_networks(draft), PROXY.removeprefix(f"{STACK}_")
+    readable = {one.stack.name for one in draft.stacks if one.stack.texts}
+    unknown = tuple(f"{name}_" for name in draft.file.stacks or {} if name not in readable)
+    for loc, service in _list_services(block):
+        if service not in chosen and not service.startswith(unknown):
+            guess = next((one for one in chosen if one.endswith(f"_{service}")), None) or nearest(service, list(chosen))
+            hint = f"did you mean '{guess}'?" if guess else "write STACK_SERVICE, and add the stack to `stacks`"
+            yield Finding("E132", loc, f"service {quoted(service)} is in no stack of the inventory", hint)
+        elif chosen.get(service) == "":
+            yield Finding(
+                "E132", loc, f"service {quoted(service)} is in no overlay network", "add one to its `networks`"
+            )
+        elif other := next(
+            (key for key, one in members.get(chosen.get(service, ""), {}).items() if one == alias), None
+        ):
+            what = f"the proxies join the network of {quoted(other)}, and have the same short name there"
+            yield Finding("E136", loc, what, f"rename the service '{alias}'")
+
+
+def _check_stacks(draft: Draft) -> Iterator[Finding]:
+    if STACK in (draft.file.stacks or {}):
+        what = f"the block `https` needs the name '{STACK}' for its own stack"
+        yield Finding("E136", ("stacks", STACK), what, "rename this stack", at_key=True)
+    for stack in draft.stacks:
+        for service in stack.merged.services:
+            ports = [one for one in service.ports if (one.published, one.protocol) in ENTRY_PORTS]
+            if not ports:
+                continue
+            loc: Loc = ("stacks", stack.stack.name)
+            what = f"service {quoted(service.name)} publishes port {ports[0].published}, which the entry nodes need"
+            if any(one.ingress for one in ports):
+                yield Finding("E136", loc, what, "remove the port: a site needs no published port", at_key=True)
+            elif not service.items("deploy.placement.constraints"):
+                yield Finding("W091", loc, what, "remove the port, or keep the service off these nodes", at_key=True)

@@ -1,0 +1,160 @@
+"""Writes the stack `https`."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from bootstrap.inventory.draft import Draft
+from bootstrap.inventory.https.caddyfile import LINK, write_caddyfile
+from bootstrap.inventory.https.sites import choose_networks, default_issuer
+from bootstrap.inventory.schema.https import HttpsBlock
+from bootstrap.model.cluster import MANAGERS, Pool, Stack, StackFile
+from bootstrap.model.https import ACME, CERTS, ENTRY_PORTS, INTERNAL, MANAGERS_SITE, OWN, PROXY, STACK, Https
+from bootstrap.model.naming import LABEL_POOL
+from bootstrap.model.secret import Secret
+
+LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
+_FILES = Path(__file__).parent / "files"
+_TEMPLATES = ("sites.tpl", "entry.json", "obtain.json", "report.json", "copy.json", "restore.txt")
+_BY_THE_AGENT = ("link.pem", "keys.json", "copy.txt")  # secrets; the agent sets the variables with their names
+_Texts = Mapping[str, str]  # by file name
+
+
+def build_stack(draft: Draft, block: HttpsBlock, https: Https, pool: Pool) -> Stack:
+    """The stack. A change of the sites replaces only the certificate service, unless the proxies need other networks."""
+    configs, secrets = _collect_configs(draft, block, https), _collect_secrets(draft, block, https)
+    chosen = choose_networks(draft)
+    joined = sorted({chosen.get(one.service, "") for site in https.sites for one in site.backends} - {""})
+    objects = (*_describe_objects("configs", configs), *_describe_objects("secrets", secrets))
+    document = {
+        "version": "3.8",
+        "services": {
+            _short(CERTS): _certs_service(block, configs, secrets),
+            _short(PROXY): _proxy_service(block, joined),
+        },
+        "networks": {"link": {}, **{f"of-{name}": {"external": True, "name": name} for name in joined}},
+        "configs": {name: _external(name) for name in configs},
+        "secrets": {name: _external(name) for name in (*secrets, *_BY_THE_AGENT)},
+    }
+    ports = {_short(PROXY): tuple((port, protocol, False) for port, protocol in ENTRY_PORTS)}
+    files = ((f"{STACK}.yml", json.dumps(document, indent=1)),)
+    derived = {"BOOTSTRAP_ENTRIES": str(pool.size.minimum)}  # not part of the hash: a new size needs no deployment
+    return Stack(STACK, files, derived=derived, objects=objects, ports=ports)
+
+
+def _short(service: str) -> str:
+    return service.removeprefix(f"{STACK}_")
+
+
+def _variable(name: str) -> str:
+    return "BOOTSTRAP_" + re.sub(r"\W", "_", name).upper()
+
+
+def _external(name: str) -> dict[str, Any]:
+    return {"external": True, "name": f"${{{_variable(name)}}}"}
+
+
+def _describe_objects(kind: str, texts: _Texts) -> list[StackFile]:
+    return [
+        StackFile(kind, name, _variable(name), Secret(base64.b64encode(text.encode()).decode()))
+        for name, text in texts.items()
+    ]
+
+
+def _certs_service(block: HttpsBlock, configs: _Texts, secrets: _Texts) -> dict[str, Any]:
+    """The old task continues until the new one has validated the configuration. Keys are only kept in memory."""
+    return {
+        "image": block.image,
+        "entrypoint": ["sh", "/srv/certs.sh"],
+        "environment": {
+            "XDG_DATA_HOME": "/data/scratch",
+            "XDG_CONFIG_HOME": "/data/scratch",
+            "ENTRY_NODES": "${BOOTSTRAP_ENTRIES}",
+        },
+        "configs": [{"source": name, "target": f"/srv/{name}"} for name in configs if name != "proxy.json"],
+        "secrets": [*secrets, *_BY_THE_AGENT],
+        "volumes": [{"type": "tmpfs", "target": "/data"}],
+        "networks": ["link"],
+        "healthcheck": {"test": ["CMD", "test", "-e", "/data/ready"], "interval": "1s", "retries": 120},
+        "deploy": {
+            "endpoint_mode": "dnsrr",
+            "update_config": {"order": "start-first", "failure_action": "rollback", "monitor": "3s"},
+            "rollback_config": {"order": "start-first"},
+            "restart_policy": {"delay": "1s"},
+        },
+    }
+
+
+def _proxy_service(block: HttpsBlock, networks: list[str]) -> dict[str, Any]:
+    """With ports in the mode `host`, Caddy sees the clients' addresses."""
+    place = "node.role == manager" if block.pool == MANAGERS else f"node.labels.{LABEL_POOL} == {block.pool}"
+    return {
+        "image": block.image,
+        "entrypoint": ["caddy", "run", "--config", "/srv/proxy.json"],
+        "configs": [{"source": "proxy.json", "target": "/srv/proxy.json"}],
+        "secrets": ["link.pem"],
+        "ports": [{"target": port, "published": port, "protocol": kind, "mode": "host"} for port, kind in ENTRY_PORTS],
+        "networks": ["link", *(f"of-{name}" for name in networks)],
+        "deploy": {
+            "mode": "global",
+            "endpoint_mode": "dnsrr",
+            "placement": {"constraints": [place]},
+            "update_config": {"failure_action": "rollback", "monitor": "3s"},
+            "restart_policy": {"delay": "1s"},
+        },
+    }
+
+
+def _collect_configs(draft: Draft, block: HttpsBlock, https: Https) -> dict[str, str]:
+    texts = {name: (_FILES / name).read_text(encoding="utf-8") for name in ("certs.sh", "certs.json", *_TEMPLATES)}
+    texts["proxy.json"] = json.dumps({"admin": _admin("200ms"), "logging": {"logs": {"default": {"level": "WARN"}}}})
+    texts["settings.json"] = json.dumps(_describe_settings(draft, block, https), indent=1)
+    if block.acme and block.acme.root:
+        texts["acme.pem"] = draft.texts[block.acme.root]
+    return texts
+
+
+def _collect_secrets(draft: Draft, block: HttpsBlock, https: Https) -> dict[str, str]:
+    """The user's Caddyfile can contain passwords."""
+    texts = {"Caddyfile": write_caddyfile(https.sites, draft.texts[block.config] if block.config else "")}
+    own = {
+        name: {"certificate": draft.texts[one.certificate], "key": draft.texts[one.key]}
+        for name, one in block.sites.items()
+        if one.certificate and one.key
+    }
+    return {**texts, "own.json": json.dumps(own)}
+
+
+def _admin(delay: str) -> dict[str, Any]:
+    """How a proxy loads its configuration. Caddy would keep one open connection for each request without the header."""
+    tls = {"root_ca_pem_files": [LINK], "client_certificate_file": LINK, "client_certificate_key_file": LINK}
+    url = f"https://tasks.{CERTS}:2020/entry.json"
+    load = {"module": "http", "url": url, "timeout": "3s", "tls": tls, "header": {"Connection": ["close"]}}
+    return {"disabled": True, "config": {"persist": False, "load": load, "load_delay": delay}}
+
+
+def _describe_settings(draft: Draft, block: HttpsBlock, https: Https) -> dict[str, Any]:
+    """What the templates read. `folders` are those in which Caddy stores the certificates of each issuer."""
+    directory = block.acme.directory if block.acme else LETS_ENCRYPT
+    acme: dict[str, Any] = {"module": "acme", "ca": directory, "challenges": {"tls-alpn": {"disabled": True}}}
+    acme |= {"email": block.email} if block.email else {}
+    acme |= {"trusted_roots_pem_files": ["/srv/acme.pem"]} if block.acme and block.acme.root else {}
+    return {
+        "admin": _admin("1s"),
+        "default": default_issuer(draft, block),
+        "sites": {MANAGERS_SITE: OWN, **{one.name: one.tls for one in https.sites}},
+        "issuers": {ACME: acme, INTERNAL: {"module": "internal", "lifetime": "90d"}},
+        "folders": {ACME: _storage_folder(directory), INTERNAL: "local"},
+        "backends": sorted({f"{one.service}:{one.port}" for site in https.sites for one in site.backends}),
+    }
+
+
+def _storage_folder(directory: str) -> str:
+    host, _, path = directory.removeprefix("https://").lower().partition("/")
+    name = "-".join(filter(None, (host, path.replace("/", "-").strip("-"))))
+    return re.sub(r"[^\w@.-]", "", name.replace("+", "_plus_").replace(":", "-").replace("..", ""))
