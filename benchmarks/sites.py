@@ -1,0 +1,257 @@
+"""Sites of `https` on local hosts: failed requests while the cluster changes, and the throughput of one entry node."""
+
+from __future__ import annotations
+
+import argparse
+import http.client
+import json
+import os
+import re
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+sys.path.insert(0, str(Path(__file__).parents[1]))  # this checkout, also if `bootstrap` is not installed
+
+from tests.e2e import overlay
+from tests.e2e.face import eventually
+from tests.e2e.https.rig import IMAGE, Sites, ask, local_sites
+
+CLUSTER, SHOP, PROXY, CERTS = "bench-sites", "shop.example.test", "https_entry-proxy", "https_certs"
+RATE, VISIT = 50, 10  # requests per second, and of one visitor
+VALIDITY = 700  # seconds; Caddy renews a certificate five minutes before it expires, or after two thirds of its life
+ON_APP = {"placement": {"constraints": ["node.labels.bootstrap.pool == app"]}}
+PLAIN = f"{{\nskip_install_trust\n}}\n{SHOP}:8443 {{\ntls internal\nreverse_proxy tasks.shop_web:8080\n}}\n"
+
+
+class Client:
+    """Two kinds of clients. Both try the next address only if they cannot connect.
+
+    Visitors are like browsers: each sends ten requests on one connection with HTTP/2, together RATE per second. Scripts are
+    the worst case for a proxy that loads a configuration: they open a connection for each request, with HTTP/1.1.
+    """
+
+    def __init__(self, sites: Sites) -> None:
+        self.sites, self.addresses, self.step = sites, sites.entries(), "start"
+        self.results: dict[str, list[str]] = {"visitors": [], "scripts": []}  # for each request, "" or its failure
+        self.serials, self.ended = set[str](), threading.Event()
+
+    def run(self) -> None:
+        """Send requests until `ended` is set."""
+        began, number = time.monotonic(), 0
+        with ThreadPoolExecutor(100) as pool:
+            while not self.ended.wait(max(0, began + number * VISIT / RATE - time.monotonic())):
+                first = number % len(addresses := self.addresses)
+                for client in (self._visit, self._request):
+                    pool.submit(client, addresses[first:] + addresses[:first])
+                number += 1
+
+    def _visit(self, addresses: list[str]) -> None:
+        argv = [
+            "curl", "--silent", "--http2", "--noproxy", "*", "--cacert", self.sites.authority.root, "--capath", "/nonexistent",
+            "--resolve", f"{SHOP}:443:{','.join(addresses)}", "--connect-timeout", "15", "--max-time", "30", "--rate", "10/s",
+            "--output", os.devnull, "--write-out", "%{http_code},%{exitcode} ", f"https://{SHOP}/[1-{VISIT}]",
+        ]  # fmt: skip
+        codes = subprocess.run(argv, capture_output=True, text=True, check=False).stdout.split()
+        codes += ["none"] * (VISIT - len(codes))
+        self.results["visitors"].extend(["" if one == "200,0" else f"{self.step}: {one}" for one in codes])
+
+    def _request(self, addresses: list[str]) -> None:
+        try:
+            with self._connect(addresses) as plain:
+                answer = ask(self.sites.trust.wrap_socket(plain, server_hostname=SHOP), SHOP)
+        except (OSError, http.client.HTTPException) as error:
+            self.results["scripts"].append(f"{self.step}: {type(error).__name__}")
+        else:
+            self.serials.add(answer.serial)
+            self.results["scripts"].append("" if answer.status == 200 else f"{self.step}: {answer.status}")
+
+    def _connect(self, addresses: list[str]) -> socket.socket:
+        for address in addresses:
+            with suppress(OSError):
+                plain = socket.create_connection((address, 443), 1)
+                plain.settimeout(15)
+                return plain
+        raise ConnectionError
+
+
+def start(sites: Sites, validity: int) -> None:
+    """Deploy the site."""
+    sites.start(f"{CLUSTER}-app-1", validity=validity)
+    sites.add_stack("shop", web={"replicas": 2, **ON_APP})
+    sites.sites[SHOP] = "shop_web:8080"
+    sites.authority.point([SHOP], sites.entries())
+    sites.up()
+    sites.await_copy()
+
+
+def update_dns(client: Client) -> None:
+    """Let the authority and the client use the present entry nodes."""
+    client.addresses = client.sites.entries()
+    client.sites.authority.point(client.sites.sites, client.addresses)
+
+
+def replace_node(client: Client) -> dict[str, float]:
+    """The client keeps the old address meanwhile."""
+    client.sites.face.insist("replace", f"{CLUSTER}-edge-1", "--yes")
+    client.sites.face.healthy(300)
+    update_dns(client)
+    return {}
+
+
+def add_node(client: Client) -> dict[str, float]:
+    """Also measure the seconds from the start of its container until it serves."""
+    sites, name = client.sites, f"{CLUSTER}-edge-4"
+    sites.head = sites.head.replace("edge: {count: 3}", "edge: {count: 4}")
+    with ThreadPoolExecutor(1) as pool:
+        done = pool.submit(sites.up)
+        host = eventually(name, lambda: [one for one in overlay.hosts(CLUSTER) if one.hostname == name])[0]
+        while not (done.done() and done.exception()) and not serves(sites, host.address):
+            time.sleep(0.05)
+        served = time.time()
+        done.result()
+    started = overlay.on(
+        host, "sh", "-c", f"docker inspect -f '{{{{.State.StartedAt}}}}' $(docker ps -qf name={PROXY})"
+    )
+    update_dns(client)
+    return {"new entry node serves after s": served - datetime.fromisoformat(started).timestamp()}
+
+
+def serves(sites: Sites, address: str) -> bool:
+    """Whether the node serves the site."""
+    try:
+        with socket.create_connection((address, 443), 0.2) as plain:
+            plain.settimeout(5)
+            return bool(ask(sites.trust.wrap_socket(plain, server_hostname=SHOP), SHOP).status == 200)
+    except (OSError, http.client.HTTPException):
+        return False
+
+
+def kill_certs(client: Client) -> dict[str, float]:
+    """Kill its container."""
+    client.sites.await_copy()
+    ((task, node),) = client.sites.tasks(CERTS).items()
+    overlay.on(client.sites.host(node), "sh", "-c", f"docker kill $(docker ps -qf name={CERTS})")
+    eventually("a new task", lambda: set(client.sites.tasks(CERTS)) - {task})
+    client.sites.face.healthy()
+    return {}
+
+
+def add_site(client: Client) -> dict[str, float]:
+    """Also measure the seconds of `up`, which ends when all entry nodes serve the site."""
+    sites, name = client.sites, "more.example.test"
+    sites.await_copy()
+    sites.sites[name] = "shop_web:8080"
+    sites.authority.point([name], client.addresses)
+    began = time.monotonic()
+    sites.up()
+    took = time.monotonic() - began
+    assert {sites.get(one, name).status for one in client.addresses} == {200}
+    return {"`up` with a new site in s": took, "load average meanwhile": os.getloadavg()[0]}
+
+
+def elect_leader(client: Client) -> dict[str, float]:
+    """Cut the leader's power."""
+    face = client.sites.face
+    face.run("local", "kill", str(face.file), leader := face.leader())
+    eventually("another leader", lambda: face.leader() != leader)
+    face.run("local", "start", str(face.file), leader)
+    face.healthy(300)
+    return {}
+
+
+def await_renewal(client: Client) -> dict[str, float]:
+    """Wait until the client has seen a second certificate."""
+    eventually("a renewal", lambda: len(client.serials) > 1, VALIDITY)
+    return {}
+
+
+def measure_changes(folder: Path, minutes: float) -> dict[str, Any]:
+    """Make all changes while the client runs, for at least so many minutes."""
+    found: dict[str, Any] = {}
+    with local_sites(folder, CLUSTER, "managers: {count: 3}\npools: {edge: {count: 3}, app: {count: 1}}\n") as sites:
+        start(sites, VALIDITY)
+        client, began = Client(sites), time.monotonic()
+        (thread := threading.Thread(target=client.run)).start()
+        try:
+            for step in (replace_node, add_node, kill_certs, elect_leader, await_renewal, add_site):
+                client.step = step.__name__
+                print(f"{time.monotonic() - began:4.0f} s: {client.step}", file=sys.stderr, flush=True)
+                found |= step(client)
+            time.sleep(max(0, began + 60 * minutes - time.monotonic()))
+        finally:
+            client.ended.set()
+            thread.join()
+        for kind, results in client.results.items():
+            found |= {f"requests of {kind}": len(results), f"failed for {kind}": dict(Counter(filter(None, results)))}
+        found |= {"seconds": time.monotonic() - began, "load average of 15 minutes": os.getloadavg()[2]}
+        return found | {"certificates issued": sites.authority.issued()}
+
+
+def run_wrk(folder: Path, host: Any, service: str, port: int) -> tuple[float, float]:
+    """Requests per second, and per CPU second of the proxy. A mount namespace gives wrk the site's address."""
+    (folder / "hosts").write_text(f"{host.address} {SHOP}\n")
+    pid = overlay.on(host, "sh", "-c", f"docker inspect -f '{{{{.State.Pid}}}}' $(docker ps -qf name={service})")
+
+    def cpu() -> float:
+        return sum(map(int, overlay.on(host, "cat", f"/proc/{pid}/stat").split()[13:15])) / os.sysconf("SC_CLK_TCK")
+
+    before, script = cpu(), f'mount --bind "$0" /etc/hosts && exec wrk -t 1 -c 16 -d 3 https://{SHOP}:{port}/'
+    text = subprocess.check_output(["unshare", "--mount", "sh", "-c", script, folder / "hosts"], text=True, timeout=60)
+    assert "Non-2xx" not in text, text
+    count, rate = re.findall(r"(\d+) requests in", text)[0], re.findall(r"Requests/sec: *([\d.]+)", text)[0]
+    return float(rate), int(count) / (cpu() - before)
+
+
+def measure_throughput(folder: Path, rounds: int) -> dict[str, Any]:
+    """Alternate between our proxy and a Caddy with a minimal Caddyfile, on the same node and network."""
+    with local_sites(folder, CLUSTER, "managers: {count: 1}\npools: {edge: {count: 1}, app: {count: 1}}\n") as sites:
+        start(sites, 86400)
+        sites.docker(
+            "service", "create", "--quiet", "--name", "plain", "--network", "shop_default", "--endpoint-mode", "dnsrr",
+            "--constraint", "node.labels.bootstrap.pool == edge", "--publish", "mode=host,target=8443,published=8443",
+            "--no-resolve-image", IMAGE, "sh", "-c", 'echo "$0" >/Caddyfile; exec caddy run --config /Caddyfile', PLAIN,
+        )  # fmt: skip
+        host, pairs = sites.host(f"{CLUSTER}-edge-1"), []
+        for number in range(rounds + 1):  # the first one warms up
+            order = [(PROXY, 443), ("plain", 8443)][:: 1 if number % 2 else -1]
+            taken = {service: run_wrk(folder, host, service, port) for service, port in order}
+            pairs += [(taken[PROXY], taken["plain"])] if number else []
+    return {
+        "requests per second": statistics.median(ours[0] for ours, _ in pairs),
+        "those of plain Caddy": statistics.median(plain[0] for _, plain in pairs),
+        "ratio": statistics.median(ours[0] / plain[0] for ours, plain in pairs),
+        "ratio per CPU second": statistics.median(ours[1] / plain[1] for ours, plain in pairs),
+        "load average": os.getloadavg()[0],
+    }
+
+
+def main() -> None:
+    """Print the figures."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--minutes", type=float, default=10, help="of requests during changes; 0 skips this part")
+    parser.add_argument("--rounds", type=int, default=20, help="for the throughput; 0 skips this part")
+    parser.add_argument("--json", action="store_true")
+    given, found = parser.parse_args(), {}
+    for measure, size in ((measure_changes, given.minutes), (measure_throughput, given.rounds)):
+        with tempfile.TemporaryDirectory() as folder:
+            found |= measure(Path(folder), size) if size else {}
+    if given.json:
+        print(json.dumps({"sites": found}))
+        return
+    for name, value in found.items():
+        print(f"{name}: {round(value, 2) if isinstance(value, float) else value}")
+
+
+if __name__ == "__main__":
+    main()
