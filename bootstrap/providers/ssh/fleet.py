@@ -19,6 +19,7 @@ from bootstrap.agent.guard import majority
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Cluster, Host, Role
+from bootstrap.model.naming import LABEL_POOL
 from bootstrap.model.secret import Secret
 from bootstrap.providers.base import LockInfo, SshWay
 from bootstrap.providers.secret_source import read_secret
@@ -131,6 +132,26 @@ class Fleet:
                 self._last = (self._clock() if changes == self._changes else -math.inf, state)
             self._kept = self._passes > 0 and self._last[0] > -math.inf
             return self._last[1]
+
+    def inspect_during(self, label: Callable[[], None], node: str) -> None:
+        """Read the state after a join while `label` writes the label of the new node, which saves an exchange.
+
+        Usually the leader has labelled the node by then. If not, the state of the swarm is read again when it is needed.
+        """
+        self.forget(workers=False)
+        labelled = in_background(label, "label")
+        try:
+            self.inspect()
+        finally:
+            labelled.result()
+        if self._status is None:
+            return
+        status = self._status[1]
+        with suppress(BootstrapError):
+            status.wait(SOON)
+        nodes = (status.document.get("swarm") or {}).get("nodes", ())
+        if not any(one["id"] == node and LABEL_POOL in one["labels"] for one in nodes):
+            self._status = None
 
     def _is_recent(self) -> bool:
         read, status = self._last[0], self._status

@@ -252,8 +252,17 @@ class WantedHost(SshHost):
         with suppress(NoSwarmError):
             node = join(FleetStore(self.fleet), host, self.patience[1])
             if node and self.role is Role.WORKER:
-                record_machine(self.fleet, node, machine)
-                self.fleet.record_member(self.name, self._describe_member(machine))
+                self._record_worker(node, machine)
+            else:
+                self.fleet.forget(workers=False)
+
+    def _record_worker(self, node: str, machine: str) -> None:
+        """Label the new node. If no other host joins in this run, read the cluster's new state at the same time."""
+        self.fleet.record_member(self.name, self._describe_member(machine))
+        if self.fleet.begun == {machine}:
+            self.fleet.inspect_during(partial(record_machine, self.fleet, node, machine), node)
+        else:
+            record_machine(self.fleet, node, machine)
             self.fleet.forget(workers=False)
 
     def _wait_for_swarm(self) -> None:

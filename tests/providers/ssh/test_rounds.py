@@ -18,7 +18,7 @@ from bootstrap.cli.commands.up import up
 from bootstrap.cli.run import Run
 from bootstrap.engine.session import Session
 from bootstrap.errors import BootstrapError
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import LockInfo, SshWay
 from bootstrap.providers.ssh.fleet import UNTOUCHED, Fleet
 from bootstrap.providers.ssh.state import STORE
 from bootstrap.remote.runner import Result, Runner
@@ -265,6 +265,27 @@ def test_after_a_join_workers_are_asked_if_their_state_may_be_outdated(
             Fleet.runner(fleet, host.way).run(["true"])
 
     assert not session.plan_up()
+    assert (rounds.unexpected, rounds.missing) == ([], [])
+
+
+@pytest.mark.parametrize("labelled", [True, False])
+def test_a_single_new_worker_is_labelled_while_the_state_is_read(session: Session, *, labelled: bool) -> None:
+    """If the leader has not labelled it before, only the state of the swarm is read again."""
+    fleet: Any = session.provider.fleet  # type: ignore[attr-defined] # only ssh has it
+    new = fleet.inspect().hosts[-1]
+    if labelled:
+        fleet.runner.__self__.status["swarm"]["nodes"][-1]["labels"]["bootstrap.pool"] = "web"
+    first = {*(f"{host}: state" for host in MANAGERS), "h0000: status", "h0004: label"}
+    rounds = count(session, first, *([] if labelled else [{"h0000: status"}]))
+    fleet.holding = LockInfo.mine("up")
+    fleet.record_member(new.name, new.facts)
+
+    def label() -> None:
+        rounds.send("h0004: label")()
+
+    fleet.inspect_during(label, "n4")
+
+    assert session.status()["nodes"]
     assert (rounds.unexpected, rounds.missing) == ([], [])
 
 
