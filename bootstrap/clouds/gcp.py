@@ -13,6 +13,7 @@ import logging
 import os
 import random
 import re
+import sys
 import threading
 import time
 import uuid
@@ -392,13 +393,12 @@ def endpoint(service: str) -> str:
 @contextmanager
 def translate_errors(where: str, project: str) -> Iterator[None]:
     """Translate errors of Google's libraries into GcpError."""
-    from google.api_core.exceptions import GoogleAPICallError  # noqa: PLC0415 - installed with the SDK
-    from google.auth.exceptions import GoogleAuthError, TransportError  # noqa: PLC0415 - likewise
+    from google.auth.exceptions import GoogleAuthError, TransportError  # noqa: PLC0415 - installed with the SDK
     from requests import RequestException  # noqa: PLC0415 - likewise
 
     try:
         yield
-    except GoogleAPICallError as error:
+    except _call_error() as error:
         details = next((one for one in error.errors if isinstance(one, Mapping)), {})
         reason = str(error.reason or details.get("reason") or "")
         raise _error(str(error.message), where, int(error.code or 0), reason, project) from error
@@ -407,6 +407,11 @@ def translate_errors(where: str, project: str) -> Iterator[None]:
         raise GcpError(_first_line(error), where=where, fix=fix, code="gcp_unreachable") from error
     except GoogleAuthError as error:
         raise GcpError(_first_line(error), where=where, fix=LOGIN, code="E120", status=401) from error
+
+
+def _call_error() -> Any:
+    """The SDK's class of errors, or () if the SDK was not used. Its module imports gRPC, which reads do not need."""
+    return getattr(sys.modules.get("google.api_core.exceptions"), "GoogleAPICallError", ())
 
 
 def _rest_error(status: int, body: bytes, where: str, project: str) -> GcpError:
