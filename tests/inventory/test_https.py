@@ -144,3 +144,12 @@ def test_the_folder_of_an_authority_is_that_of_caddy(tmp_path, directory, folder
     acme = f"acme: {{directory: '{directory}'}}, " * bool(directory)
 
     assert json.loads(text(read(tmp_path, acme + SITE), "settings.json"))["folders"]["acme"] == folder
+
+
+@pytest.mark.parametrize("balanced", [True, False])
+def test_only_proxies_behind_a_load_balancer_delay_their_end(tmp_path, balanced):
+    head = "provider: aws\naws: {region: eu-central-1}\nmanagers: {count: 3}\npools: {edge: {count: 2, public: true}}\n"
+    reading = read(tmp_path, f"load_balancer: {str(balanced).lower()}, {SITE}", head=head)
+
+    assert ("shutdown_delay 25s\n" in text(reading, "Caddyfile")) == balanced
+    assert service(reading, "entry-proxy").get("stop_grace_period") == ("35s" if balanced else None)

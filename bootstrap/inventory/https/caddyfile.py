@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
-from bootstrap.model.https import CERTS, HEALTH_PATH, MANAGERS_SITE, Backend, Site
+from bootstrap.model.https import CERTS, HEALTH_PATH, MANAGERS_SITE, STOP_DELAY, Backend, Site
 
 LINK = "/run/secrets/link.pem"
 _OWN_OPTIONS = re.compile(r"(?:\s|#[^\n]*\n)*+\{[ \t]*(?:#[^\n]*)?\r?\n")
@@ -35,6 +35,8 @@ keepalive off
 }}
 }}
 handle {HEALTH_PATH} {{
+@stopping vars {{http.shutting_down}} true
+respond @stopping 503
 respond 200
 }}
 handle {{
@@ -57,10 +59,11 @@ tls_client_auth {LINK} {LINK}
 """
 
 
-def write_caddyfile(sites: Sequence[Site], own: str) -> str:
+def write_caddyfile(sites: Sequence[Site], own: str, *, balanced: bool = False) -> str:
     """The Caddyfile with the sites. `own` is the user's: it comes first, because it defines snippets."""
+    ours = _OPTIONS + (f"shutdown_delay {STOP_DELAY}s\n" if balanced else "")
     options = _OWN_OPTIONS.match(own)
-    head = f"{{\n{_OPTIONS}{own[options.end() :]}" if options else f"{{\n{_OPTIONS}}}\n{own}"
+    head = f"{{\n{ours}{own[options.end() :]}" if options else f"{{\n{ours}}}\n{own}"
     snippets = find_snippets(own)
     blocks = ["\n".join(_site(one, imports=one.name in snippets)) for one in sites]
     backends = dict.fromkeys(backend for one in sites for backend in one.backends)

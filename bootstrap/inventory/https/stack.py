@@ -14,7 +14,18 @@ from bootstrap.inventory.https.caddyfile import LINK, write_caddyfile
 from bootstrap.inventory.https.sites import choose_networks, default_issuer
 from bootstrap.inventory.schema.https import HttpsBlock
 from bootstrap.model.cluster import MANAGERS, Pool, Stack, StackFile
-from bootstrap.model.https import ACME, CERTS, ENTRY_PORTS, INTERNAL, MANAGERS_SITE, OWN, PROXY, STACK, Https
+from bootstrap.model.https import (
+    ACME,
+    CERTS,
+    ENTRY_PORTS,
+    INTERNAL,
+    MANAGERS_SITE,
+    OWN,
+    PROXY,
+    STACK,
+    STOP_DELAY,
+    Https,
+)
 from bootstrap.model.naming import LABEL_POOL
 from bootstrap.model.secret import Secret
 
@@ -98,6 +109,7 @@ def _proxy_service(block: HttpsBlock, networks: list[str]) -> dict[str, Any]:
         "entrypoint": ["caddy", "run", "--config", "/srv/proxy.json"],
         "configs": [{"source": "proxy.json", "target": "/srv/proxy.json"}],
         "secrets": ["link.pem"],
+        **({"stop_grace_period": f"{STOP_DELAY + 10}s"} if block.load_balancer else {}),
         "ports": [{"target": port, "published": port, "protocol": kind, "mode": "host"} for port, kind in ENTRY_PORTS],
         "networks": ["link", *(f"of-{name}" for name in networks)],
         "deploy": {
@@ -121,7 +133,11 @@ def _collect_configs(draft: Draft, block: HttpsBlock, https: Https) -> dict[str,
 
 def _collect_secrets(draft: Draft, block: HttpsBlock, https: Https) -> dict[str, str]:
     """The user's Caddyfile can contain passwords."""
-    texts = {"Caddyfile": write_caddyfile(https.sites, draft.texts[block.config] if block.config else "")}
+    texts = {
+        "Caddyfile": write_caddyfile(
+            https.sites, draft.texts[block.config] if block.config else "", balanced=block.load_balancer
+        )
+    }
     own = {
         name: {"certificate": draft.texts[one.certificate], "key": draft.texts[one.key]}
         for name, one in block.sites.items()
