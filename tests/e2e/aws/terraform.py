@@ -90,7 +90,27 @@ def _resource(
             return "aws_launch_template", {"name": name, "instance_type": planned["machine"], **tags}
         case "auto-scaling-group":
             return "aws_autoscaling_group", _group(name, planned, ids)
-    return None
+    return _balancer(kind, planned, ids, {"name": name, **tags}, vpc)
+
+
+def _balancer(
+    kind: str, planned: Mapping[str, Any], ids: Ids, named: Mapping[str, Any], vpc: Mapping[str, Any]
+) -> tuple[str, dict[str, Any]] | None:
+    """The same for a load balancer and its target groups."""
+    if kind == "load-balancer":
+        subnets, zones = [ids["subnet", one] for one in planned["subnets"]], planned["cross_zone"]
+        given = {"load_balancer_type": "network", "internal": False, "enable_cross_zone_load_balancing": zones}
+        return "aws_lb", {**given, "subnets": subnets, **named}
+    if kind != "target-group":
+        return None
+    protocol, port, path, *words = planned["health_check"].split()
+    names = ("interval", "timeout", "healthy_threshold", "unhealthy_threshold")
+    numbers = dict(zip(names, (int(one) for one in re.findall(r"\d+", " ".join(words))), strict=True))
+    return "aws_lb_target_group", {
+        "port": planned["port"], "protocol": planned["protocol"], **named, **vpc,
+        "deregistration_delay": planned["attributes.deregistration_delay.timeout_seconds"],
+        "health_check": {"protocol": protocol, "port": port, "path": path, **numbers},
+    }  # fmt: skip
 
 
 def _group(name: str, planned: Mapping[str, Any], ids: Ids) -> dict[str, Any]:
