@@ -86,6 +86,8 @@ class CloudReader:
             last = max((one.time[:23] for one in lines), default="")
             held = [one for one in lines if one.time >= last]
             yield [one for one in lines if one.time < last]
+            if last > format_time(begun + LATE):  # a service can write faster than its lines are read
+                break
         yield held
         self._query = self._query._replace(since=max(self._query.since, format_time(begun - LATE)))
 
@@ -101,11 +103,12 @@ class VolumeReader:
         self._machine: Instance | None = None
 
     def read(self) -> Iterator[Sequence[Line]]:
-        """See Reader. A group has the lines of one hour."""
+        """See Reader. A group has the lines of one hour. A file is read only up to its first size, since it can keep growing."""
         machine, self._machine = self._machine or self._find_machine(), None  # after an error, it is looked up again
         offsets, lines, hour = dict(self._offsets), list[Line](), ""
+        sizes, after = dict[str, int](), ""
         while True:
-            page = self._ask(machine, self._query, offsets)
+            page = self._ask(machine, self._query, offsets, after)
             if page["file"] != hour or len(lines) > HELD:
                 yield lines
                 lines, hour, self._offsets = [], page["file"], dict(offsets)
@@ -113,10 +116,11 @@ class VolumeReader:
                 break
             lines += _parse_lines(page["lines"])
             offsets[hour] = page["offset"]
+            after = hour if page["offset"] >= sizes.setdefault(hour, page["size"]) else after
         self._machine = machine
 
-    def _ask(self, machine: Instance, query: Query, offsets: Mapping[str, int]) -> Mapping[str, Any]:
-        wish = {**query._asdict(), "volume": self._logs and self._logs.volume, "offsets": offsets}
+    def _ask(self, machine: Instance, query: Query, offsets: Mapping[str, int], after: str = "") -> Mapping[str, Any]:
+        wish = {**query._asdict(), "volume": self._logs and self._logs.volume, "offsets": offsets, "after": after}
         return _ask_node(self._session, machine, wish)
 
     def _find_machine(self) -> Instance:

@@ -17,12 +17,13 @@ IMAGES = """\
 set -eu
 image() {
   name=$1; shift
-  libraries=$(ldd "$@" | sed '/:$/d' | grep -o '/[^ :]*lib[^ :]*[.]so[^ :]*' | sort -u)
-  tar --hard-dereference -chf - "$@" $libraries | docker import -c 'ENV PATH=/bin:/usr/sbin' - "$name"
+  libraries=$(ldd "$@" | sed '/:$/d' | grep -o '/[^ :]*lib[^ :]*[.]so[^ :]*')
+  tar --hard-dereference -chf - $(printf '%s\\n' "$@" $libraries | sort -u) | docker import -c 'ENV PATH=/bin:/usr/sbin' - "$name"
 }
 image busybox:1.37 /bin/sh /bin/sleep /bin/hostname /bin/perl
 [ ! -e /usr/sbin/rsyslogd ] ||
-  image rsyslog/rsyslog-collector:2026-04 /bin/sh /bin/sleep /bin/cat /bin/sed /usr/sbin/rsyslogd /usr/lib/*/rsyslog/lm*.so /usr/lib/*/rsyslog/imtcp.so
+  image rsyslog/rsyslog-collector:2026-04 /bin/sh /bin/sleep /bin/cat /bin/sed /usr/sbin/rsyslogd /usr/lib/*/rsyslog/lm*.so /usr/lib/*/rsyslog/imtcp.so \\
+    /lib/*/libgcc_s.so.1
 """
 HOOKS = f"hooks: {{pre_join: [{HOOK}]}}"
 RSYSLOG = "os: {packages: [rsyslog, rsyslog-openssl]}"

@@ -26,21 +26,21 @@ _KEYS = {"cluster", "stack", "service", "task", "node", "stream", "id"}
 
 
 def read(context: Context, wish: Mapping[str, Any]) -> dict[str, Any]:
-    """The next page of a service's lines, all of one hour. `wish`: {"volume", "service", "since", "grep", "offsets"}.
+    """The next page of a service's lines, all of one hour. `wish`: {"volume", "service", "since", "grep", "offsets", "after"}.
 
-    Returns {"found": whether this node has the volume, "lines", "file": "" after the last page, "offset"}. The next call
-    has this offset under the file's name in `offsets`.
+    Returns {"found": whether this node has the volume, "lines", "file": "" after the last page, "offset", "size"}. The next
+    call has this offset under the file's name in `offsets`. Files up to the name in `after` are skipped.
     """
     root = _find_root(context, wish["volume"])
     folder = os.path.join(root, wish["service"][:APP_NAME])
     for name in _list_hours(folder):
-        offset = wish["offsets"].get(name, 0)
-        data = _read_lines(os.path.join(folder, name), offset) if name[:13] >= wish["since"][:13] else b""
+        offset, due = wish["offsets"].get(name, 0), name[:13] >= wish["since"][:13] and name > wish["after"]
+        data, size = _read_lines(os.path.join(folder, name), offset) if due else (b"", 0)
         if data:
             lines = [one for one in map(_parse, data.decode("utf-8", "replace").split("\n")) if one]
             ours = [one for one in lines if _is_wanted(one, context.config["cluster"], wish)]
-            return {"found": True, "lines": ours, "file": name, "offset": offset + len(data)}
-    return {"found": os.path.isdir(root), "lines": [], "file": "", "offset": 0}
+            return {"found": True, "lines": ours, "file": name, "offset": offset + len(data), "size": size}
+    return {"found": os.path.isdir(root), "lines": [], "file": "", "offset": 0, "size": 0}
 
 
 def expire(context: Context, volume: str, keep: int) -> None:
@@ -60,13 +60,14 @@ def _list_hours(folder: str) -> list[str]:
     return sorted(filter(_FILE.fullmatch, os.listdir(folder))) if os.path.isdir(folder) else []
 
 
-def _read_lines(path: str, offset: int) -> bytes:
-    """The complete lines in the page at this offset."""
+def _read_lines(path: str, offset: int) -> tuple[bytes, int]:
+    """The complete lines in the page at this offset, and the size of the file."""
     with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:  # it may have expired just now
+        size = os.fstat(file.fileno()).st_size
         file.seek(offset)
         data = file.read(PAGE)
-        return data[: data.rfind(b"\n") + 1 or (PAGE if len(data) == PAGE else 0)]
-    return b""
+        return data[: data.rfind(b"\n") + 1 or (PAGE if len(data) == PAGE else 0)], size
+    return b"", 0
 
 
 def _parse(text: str) -> dict[str, str] | None:

@@ -104,6 +104,18 @@ def test_follow_prints_new_and_late_lines(world):
     assert messages(world.logs("--service", "web", "--follow")) == ["first", "new", "late"]
 
 
+def test_reading_ends_although_the_service_keeps_writing(world, monkeypatch):
+    read, numbers = volume.read, iter(range(20))
+
+    def write_and_read(context, wish):
+        world.store("2020-01-01T02:00", next(numbers), "line")
+        return read(context, wish)
+
+    monkeypatch.setattr(volume, "read", write_and_read)
+
+    assert messages(world.logs("--service", "web")) == ["line", "line"]
+
+
 def test_a_missing_store_is_an_error(world):
     result = world.logs("--service", "web", "-o", "json")
 
