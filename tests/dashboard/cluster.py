@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import threading
 import time
 from collections.abc import Iterator
@@ -39,8 +40,16 @@ class WallClock(FakeClock):
         return 1_800_000_000 + self.time
 
 
-def agent_context(engine, clock):
-    return SimpleNamespace(engine=engine, clock=clock, swarm_dir="/", paths=Paths("/nonexistent"))
+def write_raft_log(swarm_dir, clock):
+    """Leave the trace that each change of a swarm leaves on a manager's disk."""
+    file = Path(swarm_dir, "raft", "wal-v3-encrypted", "0.wal")
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.touch()
+    os.utime(file, (clock.wall(), clock.wall()))
+
+
+def agent_context(engine, clock, swarm_dir="/"):
+    return SimpleNamespace(engine=engine, clock=clock, swarm_dir=str(swarm_dir), paths=Paths("/nonexistent"))
 
 
 @dataclass(frozen=True)
@@ -69,6 +78,9 @@ class Runner:
 
     def run(self, argv, *, stdin="", timeout=60.0):
         provider, world = self.provider, self.provider.world
+        if argv[3] == "logs-state":
+            world.calls.append((argv[3], self.hostname))
+            return Result(0, json.dumps({"running": False, "lost": None}))
         if argv[3] not in {"workload", "usage"} or world.machines[self.hostname].state == "stopped":
             return FakeRunner(world, self.hostname).run(argv, stdin=stdin)
         world.calls.append((argv[3], self.hostname))
@@ -110,6 +122,13 @@ def deploy_shop(session: Session) -> Session:
     engine.deploy("shop_db", "postgres:17.2", every[:1], memory=3 * GIB, ago=1800)
     engine.deploy("metrics", "prom/node-exporter:v1.9.1", list(engine.hosts), mode="Global", ago=7200)
     return session
+
+
+def set_node(session: Session, name: str, *, state="ready", availability="active") -> None:
+    """Change a node for both the status and the engine."""
+    session.provider.world.nodes[name] |= {"state": state, "availability": availability}
+    session.provider.engine.hosts[f"n-{name}"]["Spec"]["Availability"] = availability
+    session.provider.engine.set_node(f"n-{name}", state)
 
 
 def break_image(session: Session, name="mail", error="No such image: registry.example/mail:1.9") -> None:

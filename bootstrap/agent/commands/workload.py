@@ -1,12 +1,14 @@
 """Report the services, their tasks and the size of the nodes, at once or after their next change.
 
-Docker has no events for tasks, and a list of all tasks is large. So each round reads only the services with their numbers
-of running tasks, and then the tasks of those services that have changed. Nothing runs while no caller waits.
+Docker has no events for tasks, and a list of all tasks is large. So a round reads the services with their numbers of running
+tasks only if the raft log was written, and then the tasks of those that have changed. Nothing runs while no caller waits.
 """
 
 from __future__ import annotations
 
 import json
+import math
+import os
 import threading
 import zlib
 from typing import Any, NamedTuple
@@ -23,17 +25,22 @@ LONGEST = 60.0  # seconds of a wait. In the resident agent, it continues after i
 _DEADLINE = 5.0  # seconds for each call to the engine
 _BATCH = 10  # services whose tasks are read in one call, which limits the memory
 _SETTLED = 300.0  # seconds until tasks are read again anyway: one that is replaced within a round changes no number
-_TASKS_PER_SECOND = 20  # read of a service that is not settled, which limits the cost of a large one
+_TASKS_PER_SECOND = 20  # read of services that are not settled, which limits the cost if there are many
 _SLOWEST = 30.0  # seconds between two reads of such a service
-_ALL_NODES = 60.0  # seconds until all nodes are read again without an event
+_ANYWAY = 60.0  # seconds until nodes and services are listed again without a sign of a change
+_LOG = "raft/wal-v3-encrypted"  # in the swarm's folder
 
 
 class _Entry(NamedTuple):
     """A service's summary, the state that it was made from, and the time at which it is read again."""
 
     key: Any
+    read: float
     due: float
     summary: dict[str, Any]
+    digest: str  # of the summary
+    changed: float  # since when it has this key
+    unsettled: int  # the number of its tasks, or 0 if it is settled
 
 
 class Workload:
@@ -45,10 +52,12 @@ class Workload:
         self._nodes: dict[str, dict[str, Any]] = {}
         self._nodes_digest = ""
         self._nodes_due = self._events_from = 0.0
+        self._log: object = None
+        self._written = self._listed = -math.inf  # when the raft log was last seen to change, and services were listed
         self._document: dict[str, Any] = {}
 
     def read(self, context: Context) -> dict[str, Any]:
-        """Return {"version", "health", "services", "nodes"}. Raises EngineError, for example without a quorum.
+        """Return {"version", "health", "services", "nodes", "states"}. Raises EngineError, for example without a quorum.
 
         "version" changes with the document, "health" only with what the checks of `status` depend on. A service
         is described at `summarise`; if its tasks wait, "suited" has the IDs of the nodes that meet its constraints.
@@ -63,17 +72,24 @@ class Workload:
             return self._read(context)
 
     def _read(self, context: Context) -> dict[str, Any]:
-        services = context.engine.request("GET", "/services", status="true") or []
         if moved := self._read_nodes(context):
             self._nodes_digest = _digest(self._nodes)
-        if self._read_tasks(context, services, moved) or not self._document:
-            summaries = sorted((one.summary for one in self._entries.values()), key=lambda one: str(one["name"]))
-            self._document = {"services": summaries, "digest": _digest(summaries)}
-        late = [(one["name"], one["changed_at"], one["update"], _judged(one)) for one in self._document["services"]]
-        health = _digest([self._nodes_digest, late, is_full(*room(context))])
+            self._entries = {
+                key: one._replace(key=None) if _depends_on(one.summary, moved) else one
+                for key, one in self._entries.items()
+            }
+        due = self._may_have_changed(context) or moved or not self._document
+        if due and (self._read_tasks(context) or not self._document):
+            entries = sorted(self._entries.values(), key=lambda one: str(one.summary["name"]))
+            self._document = {
+                "services": [one.summary for one in entries], "digest": _digest([one.digest for one in entries]),
+                "health": _digest([_judged(one.summary) for one in entries]),
+            }  # fmt: skip
+        health = _digest([self._nodes_digest, self._document["health"], is_full(*room(context))])
         return {
             "version": f"{health}-{self._document['digest']}", "health": health, "services": self._document["services"],
             "nodes": {key: {"cpus": one["cpus"], "memory_bytes": one["memory"]} for key, one in self._nodes.items()},
+            "states": {key: [one["state"], one["spec"].get("Availability")] for key, one in self._nodes.items()},
         }  # fmt: skip
 
     def _read_nodes(self, context: Context) -> set[str]:
@@ -84,22 +100,32 @@ class Workload:
         engine, now, wall = context.engine, context.clock.now(), context.clock.wall()
         since, self._events_from = self._events_from, wall
         if now >= self._nodes_due or wall < since or _has_node_events(engine, since, wall):
-            found, self._nodes_due = _describe_nodes(engine.nodes()), now + _ALL_NODES
+            found, self._nodes_due = _describe_nodes(engine.nodes()), now + _ANYWAY
         else:
             managers = engine.request("GET", "/nodes", filters=json.dumps({"role": ["manager"]})) or []
             found = {**self._nodes, **_describe_nodes(managers)}
         before, self._nodes = self._nodes, found
         return {key for key in {*before, *found} if before.get(key) != found.get(key)}
 
-    def _read_tasks(self, context: Context, services: list[Service], moved: set[str]) -> bool:
+    def _may_have_changed(self, context: Context) -> bool:
+        """Each change of a service or task is written to the raft log, and applied a moment later.
+
+        This spares the engine the count of running tasks, for which it copies all of them.
+        """
+        now, before, self._log = context.clock.now(), self._log, _stat_log(context)
+        if not self._log or self._log != before:
+            self._written = now
+        applied = self._written + ROUND
+        behind = any(one.due <= now and one.read < applied for one in self._entries.values())
+        return behind or now >= self._listed + _ANYWAY or self._listed < applied
+
+    def _read_tasks(self, context: Context) -> bool:
         """Summarise the services that may have changed. Returns whether there were any."""
-        now, listed = context.clock.now(), {one["ID"] for one in services}
+        now = context.clock.now()
+        services = context.engine.request("GET", "/services", status="true") or []
+        self._listed, listed = now, {one["ID"] for one in services}
         removed = self._entries.keys() - listed
-        self._entries = {
-            key: one._replace(key=None) if moved and _depends_on(one.summary, moved) else one
-            for key, one in self._entries.items()
-            if key in listed
-        }
+        self._entries = {key: one for key, one in self._entries.items() if key in listed}
         stale = [one for one in services if _is_stale(self._entries.get(one["ID"]), one, now)]
         for start in range(0, len(stale), _BATCH):
             self._summarise(context, stale[start : start + _BATCH])
@@ -111,13 +137,23 @@ class Workload:
             tasks[task["ServiceID"]].append(task)
         down = {key for key, one in self._nodes.items() if one["state"] == "down"}
         for service in services:
-            own, before = tasks[service["ID"]], self._entries.get(service["ID"])
+            own = tasks[service["ID"]]
             summary = summarise(context.engine, service, own, down, context.clock.wall())
             summary["suited"] = self._find_suited(summary["constraints"]) if summary["waiting"] else []
-            pause = _SETTLED if is_settled(summary) else min(_SLOWEST, len(own) / _TASKS_PER_SECOND)
-            if before is not None and before.key != _key(service):
-                pause = 0.0  # swarm changes the tasks a moment after their service or node
-            self._entries[service["ID"]] = _Entry(_key(service), context.clock.now() + pause, summary)
+            self._entries[service["ID"]] = self._schedule(service, summary, len(own), context.clock.now())
+
+    def _schedule(self, service: Service, summary: dict[str, Any], tasks: int, now: float) -> _Entry:
+        """Decide when the service's tasks are read again. If many are unsettled, recently changed ones come first."""
+        before, unsettled = self._entries.get(service["ID"]), 0 if is_settled(summary) else max(tasks, 1)
+        changed = now if before is None or before.key != _key(service) else before.changed
+        if before is not None and before.key != _key(service):
+            pause = 0.0  # swarm changes the tasks a moment after their service or node
+        elif unsettled:
+            every = max(unsettled, sum(one.unsettled for one in self._entries.values())) / _TASKS_PER_SECOND
+            pause = min(_SLOWEST, every, max(unsettled / _TASKS_PER_SECOND, (now - changed) / 2))
+        else:
+            pause = _SETTLED
+        return _Entry(_key(service), now, now + pause, summary, _digest(summary), changed, unsettled)
 
     def _find_suited(self, constraints: list[str]) -> list[str]:
         return sorted(key for key, node in self._nodes.items() if all(holds(one, node["facts"]) for one in constraints))
@@ -142,6 +178,15 @@ def report(context: Context, after: str, seconds: float, known: Workload = _KNOW
     return document
 
 
+def _stat_log(context: Context) -> dict[str, int]:
+    """When each file of the raft log was written; {} if the engine keeps it elsewhere."""
+    try:
+        with os.scandir(os.path.join(context.swarm_dir, _LOG)) as files:
+            return {one.name: one.stat().st_mtime_ns for one in files}
+    except OSError:
+        return {}
+
+
 def _key(service: Service) -> Any:
     return (service.get("Version") or {}).get("Index"), service.get("ServiceStatus")
 
@@ -155,9 +200,10 @@ def _depends_on(summary: dict[str, Any], nodes: set[str]) -> bool:
 
 
 def _judged(summary: dict[str, Any]) -> Any:
-    """What makes a service a problem, without the numbers that change with each task. False in a crash loop."""
+    """What can make a service a problem, without what changes with each task or each turn of a crash loop."""
     late = summary["late"]
-    return not summary["looping"] and late and (bool(late["error"]), late["paused"], bool(late["ended"]))
+    fault = not summary["looping"] and late and (bool(late["error"]), late["paused"], bool(late["ended"]))
+    return summary["name"], summary["changed_at"], summary["update"], fault
 
 
 def _has_node_events(engine: Engine, since: float, until: float) -> bool:
@@ -172,7 +218,7 @@ def _describe_nodes(raws: list[dict[str, Any]]) -> dict[str, dict[str, Any]]:
         size = (raw.get("Description") or {}).get("Resources") or {}
         described[raw["ID"]] = {
             "cpus": int(size.get("NanoCPUs") or 0) / 1e9, "memory": int(size.get("MemoryBytes") or 0),
-            "state": (raw.get("Status") or {}).get("State"), "spec": raw.get("Spec"), "seat": raw.get("ManagerStatus"),
+            "state": (raw.get("Status") or {}).get("State"), "spec": raw.get("Spec") or {}, "seat": raw.get("ManagerStatus"),
             "facts": facts_of(raw),
         }  # fmt: skip
     return described

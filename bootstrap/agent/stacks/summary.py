@@ -115,6 +115,8 @@ def _describe_change(service: Service) -> str:
         return f"rolled back to {_image(new.get('TaskTemplate'))}"
     if not old:
         return "created"
+    if old == new:  # each deployment of a stack updates all its services
+        return "unchanged"
     same_tag = _image(old.get("TaskTemplate")) == _image(new.get("TaskTemplate"))
     pairs: dict[str, list[Any]] = {
         "image": [_image(one.get("TaskTemplate"), exact=same_tag) for one in (old, new)],

@@ -5,7 +5,7 @@ import pytest
 from bootstrap.agent.commands import usage, workload
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.files import Paths
-from tests.dashboard.cluster import WallClock, agent_context
+from tests.dashboard.cluster import WallClock, agent_context, write_raft_log
 from tests.dashboard.engine import CANARY, GIB, SimulatedEngine
 
 
@@ -61,6 +61,36 @@ def test_without_a_change_neither_tasks_nor_workers_are_read_again(watcher):
 
     assert watcher.wait(50) is None
     assert set(watcher.engine.calls) == {"/services", "/events", "/nodes?role"}
+
+
+def test_services_are_not_listed_until_the_raft_log_is_written(watcher, tmp_path):
+    watcher.context.swarm_dir = str(tmp_path)
+    write_raft_log(tmp_path, watcher.clock)
+    watcher.wait(5)
+    watcher.engine.calls.clear()
+
+    assert watcher.wait(30) is None
+    assert "/services" not in watcher.engine.calls
+
+    write_raft_log(tmp_path, watcher.clock)
+    assert watcher.wait(0) is None
+    watcher.engine.deploy("web", "web:2", ["w2"])  # swarm applies a change after it has written it
+
+    assert watcher.wait(workload.ROUND)["web"]["image"] == "web:2"
+
+
+def test_tasks_whose_turn_comes_after_the_last_write_are_still_read(watcher, tmp_path):
+    watcher.context.swarm_dir = str(tmp_path)
+    watcher.engine.deploy("big", replicas=200)
+    watcher.engine.add_waiting("big", 200)
+    write_raft_log(tmp_path, watcher.clock)
+    watcher.wait()
+    watcher.wait(15)
+
+    watcher.engine.tasks[-1] |= {"NodeID": "w1", "Status": {"State": "preparing"}}
+    write_raft_log(tmp_path, watcher.clock)
+
+    assert watcher.wait(12)["big"]["waiting"] == 199
 
 
 def test_only_the_tasks_of_a_changed_service_are_read_again(watcher):
@@ -141,6 +171,23 @@ def test_many_waiting_tasks_are_not_read_in_each_round(watcher):
 
     assert watcher.wait(60) is None
     assert watcher.engine.tasks_read["big"] <= 3
+
+
+def test_many_unsettled_services_are_read_rarely_but_a_new_one_at_once(watcher):
+    for number in range(12):
+        watcher.engine.deploy(f"s{number}", replicas=50, memory=16 * GIB)
+        watcher.engine.add_waiting(f"s{number}", 50)
+    assert [bool(watcher.wait(60)) for _ in range(2)] == [True, False]
+    watcher.engine.tasks_read.clear()
+    watcher.engine.deploy("new", replicas=1)
+    task = watcher.engine.add_task("new", "w1", "preparing")
+    watcher.wait()
+
+    task["Status"] |= {"State": "rejected", "Err": "No such image"}
+
+    assert watcher.wait(2)["new"]["late"]["error"] == "No such image"
+    assert watcher.wait(60) is None
+    assert watcher.engine.tasks_read["s0"] <= 3
 
 
 def test_a_crash_loop_is_reported_while_its_task_runs_and_ends_by_time(watcher):
