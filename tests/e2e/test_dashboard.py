@@ -1,12 +1,9 @@
 """`bootstrap dashboard` in Chromium, with a real cluster: each fault appears on the page, and disappears after its repair."""
 
-import signal
-import subprocess
-import sys
-
 import pytest
 
 from tests.dashboard.browser import open_chromium
+from tests.e2e.dashboard import dashboard
 from tests.e2e.face import MOMENT, Face
 
 pytestmark = [pytest.mark.lab, pytest.mark.sweep]
@@ -56,15 +53,9 @@ def face(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def browser(face):
-    argv = [sys.executable, "-m", "bootstrap", "dashboard", str(face.file), "--no-open"]
-    with subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as command:
-        try:
-            with open_chromium() as browser:
-                browser.get(command.stdout.readline().strip())
-                yield browser
-        finally:
-            command.send_signal(signal.SIGINT)
-        assert command.wait(30) == 0
+    with dashboard(face) as url, open_chromium() as browser:
+        browser.get(url)
+        yield browser
 
 
 @pytest.fixture(autouse=True)
