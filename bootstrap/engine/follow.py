@@ -42,12 +42,13 @@ class Pace(NamedTuple):
     retry: float = 2.0  # the status after an error, and while no manager reports changes
     wait: float = 30.0  # one command that waits for a change
     usage: float = 4.0  # the usage of a node
+    logs: float = 120.0  # the notes about logs, for which each node is asked
 
 
 def choose_pace(provider: Provider) -> Pace:
     """The pace that suits the cost of the provider's calls."""
     if isinstance(provider, Starting):  # each command is stored
-        return Pace(machines=5.0, status=120.0, retry=15.0, wait=60.0, usage=15.0)
+        return Pace(machines=5.0, status=120.0, retry=15.0, wait=60.0, usage=15.0, logs=900.0)
     if isinstance(provider, Contacting):  # a list of machines is a command on each one
         return Pace(machines=math.inf, retry=5.0)
     return Pace(machines=5.0, retry=5.0) if isinstance(provider, Remembering) else Pace()
@@ -81,6 +82,7 @@ def read_events(session: Session, now: float) -> Sequence[Mapping[str, Any]] | N
 
 def take_snapshot(session: Session, survey: Survey, now: float) -> Snapshot:
     """Complete a survey once, with the services and the changes of the last hour."""
+    survey = session.with_log_notes(survey) if session.cluster.logs else survey
     workload, history = read_workload(session.cluster, survey), History()
     document, error = _complete(session.cluster, survey, workload)
     history.update(document, now)
@@ -95,6 +97,16 @@ def _complete(
     if isinstance(workload, Mapping):
         return with_services(cluster, survey, workload), None
     return survey.document, workload if survey.document["nodes"] else None
+
+
+def _with_states(survey: Survey, workload: Mapping[str, Any] | BootstrapError | None) -> Survey:
+    """The survey with the nodes' states in a newer report, so that the page need not wait for the next survey."""
+    states = workload.get("states", {}) if isinstance(workload, Mapping) else {}
+    nodes = [
+        {**node, **dict(zip(("state", "availability"), states.get(node["id"], ()), strict=False))}
+        for node in survey.document["nodes"]
+    ]
+    return survey._replace(document={**survey.document, "nodes": nodes})
 
 
 class Follower:
@@ -112,11 +124,14 @@ class Follower:
         self._lock, self._wake, self._closed = threading.RLock(), threading.Event(), threading.Event()
         self._history = History()
         self._survey: Survey | None = None
+        self._survey_at = 0.0  # when it began
         self._events: Sequence[Mapping[str, Any]] = ()
         self._workload: Mapping[str, Any] | BootstrapError | None = None
         self._workload_at, self._follows = 0.0, False  # its time, and whether a manager reports its changes
         self._manager: Agent | None = None  # the one that waits for changes
         self._usage: dict[str, tuple[float, Mapping[str, Any]]] = {}
+        self._log_notes: list[Mapping[str, Any]] = []
+        self._logs_due = 0.0
         self._machines: object = None
         self._wanted_at, self._due, self._earliest, self._machines_due = now(), 0.0, 0.0, 0.0
 
@@ -147,12 +162,14 @@ class Follower:
         self._choose_manager(None)
 
     def check_status(self) -> None:
-        """Read the status if it is due, else the machines if they are. An error becomes part of the snapshot."""
+        """Read what is due of the machines, the status and the notes about logs. An error becomes part of the snapshot."""
         try:
             if self._now() >= self._machines_due and self.snapshot.error is None:
                 self._check_machines()
             if self._now() >= max(self._due, self._earliest):
                 self._read_status()
+            elif self._now() >= self._logs_due and self.snapshot.error is None:
+                self._read_log_notes()
         except Exception as error:  # noqa: BLE001 - the page shows it, and the next attempt may succeed
             self._due = self._earliest = self._now() + self.pace.retry
             self._choose_manager(None)
@@ -232,9 +249,19 @@ class Follower:
             calm = self.pace.status / (1 if survey.document["healthy"] else 3)
             self._due = min(self._due, now + (calm if self._manager else self.pace.retry))
             self._earliest = now + min(now - began, self.pace.retry)  # a slow survey does not run without a pause
-            self._survey, self._events = survey, self._events if events is None else events
+            self._survey, self._survey_at = survey, began
+            self._events = self._events if events is None else events
             self._workload = self._workload if survey.control else None
             self._update(cluster=session.cluster, machines=survey.instances, error=None, read_at=now)
+
+    def _read_log_notes(self) -> None:
+        survey, notes = self._survey, []
+        if survey is not None and self._session.cluster.logs:
+            notes = self._session.with_log_notes(survey).document["notes"][len(survey.document["notes"]) :]
+        self._logs_due = self._now() + self.pace.logs
+        if notes != self._log_notes:
+            self._log_notes = notes
+            self._update()
 
     def _choose_manager(self, new: Agent | None) -> None:
         with self._lock:
@@ -258,7 +285,9 @@ class Follower:
         with self._lock:
             snapshot = replace(self.snapshot, **changed)
             if self._survey is not None:
-                document, error = _complete(snapshot.cluster, self._survey, self._workload)
+                newer = self._workload if self._workload_at > self._survey_at else None
+                document, error = _complete(snapshot.cluster, _with_states(self._survey, newer), self._workload)
+                document = {**document, "notes": [*document["notes"], *self._log_notes]}
                 self._history.update(document, self._now())
                 old = self._workload_at if document["services"] is not None and self._manager is None else None
                 changes = self._history.changes(self._events)

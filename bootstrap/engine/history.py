@@ -29,6 +29,7 @@ class History:
     def __init__(self) -> None:
         self._changes: list[Change] = []
         self._failures: dict[tuple[str, str], set[tuple[str, str]]] = {}  # times and nodes, by service and error
+        self._lost: bool | None = None  # whether there is no quorum
         self._nodes: dict[str, tuple[str, str]] | None = None  # hostname and condition, by ID
         self._services: dict[str, tuple[str, str]] | None = None  # time and text of the last change, by name
 
@@ -36,6 +37,9 @@ class History:
         """Record what differs from the previous status document. Parts that it lacks count as unchanged."""
         if document["nodes"]:
             self._changes += self._compare_nodes(document["nodes"], format_time(now))
+        else:
+            self._changes += self._find_stopped(document["problems"], format_time(now))
+        self._changes += self._compare_quorum(document, format_time(now))
         if document["services"] is not None:
             self._changes += self._compare_services(document["services"], format_time(now))
         for service in document["services"] or ():
@@ -65,12 +69,27 @@ class History:
             _change(time, f"{one[0]} has left") for key, one in (before or {}).items() if key not in self._nodes
         )
 
+    def _find_stopped(self, problems: Sequence[_Document], time: str) -> Iterator[Change]:
+        """Without a quorum, only the problems name the machines that are off."""
+        stopped, known = {one["node"] for one in problems if one["code"] == "machine_stopped"}, self._nodes or {}
+        for key, (name, condition) in known.items():
+            if name in stopped and condition != "off":
+                known[key] = (name, "off")
+                yield _change(time, f"{name} is off", failed=True)
+
+    def _compare_quorum(self, document: _Document, time: str) -> Iterator[Change]:
+        before, self._lost = self._lost, any(one["code"] == "no_quorum" for one in document["problems"])
+        if before is False and self._lost:
+            yield _change(time, "no manager responds with a quorum", failed=True)
+        elif before and not self._lost and document["nodes"]:
+            yield _change(time, "the managers have a quorum again")
+
     def _compare_services(self, services: Sequence[_Document], time: str) -> Iterator[Change]:
         before = self._services or {}
         self._services = {one["name"]: (one["changed_at"], one["change"]) for one in services if one["changed_at"]}
         for name, (at, text) in self._services.items():
             old = before.get(name)
-            if old is None or old[1] != text or _seconds_between(old[0], at) > _SAME:
+            if text != "unchanged" and (old is None or old[1] != text or _seconds_between(old[0], at) > _SAME):
                 yield _change(at, f"service {name}: {text}", failed=text.startswith("rolled back"))
         yield from (_change(time, f"service {name}: removed") for name in before if name not in self._services)
 

@@ -195,7 +195,8 @@ def _describe_shortage(service: _Document, suited: list[_Document]) -> str:
         most = max((one[key] - one[f"reserved_{key}"] for one in sizes), default=None)
         if most is not None and service["reserved"][key] > most + 1e-9:
             nodes = f"no node with {constraints}" if constraints else "no node"
-            return f"each needs {show(service['reserved'][key])}{unit}, and {nodes} has more than {show(most)} free"
+            free = f"more than {show(most)} free" if most > 1e-9 else "any left"
+            return f"each needs {show(service['reserved'][key])}{unit}, and {nodes} has {free}"
     return ""
 
 

@@ -8,6 +8,7 @@ import pytest
 from bootstrap.cli.dashboard.content import PATIENCE, Content
 from bootstrap.engine.follow import IDLE, Follower, Pace, Snapshot
 from bootstrap.errors import BootstrapError
+from bootstrap.model.logs import Logs
 from tests.dashboard.cluster import USAGE, WallClock, break_image, create, deploy_shop
 from tests.engine.formed import change
 
@@ -15,9 +16,11 @@ from tests.engine.formed import change
 class Page:
     """What the page would show. The two threads of a follower take turns here."""
 
-    def __init__(self, *, old=False):
+    def __init__(self, *, old=False, logs=False):
         self.clock, self.content, self.shown = WallClock(), Content(), {}
         self.session = deploy_shop(create(6, clock=self.clock))
+        if logs:
+            self.session = replace(self.session, cluster=replace(self.session.cluster, logs=Logs()))
         self.provider, self.world = self.session.provider, self.session.provider.world
         self.provider.old.update(self.world.machines if old else ())
         self.follower = Follower(self.session, lambda one: one, self.publish, self.clock.wall)
@@ -69,6 +72,26 @@ def test_a_problem_appears_with_its_start_and_disappears(page):
     assert {"service mail: removed", "service mail: created"} <= set(page.changes())
 
 
+def test_a_node_that_is_down_is_shown_before_the_next_status(page):
+    page.clock.sleep(1)
+    page.provider.engine.set_node("n-prod-web-1", "down")
+
+    page.follower.check_workload()
+
+    assert [one["hostname"] for one in page.shown["nodes"] if one["state"] == "down"] == ["prod-web-1"]
+
+
+def test_notes_about_logs_are_shown_without_asking_each_node_at_each_change():
+    page = Page(logs=True)
+
+    for version in range(5):
+        page.provider.engine.deploy("web", f"web:{version}", ["n-prod-web-1"])
+        page.step(1)
+
+    assert page.entries("note")[-1].startswith("no logs are collected on ")
+    assert page.world.calls.count(("logs-state", "prod-web-1")) == 1
+
+
 def test_another_manager_takes_over(page):
     change(page.world, "prod-managers-a-1", state="stopped")
     page.follower.check_workload()
@@ -94,7 +117,27 @@ def test_without_a_quorum_machines_stay_and_services_have_their_age(page):
     page.step(3)
 
     assert (page.shown["entries"], page.shown["services_at"]) == ([], None)
-    assert not [one for one in page.changes() if "has left" in one or "has joined" in one]
+    assert page.changes()[:-1] == ["the managers have a quorum again", "no manager responds with a quorum"]
+
+
+def test_machines_that_stop_during_a_lost_quorum_are_in_the_last_hour(page):
+    for name in ("prod-managers-a-1", "prod-managers-b-1"):
+        change(page.world, name, state="stopped")
+
+    page.step()
+
+    assert sorted(one for one in page.changes() if "off" in one) == [
+        "prod-managers-a-1 is off",
+        "prod-managers-b-1 is off",
+    ]
+
+
+def test_a_deployment_that_changes_nothing_is_not_in_the_last_hour(page):
+    for _ in range(2):
+        page.provider.engine.deploy("same", on=["n-prod-web-1"])
+        page.step(1)
+
+    assert [one for one in page.changes() if "same" in one] == ["service same: created"]
 
 
 def test_an_error_keeps_the_last_data_and_ends_by_itself(page):
@@ -188,6 +231,7 @@ def test_unknown_codes_are_shown_and_waiting_has_a_limit(page):
 def test_a_name_stays_one_word_in_commands_to_copy(page, name):
     page.world.machines[name] = replace(page.world.machines.pop("prod-web-1"), hostname=name)
     page.world.nodes["prod-web-1"]["state"] = "down"
+    page.provider.engine.set_node("n-prod-web-1", "down")
     page.follower.restart()
     page.step(1)
 

@@ -13,7 +13,7 @@ from selenium.webdriver import Keys
 from bootstrap.cli.dashboard.board import render_once
 from bootstrap.errors import BootstrapError
 from tests.dashboard.browser import SCREENS, open_chromium
-from tests.dashboard.cluster import break_image, create, deploy_shop, serve
+from tests.dashboard.cluster import break_image, create, deploy_shop, serve, set_node
 from tests.dashboard.engine import CANARY, GIB
 from tests.engine.formed import change
 
@@ -63,7 +63,8 @@ def troubled(nodes):
         engine.deploy("render", "ghcr.io/acme/render:0.8.3", replicas=3, memory=7 * GIB, only=["node.role == worker"])
         engine.add_waiting("render", 3)
         change(world, "prod-web-2", state="stopped")
-        engine.set_node("n-prod-web-2", "down")
+        set_node(session, "prod-web-2", state="down")
+        set_node(session, "prod-batch-2", availability="drain")
         world.mark("n-prod-batch-2", "drain", {"bootstrap.hold": "true"})
         drain = {"who": "anna@laptop", "what": "drain", "node": "prod-batch-2", "outcome": "done"}
         world.trail.append({**drain, "time": engine.stamp(400)})
@@ -181,7 +182,8 @@ def test_markup_quotes_and_shell_characters_stay_text(browser, tmp_path):
     session = deploy_shop(create(6, file="my prod's.yml"))
     world = session.provider.world
     world.machines[name] = replace(world.machines.pop("prod-web-1"), hostname=name)
-    world.nodes["prod-web-1"] |= {"state": "down", "labels": {name: name}}
+    world.nodes["prod-web-1"] |= {"labels": {name: name}}
+    set_node(session, "prod-web-1", state="down")
     world.trail.append({"time": session.provider.engine.stamp(), "who": name, "what": name, "outcome": "done"})
     break_image(session, name, f"{name} run `bootstrap down prod.yml`")
     (tmp_path / "prod.html").write_text(render_once(session, session.survey()))

@@ -131,7 +131,8 @@ class Content:
     def _list_node_commands(self, node: _Document) -> dict[str, Parts]:
         verbs = {"Shell": "ssh", "Agent's log": "logs"}
         if node["id"]:
-            verbs |= {"Return to service": "undrain"} if node["hold"] else {"Move tasks away": "drain"}
+            held = node["hold"] and node["availability"] != "active"
+            verbs |= {"Return to service": "undrain"} if held else {"Move tasks away": "drain"}
         name = shlex.quote(node["instance"] if node["hostname"].startswith("-") else node["hostname"])
         return {title: [self._command(f"bootstrap {verb} {self._file} {name}")] for title, verb in verbs.items()}
 

@@ -132,7 +132,7 @@ function describeCluster(cluster) {
   const nodes = cluster.nodes.filter((node) => node.id), services = cluster.services_at ? null : cluster.services;
   const fresh = embedded ? `as of ${new Date(state.data.now).toLocaleString([], { dateStyle: "medium", timeStyle: "long" })}`
     : isOld(cluster) ? cluster.read_at && `as of ${clock(cluster.read_at)}` : "live";
-  if (!nodes.length) return joined([cluster.exists && "no manager responds with a quorum", cluster.provider, fresh]);
+  if (!nodes.length) return joined([cluster.exists && "no manager responds with a quorum", fresh]);
   const { managers, reachable, needed } = cluster.quorum;
   // The swarm notices late that a manager's machine has failed.
   const working = reachable - nodes.filter((node) => node.reachability === "reachable" && faultOf(node)).length;
@@ -201,7 +201,7 @@ function drawServiceFacts(cluster, service) {
     ["Reserves", service.reserved ? `${service.reserved} per task` : "nothing"],
     ["Only on", drawLines(service.constraints)],
     ["Ports", service.ports.join(", ")],
-    ["Changed", service.changed_at && `${ageOf(service.changed_at)} ago: ${arrows(service.change)}`],
+    ["Changed", service.changed_at && `${ageOf(service.changed_at)} ago: ${service.change === "unchanged" ? "deployed with the same settings" : arrows(service.change)}`],
     ["Last failure", failure && `${ageOf(failure.time)} ago: ${failure.error}`],
     ...drawCommands(service.commands),
   ]);
@@ -214,7 +214,7 @@ function drawService(cluster, service, stop) {
     h("button", {
       class: "service", "data-service": service.name, tabindex: service.name === stop ? 0 : -1, "aria-expanded": String(open),
       "aria-label": `${service.name}, ${service.state}, ${service.running} of ${plural(service.desired, "task")}, image ${service.image}`,
-    }, icon(service.kind || (usual && service.desired ? "ok" : "note")), h("span", { class: "name" }, service.name),
+    }, icon(cluster.services_at ? "old" : service.kind || (usual && service.desired ? "ok" : "note")), h("span", { class: "name" }, service.name),
     h("span", { class: "count" }, service.kind && h("small", null, `${service.state === "stuck" ? "waiting" : service.state} `), count),
     h("small", { class: "image" }, service.image)),
     open && drawServiceFacts(cluster, service));
@@ -243,7 +243,7 @@ const countTasks = (tasks) => sum(tasks, (one) => one.count);
 const faultOf = (node) => ["running", "pending", "terminating", "unknown", null].includes(node.machine) ? "" : node.machine;
 const withoutPrefix = (name, prefix) => name.startsWith(`${prefix}-`) ? name.slice(prefix.length + 1) : name;
 const shortName = (cluster, node) => withoutPrefix(node.hostname || keyOf(node), cluster.name);
-const arrows = (text) => text.replaceAll(" -> ", " → ");
+const arrows = (text) => text.replaceAll(" -> ", "\u00a0→\u00a0");
 
 // The reserved shares of CPUs and memory, or [] if they are unknown.
 function sharesOf({ resources }) {
@@ -260,9 +260,10 @@ function judgeNode(cluster, node) {
   if (!node.id) return node.state === "joining" ? ["itself", "joining"] : ["", "unknown"];
   if (node.state !== "ready") return [named || (node.state === "unknown" ? "itself" : "person"), node.state];
   if (node.reachability === "unreachable") return ["person", "unreachable"];
-  if (named) return [named, named === "person" ? "problem" : "changing"];
+  if (named === "person") return [named, "problem"];
   if (node.availability === "drain") return ["resting", node.tasks?.length ? "draining" : "drained"];
   if (node.availability === "pause" && node.role !== "manager") return ["resting", "paused"];
+  if (named) return [named, "changing"];
   return loadOf(node) >= FULL ? ["full", "full"] : ["", ""];
 }
 
