@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -28,6 +28,7 @@ STABLE = 300.0  # seconds to wait until the other managers are stable
 UNKNOWN = 2  # exit code of an agent that does not know the command
 NEWEST = "newest"  # instead of the name of a backup
 INSTRUCTIONS = "https://docs.docker.com/engine/swarm/admin_guide/#restore-from-a-backup"
+GROUP = 180.0  # seconds in which a cloud's group creates a missing machine
 RESTORE = 600.0  # seconds for a step of a restoration on a busy machine
 RESTART = 360.0  # seconds that an engine with many containers may need to stop, start and rejoin
 
@@ -203,24 +204,34 @@ def find_new_managers(session: Session, backup: Backup) -> NewManagers:
     """Choose the managers. BootstrapError if one still has the swarm's data, or if too few respond."""
     check_loss(session, backup)
     lost = backup.described["address"]
-    until = session.clock.now() + session.cluster.managers.timeouts.boot
+    start = session.clock.now()
     while True:
         found = _ready_managers(session, lost)
         if len(found) > 1 or (found and found[0].address == lost):
             agents = [Agent(session.runner(one), one.hostname, sends=True) for one in found[:2]]
             return NewManagers(agents[0], None if found[0].address == lost else agents[1])
-        booting = not session.cluster.by_hosts and any(
-            one.role is Role.MANAGER and one.step != "joined" for one in session.instances()
-        )
-        if not booting or session.clock.now() >= until:
+        if session.clock.now() >= start + _patience(session, found):
             break
         session.clock.sleep(POLL)
     file = session.cluster.file
     what = f"two new managers must respond, because none has the old address {lost}, but only {len(found)} did"
-    fix = f"run `bootstrap up {file}` to create new managers; a cluster with one manager first needs `managers: {{count: 3}}`"
+    fix = f"run `bootstrap up {file}` to create new managers, then run the same command again"
+    if session.cluster.managers.size.desired == 1:
+        fix = f"write `managers: {{count: 3}}`, {fix}"
     if session.cluster.by_hosts:
         fix = f"make another manager of {file} reachable, or add one there, then run the same command again"
     raise BootstrapError(what, where=session.cluster.name, fix=fix, code="unreachable")
+
+
+def _patience(session: Session, ready: Sequence[Instance]) -> float:
+    """For how many seconds it is worth waiting for more managers than the `ready` ones."""
+    managers = session.cluster.managers
+    waiting = {one.id for one in session.instances() if one.role is Role.MANAGER and one.step != "joined"}
+    if session.cluster.by_hosts or not waiting:
+        return 0.0
+    if waiting - {one.id for one in ready}:
+        return managers.timeouts.boot
+    return GROUP if managers.size.desired > 1 else 0.0
 
 
 def _ready_managers(session: Session, lost: str) -> list[Instance]:

@@ -10,10 +10,11 @@ from typing import Any
 import pytest
 
 from bootstrap.agent.recovery.backup import pack
-from bootstrap.engine.backup import _refuse_survivors, check_loss, find_new_managers, read_backup
+from bootstrap.engine.backup import GROUP, Backup, _refuse_survivors, check_loss, find_new_managers, read_backup
 from bootstrap.engine.lost_quorum import find_loss
 from bootstrap.engine.session import Session
 from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Role
 from tests.engine.test_lost_quorum import lost
 from tests.fakes.provider import FakeProvider
 
@@ -115,7 +116,7 @@ def test_data_that_was_set_aside_is_only_better_than_an_older_backup(created: st
 
 def test_a_manager_with_the_swarm_s_data_is_better_than_a_backup() -> None:
     one, _ = lost()
-    backup = read_backup.__globals__["Backup"]({"address": "10.0.0.1", "created": "2026"}, b"")
+    backup = Backup({"address": "10.0.0.1", "created": "2026"}, b"")
 
     with pytest.raises(BootstrapError, match="prod-managers-b-1 still has the swarm's data") as caught:
         find_new_managers(one, backup)
@@ -169,3 +170,23 @@ def test_a_lost_cluster_is_recognized_by_its_workers_or_its_name(session: Sessio
     world.control = None
     world.backups[newest] = packed(newest, uid=newest[-2:], cluster="staging")
     assert "of another cluster: staging" in refusal(one, "newest")
+
+
+@pytest.mark.parametrize(("count", "machines", "patience"), [(1, 1, 0), (3, 1, GROUP), (3, 2, 900)])
+def test_a_second_manager_is_awaited_only_if_one_can_come(monkeypatch, count, machines, patience):
+    """One new manager responds, and it has another address than the lost one."""
+    one, engines = lost()
+    new = [replace(each, step="joining") for each in one.instances() if each.role is Role.MANAGER][:machines]
+    engines.world.machines = {each.hostname: each for each in new}
+    managers = one.cluster.managers
+    managers = replace(managers, size=replace(managers.size, desired=count, minimum=count, maximum=count))
+    one = replace(one, cluster=replace(one.cluster, managers=managers))
+    monkeypatch.setattr("bootstrap.engine.backup.check_loss", lambda *_: None)
+    monkeypatch.setattr("bootstrap.engine.backup._ready_managers", lambda *_: new[:1])
+    start = one.clock.now()
+
+    with pytest.raises(BootstrapError, match="two new managers must respond") as caught:
+        find_new_managers(one, Backup({"address": "10.9.9.9"}, b""))
+
+    assert one.clock.now() - start == pytest.approx(patience, abs=5)
+    assert ("count: 3" in caught.value.fix) == (count == 1)
