@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
@@ -19,10 +19,10 @@ from bootstrap.providers.gcp.machines import offers
 def checks(
     cluster: Cluster,
     gcp: Gcp,
-    there: Callable[[], Mapping[str, int]],
+    check_quota: Callable[[], Iterable[Finding]],
     control: Callable[[], Mapping[str, Any] | None],
 ) -> Iterator[Finding]:
-    """All checks. Without valid credentials, only the first. `there` returns the number of machines by pool."""
+    """All checks. Without valid credentials, only the first."""
     (access,) = attempt("credentials", lambda: _project(gcp))
     yield access
     if access.result == "fail":
@@ -31,7 +31,7 @@ def checks(
     yield from attempt("zones", lambda: _zones(cluster, gcp))
     for pool in cluster.groups:
         yield from attempt("machines", partial(_machine, gcp, cluster, pool), pool.name)
-    yield from attempt("quota", lambda: offers.check_quota(cluster, gcp, there()))
+    yield from attempt("quota", check_quota)
     yield from attempt("registries", lambda: check_registry_roles(cluster, control()))
 
 

@@ -65,7 +65,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
 
     def checks(self) -> Iterable[Finding]:
         """Check the credentials, APIs, zones, machine types, images and the quota for CPUs."""
-        return doctor.checks(self.cluster, self.api, self._machines_by_pool, self.control)
+        return doctor.checks(self.cluster, self.api, self._check_quota, self.control)
 
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
         """See Permitting."""
@@ -105,7 +105,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         offers.refuse_unsuitable_zones(self.cluster, self.api, changed, zones)
         managers = {one.name: one.size for one in there if one.pool == MANAGERS}
         fleet.refuse_manager_move(managers, {one.name: one.maximum for one in made if one.managers})
-        self._warn(offers.check_quota(self.cluster, self.api, self._machines_by_pool()))
+        self._warn(self._check_quota())
         templates = [self._template(pool.name, tuple(one.key for one in base)) for pool in self.cluster.groups]
         surplus = fleet.additional_manager(self._hosts_to_delete(context) if replacing else (), replacing)
         storing = (
@@ -288,8 +288,9 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         managers = spread(self.cluster.managers.size.desired, self.cluster.zones)
         return [GcpHost.of(one, context=context) for one in fleet.machines_to_delete(machines, managers)]
 
-    def _machines_by_pool(self) -> Counter[str]:
-        return Counter(one.pool for one in self.instances())
+    def _check_quota(self) -> Iterable[Finding]:
+        stored = disks.find_current(self._context) if any(pool.data for pool in self.cluster.pools) else ()
+        return offers.check_quota(self.cluster, self.api, Counter(one.pool for one in self.instances()), stored)
 
 
 def open_provider(cluster: Cluster, say: Callable[[str], None]) -> GcpProvider:

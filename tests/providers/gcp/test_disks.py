@@ -163,6 +163,16 @@ def test_a_disk_in_a_zone_that_is_not_listed_is_not_called_lost(project: Project
     assert ([one.name for one in survey.found], list(survey.problems())) == (["db-2"], [])
 
 
+def test_only_new_disks_count_for_the_quota(project: Project, prod: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """One more machine needs 20 GiB for its own disk."""
+    monkeypatch.setitem(project.gcp.catalog.quotas, "SSD_TOTAL_GB", 25)
+    project.said.clear()
+
+    project.plan(db("prod", 3, **DAILY))
+
+    assert ["need 30 GB of disks (db 30)" in one for one in project.said] == [True]
+
+
 def test_disks_need_no_further_roles() -> None:
     assert policies(db("prod", **DAILY)) == policies(gcp_cluster("prod", {"db": {"count": 1}}))
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -122,10 +122,10 @@ def needs_hyperdisk(machine: str) -> bool:
     return machine.partition("-")[0] in HYPERDISK
 
 
-def check_quota(cluster: Cluster, gcp: Gcp, there: Mapping[str, int]) -> Iterator[Finding]:
+def check_quota(cluster: Cluster, gcp: Gcp, there: Mapping[str, int], disks: Collection[str]) -> Iterator[Finding]:
     """Whether the quotas allow the missing machines. No finding if none is missing, or the quota is unknown.
 
-    `there` has the number of machines by pool.
+    `there` has the number of machines by pool, `disks` the names of the existing data disks.
     """
     if not (missing := missing_machines(cluster, there)):
         return
@@ -135,6 +135,9 @@ def check_quota(cluster: Cluster, gcp: Gcp, there: Mapping[str, int]) -> Iterato
     for pool, count in missing:
         for metric, amount in _needs(gcp, cluster, pool, separate=separate and bool(pool.spot)).items():
             needs.setdefault(metric, {})[pool.name] = count * amount
+        if pool.data and (new := set(pool.disks).difference(disks)):
+            used = needs.setdefault(_disk_quota(pool.data.type or DISK_TYPE), {})
+            used[pool.name] = used.get(pool.name, 0) + len(new) * pool.data.size
     for quota, where in (*((one, gcp.region) for one in region), *((one, gcp.project) for one in project)):
         if quota["metric"] in needs:
             yield _judge(quota, needs[quota["metric"]], where)
@@ -147,9 +150,12 @@ def _needs(gcp: Gcp, cluster: Cluster, pool: Pool, *, separate: bool) -> dict[st
     """
     cpus = int(str(machine_type(gcp, pool.machines[0], zones_of(gcp, cluster, pool)[0])["guestCpus"]))
     size, kind = disk_of(pool)
-    disks = {"pd-standard": "DISKS_TOTAL_GB", "hyperdisk-balanced": "HDB_TOTAL_GB"}
     metrics = (SPOT,) if separate else (quota_of(pool.machines[0]), "CPUS_ALL_REGIONS")
-    return {**dict.fromkeys(metrics, cpus), disks.get(kind, "SSD_TOTAL_GB"): size}
+    return {**dict.fromkeys(metrics, cpus), _disk_quota(kind): size}
+
+
+def _disk_quota(kind: str) -> str:
+    return {"pd-standard": "DISKS_TOTAL_GB", "hyperdisk-balanced": "HDB_TOTAL_GB"}.get(kind, "SSD_TOTAL_GB")
 
 
 def _judge(quota: Mapping[str, Any], needs: Mapping[str, int], where: str) -> Finding:
