@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, ClassVar, Protocol, runtime_checkable
 from zlib import crc32
 
@@ -113,13 +114,12 @@ def with_former_disks(found: Sequence[Disk], instances: Iterable[Instance]) -> I
 
 @dataclass(frozen=True)
 class PurgedDisk(Resource):
-    """A disk that `down --purge` deletes. Its `name` is its ID."""
+    """A disk that `down --purge` deletes with `remove`. Its `name` is its ID."""
 
     kind: ClassVar[str] = KIND
 
-    disk: Disk = field(compare=False, repr=False, kw_only=True)
     cluster: str = field(compare=False, repr=False, kw_only=True)
-    provider: Storing = field(compare=False, repr=False, kw_only=True)
+    remove: Callable[[], None] = field(compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -131,10 +131,22 @@ class PurgedDisk(Resource):
         raise AssertionError(self.name)
 
     def delete(self) -> None:
-        """Delete the disk and its data."""
-        self.provider.delete_disk(self.disk)
+        """Delete it and its data."""
+        self.remove()
+
+
+@dataclass(frozen=True)
+class PurgedSnapshot(PurgedDisk):
+    """A scheduled snapshot whose disk does not exist any more."""
+
+    kind: ClassVar[str] = "snapshot"
 
 
 def purged_disks(cluster: str, provider: Storing) -> list[PurgedDisk]:
     """The disks for `Provider.existing` with `purge`. Their machines must be `after` them."""
-    return [PurgedDisk(one.id, disk=one, cluster=cluster, provider=provider) for one in provider.disks()]
+    return [PurgedDisk(one.id, cluster=cluster, remove=partial(provider.delete_disk, one)) for one in provider.disks()]
+
+
+def purged_snapshots(cluster: str, ids: Iterable[str], delete: Callable[[str], None]) -> list[PurgedSnapshot]:
+    """The snapshots with these IDs, for `Provider.existing` with `purge`."""
+    return [PurgedSnapshot(one, cluster=cluster, remove=partial(delete, one)) for one in ids]

@@ -117,7 +117,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         if not purge:
             return snapshots.existing_schedules(context) if self._may_have_schedules() else ()
         disks = purged_disks(self.cluster.name, self)
-        orphans = snapshots.purged_snapshots(context, (one.name for one in disks))
+        orphans = snapshots.orphaned_snapshots(context, (one.name for one in disks))
         return [*disks, *orphans, *snapshots.existing_schedules(context, disks)]
 
     @property

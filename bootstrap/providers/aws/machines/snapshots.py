@@ -15,7 +15,7 @@ from bootstrap.providers.aws.disk_policies import SNAPSHOTS, snapshot_policy, sn
 from bootstrap.providers.aws.names import aws_role
 from bootstrap.providers.aws.policies import Scope
 from bootstrap.providers.aws.roles import existing_role, find_role_arn, wanted_role
-from bootstrap.providers.disks import disk_key
+from bootstrap.providers.disks import PurgedSnapshot, disk_key, purged_snapshots
 
 TARGET = "bootstrap:snapshots"  # of a volume: selects its policy, which takes every volume with any of its target tags
 SCHEDULE, SCHEDULE_TAG = "bootstrap", "aws:dlm:lifecycle-schedule-name"  # only AWS can set this tag of a snapshot
@@ -155,30 +155,8 @@ def delete_snapshot(context: AwsContext, snapshot: str) -> None:
     call_or_empty(context, "ec2", "delete_snapshot", SnapshotId=snapshot)
 
 
-@dataclass(frozen=True)
-class PurgedSnapshot(Resource):
-    """A scheduled snapshot whose volume does not exist any more. Its `name` is its ID."""
-
-    kind: ClassVar[str] = "snapshot"
-
-    context: AwsContext = field(compare=False, repr=False, kw_only=True)
-
-    @property
-    def after(self) -> tuple[str, ...]:
-        """The control object: the run's lock is deleted after it."""
-        return (f"control/{self.context.cluster}",)
-
-    def create(self) -> None:
-        """Never called."""
-        raise AssertionError(self.name)
-
-    def delete(self) -> None:
-        """Delete the snapshot."""
-        delete_snapshot(self.context, self.name)
-
-
-def purged_snapshots(context: AwsContext, volumes: Iterable[str]) -> list[PurgedSnapshot]:
+def orphaned_snapshots(context: AwsContext, volumes: Iterable[str]) -> list[PurgedSnapshot]:
     """The snapshots for `down --purge`, without those of these volumes, which are deleted with them."""
     known = set(volumes)
     found = (one["SnapshotId"] for one in find_snapshots(context) if one["VolumeId"] not in known)
-    return [PurgedSnapshot(one, context=context) for one in found]
+    return purged_snapshots(context.cluster, found, partial(delete_snapshot, context))

@@ -6,13 +6,14 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, ClassVar
 
 from bootstrap.clouds import or_none
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.naming import pool_group
 from bootstrap.model.resource import Resource
-from bootstrap.providers.disks import disk_key
+from bootstrap.providers.disks import PurgedSnapshot, disk_key, purged_snapshots
 from bootstrap.providers.gcp.context import CLUSTER, POOL, GcpContext
 from bootstrap.providers.gcp.machines.disks import FoundDisk, find_current, find_disks
 
@@ -142,35 +143,13 @@ def last_time(snapshots: Sequence[Mapping[str, Any]]) -> str:
     return max(times).astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ") if times else ""
 
 
-@dataclass(frozen=True)
-class OrphanedSnapshot(Resource):
-    """A scheduled snapshot whose disk does not exist any more. Only `down --purge` lists it."""
-
-    kind: ClassVar[str] = "snapshot"
-
-    context: GcpContext = field(compare=False, repr=False, kw_only=True)
-
-    @property
-    def after(self) -> tuple[str, ...]:
-        """The control object."""
-        return (f"control/{self.context.cluster}",)
-
-    def create(self) -> None:
-        """Never called."""
-        raise AssertionError(self.name)
-
-    def delete(self) -> None:
-        """Delete it."""
-        delete_snapshot(self.context, self.name)
-
-
 def delete_snapshot(context: GcpContext, name: str) -> None:
     """Delete a snapshot, if it exists."""
     context.delete(f"global/snapshots/{name}")
 
 
-def orphaned_snapshots(context: GcpContext) -> list[OrphanedSnapshot]:
+def orphaned_snapshots(context: GcpContext) -> list[PurgedSnapshot]:
     """The snapshots of disks that a person or an interrupted run has deleted."""
     there = {one.raw["id"] for one in find_disks(context)}
-    found = (one for one in find_snapshots(context) if one.get("sourceDiskId") not in there)
-    return [OrphanedSnapshot(one["name"], context=context) for one in found]
+    found = (one["name"] for one in find_snapshots(context) if one.get("sourceDiskId") not in there)
+    return purged_snapshots(context.cluster, found, partial(delete_snapshot, context))
