@@ -52,6 +52,16 @@ def node_of(face: Face, disk: str = "db-1") -> Any:
     return eventually(f"a node has {disk}", look, LONG)
 
 
+def wait_for_successor(face: Face, old: Any) -> Any:
+    """The new node. The leader removes the old one only after minutes."""
+
+    def look() -> Any:
+        node = node_of(face)
+        return node["instance"] != old["instance"] and node
+
+    return eventually("a successor is in service", look, LONG)
+
+
 def read_rows(face: Face, hostname: str) -> list[str]:
     return face.ssh(hostname, "cat", FILE).split()
 

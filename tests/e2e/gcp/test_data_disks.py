@@ -37,16 +37,6 @@ def machine(lab):
     return next(one for one in lab.instances() if one["name"] == HOST)
 
 
-def wait_for_successor(face, old):
-    """The new node. The leader removes the old one only after minutes."""
-
-    def look():
-        node = rows.node_of(face)
-        return node["instance"] != old["instance"] and node
-
-    return eventually("a successor is in service", look, rows.LONG)
-
-
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
     with LabGcp(tmp_path_factory.mktemp("gcp-disks"), "gcp-disks") as lab:
@@ -105,7 +95,7 @@ def test_a_smaller_count_removes_the_last_machine_and_keeps_its_disk(face):
 def test_rows_survive_a_deleted_machine(face, lab):
     with rows.kept(face) as old:
         lab.delete(machine(lab), graceful=False)
-        successor = wait_for_successor(face, old)
+        successor = rows.wait_for_successor(face, old)
 
     assert rows.disk_of(face.status())["instance"] == successor["instance"]
 
@@ -123,7 +113,7 @@ def test_a_hanging_machine_has_ended_before_its_successor_gets_the_disk(face, la
             return getattr(lab.host(HOST), "instance", old["instance"]) != old["instance"]
 
         eventually("the successor boots", has_ended, rows.LONG)
-        wait_for_successor(face, old)
+        rows.wait_for_successor(face, old)
 
     assert len(seen) > 10, "the machine did not hang"
     assert max(max(one) for one in seen) == 1
