@@ -29,10 +29,10 @@ def test_rows_survive_an_upgrade_in_place_with_a_reboot(face):
     assert rows.node_of(face)["instance"] == old["instance"]
 
 
-def test_rows_survive_a_machine_that_loses_its_power_and_its_own_disk(cloud, face):
+def test_rows_survive_a_machine_that_loses_its_power(cloud, face):
+    """Its group replaces it with a machine whose own disk is empty."""
     with rows.kept(face) as old:
         power.kill(cloud.host(old["hostname"]))
-        cloud.terminate(old["hostname"])
         rows.wait_for_successor(face, old)
 
 
@@ -43,7 +43,13 @@ def test_rows_survive_a_restored_swarm(cloud, face):
         face.insist("backup", "--yes")
         cloud.terminate(face.leader())
         restore = ("recover", "--from", "newest", "--confirm", "prod")
-        eventually("a refusal", lambda: "count: 3" in face.json(*restore, code=1)["error"]["fix"])
+
+        def asks_for_more():
+            error = face.json(*restore, code=1)["error"]
+            assert "count: 3" in error["fix"], error
+            return True
+
+        eventually("a refusal", asks_for_more)
         face.file.write_text(face.file.read_text().replace("managers: {count: 1}", "managers: {count: 3}"))
         assert face.json("up", "--yes", code=1)["error"]["code"] == "swarm_lost"
         assert face.json(*restore)["swarm_id"] == swarm
