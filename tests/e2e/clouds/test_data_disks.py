@@ -37,21 +37,18 @@ def test_rows_survive_a_machine_that_loses_its_power(cloud, face):
 
 
 def test_rows_survive_a_restored_swarm(cloud, face):
-    """The new manager has another address, so it needs a second one. The swarm must also give the disk to a new machine."""
+    """The restored swarm must also give the disk to a new machine."""
+    restore = ("recover", "--from", "newest", "--confirm", "prod")
     with rows.kept(face):
-        swarm = face.status()["swarm_id"]
+        swarm, leader = face.status()["swarm_id"], face.leader()
         face.insist("backup", "--yes")
-        cloud.terminate(face.leader())
-        restore = ("recover", "--from", "newest", "--confirm", "prod")
-
-        def asks_for_more():
-            error = face.json(*restore, code=1)["error"]
-            assert "count: 3" in error["fix"], error
-            return True
-
-        eventually("a refusal", asks_for_more)
-        face.file.write_text(face.file.read_text().replace("managers: {count: 1}", "managers: {count: 3}"))
-        assert face.json("up", "--yes", code=1)["error"]["code"] == "swarm_lost"
+        old = cloud.host(leader)
+        cloud.terminate(leader)
+        eventually("a new manager waits", lambda: "new ones wait" in str(face.status()["problems"]), rows.LONG)
+        if old.address not in {cloud.host(one).address for one in cloud.machines()}:  # GCP reuses it
+            assert "count: 3" in face.json(*restore, code=1)["error"]["fix"]
+            face.file.write_text(face.file.read_text().replace("managers: {count: 1}", "managers: {count: 3}"))
+            assert face.json("up", "--yes", code=1)["error"]["code"] == "swarm_lost"
         assert face.json(*restore)["swarm_id"] == swarm
     with rows.kept(face) as old:
         face.insist("replace", old["hostname"], "--yes")
