@@ -15,7 +15,7 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
@@ -29,6 +29,7 @@ from tests.e2e.https.rig import IMAGE, Sites, ask, local_sites
 
 CLUSTER, SHOP, PROXY, CERTS = "bench-sites", "shop.example.test", "https_entry-proxy", "https_certs"
 RATE, VISIT = 50, 10  # requests per second, and of one visitor
+MOST = 24  # clients at a time; on a machine that is too slow, more would only make it slower
 VALIDITY = 700  # seconds; Caddy renews a certificate five minutes before it expires, or after two thirds of its life
 ON_APP = {"placement": {"constraints": ["node.labels.bootstrap.pool == app"]}}
 PLAIN = f"{{\nskip_install_trust\n}}\n{SHOP}:8443 {{\ntls internal\nreverse_proxy tasks.shop_web:8080\n}}\n"
@@ -44,17 +45,20 @@ class Client:
     def __init__(self, sites: Sites) -> None:
         self.sites, self.addresses, self.step = sites, sites.entries(), "start"
         self.results: dict[str, list[str]] = {"visitors": [], "scripts": []}  # for each request, "" or its failure
-        self.serials, self.ended = set[str](), threading.Event()
+        self.serials, self.ended, self.skipped = set[str](), threading.Event(), 0
 
     def run(self) -> None:
         """Send requests until `ended` is set."""
-        began, number = time.monotonic(), 0
-        with ThreadPoolExecutor(100) as pool:
+        began, number, running = time.monotonic(), 0, list[Future[None]]()
+        with ThreadPoolExecutor(MOST + 1) as pool:
             while not self.ended.wait(max(0, began + number * VISIT / RATE - time.monotonic())):
                 first = number % len(addresses := self.addresses)
-                for client in (self._visit, self._request):
-                    pool.submit(client, addresses[first:] + addresses[:first])
-                number += 1
+                running, number = [one for one in running if not one.done()], number + 1
+                if len(running) >= MOST:
+                    self.skipped += 1
+                    continue
+                order = addresses[first:] + addresses[:first]
+                running += [pool.submit(client, order) for client in (self._visit, self._request)]
 
     def _visit(self, addresses: list[str]) -> None:
         argv = [
@@ -195,7 +199,7 @@ def measure_changes(folder: Path, minutes: float) -> dict[str, Any]:
         for kind, results in client.results.items():
             found |= {f"requests of {kind}": len(results), f"failed for {kind}": dict(Counter(filter(None, results)))}
         found |= {"seconds": time.monotonic() - began, "load average of 15 minutes": os.getloadavg()[2]}
-        return found | {"certificates issued": sites.authority.issued()}
+        return found | {"visitors skipped": client.skipped, "certificates issued": sites.authority.issued()}
 
 
 def run_wrk(folder: Path, host: Any, service: str, port: int) -> tuple[float, float]:
