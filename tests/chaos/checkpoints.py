@@ -35,6 +35,7 @@ VERBS = {  # the changes of each kind of resource
     "disk": ("create", "update", "delete"),
     "snapshot": ("delete",),
     "snapshot-schedule": ("create", "update", "delete"),
+    "logs": ("create", "update", "delete"),
     "network": ("create", "delete"),  # it has only immutable fields
     "stack": ("create", "update", "delete"),
     **dict.fromkeys((*AWS, *GCP), ("create", "update", "delete")),  # an update completes an incomplete resource
