@@ -185,6 +185,8 @@ def results(options: argparse.Namespace, size: int) -> Iterator[tuple[int, int, 
         if "bootstrap" in options.tools:
             bench.python("compileall", "-q", str(ROOT / "bootstrap"))  # an installation does this too
             bench.ours("plan", names=names)  # likewise for the libraries
+        # An engine does more work in its first swarm, which would count only for the first tool.
+        bench.shell(names, rotate=False)
         for rtt in options.rtt:
             with delayed(hosts.fabric.subnet, rtt / 1000) if rtt else nullcontext():
                 rounds = options.rounds if rtt and size < MANY else 1
