@@ -20,7 +20,7 @@ from measured import calls, terraform  # noqa: E402 - of this checkout
 from measured.calls import Cost, print_costs  # noqa: E402
 
 from tests.cloud.hostless import Region, hostless  # noqa: E402 - the region is the tests'
-from tests.e2e.aws.terraform import is_there  # noqa: E402
+from tests.e2e.aws.terraform import OFFLINE, is_there  # noqa: E402
 
 INVENTORY = """\
 version: 1
@@ -36,8 +36,7 @@ SCRIPT = "import boto3; from measured.terraform import find_resources; list(find
 
 def cost(region: Region, argv: Sequence[str], folder: Path, rounds: int) -> Cost:
     """Run a command several times in the region."""
-    # Without the last variable, terraform asks for newer versions of itself.
-    env = {**region.env, "AWS_DEFAULT_REGION": region.name, "CHECKPOINT_DISABLE": "1"}
+    env = {**region.env, "AWS_DEFAULT_REGION": region.name, **OFFLINE}
     return calls.cost(region.calls, env, argv, folder, rounds)
 
 

@@ -23,6 +23,8 @@ PROVIDER = {
     "skip_requesting_account_id": True,
     "ignore_tags": {"key_prefixes": ["bootstrap:"]},
 }
+# The simulation uses HTTP. Nothing listens at this proxy, so a call for which the provider ignores the endpoint fails here.
+OFFLINE = {"HTTPS_PROXY": "http://127.0.0.1:9", "NO_PROXY": "", "no_proxy": "", "CHECKPOINT_DISABLE": "1"}
 # Attributes that our plan does not contain.
 UNTOLD = {
     "aws_security_group": ["description"],
@@ -66,7 +68,12 @@ def _disputed(change: Mapping[str, Any]) -> dict[str, Any]:
 
 def _run(folder: Path, env: Mapping[str, str], *argv: str) -> str:
     done = subprocess.run(
-        ["terraform", *argv], cwd=folder, env={**os.environ, **env}, capture_output=True, text=True, check=False
+        ["terraform", *argv],
+        cwd=folder,
+        env={**os.environ, **env, **OFFLINE},
+        capture_output=True,
+        text=True,
+        check=False,
     )
     assert done.returncode == 0, done.stderr[-3000:]
     return done.stdout
