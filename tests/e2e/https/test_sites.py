@@ -7,7 +7,6 @@ import ssl
 
 import pytest
 
-from tests.e2e import overlay
 from tests.e2e.face import eventually
 from tests.e2e.https.rig import ask, browse, connect, local_sites
 from tests.self_signed import self_signed
@@ -182,10 +181,12 @@ def test_a_stack_and_then_the_block_can_be_removed(sites):
     sites.stacks.remove("blog")
     sites.up()
     assert sites.get(sites.entries()[0], SHOP).status == 200
-    assert "blog" not in overlay.on(sites.authority.host, "docker", "network", "ls")
+    # An engine lists its own part of a removed network until its last container there has ended.
+    eventually("the network is removed", lambda: "blog" not in sites.docker("network", "ls"), 40)
 
     sites.sites.clear()
     sites.stacks.clear()
 
     assert sites.up()["https"] is None
-    assert "https" not in "".join(sites.docker(kind, "ls") for kind in ("service", "secret", "config", "network"))
+    assert "https" not in "".join(sites.docker(kind, "ls") for kind in ("service", "secret", "config"))
+    eventually("its network is removed", lambda: "https" not in sites.docker("network", "ls"), 40)
