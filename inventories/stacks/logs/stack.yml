@@ -4,7 +4,7 @@ services:
   server:
     image: ${RSYSLOG_IMAGE:-rsyslog/rsyslog-collector:2026-04}
     entrypoint: [sh, /etc/start.sh]
-    user: "0" # it reads the certificate of its node; whoever controls this container can act as that worker
+    user: "0" # it reads the certificate of its node; an attacker in this container could act as that worker
     configs:
       - {source: start, target: /etc/start.sh}
       - {source: rsyslog, target: /etc/logs.conf}
