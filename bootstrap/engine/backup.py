@@ -225,9 +225,11 @@ def find_new_managers(session: Session, backup: Backup) -> NewManagers:
 
 def _patience(session: Session, ready: Sequence[Instance]) -> float:
     """For how many seconds it is worth waiting for more managers than the `ready` ones."""
+    if session.cluster.by_hosts:
+        return 0.0
     managers = session.cluster.managers
     waiting = {one.id for one in session.instances() if one.role is Role.MANAGER and one.step != "joined"}
-    if session.cluster.by_hosts or not waiting:
+    if not waiting:
         return 0.0
     if waiting - {one.id for one in ready}:
         return managers.timeouts.boot
