@@ -1,4 +1,4 @@
-"""One evaluation of the leader's rule for waiting tasks, for 500 nodes and 5,000 tasks: its time on one core."""
+"""One evaluation of the leader's rules for waiting tasks and for spreading, for 500 nodes and 5,000 tasks, on one core."""
 
 from __future__ import annotations
 
@@ -7,23 +7,25 @@ import json
 import statistics
 import sys
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).parents[1]))  # this checkout, also if `bootstrap` is not installed
 
-from bootstrap.agent.leader import capacity, workload
+from bootstrap.agent.leader import capacity, layout, spreading, workload
 
 NODES, TASKS, GIB = 500, 5000, 1 << 30
 SHARES = {"none waits": 0.0, "half of them wait": 0.5, "all wait": 1.0}
 SERVICES = (100, 5000)
+LAYOUTS = {"half of the nodes are empty": (NODES // 2, True), "no move is allowed": (NODES // 2, False)}
 
 
 def node(number: int) -> dict[str, Any]:
     """A node with 8 CPUs and 32 GiB, as the Engine API shows it."""
     return {
         "ID": f"n{number}", "Status": {"State": "ready", "Addr": f"10.0.{number // 250}.{number % 250}"},
-        "Spec": {"Role": "worker", "Availability": "active", "Labels": {"tier": "web"}},
+        "Spec": {"Role": "worker", "Availability": "active", "Labels": {"tier": "web", "bootstrap.pool": "web", "zone": "abc"[number % 3]}},
         "Description": {
             "Hostname": f"web-{number}", "Resources": {"NanoCPUs": 8 * 10**9, "MemoryBytes": 32 * GIB},
             "Platform": {"OS": "linux", "Architecture": "x86_64"}, "Engine": {"Labels": {}},
@@ -56,6 +58,35 @@ def measure(services: int, share: float) -> float:
     return time.process_time() - began
 
 
+def measure_spreading(services: int, used: int, *, zones: bool, allowed: bool) -> float:
+    """CPU seconds to choose the next moves, if the tasks run on this many nodes. With `zones`, services prefer them.
+
+    If no move is `allowed`, every service is examined.
+    """
+    nodes, tasks = [node(number) for number in range(NODES)], []
+    for number in range(TASKS):
+        kind, slot = number % services, number // services
+        place = {"NodeID": f"n{(kind + slot // 2) % used}", "Slot": slot + 1, "DesiredState": "running"}
+        tasks.append({**task(number, services, waits=False), **place})
+    known = [service(one, TASKS // services, zones=zones) for one in tasks[:services]]
+    control = {"pools": {"web": {"spread": allowed}}}
+    began = time.process_time()
+    found = layout.Layout(nodes, tasks, known)
+    allows = partial(spreading.allow_by_pools, control, ())
+    moves = found.choose_shifts(list(found.list_crowded()), allows, spreading.AT_ONCE)
+    seconds = time.process_time() - began
+    assert bool(moves) == allowed
+    return seconds
+
+
+def service(first: dict[str, Any], replicas: int, *, zones: bool) -> dict[str, Any]:
+    """The service of a task."""
+    preferences = {"Preferences": [{"Spread": {"SpreadDescriptor": "node.labels.zone"}}]} if zones else {}
+    template = {**first["Spec"], "Placement": {**first["Spec"]["Placement"], **preferences}}
+    spec = {"Name": first["ServiceID"], "Mode": {"Replicated": {"Replicas": replicas}}, "TaskTemplate": template}
+    return {"ID": first["ServiceID"], "Spec": spec}
+
+
 def main() -> None:
     """Print the medians."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -69,10 +100,18 @@ def main() -> None:
         for services in SERVICES
         for name, share in SHARES.items()
     }
+    spread = {
+        f"spreading {TASKS} tasks of {services} services{', by zones' * zones}, {name}": statistics.median(
+            measure_spreading(services, used, zones=zones, allowed=allowed) for _ in range(given.runs)
+        )
+        for services in (100, 2500)
+        for zones in (False, True)
+        for name, (used, allowed) in LAYOUTS.items()
+    }
     if given.json:
-        print(json.dumps({"scaling": found}))
+        print(json.dumps({"scaling": found, "spreading": spread}))
         return
-    for name, seconds in found.items():
+    for name, seconds in {**found, **spread}.items():
         print(f"{1000 * seconds:4.0f} ms  {name}")
 
 

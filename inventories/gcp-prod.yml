@@ -37,13 +37,14 @@ pools:
     machine: e2-standard-2
     labels: {tier: web}
     autoscale: {cpu: 60}
+    spread: true              # move running tasks to new machines
   batch:
     min: 0
     max: 30
     desired: 0
     machine: n2-standard-4
     labels: {tier: batch}
-    spot: true                # GCP can stop spot machines with 30 seconds' notice
+    spot: true                # GCP can stop spot machines with two minutes' notice
     timeouts: {drain: 25s}
 
 networks:

@@ -8,7 +8,7 @@ provider: local
 managers: {count: 3}
 
 pools:
-  edge: {count: 3}
+  edge: {count: 3, spread: true}
 
 stacks:
   shop: stacks/shop.yml

@@ -11,7 +11,7 @@ managers:
   availability: active # the proxies run on the managers, which do not accept tasks on a cloud by default
 
 pools:
-  app: {count: 2}
+  app: {count: 2, spread: true}
 
 networks:
   edge: {}             # networks are created before stacks

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import time
 from collections.abc import Iterable
 from typing import Any, Callable, NamedTuple
@@ -14,6 +15,7 @@ from .store import Store
 
 GONE = ("terminated", "terminating")
 RESERVE = "reserve"
+_LOCK_HOLDER = "/run/bootstrap/operator.pid"  # on ssh: the process that holds the operator lock on a manager
 UNLOCKED = 60.0  # seconds after which the operator lock is free: its holder renews it every 15 seconds
 SPOT = "spot"
 NOWHERE = "nowhere"  # an address that equals no other
@@ -290,3 +292,8 @@ class InventoryMetadata(Metadata):
         if not isinstance(found, dict):
             raise MetadataUnavailable("the control object has no machines", where="swarm")
         return {instance: parse({**one, "instance": instance}) for instance, one in found.items()}
+
+    def is_busy(self) -> bool:
+        """See Metadata."""
+        holder = read_file(_LOCK_HOLDER).strip()
+        return holder.isdigit() and os.path.exists(f"/proc/{holder}")

@@ -246,6 +246,13 @@ def file_and(words: Sequence[str], what: str) -> tuple[Path, str]:
     return (Path(words[0]) if len(words) == 2 else default_file()), words[-1]
 
 
+def file_and_optional(words: Sequence[str], what: str) -> tuple[Path, str | None]:
+    """The same if both can be left out."""
+    if not words:
+        return default_file(), None
+    return (Path(words[0]), None) if len(words) == 1 and is_file(words[0]) else file_and(words, what)
+
+
 def is_file(word: str) -> bool:
     """Whether a single word is the inventory, which means that the other argument is missing."""
     return word == "-" or word.endswith((".yml", ".yaml")) or Path(word).is_file()

@@ -32,6 +32,7 @@ COMMANDS = {
     "scale": "Change the size of a pool.",
     "drain": "Move all tasks off a node and keep it drained.",
     "undrain": "Return a drained node to service.",
+    "spread": "Spread the tasks of services evenly over the nodes.",
     "remove": "Remove a node and delete its machine.",
     "replace": "Replace a node with a new machine.",
     "roll": "Replace or upgrade outdated machines, so that the quorum and the services are kept.",
@@ -67,6 +68,7 @@ SYNONYMS = {
     "get": "status",
     "list": "status",
     "ps": "status",
+    "rebalance": "spread",
     "upgrade": "roll",
 }
 

@@ -13,11 +13,14 @@ from bootstrap.cli.show import plan as plans
 from bootstrap.cli.show import status
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.show.tables import width
+from bootstrap.engine.health.spread import ENLARGED
 from bootstrap.engine.progress import in_words
 from bootstrap.engine.ready import POLL, Wanted, grouped, healthy_timeout, is_settled, resume_upkeep, wait_in_service
 from bootstrap.engine.remove import require_known
 from bootstrap.engine.replace import end_replacement
 from bootstrap.engine.session import Session
+from bootstrap.engine.successors import end_enlargement
+from bootstrap.engine.tasks import list_new_stacks, spread_after_plan, wait_for_pools
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.naming import LABEL_POOL
 from bootstrap.model.resource import Action, Plan
@@ -132,12 +135,20 @@ def _plan_with_manager(session: Session, progress: Progress) -> Plan:
 
 
 def apply_inside_swarm(
-    run: Run, session: Session, plan: Plan, progress: Progress, *, confirmed: bool, failure: FailedTogether | None
+    run: Run,
+    session: Session,
+    plan: Plan,
+    progress: Progress,
+    *,
+    confirmed: bool,
+    failure: FailedTogether | None,
+    wait: bool = False,
 ) -> None:
     """Apply the `plan` of what is inside the swarm: networks, stacks, engine settings.
 
     What it creates follows from the first plan. So it asks again only before it deletes something, or if the first plan
-    was empty and therefore not `confirmed`. Resources that failed a moment ago are left to the next run.
+    was empty and therefore not `confirmed`. Resources that failed a moment ago are left to the next run. With
+    `wait`, new stacks are deployed when the machines accept tasks, since swarm would put all tasks on the first one.
     """
     if plan.unknown:  # with --no-wait, while the first manager boots
         up = f"`bootstrap up {session.cluster.file}`"
@@ -153,6 +164,8 @@ def apply_inside_swarm(
     if not confirmed or any(one.action in _DELETING for one in plan.changes):
         run.confirm("apply this plan?", kept="nothing more was changed" if confirmed else "nothing was changed")
     with progress:
+        if wait and not failure and list_new_stacks(plan):
+            progress.follow(wait_for_pools(session))
         progress.follow(session.apply(plan, parallel=run.parallel), finish=True)
     reach("up.applied_inside")
 
@@ -164,17 +177,34 @@ def _without_failed(plan: Plan, failure: FailedTogether) -> Plan:
     return replace(plan, changes=tuple(one for one in plan.changes if one.resource.key not in left_out))
 
 
-def apply_stages(run: Run, session: Session, plan: Plan, progress: Progress, *, wait: bool) -> None:
-    """Update agents, apply the confirmed plan and what is inside the swarm, and complete a replacement of a manager."""
+def apply_stages(run: Run, session: Session, plan: Plan, progress: Progress, *, wait: bool) -> Plan:
+    """Update agents, apply the confirmed plan and what is inside the swarm, and end replacements that were interrupted.
+
+    Returns the plan that had what is inside the swarm.
+    """
     update_agents(run, session, plan, progress)
-    failure = apply_plan(run, session, plan, progress)
+    plan = undo_enlargement(run, session, plan, progress)
+    failure, inside = apply_plan(run, session, plan, progress), plan
     if plan.unknown:  # no manager responded, so the plan contains nothing that is inside the swarm
         inside = wait_for_swarm(session, progress, wait=wait)
         update_agents(run, session, inside, progress)
-        apply_inside_swarm(run, session, inside, progress, confirmed=bool(plan), failure=failure)
+        apply_inside_swarm(run, session, inside, progress, confirmed=bool(plan), failure=failure, wait=wait)
     if failure:
         raise failure
     finish_replacement(run, session, progress)
+    if wait:
+        with progress:
+            progress.follow(spread_after_plan(session, inside))
+    return inside
+
+
+def undo_enlargement(run: Run, session: Session, plan: Plan, progress: Progress) -> Plan:
+    """Remove the additional workers of an interrupted replacement. Returns what is left of the plan."""
+    if plan.unknown or not any(one["code"] == ENLARGED for one in plan.notes):
+        return plan
+    with progress:
+        progress.follow(end_enlargement(session, run.parallel), finish=True)
+    return session.plan_up()
 
 
 def finish_replacement(run: Run, session: Session, progress: Progress) -> None:

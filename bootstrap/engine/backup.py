@@ -22,6 +22,7 @@ from bootstrap.providers.base import Instance, Restoring
 from bootstrap.providers.control import describe_backup, read_node_key
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import CommandFailed
+from bootstrap.swarm.moves import report_interrupted, vacate
 from bootstrap.swarm.node import is_manager
 
 STABLE = 300.0  # seconds to wait until the other managers are stable
@@ -35,16 +36,21 @@ RESTART = 360.0  # seconds that an engine with many containers may need to stop,
 
 @dataclass(frozen=True)
 class Place:
-    """The manager that makes a backup. Its `tasks` are stopped; with `downtime`, the swarm has no quorum meanwhile."""
+    """The manager that makes a backup. Its `tasks` are moved first; with `downtime`, the swarm has no quorum meanwhile."""
 
     manager: Instance
     tasks: int
     downtime: bool
+    node_id: str = ""
 
     @property
     def effect(self) -> str:
         """What the backup interrupts, in a sentence."""
-        tasks = f", which also stops its {self.tasks} task{'s' * (self.tasks != 1)}" if self.tasks else ""
+        tasks = (
+            f"; it has {self.tasks} task{'s' * (self.tasks != 1)}, and those that cannot move first stop"
+            if self.tasks
+            else ""
+        )
         quorum = "; until it is back, the swarm cannot change" if self.downtime else ""
         return f"{self.manager.hostname}: the engine restarts to copy the swarm's state{tasks}{quorum}"
 
@@ -63,7 +69,7 @@ def choose_manager(session: Session) -> Place:
     if manager is None:
         what = f"the machine of manager {answer['hostname']} is unknown"
         raise BootstrapError(what, where=session.cluster.name, fix="see `bootstrap status`", code="no_node")
-    return Place(manager, int(answer["tasks"]), bool(answer["downtime"]))
+    return Place(manager, int(answer["tasks"]), bool(answer["downtime"]), str(answer["node"]))
 
 
 def back_up(session: Session, place: Place, *, read: bool) -> tuple[Mapping[str, Any], bytes]:
@@ -72,6 +78,9 @@ def back_up(session: Session, place: Place, *, read: bool) -> tuple[Mapping[str,
     Hosts of an inventory that names no folder for backups store nothing, so the content is passed on directly.
     """
     agent = Agent(session.runner(place.manager), place.manager.hostname)
+    if place.tasks:
+        moved = vacate(agent, place.node_id, session.cluster.managers.timeouts.drain)
+        report_interrupted(moved, agent.where, session.say)
     stored = not session.cluster.by_hosts or bool(session.cluster.backup.folder)
     options = (*(("--downtime",) if place.downtime else ()), *(() if stored else ("--give",)))
     made = agent.call("backup", *options, "--timeout", f"{STABLE:g}", timeout=STABLE + RESTART)

@@ -29,6 +29,7 @@ from bootstrap.model.resource import Action, Change, Disruption, FieldChange, Pl
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent, run_upgrade
 from bootstrap.remote.runner import CommandFailed, Result, Runner
+from bootstrap.swarm.moves import report_interrupted
 from bootstrap.userdata import render_upgrade
 
 LOOK, ANSWER = 600.0, 60.0  # seconds for the package sources of a busy host, and for an agent's answer
@@ -350,7 +351,8 @@ class EngineUpgrade(Resource):
 
     def _ask(self, verb: str, *options: str, timeout: float = ANSWER) -> None:
         try:
-            self.session.ask().agent.call(verb, self.id, "--upgrade", *options, timeout=timeout)
+            answer = self.session.ask().agent.call(verb, self.id, "--upgrade", *options, timeout=timeout)
+            report_interrupted(answer, self.name, self.session.say)
         except CommandFailed as error:  # agents of earlier releases do not know the option
             error.fix = f"run `bootstrap up {self.session.cluster.file}`, then the same command again"
             raise

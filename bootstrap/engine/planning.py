@@ -12,7 +12,7 @@ from bootstrap.engine.health import Facts, Note
 from bootstrap.engine.health.logs import note_new_containers
 from bootstrap.engine.health.notes import mixed_engines, newer_agent, with_notes
 from bootstrap.engine.health.stacks import repeated_versions
-from bootstrap.engine.health.volumes import volume_notes
+from bootstrap.engine.health.volumes import interruption_notes, volume_notes
 from bootstrap.engine.status import describe_nodes
 from bootstrap.engine.upgrade import outdated_engines
 from bootstrap.errors import BootstrapError
@@ -108,12 +108,14 @@ def plan_replacing(
 
 
 def _consequences(cluster: Cluster, view: View | Silence, plan: Plan, instances: Sequence[Instance]) -> Iterator[Note]:
-    """Notes about updates that were rolled back before, and about data on nodes that lose their tasks."""
+    """Notes about updates that were rolled back before, and about the data and services of nodes that lose their tasks."""
     if not isinstance(view, View) or not plan:
         return
     yield from repeated_versions(Facts(cluster, {"nodes": []}, {}, None, view, plan))
     yield from note_new_containers(plan)
-    yield from volume_notes(cluster, view, describe_nodes(view.nodes, instances), plan)
+    nodes = describe_nodes(view.nodes, instances)
+    yield from volume_notes(cluster, view, nodes, plan)
+    yield from interruption_notes(cluster, view, nodes, plan)
 
 
 @dataclass(frozen=True)
@@ -154,7 +156,7 @@ def _with_swarm(
         # Only this manager responds, so it must admit the new one. It is removed when `up` ends the replacement.
         leaving = {name: one for name, one in listed.leaving.items() if name != view.agent.where}
         listed = replace(listed, existing=_without_hosts(listed.existing, {view.agent.where}), leaving=leaving)
-    wanted, found = changed_settings(cluster, view, provider, listed.instances, listed.leaving)
+    wanted, found = changed_settings(cluster, view, provider, listed.instances, listed.leaving, say=say)
     behind = tuple(one.key for one in (*wanted, *listed.coming))
     nodes = leaving_nodes(cluster, view, listed.leaving, say, behind)
     members = mark_lost_members(listed.existing, view, listed.instances)

@@ -1,15 +1,16 @@
-"""Replace a member with a new machine. A working manager is removed only after an additional one has joined."""
+"""Replace a member with a new machine. A working manager, or a worker with tasks, leaves after another one has joined."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from bootstrap.agent.guard import is_pair
 from bootstrap.checkpoint import reach
 from bootstrap.engine.disks import plan_disks
 from bootstrap.engine.events import Event, Note
-from bootstrap.engine.ready import ELECTION, POLL, Wanted, grouped, wait_in_service
+from bootstrap.engine.ready import ELECTION, POLL, Wanted, grouped
 from bootstrap.engine.remove import (
     Member,
     apply_single,
@@ -21,6 +22,7 @@ from bootstrap.engine.remove import (
     require_known,
 )
 from bootstrap.engine.session import Session
+from bootstrap.engine.successors import end_enlargement, enlarge, needs_successors, read_enlarged, wait_for_machines
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
 from bootstrap.model.resource import Action, Plan
@@ -51,6 +53,8 @@ def replace(session: Session, member: Member, *, parallel: int, leader_stays: bo
             )
         refuse_pair(session.cluster, member.name)
         replacing = describe_replacement(member.instance)
+    if replacing is None and not member.manager:
+        return _replace_workers(session, [member], parallel)
     if not session.provider.places:
         return _replace_in_group(session, [member], replacing, parallel, leader_stays=leader_stays)
     if replacing is None:
@@ -70,8 +74,34 @@ def refuse_pair(cluster: Cluster, where: str) -> None:
 def replace_workers(session: Session, members: Sequence[Member], *, parallel: int) -> Replacing:
     """Replace several workers of one pool at the same time. Otherwise like `replace`."""
     _check_allowed(session, members[0], session.provider.control() or {})
-    way = _replace_machines if session.provider.places else _replace_in_group
-    return way(session, members, None, parallel)
+    return _replace_workers(session, members, parallel)
+
+
+def _replace_workers(session: Session, members: Sequence[Member], parallel: int) -> Replacing:
+    machines, enlarged = [one.instance for one in members if one.instance], needs_successors(session, members)
+    if enlarged:
+        yield from enlarge(session, machines, parallel)
+    if session.provider.places:
+        yield from _replace_machines(session, members, None, parallel)
+    elif enlarged or _has_successors(session, machines):
+        plan = partial(_plan_deletions, session, members, None)
+        yield from remove_machines(session, machines, plan, shrink=True, parallel=parallel)
+    else:
+        yield from _replace_in_group(session, members, None, parallel)
+    yield from end_enlargement(session, parallel)
+    return True
+
+
+def _has_successors(session: Session, machines: Sequence[Instance]) -> bool:
+    """Whether an interrupted run has enlarged the pool for these machines, and then moved their tasks."""
+    record = read_enlarged(session).get(machines[0].pool) if machines else None
+    if record is None or not {one.id for one in machines} <= set(record["machines"]):
+        return False
+    return bool(sum(one.pool == machines[0].pool for one in session.instances()) > record["size"])
+
+
+def _plan_deletions(session: Session, members: Sequence[Member], replacing: Replacement | None) -> Plan:
+    return only_deletions(plan_for(session.plan_replacing(replacing), *(one.name for one in members)))
 
 
 def _check_allowed(session: Session, member: Member, control: Replacement) -> None:
@@ -111,14 +141,14 @@ def _replace_manager(
     """Add a manager, replace the old one, then remove the additional one: there is a majority at every moment."""
     yield from _add_manager(session, member, replacing, parallel)
     others = [name for name in _wanted_managers(session, replacing) if name != member.name]
-    yield from _wait(session, lambda _: others)
+    yield from wait_for_machines(session, lambda _: others)
     reach("replace.covered")
     if leader_stays and leads(session, member.node):
         return (yield from _postpone(session, member, parallel))
     if member.instance is None or member.instance.id == replacing["instance"]:
         yield from _replace_machines(session, [member], replacing, parallel)
     else:  # an interrupted run has already replaced it
-        yield from _wait(session, lambda _: [member.name])
+        yield from wait_for_machines(session, lambda _: [member.name])
     reach("replace.renewed")
     yield from _remove_additional(session, parallel)
     return True
@@ -168,18 +198,13 @@ def _replace_in_group(
         if isinstance(session.provider, Templating):
             session.provider.update_template(MANAGERS)
         yield from _add_manager(session, members[0], replacing, parallel)
-        yield from _wait(session, grouped(MANAGERS, session.provider.sizes()[MANAGERS], {machines[0].id}))
+        yield from wait_for_machines(session, grouped(MANAGERS, session.provider.sizes()[MANAGERS], {machines[0].id}))
         if leader_stays and leads(session, members[0].node):
             return (yield from _postpone(session, members[0], parallel))
-    yield from remove_machines(
-        session,
-        machines,
-        lambda: only_deletions(plan_for(session.plan_replacing(replacing), *(one.name for one in members))),
-        shrink=bool(replacing),
-        parallel=parallel,
-    )
+    plan = partial(_plan_deletions, session, members, replacing)
+    yield from remove_machines(session, machines, plan, shrink=bool(replacing), parallel=parallel)
     if replacing is None:
-        yield from _wait(session, _successors(session, machines, before))
+        yield from wait_for_machines(session, _successors(session, machines, before))
     else:
         yield from _remove_additional(session, parallel)
     return True
@@ -223,7 +248,7 @@ def _replace_machines(
         if members[0].node is not None:
             yield from remove_node(session, members[0], parallel)
         yield from apply_single(session, plan(), parallel)
-    yield from _wait(session, lambda _: names)
+    yield from wait_for_machines(session, lambda _: names)
     return True
 
 
@@ -262,17 +287,11 @@ def _wanted_managers(session: Session, replacing: Replacement) -> list[str]:
     return [one.name for one in session.provider.desired(replacing) if one.kind == "host" and is_manager(one)]
 
 
-def _wait(session: Session, wanted: Wanted) -> Iterator[Event]:
-    limit = float(max(one.timeouts.boot + one.timeouts.healthy for one in session.cluster.groups))
-    patience, recovery = session.patience(limit), session.recovery
-    yield from wait_in_service(session.status, session.provider.instances, wanted, patience, recovery)
-
-
 def end_replacement(session: Session, *, parallel: int) -> Iterator[Event]:
     """If a replacement is recorded, wait until the new manager is in service, then remove the additional one."""
     replacing = (session.control() or {}).get("surge")
     if replacing is None:
         return
     yield Note(f"{replacing['hostname']}: completing its replacement")
-    yield from _wait(session, lambda _: _wanted_managers(session, replacing))
+    yield from wait_for_machines(session, lambda _: _wanted_managers(session, replacing))
     yield from apply_single(session, _plan_end(session, session.plan_up), parallel)

@@ -8,8 +8,9 @@ from typing import Any
 from bootstrap.engine.events import Event, Note
 from bootstrap.engine.health import shorten_list
 from bootstrap.engine.ready import POLL
-from bootstrap.engine.session import ANSWER, Session
+from bootstrap.engine.session import Session
 from bootstrap.errors import BootstrapError
+from bootstrap.remote.agent import ANSWER
 
 DOWN = 60.0  # seconds in which a node that is down may respond again, for example after a reboot
 # Codes of the agent's errors while the managers elect a leader.

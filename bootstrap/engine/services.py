@@ -9,16 +9,18 @@ import shlex
 from collections.abc import Mapping
 from typing import Any
 
+from bootstrap.engine.health.spread import pile_notes
 from bootstrap.engine.status import Survey
 from bootstrap.errors import EXIT_USAGE, BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.remote.agent import STATUS_DEADLINE, Agent
 from bootstrap.remote.runner import CommandFailed
+from bootstrap.swarm.moves import has_services
 from bootstrap.swarm.view import View
 
 OLD_AGENT = "agent_old"  # code of the error if an agent lacks a command
 NEEDS_PERSON = frozenset({"failing", "paused", "stuck"})  # states of services that do not end by themselves
-_INTERNAL = ("placed", "holds", "late", "looping", "suited")
+_INTERNAL = ("placed", "holds", "late", "looping", "suited", "piled")
 _Document = Mapping[str, Any]
 _Verdict = tuple[str, str | None, str | None]  # the state, a sentence, and what to do
 
@@ -51,7 +53,7 @@ def read_workload(cluster: Cluster, survey: Survey) -> _Document | BootstrapErro
 
 
 def with_services(cluster: Cluster, survey: Survey, workload: _Document | BootstrapError) -> dict[str, Any]:
-    """Return the status with `services`, and with the `tasks` and `resources` of each node.
+    """Return the status with `services` and the notes about their places, and with the `tasks` and `resources` of each node.
 
     If `workload` is an error, they stay null, and a note has the reason unless the status already says it.
     """
@@ -71,7 +73,18 @@ def with_services(cluster: Cluster, survey: Survey, workload: _Document | Bootst
         }
         for one in workload["services"]
     ]
-    return {**document, "nodes": nodes, "services": services}
+    piles = (one.as_json() for one in pile_notes(cluster, nodes, workload["services"]))
+    return {**document, "nodes": nodes, "services": services, "notes": [*document["notes"], *piles]}
+
+
+def with_pile_notes(cluster: Cluster, survey: Survey) -> dict[str, Any]:
+    """Return the status with only these notes. The manager is not asked again unless a service has several replicas."""
+    if not isinstance(survey.view, View) or not has_services(survey.view, "replicated"):
+        return survey.document
+    workload = read_workload(cluster, survey)
+    if isinstance(workload, BootstrapError):
+        return survey.document
+    return {**survey.document, "notes": with_services(cluster, survey, workload)["notes"]}
 
 
 def _with_tasks(nodes: list[dict[str, Any]], workload: _Document) -> list[dict[str, Any]]:

@@ -16,7 +16,7 @@ from bootstrap.engine.events import Event
 from bootstrap.engine.health.disks import survey_disks
 from bootstrap.engine.health.logs import ask_nodes, log_notes
 from bootstrap.engine.health.nodes import describe_unlisted
-from bootstrap.engine.health.volumes import volume_notes
+from bootstrap.engine.health.volumes import interruption_notes, volume_notes
 from bootstrap.engine.planning import diff, drift_of, list_ejectable, plan_replacing, plan_up
 from bootstrap.engine.progress import Clock, SystemClock
 from bootstrap.engine.ready import ELECTION, POLL, Patience, Refusals, wait_formed, wait_healthy
@@ -51,8 +51,9 @@ from bootstrap.providers.base import (
     Tolerating,
 )
 from bootstrap.providers.disks import Disk, Storing
-from bootstrap.remote.agent import Agent
+from bootstrap.remote.agent import ANSWER, Agent
 from bootstrap.remote.runner import Runner
+from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
 from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
 from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
@@ -61,7 +62,6 @@ if TYPE_CHECKING:
     from bootstrap.engine.health.https import HttpsSurvey
 
 ENGINE_ANSWER = 5.0  # seconds to wait for the engine version that the cluster was created with
-ANSWER = 60.0  # seconds that an agent may need in addition to its timeout
 
 
 def open_session(
@@ -254,21 +254,22 @@ class Session:
         return [f"{name}: {sentence}" for name, sentence in found]
 
     def describe_shrinking(self, pool: str, size: int, plan: Plan) -> list[str]:
-        """The same for the nodes that a pool loses when it gets this size. `plan` has the changes of the pool."""
+        """The same, and the interrupted services, for the nodes that a pool loses with this size and this `plan`."""
         view = self._look()
         if isinstance(view, Silence):
             return []
         nodes = [node for node in describe_nodes(view.nodes, self.instances()) if node["pool"] == pool]
-        return [f"{one.node}: {one.message}" for one in volume_notes(self.cluster, view, nodes, plan, {pool: size})]
+        given = (self.cluster, view, nodes, plan, {pool: size})
+        return [f"{one.node}: {one.message}" for one in (*volume_notes(*given), *interruption_notes(*given))]
 
     def drain(self, node_id: str, timeout: float) -> None:
         """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""
         command = ("drain", node_id, "--hold", "--timeout", f"{timeout:g}")
-        self.ask().agent.call(*command, timeout=timeout + ANSWER)
+        report_interrupted(self.ask().agent.call(*command, timeout=timeout + ANSWER), node_id, self.say)
 
     def activate(self, node_id: str) -> None:
         """End a drain by hand. The leader then sets the availability of the node's pool."""
-        self.ask().agent.call("activate", node_id)
+        self.ask().agent.call("activate", node_id, timeout=ANSWER)
 
     def upkeep(self, on: bool) -> None:
         """Resume or pause the automatic upkeep by the leader."""

@@ -71,6 +71,7 @@ def _build_pool(draft: Draft, name: str, group: Group) -> model.Pool:
         hosts=tuple(_build_host(draft, group, host, role) for host in group.hosts or ()),
         labels=merged.get("labels", {}),
         tags=merged.get("tags", {}),
+        spread=group.spread,
         disk=model.Disk(**merged.get("disk", {})),
         **_build_shared_settings(draft, merged, image),
         **(_worker_settings(draft, group) if isinstance(group, PoolBlock) else {}),

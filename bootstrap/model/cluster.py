@@ -203,6 +203,7 @@ class Pool:
     hosts: tuple[Host, ...] = ()
     max_unavailable: str = "10%"  # of its machines, or a number
     data: Data | None = None
+    spread: bool | None = None  # whether the leader spreads tasks; None if the inventory does not say
 
     @property
     def disks(self) -> tuple[str, ...]:

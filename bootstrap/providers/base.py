@@ -132,6 +132,19 @@ class Templating(Protocol):
 
 
 @runtime_checkable
+class Enlarging(Protocol):
+    """A provider that can start additional workers while others are replaced."""
+
+    def enlarge(self, pool: str, size: int) -> Sequence[Resource]:
+        """Give a pool this size, even above its limits, and keep an autoscaler from reducing it. It can be repeated.
+
+        New machines have the present template. Returns those that the caller has to create. The next plan restores the
+        settings of the pool's group.
+        """
+        ...
+
+
+@runtime_checkable
 class Reserving(Protocol):
     """A provider whose groups can have stopped machines in reserve. `instances` does not list these."""
 

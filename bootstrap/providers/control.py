@@ -76,6 +76,7 @@ def wanted_fields(cluster: Cluster, replacing: Mapping[str, Any] | None) -> dict
             "availability": str(pool.availability),
             "drain": pool.timeouts.drain,
             **_scaling_rule(pool, cluster),
+            **_spreading_rule(pool),
         }
         for pool in cluster.groups
     }
@@ -97,6 +98,12 @@ def _scaling_rule(pool: Pool, cluster: Cluster) -> dict[str, Any]:
     limits = {"min": pool.size.minimum, "max": pool.size.maximum}
     machines = list(pool.machines) or [str(getattr(cluster.settings, "memory", ""))]
     return {"scale": {**limits, "idle": rule["idle"], "boot": pool.timeouts.boot, "machines": machines}}
+
+
+def _spreading_rule(pool: Pool) -> dict[str, bool]:
+    """`spread`, if the inventory sets it. With `follows_cpu`, idle machines of a pool that follows its tasks get work too."""
+    loaded = {"follows_cpu": True} if pool.spread and (pool.autoscale or {}).get("cpu") else {}
+    return {} if pool.spread is None else {"spread": pool.spread, **loaded}
 
 
 def existing_fields(current: Mapping[str, Any]) -> dict[str, Any]:

@@ -22,6 +22,7 @@ COMMAND = ("python3", "-IS", "/usr/local/lib/bootstrap/agent.pyz")
 STATUS = (*COMMAND, "status", "--json")
 _PYTHON = ("python3", "-I", "-c")
 STATUS_DEADLINE = 40.0  # seconds: an engine without a quorum needs up to 25 to answer
+ANSWER = 150.0  # seconds that an agent may need in addition to its timeout, such as for an election
 ADVICE = "run the same command again; if it fails again, `bootstrap logs FILE NODE` shows the agent's log"
 DOCKERD_DEADLINE = 300.0  # seconds: on a busy machine, each of up to two checks by dockerd takes up to a minute
 # Runs the agent from /run, which is in memory.

@@ -15,6 +15,7 @@ from bootstrap.model.naming import LABEL_INSTANCE, LABEL_POOL
 from bootstrap.model.resource import Resource
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
+from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.view import View
 
 DEMOTION = 150.0  # seconds in addition to the drain and the waiting times of the guard
@@ -53,7 +54,7 @@ class Node(Resource):
         """Do nothing: the leader's agent updates labels and availability."""
 
     def delete(self) -> None:
-        """Drain, demote and remove the node. Raises BootstrapError if the quorum could be lost."""
+        """Move its tasks, then drain, demote and remove the node. BootstrapError if the quorum could be lost."""
         if self.asks_itself:
             raise BootstrapError(
                 "no other manager is available to remove this node",
@@ -63,6 +64,7 @@ class Node(Resource):
             )
         arguments = ("remove", self.id, "--timeout", str(self.drain))
         answer = self.agent.call(*arguments, timeout=self.drain + self.margin)
+        report_interrupted(answer, self.name, self.say)
         if answer.get("emptied") is False:
             self.say(f"{self.name}: removed with running tasks, because they did not end within {self.drain} s")
 

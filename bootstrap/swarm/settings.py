@@ -17,6 +17,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Disruption, Outdated, Resource
 from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import Agent, ask_dockerd
+from bootstrap.swarm.moves import report_interrupted, vacate
 from bootstrap.swarm.view import View, observe
 
 CHANGE = 300.0  # seconds: the unlock key may be stored by a command of the user
@@ -83,6 +84,8 @@ class NodeSettings(Resource):
     id: str = field(compare=False, repr=False, kw_only=True)
     agent: Agent = field(compare=False, repr=False, kw_only=True)
     look: Callable[[], Sequence[Mapping[str, Any]]] = field(compare=False, repr=False, kw_only=True)
+    group: str = field(default="", compare=False, repr=False, kw_only=True)  # the node's pool
+    move_tasks: Callable[[], None] = field(default=lambda: None, compare=False, repr=False, kw_only=True)
     late: Callable[[], Mapping[str, Service]] = field(default=dict, compare=False, repr=False, kw_only=True)
     healthy: float = field(default=600.0, compare=False, repr=False, kw_only=True)  # seconds until services run again
     clock: Callable[[], float] = field(default=time.monotonic, compare=False, repr=False, kw_only=True)
@@ -99,13 +102,14 @@ class NodeSettings(Resource):
         """Do nothing: a machine boots with its settings."""
 
     def update(self, old: Self) -> None:
-        """Apply the settings and return when the node and its services run again.
+        """Move the node's tasks, apply the settings, and return when the node and its services run again.
 
         If the engine does not start with them, the agent restores the old ones, and BootstrapError is raised.
         """
         del old
         self._check()
         before = self.late()
+        self.move_tasks()
         self.agent.call(
             "configure", "--timeout", str(self.patience), document={"daemon": self.daemon},
             timeout=self.patience + 2 * RESTART,
@@ -164,7 +168,13 @@ class NodeSettings(Resource):
 
 
 def changed_settings(
-    cluster: Cluster, view: View, provider: Provider, instances: Sequence[Instance], leaving: Collection[str]
+    cluster: Cluster,
+    view: View,
+    provider: Provider,
+    instances: Sequence[Instance],
+    leaving: Collection[str],
+    *,
+    say: Callable[[str], None] = lambda _: None,
 ) -> tuple[list[NodeSettings], list[NodeSettings]]:
     """Return (wanted, existing) for engines whose settings differ from the inventory: workers first, the leader last.
 
@@ -179,20 +189,27 @@ def changed_settings(
     for machine, node, want in _differing(cluster, view, instances, leaving):
         if machine.hostname in {settings.name for settings in wanted}:
             continue
+        timeouts = (cluster.pool(machine.pool) or cluster.managers).timeouts
         made = NodeSettings(
             machine.hostname,
             want,
             id=node["id"],
             agent=Agent(provider.runner(machine), machine.hostname),
             look=partial(_nodes, provider, instances),
+            group=machine.pool,
+            move_tasks=partial(_move_tasks, view, node, timeouts.drain, say),
             late=partial(_late, provider, instances),
-            healthy=float((cluster.pool(machine.pool) or cluster.managers).timeouts.healthy),
+            healthy=float(timeouts.healthy),
             patience=_patience(view),
             depends=(*behind, *(settings.key for settings in wanted[-1:])),
         )
         wanted.append(made)
         found.append(replace(made, daemon=settings_of(node)))
     return wanted, found
+
+
+def _move_tasks(view: View, node: Mapping[str, Any], timeout: float, say: Callable[[str], None]) -> None:
+    report_interrupted(vacate(view.agent, node["id"], timeout), node["hostname"], say)
 
 
 def outdated_settings(cluster: Cluster, view: View, instances: Sequence[Instance]) -> list[Outdated]:

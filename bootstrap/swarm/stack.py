@@ -22,8 +22,8 @@ from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import View
 
 ROUNDS = 100_000
-# Seconds: a login may take 420, ports and old networks 120, `docker stack deploy` 300 and an update 30; then the cleanup.
-DEPLOY_DEADLINE = 940.0
+# Seconds: a login may take 420, moves, ports and old networks 180, `docker stack deploy` 300 and an update 30; then the cleanup.
+DEPLOY_DEADLINE = 1000.0
 
 
 @dataclass(frozen=True)

@@ -140,7 +140,13 @@ class FakeEngine(FakeManager):
         self.world.lock_node_keys(self.home)
 
     def _containers(self, **_: Any) -> Any:
-        return []
+        tasks = (one for one in (self.home.tasks if self.home else ()) if one.get("NodeID") == self.node_id)
+        names = (
+            f"{one['ServiceID']}.{one['Slot']}.{one['ID']}"
+            for one in tasks
+            if one.get("Slot") and one["Status"]["State"] == "running"
+        )
+        return [{"Labels": {"com.docker.swarm.task.name": name}} for name in names]
 
     def _leave(self, **_: Any) -> Any:
         if self.state == "inactive":
@@ -236,6 +242,8 @@ _ROUTES = (
     (r"POST /nodes/(\w+)/update", "node_update"),
     (r"DELETE /nodes/(\w+)", "node_remove"),
     (r"GET /tasks", "tasks"),
+    (r"GET /services/(\w+)", "service"),
+    (r"POST /services/(\w+)/update", "service_update"),
     (r"GET /containers/json", "containers"),
     (r"GET /(configs|services|networks|secrets)", "labelled"),
     (r"POST /(configs|secrets)/create", "content_create"),

@@ -144,6 +144,7 @@ class FakeManager(Engine):
         return [
             one for one in self._managed().tasks
             if one.get("NodeID") in wanted.get("node", [one.get("NodeID")])
+            and one.get("ServiceID") in wanted.get("service", [one.get("ServiceID")])
             and one.get("DesiredState", "running") in wanted.get("desired-state", [one.get("DesiredState", "running")])
             and one.get("Spec", {}).get("Runtime", "container") in wanted.get("runtime", ["container"])
         ]  # fmt: skip
@@ -160,6 +161,23 @@ class FakeManager(Engine):
         }
         label = json.loads(query.get("filters") or "{}").get("label")
         return [one for one in every[kind] if not label or _carries(one, label[0])]
+
+    def _service(self, key: str, **_: Any) -> Any:
+        found = next((one for one in self._managed().services if one["ID"] == key), None)
+        if found is None:
+            raise EngineError(f"service {key} not found", status=404)
+        return found
+
+    def _service_update(self, key: str, body: dict[str, Any], query: dict[str, Any]) -> Any:
+        """As swarmkit's UpdateService: each write replaces the previous version and the state of the update."""
+        service = self._service(key)
+        if int(query["version"]) != service["Version"]["Index"]:
+            raise EngineError("rpc error: code = Unknown desc = update out of sequence")
+        service.pop("UpdateStatus", None)
+        if query.get("rollback"):
+            body, service["UpdateStatus"] = service["PreviousSpec"], {"State": "rollback_started"}
+        service.update(PreviousSpec=service["Spec"], Spec=body, Version={"Index": self.world.number()})
+        service["Login"] = query.get("login") or service.get("Login", "")
 
     def _content_create(self, kind: str, body: dict[str, Any], **_: Any) -> Any:
         key, there = self.world.word(), getattr(self._managed(), kind)

@@ -9,12 +9,14 @@ import pytest
 
 from bootstrap.agent import guard
 from bootstrap.agent.errors import Refused
-from bootstrap.agent.leader import departures, duties
+from bootstrap.agent.leader import departures, duties, emptying, layout, moves
 from bootstrap.agent.leader.upkeep import Upkeep
 from bootstrap.agent.member import boot, enter, steps
 from bootstrap.agent.member.membership import Membership, Observation
+from bootstrap.agent.stacks import moved
 from bootstrap.agent.store import Control, StaleWrite, StoreUnavailable
 from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.heartbeat import Heartbeats
 from bootstrap.agent.swarm.watch import History, Watch
 from bootstrap.agent.this_node import Local, fingerprint, root_digest
@@ -218,3 +220,34 @@ def no_others(patch: pytest.MonkeyPatch) -> None:
 def no_farewell(patch: pytest.MonkeyPatch) -> None:
     """A group may terminate its machine at once."""
     patch.setattr(departures, "_nodes_of", lambda machine, found: [])
+
+
+def no_pause(patch: pytest.MonkeyPatch) -> None:
+    """A node stays active while constraints exclude it."""
+
+    def label(self: emptying.Emptying) -> None:
+        nodes.change(self._context.engine, self._id, lambda spec: spec["Labels"].update({nodes.EMPTYING: "active:0"}))
+        self._renewed = float("inf")
+
+    patch.setattr(emptying.Emptying, "_pause", label)
+
+
+def no_refusal(patch: pytest.MonkeyPatch) -> None:
+    """A node is drained although its tasks fail elsewhere."""
+    patch.setattr(emptying.Emptying, "read_outcomes", lambda self: {})
+
+
+def no_exclusion(patch: pytest.MonkeyPatch) -> None:
+    """Spreading does not avoid a node on which the new task fails."""
+    real = moves.read_progress
+    patch.setattr(moves, "read_progress", lambda *given: real(*given)._replace(failed=[]))
+
+
+def own_number_wins(patch: pytest.MonkeyPatch) -> None:
+    """A move does not notice that a person has set the number which it had set."""
+    patch.setattr(moved, "_is_scaled", lambda service: False)
+
+
+def moves_during_updates(patch: pytest.MonkeyPatch) -> None:
+    """A service is moved whatever the state of its update."""
+    patch.setattr(layout, "describe_update", lambda service: "")

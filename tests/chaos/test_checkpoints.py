@@ -58,6 +58,7 @@ ELSEWHERE = {
     ),
     "remove.marked": "tests/chaos/replace.py",
     "replace.covered": "tests/chaos/replace.py",
+    **dict.fromkeys(("replace.enlarging", "replace.enlarged", "replace.shrinking"), "tests/engine/test_successors.py"),
     "replace.renewed": "tests/chaos/replace.py",
     "replace.surged": "tests/chaos/replace.py",
     "roll.replaced": "tests/chaos/crashes_changes.py",

@@ -41,6 +41,10 @@ ELSEWHERE = {
         (f"recover.{step}" for step in ("noted", "begun", "forced", "published", "force", "detached", "aside")),
         "tests/agent/recovery/test_recover.py",
     ),
+    **dict.fromkeys(
+        (f"move.{step}" for step in ("paused", "begin", "begun", "stepped", "end", "ended", "emptied")),
+        "tests/agent/leader/test_moves.py",
+    ),
     "scaling.decided": "tests/agent/leader/test_scaling.py",
     "scaling.resized": "tests/agent/leader/test_scaling.py",
     "scaling.terminated": "tests/agent/leader/test_scaling.py",

@@ -116,7 +116,7 @@ def test_without_a_quorum_machines_stay_and_services_have_their_age(page):
     page.world.quorum = page.provider.engine.quorum = True
     page.step(3)
 
-    assert (page.shown["entries"], page.shown["services_at"]) == ([], None)
+    assert (page.entries("person"), page.shown["services_at"]) == ([], None)
     assert page.changes()[:-1] == ["the managers have a quorum again", "no manager responds with a quorum"]
 
 

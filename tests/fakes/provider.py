@@ -40,6 +40,8 @@ class World:
     )
     services: list[dict[str, Any]] = field(default_factory=list)  # those with ports or networks
     volumes: dict[str, dict[str, list[str]]] = field(default_factory=dict)  # by hostname and service
+    tasks: dict[str, int] = field(default_factory=dict)  # by hostname; they move to any other node
+    interrupted: dict[str, str] = field(default_factory=dict)  # the services on nodes with tasks that cannot move
     ipsec: bool = True
     calls: list[tuple[str, ...]] = field(default_factory=list)
     blank: bool = False  # its machines have new disks: their engines are in no swarm
@@ -136,6 +138,7 @@ class World:
             "stacks": list(self.stacks.values()),
             "services": self.services,
             "fixed": self.fixed,
+            "counts": dict.fromkeys(("services", "replicated"), int(bool(self.tasks))),
         }
         self.quorum = self.quorum and 2 * len(well) > len(known)
         able = self.quorum and me.role is Role.MANAGER
@@ -201,12 +204,19 @@ class FakeRunner:
             return document
         if verb == "volumes":
             return {"volumes": {f"n-{name}": found for name, found in world.volumes.items() if f"n-{name}" in rest}}
+        if verb in {"interruptions", "await-tasks", "spread"}:
+            return self._describe_tasks(verb, document)
         if verb == "backup":
             return self._back_up(rest, document)
         if verb in {"drain", "activate"}:
             held = {"bootstrap.hold": "true"} if "--hold" in rest else {}
             return world.mark(rest[0], "drain" if verb == "drain" else "active", held)
         return self._change(verb, rest, document)
+
+    def _describe_tasks(self, verb: str, document: dict[str, Any]) -> dict[str, Any]:
+        counts = [sum(self.world.tasks.get(key[2:], 0) for key in one["nodes"]) for one in document.get("steps", ())]
+        steps = [{"tasks": count, "services": self.world.interrupted if count else {}} for count in counts]
+        return {"interruptions": {"steps": steps}, "await-tasks": {"late": []}, "spread": {"services": []}}[verb]
 
     def _back_up(self, rest: list[str], document: dict[str, Any]) -> dict[str, Any]:
         known, well = self.world.managers()
@@ -339,7 +349,12 @@ class FakeProvider:
         return [Outdated(one.hostname, "new hosts boot with different user-data") for one in old]
 
     def instances(self) -> Sequence[Instance]:
-        places = {slot.hostname for slot in self._slots(self._extra_zone())}
+        enlarged = (
+            one for one in self.groups.values() if one.pool in ((self.world.control or {}).get("enlarged") or ())
+        )
+        places = {
+            slot.hostname for slot in (*self._slots(self._extra_zone()), *all_slots(self.cluster, list(enlarged)))
+        }
         going = self.world.leaving | (set(self.world.machines) - places)
         found = [self.world.machines[name] for name in sorted(self.world.machines)]
         return [replace(one, state="terminating") if one.hostname in going else one for one in found]
@@ -356,6 +371,15 @@ class FakeProvider:
     def set_size(self, pool: str, size: int) -> None:
         self.recorded[f"{self.cluster.name}-pool-{pool}"] = size
         self.groups.pop(f"{self.cluster.name}-pool-{pool}", None)
+
+    def enlarge(self, pool: str, size: int) -> Sequence[Resource]:
+        group = next(one for one in self._groups() if one.pool == pool)
+        kept = self.groups.get(group.name, group)
+        self._keep(at_places(kept, [*kept.slots, *range(max(kept.slots) + 1, max(kept.slots) + 1 + size - kept.size)]))
+        new = (
+            one for one in all_slots(self.cluster, [self.groups[group.name]]) if one.hostname not in self.world.machines
+        )
+        return [FakeHost(one.hostname, pool=pool, role=one.pool.role, slot=one, world=self.world) for one in new]
 
     def leave(self, instance: Instance, *, shrink: bool) -> None:
         if not shrink:
@@ -378,7 +402,7 @@ class FakeProvider:
     def _place(self, instance: Instance) -> tuple[GroupRecord, int]:
         """The group and the slot of a machine."""
         group = next(one for one in self._groups() if one.pool == instance.pool and one.zone in {"", instance.zone})
-        return group, int(instance.hostname.rsplit("-", 1)[1])
+        return self.groups.get(group.name, group), int(instance.hostname.rsplit("-", 1)[1])
 
     def control(self) -> Mapping[str, Any] | None:
         return self.world.control

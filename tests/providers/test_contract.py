@@ -20,7 +20,7 @@ from bootstrap.errors import BootstrapError, FailedTogether, LockedError
 from bootstrap.model.cluster import Cluster, Size
 from bootstrap.model.resource import Plan
 from bootstrap.providers.aws.provider import AwsProvider
-from bootstrap.providers.base import Instance, Provider, Remembering
+from bootstrap.providers.base import Enlarging, Instance, Provider, Remembering
 from bootstrap.providers.gcp.provider import GcpProvider
 from bootstrap.providers.local.provider import LocalProvider
 from tests.cloud.overlay import Cloud, Fault, install
@@ -380,3 +380,23 @@ def test_upkeep_can_be_paused_and_resumed(subject: Subject) -> None:
     assert not plan(one)
     one.change_control(lambda now: {**now, "reconcile": True})
     assert (one.control() or {})["reconcile"] is True
+
+
+@pytest.mark.parametrize("size", [Size.of(2), Size(1, 2, 2)], ids=["count", "autoscaled"])
+def test_an_enlarged_pool_loses_exactly_the_old_machine_and_gets_its_settings_back(
+    subject: Subject, size: Size
+) -> None:
+    one = subject.open(cluster(replace(pool("web", size), autoscale=None if size.fixed else {"cpu": 60}), managers=1))
+    up(one)
+    old = web(one, 1)
+    assert isinstance(one, Enlarging)
+
+    for _ in range(2):
+        list(apply(diff("prod", one.enlarge("web", 3), [])))
+    three = ids(one, "web")
+    one.leave(old, shrink=True)
+    list(apply(Plan("prod", tuple(each for each in plan(one).changes if each.resource.name == old.hostname))))
+    up(one)
+
+    assert (len(three), ids(one, "web")) == (3, three - {old.id})
+    assert (plan(one).changes, one.sizes()["web"]) == ((), 2)

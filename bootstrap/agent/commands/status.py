@@ -13,7 +13,8 @@ from bootstrap.agent.leader import duties, swarm_settings
 from bootstrap.agent.member.steps import DONE, JOIN, next_step
 from bootstrap.agent.metadata import Machine, list_machines
 from bootstrap.agent.stacks.conflicts import published_ports
-from bootstrap.agent.stacks.record import stack_of
+from bootstrap.agent.stacks.moved import replicas_of
+from bootstrap.agent.stacks.record import read_deployed, stack_of
 from bootstrap.agent.stacks.report import describe_stacks
 from bootstrap.agent.store import ABSENT, Control
 from bootstrap.agent.swarm import networks, nodes
@@ -73,7 +74,7 @@ def _describe_swarm(
     engine = context.engine
     try:
         found, swarm = identify(control, nodes.read(engine), machines), engine.swarm()
-        services = engine.request("GET", "/services", status="true") or []
+        services = read_deployed(engine)
         overlays = networks.read(engine, context.config["cluster"])
         document = {
             "id": swarm["ID"],
@@ -84,6 +85,8 @@ def _describe_swarm(
             "networks": overlays,
             "stacks": describe_stacks(engine, services),
             "services": _describe_services(services, [one for one in overlays if one["ours"]]),
+            "moving": sorted(one["Spec"]["Name"] for one in services if one.get("Moving")),
+            "counts": {"services": len(services), "replicated": sum(replicas_of(one["Spec"]) > 1 for one in services)},
         }
     except EngineError as error:
         problems.append(_describe_problem(error))
@@ -130,7 +133,7 @@ def _describe_full_disk(hostname: str, free: int, total: int) -> dict[str, str]:
 
 
 def _describe_node(node: nodes.Node) -> dict[str, Any]:
-    left_out = ("created", "claim", "sure", "version", "agent")
+    left_out = ("created", "claim", "sure", "version", "agent", "leaving")
     kept = {key: value for key, value in node._asdict().items() if key not in left_out}
     return {**kept, "described_as": node.claim if is_foreign(node) else None, "agents": nodes.agent_versions(node)}
 

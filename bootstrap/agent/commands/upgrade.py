@@ -5,35 +5,35 @@ from __future__ import annotations
 from typing import Any, Callable
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain
 from bootstrap.agent.guard import delaying
-from bootstrap.agent.leader import duties
-from bootstrap.agent.stacks import tasks
+from bootstrap.agent.leader import duties, emptying
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import APPLIED, HOLD, UPGRADE, Node, is_suspended
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 
-_MOMENT = 60.0  # seconds to wait for a service whose tasks fail: it may lack them for another reason
+from .moves import FAILING, list_late
 
 
 def suspend(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
-    """Drain a node, and wait until its engine may stop: it has no tasks, and all other managers are stable.
+    """Move the tasks off a node, drain it, and wait until its engine may stop: it has no tasks, and all other managers are stable.
 
     Before that, the services get the tasks back that an earlier drain has moved. Raises AgentError after `timeout`
     seconds; the node then stays drained until `resume`.
     """
     end, watch = context.clock.now() + timeout, Watch(context, context.store.read()[0])
     _wait(context, end, _missing_tasks(context))
+    answer = emptying.empty(context, node_id, end - context.clock.now(), "the node's engine is upgraded")
     nodes.change(context.engine, node_id, _drain)
     _wait(context, end, lambda: _find_obstacle(context, watch, node_id))
     nodes.barrier(context.engine, observe(context).node_id)
-    return {"drained": True}
+    return {"drained": True, **answer}
 
 
 def _drain(spec: dict[str, Any]) -> None:
-    labels, now = dict(spec.get("Labels") or {}), spec["Availability"]
+    nodes.end_emptying(spec)
+    labels, now = spec["Labels"], spec["Availability"]
     if not is_suspended(labels):  # the leader may not have labelled an operator's change yet
         by_hand = HOLD in labels or labels.get(APPLIED, now) != now
         labels[HOLD] = f"{UPGRADE}:{now}" if by_hand else UPGRADE
@@ -76,18 +76,13 @@ def _wait(context: Context, end: float, reason: Callable[[], str]) -> None:
 
 def _missing_tasks(context: Context) -> Callable[[], str]:
     """Why the next node must not be drained yet: a service lacks tasks that may run on the previous one again."""
-    patience = context.clock.now() + _MOMENT
+    patience = context.clock.now() + FAILING
 
     def reason() -> str:
-        late = [one for one in tasks.waiting(context.engine, _read_services(context.engine)) if not one["ended"]]
-        names = [one["name"] for one in late if not one["error"] or context.clock.now() < patience]
+        names = [one["name"] for one in list_late(context, patience)]
         return f"these services lack tasks: {', '.join(names)}" if names else ""
 
     return reason
-
-
-def _read_services(engine: Engine) -> list[dict[str, Any]]:
-    return list(engine.request("GET", "/services", status="true") or [])
 
 
 def _find_obstacle(context: Context, watch: Watch, node_id: str) -> str:

@@ -62,9 +62,7 @@ def _add_verbs(verb: Callable[..., None]) -> None:
     verb("restore", "restore the swarm from a backup; JSON on stdin", ("step", {"choices": ("create", "inherit")}))
     verb("leave", "leave the swarm and stay out of it until `join` or the next boot", ("--force", flag))
     verb("status", "print what this node knows about itself and the swarm", ("--local", flag))
-    verb("drain", "move all tasks off a node", node, ("--hold", flag), ("--upgrade", flag), seconds)
-    verb("activate", "give a node the availability that the inventory sets for it", node, ("--upgrade", flag))
-    verb("remove", "drain, demote and remove a node", node, seconds)
+    _add_move_verbs(verb, node, seconds)
     _add_data_verbs(verb)
     _add_install_verbs(verb)
     verb("configure", "change the engine's settings and restart it; JSON on stdin", seconds)
@@ -79,6 +77,17 @@ def _add_verbs(verb: Callable[..., None]) -> None:
     verb("recover", "a step of restoring a lost quorum; JSON on stdin", ("step", {"metavar": "STEP"}))
     verb("give-back", "restore the host's own daemon.json")
     verb("handed", "print a file that the command line left for this machine in the bucket", name)
+
+
+def _add_move_verbs(verb: Callable[..., None], node: _Argument, seconds: _Argument) -> None:
+    flag = {"action": "store_true"}
+    verb("drain", "move all tasks off a node", node, ("--hold", flag), ("--upgrade", flag), seconds)
+    verb("activate", "give a node the availability that the inventory sets for it", node, ("--upgrade", flag))
+    verb("remove", "drain, demote and remove a node", node, seconds)
+    verb("interruptions", "print the services that lose tasks if nodes are out of service; JSON on stdin")
+    verb("vacate", "move the tasks off a node whose engine will restart", node, seconds)
+    verb("await-tasks", "wait until all services run their tasks", seconds)
+    verb("spread", "spread the tasks of services over the nodes; JSON on stdin", seconds)
 
 
 def _add_data_verbs(verb: Callable[..., None]) -> None:
@@ -212,18 +221,30 @@ def _drain(context: Context, given: SimpleNamespace) -> Any:
 
     if given.upgrade:
         return upgrade.suspend(context, given.node, given.timeout)
-    removal.drain(context, given.node, given.timeout, given.hold)
-    return {"drained": True}
+    return {"drained": True, **removal.drain(context, given.node, given.timeout, given.hold)}
+
+
+def _move(context: Context, given: SimpleNamespace) -> Any:
+    from . import moves
+
+    if given.verb == "interruptions":
+        return moves.list_interruptions(context, read_document(given.input)["steps"])
+    if given.verb == "vacate":
+        return moves.vacate(context, given.node, given.timeout)
+    if given.verb == "await-tasks":
+        return moves.await_tasks(context, given.timeout)
+    return moves.spread(context, read_document(given.input), given.timeout)
 
 
 def _activate(context: Context, given: SimpleNamespace) -> Any:
-    from bootstrap.agent.leader import duties
+    from bootstrap.agent.leader import duties, emptying
     from bootstrap.agent.swarm import nodes
 
     from . import upgrade
 
     if given.upgrade:
         return upgrade.resume(context, given.node)
+    emptying.await_moves(context, given.node)
     control, _ = context.store.read()
     node = nodes.parse(context.engine.request("GET", f"/nodes/{given.node}"))
     wish = duties.wanted_availability(control, node.labels.get(nodes.POOL, ""), node.labels.get(nodes.INSTANCE, ""))
@@ -387,5 +408,6 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "network-create": _network, "network-remove": _network, "stack-deploy": _stack, "stack-remove": _stack,
     "found": _found, "invite": _invite, "control": _control, "recover": _recover, "give-back": _give_back,
     "handed": _handed, "volumes": _volumes, "data-disk": _data_disk, "workload": _workload, "usage": _usage,
-    "send-logs": _logs, "logs-state": _logs, "read-logs": _logs, "https": _https,
+    "send-logs": _logs, "logs-state": _logs, "read-logs": _logs, "https": _https, "interruptions": _move,
+    "vacate": _move, "await-tasks": _move, "spread": _move,
 }  # fmt: skip

@@ -15,10 +15,12 @@ from typing import Any, NamedTuple
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.leader.layout import list_preferences, refuse_spreading
 from bootstrap.agent.leader.workload import facts_of, holds
-from bootstrap.agent.stacks.record import Service
+from bootstrap.agent.stacks.record import Service, read_deployed
 from bootstrap.agent.stacks.summary import is_settled, summarise
 from bootstrap.agent.swarm.heartbeat import is_full, room
+from bootstrap.agent.swarm.nodes import ZONE
 
 ROUND = 1.5  # seconds between two checks for changes
 LONGEST = 60.0  # seconds of a wait. In the resident agent, it continues after its caller has ended
@@ -60,7 +62,8 @@ class Workload:
         """Return {"version", "health", "services", "nodes", "states"}. Raises EngineError, for example without a quorum.
 
         "version" changes with the document, "health" only with what the checks of `status` depend on. A service
-        is described at `summarise`; if its tasks wait, "suited" has the IDs of the nodes that meet its constraints.
+        is described at `summarise`. "piled" is null unless all of its several replicas run in one zone and may be spread;
+        then it is {"prefers_zones"}. For these, and if tasks wait, "suited" has the nodes that meet its constraints.
         """
         with self._lock:
             try:
@@ -122,7 +125,7 @@ class Workload:
     def _read_tasks(self, context: Context) -> bool:
         """Summarise the services that may have changed. Returns whether there were any."""
         now = context.clock.now()
-        services = context.engine.request("GET", "/services", status="true") or []
+        services = read_deployed(context.engine)
         self._listed, listed = now, {one["ID"] for one in services}
         removed = self._entries.keys() - listed
         self._entries = {key: one for key, one in self._entries.items() if key in listed}
@@ -139,7 +142,8 @@ class Workload:
         for service in services:
             own = tasks[service["ID"]]
             summary = summarise(context.engine, service, own, down, context.clock.wall())
-            summary["suited"] = self._find_suited(summary["constraints"]) if summary["waiting"] else []
+            summary["piled"] = self._describe_pile(service, summary)
+            summary["suited"] = self._find_suited(summary["constraints"]) if _needs_nodes(summary) else []
             self._entries[service["ID"]] = self._schedule(service, summary, len(own), context.clock.now())
 
     def _schedule(self, service: Service, summary: dict[str, Any], tasks: int, now: float) -> _Entry:
@@ -154,6 +158,14 @@ class Workload:
         else:
             pause = _SETTLED
         return _Entry(_key(service), now, now + pause, summary, _digest(summary), changed, unsettled)
+
+    def _describe_pile(self, service: Service, summary: dict[str, Any]) -> dict[str, bool] | None:
+        label = f"node.labels.{ZONE}"
+        zones = {self._nodes[one[0]]["facts"].get(label) for one in summary["placed"] if one[0] in self._nodes}
+        several = summary["mode"] == "replicated" and summary["running"] == summary["desired"] > 1
+        if not several or len(zones) > 1 or service.get("Moving") or refuse_spreading(service["Spec"]):
+            return None
+        return {"prefers_zones": label in list_preferences(service["Spec"])}
 
     def _find_suited(self, constraints: list[str]) -> list[str]:
         return sorted(key for key, node in self._nodes.items() if all(holds(one, node["facts"]) for one in constraints))
@@ -196,7 +208,11 @@ def _is_stale(entry: _Entry | None, service: Service, now: float) -> bool:
 
 
 def _depends_on(summary: dict[str, Any], nodes: set[str]) -> bool:
-    return bool(summary["waiting"]) or any(place[0] in nodes for place in summary["placed"])
+    return _needs_nodes(summary) or any(place[0] in nodes for place in summary["placed"])
+
+
+def _needs_nodes(summary: dict[str, Any]) -> bool:
+    return bool(summary["waiting"] or summary["piled"])
 
 
 def _judged(summary: dict[str, Any]) -> Any:

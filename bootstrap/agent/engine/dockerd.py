@@ -23,6 +23,7 @@ AGENT = "/etc/bootstrap/agent.json"
 SCRIPT, PREPARED = "/var/lib/bootstrap/node.sh", "/var/lib/bootstrap/prepared"  # of the first boot: see again.sh.j2
 UNITS = ("docker-swarm-join.service", "bootstrap-agent.service", "bootstrap-rotate.timer")
 INSTANCE, SETTINGS, VERSION = "bootstrap.instance", "bootstrap.daemon", "bootstrap.agent"  # labels of the engine
+LEAVING = "bootstrap.leaving"  # another one, on a spot machine that will be terminated
 LOGS = "logs"  # the one setting of the inventory that is for the agent, and not for the engine
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 NOBODY = 65534

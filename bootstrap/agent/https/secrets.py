@@ -13,8 +13,9 @@ from typing import Any
 
 from bootstrap.agent.engine.api import Engine, EngineError, encode
 from bootstrap.agent.errors import log
+from bootstrap.agent.stacks.moved import read_move, update_state
 from bootstrap.agent.stacks.record import COPY, NAMESPACE
-from bootstrap.agent.stacks.tasks import UPDATING, update_state
+from bootstrap.agent.stacks.tasks import UPDATING
 
 from .channel import CERTS, Channel, find_entries
 
@@ -116,7 +117,8 @@ def find_mounted(service: dict[str, Any]) -> dict[str, Any]:
 def _mount(engine: Engine, copy: str) -> None:
     service = engine.request("GET", f"/services/{CERTS}")
     reference = find_mounted(service)
-    if reference.get("SecretName", copy) != copy and update_state(service) not in UPDATING:
+    busy = update_state(service) in UPDATING or read_move(service["Spec"])
+    if reference.get("SecretName", copy) != copy and not busy:
         reference.update(SecretName=copy, SecretID=engine.request("GET", f"/secrets/{copy}")["ID"])
         engine.request(
             "POST", f"/services/{service['ID']}/update", service["Spec"], version=service["Version"]["Index"]

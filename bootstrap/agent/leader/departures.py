@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Callable
 from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.errors import Refused, log
 from bootstrap.agent.files import read_file, replace_file
-from bootstrap.agent.member import hooks
+from bootstrap.agent.member import daemon, hooks
 from bootstrap.agent.metadata import SPOT, Machine
 from bootstrap.agent.store import Control
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Machines, Node
 from bootstrap.agent.swarm.watch import Watch
 
+from .placement import Placement
 from .removal import demote_and_remove
 
 if TYPE_CHECKING:
@@ -25,15 +26,17 @@ if TYPE_CHECKING:
 _DRAIN = 900.0  # seconds for the tasks of a pool that sets no `timeouts.drain`
 _LONGEST = 3600.0  # seconds for which the group is asked to wait; then it terminates the machine in any case
 _AGAIN = 60.0  # seconds between two such requests
+_TASK_NAME = "com.docker.swarm.task.name"  # label of containers
 ROUND = 10.0  # seconds after which a round handles no further machine
-_SPOT = 60.0  # seconds for the hooks of a spot worker, which has two minutes in all
+# Seconds for the hooks of a spot worker, and for the moves of its tasks. It has two minutes, and notices that up to 15 s late.
+_SPOT_HOOKS, SPOT_MOVES = 60.0, 75.0
 
 
 class Departures:
     """The machines that groups will terminate once the leader allows it. Each round does the next step for each."""
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, context: Context, placement: Placement) -> None:
+        self._context, self._placement = context, placement
         self._since: dict[str, float] = {}
         self._requested: dict[str, float] = {}
         self._handled: dict[str, float] = {}
@@ -62,13 +65,16 @@ class Departures:
                 yield partial(self._keep, control, machine)
             if watch:
                 yield partial(self._empty, control, own, mine, machine, end) if own else partial(self._release, machine)
+        for node in found:
+            if node.leaving and node.state == "ready":
+                yield partial(self._placement.empty, node, 2 * SPOT_MOVES, "the cloud takes this spot machine back")
         if watch:
             yield partial(self._demote, control, found, mine, watch, departing)
 
     def _keep(self, control: Control, machine: Machine) -> None:
         """Ask the group to wait, so that a timeout does not cost the quorum."""
         now, key = self._context.clock.now(), machine.instance
-        longest = max(_LONGEST, _time_to_drain(control, machine))
+        longest = max(_LONGEST, time_to_drain(control, machine.pool))
         if now - self._since[key] < longest and now - self._requested.get(key, -_AGAIN) >= _AGAIN:
             self._context.metadata.keep(machine)
             self._requested[key] = now
@@ -78,9 +84,13 @@ class Departures:
         self._context.metadata.release(machine)
 
     def _empty(self, control: Control, own: list[Node], mine: str, machine: Machine, end: float) -> None:
-        """Drain the machine's nodes, and remove those that are empty and not managers."""
+        """Move the tasks off the machine's nodes, drain them, and remove those that are empty and not managers."""
+        reason = f"{machine.taken_by} is about to terminate the machine"
+        left = self._since[machine.instance] + time_to_drain(control, machine.pool) - self._context.clock.now()
         for node in own:
             if node.state != "down" and node.availability != "drain":
+                if not self._placement.empty(node, left, reason):
+                    continue
                 log(f"drain {node.hostname}: {machine.taken_by} is about to terminate it")
                 nodes.set_availability(self._context.engine, node.id, "drain")
             elif not node.member and self._context.clock.now() < end and self._is_empty(control, node, machine):
@@ -103,14 +113,14 @@ class Departures:
 
     def _is_empty(self, control: Control, node: Node, machine: Machine) -> bool:
         """Whether the node is down, or drained and without tasks, or drained for as long as its pool allows."""
-        late = self._context.clock.now() - self._since[machine.instance] >= _time_to_drain(control, machine)
+        late = self._context.clock.now() - self._since[machine.instance] >= time_to_drain(control, machine.pool)
         drained = node.availability == "drain" and (late or not nodes.running_tasks(self._context.engine, node.id))
         return drained or node.state == "down"
 
 
-def _time_to_drain(control: Control, machine: Machine) -> float:
-    """Seconds that the tasks of the machine's pool have to end."""
-    return float(control["pools"].get(machine.pool, {}).get("drain", _DRAIN))
+def time_to_drain(control: Control, pool: str) -> float:
+    """Seconds that the tasks on a node of this pool have to move and to end."""
+    return float(control["pools"].get(pool, {}).get("drain", _DRAIN))
 
 
 def _nodes_of(machine: Machine, found: list[Node]) -> list[Node]:
@@ -121,22 +131,39 @@ def _nodes_of(machine: Machine, found: list[Node]) -> list[Node]:
     ]  # fmt: skip
 
 
+def _has_replicas(context: Context) -> bool:
+    """Whether a task with a slot runs here. Its name is SERVICE.SLOT.ID; a global one has its node in place of the slot."""
+    names = (one["Labels"][_TASK_NAME] for one in context.engine.labelled("containers/json", _TASK_NAME))
+    return any(part.isdigit() for name in names for part in name.split(".")[-2:-1])
+
+
 class OwnDeparture:
     """Prepares this machine for its termination: runs the pre-drain hooks; a spot worker also leaves the swarm."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._scripts: threading.Thread | None = None
+        self._noticed = context.clock.now()
 
     def prepare(self, me: Machine) -> None:
         """Prepare this machine for its termination. Raises the engine's errors; the next tick tries again."""
         self._begin(me)
-        if me.taken_by == SPOT and me.role == "worker":  # its tasks move at once; there is no time for a drain
+        if me.taken_by == SPOT and me.role == "worker":
+            self._await_moves(me)
             if self._scripts:
-                self._scripts.join(_SPOT)
+                self._scripts.join(max(0.0, self._noticed + _SPOT_HOOKS - self._context.clock.now()))
             log("this spot instance will be terminated: it leaves the swarm")
             with membership_lock(self._context):
                 self._context.engine.leave()
+
+    def _await_moves(self, me: Machine) -> None:
+        """Let the leader move as many tasks as it can in time. Only the machine itself gets the cloud's notice."""
+        context = self._context
+        if _has_replicas(context):
+            with membership_lock(context):
+                daemon.announce_leaving(context, me.instance)
+        while _has_replicas(context) and context.clock.now() < self._noticed + SPOT_MOVES:
+            context.clock.sleep(1)
 
     def _begin(self, me: Machine) -> None:
         """Run the hooks once per boot."""

@@ -19,20 +19,26 @@ from bootstrap.agent.swarm.nodes import HOLD, Node, identify, named_instances, p
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 
+from . import emptying, workload
+
 _TRIES = 5
 _RETURN = 30.0  # seconds in which a node that lost its connection returns
 _ROLE_DEADLINE = 30.0  # seconds that a demotion may take
 Gate = Callable[[], Optional[str]]
 
 
-def drain(context: Context, node_id: str, timeout: float, hold: bool = False) -> None:
-    """Drain a node and wait until no task is left. Raises AgentError after `timeout` seconds."""
-    nodes.set_availability(context.engine, node_id, "drain", True if hold else None)
+def drain(context: Context, node_id: str, timeout: float, hold: bool = False) -> dict[str, Any]:
+    """Move the tasks off a node, drain it and wait until no task is left. The answer is that of `emptying.empty`.
+
+    Raises AgentError after `timeout` seconds.
+    """
     end = context.clock.now() + timeout
+    answer = emptying.empty(context, node_id, timeout, "the node is drained" if hold else "the node is removed")
+    nodes.set_availability(context.engine, node_id, "drain", True if hold else None)
     while True:
         left = _count_tasks(context, node_id)
         if not left:
-            return
+            return answer
         if context.clock.now() >= end:
             fix = "run `docker node ps` to see which tasks do not stop, or allow more time with `timeouts.drain`"
             what = f"{left} tasks still run after {timeout:g} s"
@@ -64,7 +70,7 @@ def _count_tasks(context: Context, node_id: str) -> int:
 
 
 def remove(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
-    """Drain, demote and remove a node; can be repeated. Returns {"removed", "emptied"}.
+    """Drain, demote and remove a node; can be repeated. Returns {"removed", "emptied"}, with the answer of `drain`.
 
     Raises Refused if the guard forbids it.
     """
@@ -82,25 +88,25 @@ def remove(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
     machines = list_machines(context.metadata, named_instances(control, found))
     proven = proven_gone(control, identify(control, found, machines), machines)
     try:
-        emptied = _remove_guarded(context, watch, node, proven, timeout)
+        answer = _remove_guarded(context, watch, node, proven, timeout)
     except AgentError as error:  # also the swarm's own refusals
         if node.member and _is_demoted_by_leader(context, node_id, error):
             return remove(context, node_id, timeout)
         _give_back(context, node)
         raise
-    return {"removed": True, "emptied": emptied}
+    return {"removed": True, **answer}
 
 
-def _remove_guarded(context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float) -> bool:
-    """Returns whether the node had no tasks left."""
+def _remove_guarded(context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float) -> dict[str, Any]:
+    """Returns {"emptied"}: whether the node had no tasks left."""
     if node.member:
         _wait_for_guard(context, watch, watch.control, node.id, proven)
-    emptied = node.state != "ready" or _empty(context, node.id, timeout)
+    answer = _empty(context, node.id, timeout) if node.state in workload.PRESENT else {"emptied": True}
     if node.member:  # the samples may have become too old during the drain
         _wait_for_guard(context, watch, watch.control, node.id, proven)
     mine = observe(context).node_id
     demote_and_remove(context, node, mine, lambda: watch.refusal(context.store.read()[0], node.id, proven), force=True)
-    return emptied
+    return answer
 
 
 def _is_demoted_by_leader(context: Context, node_id: str, error: AgentError) -> bool:
@@ -122,6 +128,8 @@ def _give_back(context: Context, node: Node) -> None:
 
     def edit(spec: dict[str, Any]) -> None:
         labels = dict(spec.get("Labels") or {})
+        if nodes.EMPTYING in labels:  # its tasks are still moving; the leader returns it to service afterwards
+            return
         if HOLD not in node.labels:
             labels.pop(HOLD, None)
         spec["Availability"], spec["Labels"] = node.availability, labels
@@ -243,12 +251,11 @@ def _wait_for_guard(context: Context, watch: Watch, control: Control, node_id: s
         context.clock.sleep(watch.history.pause)
 
 
-def _empty(context: Context, node_id: str, timeout: float) -> bool:
+def _empty(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
     try:
-        drain(context, node_id, timeout)
+        return {"emptied": True, **drain(context, node_id, timeout)}
     except AgentError as error:
         if error.code != "drain_timeout":
             raise
         log(f"{node_id}: {error.what}; continuing")
-        return False
-    return True
+        return {"emptied": False}

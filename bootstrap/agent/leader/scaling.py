@@ -10,7 +10,6 @@ does not start and stop machines all the time.
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
@@ -33,9 +32,6 @@ AGAIN = 300.0  # seconds in which an equal decision is the same one
 REBOOT = 120.0  # seconds after which a node that is down is not expected back
 AT_ONCE = 10  # machines of a pool that one round removes at most
 LONGEST = 86400.0  # seconds that a node must be idle at most, however often its pool grows again
-# Tasks that use room. Ready: it starts after a delay. Complete: that of a job. Attachment: a container that is no task of
-# a service, in a network of the swarm.
-_TASKS = {"desired-state": ["ready", "running", "complete"], "runtime": ["container", "", "attachment"]}
 _CERTAIN = {"node.role": "worker", "node.platform.os": "linux"}  # of the first machine of a pool
 _OWN = ("node.id", "node.hostname", "node.ip", "node.labels.", "engine.labels.bootstrap.")  # not those of a new one
 
@@ -75,6 +71,7 @@ class Scaling:
         self._removed: dict[str, float] = {}  # pool -> when its last machine was removed
         self._decided: set[str] = set()  # pools whose size this round changes
         self._unjoined = Unjoined()
+        self.removable: set[str] = set()  # IDs of the nodes that are removed if they stay idle
 
     def run(self, control: Control, found: list[Node], mine: str, machines: Machines, settled: bool) -> None:
         """Decide and change sizes. Three calls to the engine, whatever the number of nodes and tasks.
@@ -89,8 +86,8 @@ class Scaling:
         listed = engine.nodes()
         control = self._note_new_types(control, listed, mine)
         self._unjoined.update(machines, found, self._now)
-        tasks, self._read = engine.request("GET", "/tasks", filters=json.dumps(_TASKS)), self._context.clock.now()
-        state = workload.read_state(listed, tasks or (), engine.request("GET", "/services") or ())
+        tasks, self._read = workload.read_tasks(engine), self._context.clock.now()
+        state = workload.read_state(listed, tasks, engine.request("GET", "/services") or ())
         pools = [
             self._pool(
                 control, name, sizes[name], self._count_machines(name, pool["scale"], found, machines), listed
@@ -188,6 +185,7 @@ class Scaling:
         most = {one.name: one.size - one.late - max(limits[one.name]["min"], one.load) for one in pools}
         able = [key for key, one in now.candidates.items() if most[one.machine.pool] > 0]
         spare = capacity.find_spare(state, able, self._spare)
+        self.removable = set(spare)
         self._spare = {key: self._spare.get(key, time) for key in spare}
         emptying = any(one.taken_by or one.state == "terminating" for one in now.machines.values())
         for pool in pools:

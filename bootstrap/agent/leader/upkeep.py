@@ -25,10 +25,11 @@ from bootstrap.agent.swarm.lease import LeaseBreaker
 from bootstrap.agent.swarm.nodes import Machines, Node, identify, named_instances
 from bootstrap.agent.swarm.watch import Watch
 
-from . import duties, removal
+from . import duties, moves, removal
 from .changes import NODE, SERVICE, Changes
-from .departures import ROUND, Departures
+from .departures import ROUND, Departures, time_to_drain
 from .duties import LabelChange
+from .placement import Placement
 from .tokens import StoredSecrets, publish
 
 if TYPE_CHECKING:
@@ -46,7 +47,8 @@ class Upkeep:
     """The duties of one manager.
 
     If the control object has `reconcile: false`, the leader pauses them: it publishes no tokens, labels no new nodes,
-    and promotes, removes and rotates nothing. Managers still report their health.
+    and promotes, removes, rotates and spreads nothing. Managers still report their health, and moves of tasks that have
+    begun are completed.
     """
 
     def __init__(self, context: Context, attempts: Attempts) -> None:
@@ -61,7 +63,8 @@ class Upkeep:
         self._removed_nodes = RemovedNodes(context)
         self._description = Description(context)
         self._breaker = LeaseBreaker(context)
-        self._departures = Departures(context)
+        self._placement = Placement(context)
+        self._departures = Departures(context, self._placement)
         self._scaling: Scaling | None = None
         self._stored = StoredSecrets(context)
         self._turns = count()
@@ -102,10 +105,16 @@ class Upkeep:
             self._attempts.run(partial(aside.delete_old, self._context))
         if not (own and own.leader):
             return self._watch.history.pause
+        self._attempts.run(partial(self._advance_moves, found))
         self._as_leader(control, found, mine, period)
         if control.get("reconcile", True):
             self._awaited = (NODE, SERVICE) if _scales(control) else (NODE,)
-        return max(0.0, min(self._watch.history.pause, self._early_round(period) - self._context.clock.now()))
+        pause = min(self._watch.history.pause, moves.POLL if self._placement.is_busy else period)
+        return max(0.0, min(pause, self._early_round(period) - self._context.clock.now()))
+
+    def _advance_moves(self, found: list[Node]) -> None:
+        if self._placement.advance(found):
+            self._due = min(self._due, self._context.clock.now())
 
     def rest(self, seconds: float, wake: Event) -> None:
         """Wait for the next tick. On the leader, it begins at once if a node or a service changes."""
@@ -166,6 +175,13 @@ class Upkeep:
             yield partial(self._remove_orphans, control, found, mine, watch, machines)
         yield partial(self._scale, control, found, mine, machines, settled)
         yield from self._departures.actions(control, found, mine, watch if settled else None, machines)
+        if settled:
+            yield partial(self._spread, control, found, machines)
+
+    def _spread(self, control: Control, found: list[Node], machines: Machines) -> None:
+        self._placement.spread(
+            control, found, machines, self._scaling.removable if self._scaling and _scales(control) else ()
+        )
 
     def _admit(self, control: Control, found: list[Node], mine: str, machines: Machines) -> None:
         """Let machines join that cannot ask their group whether they are for its reserve."""
@@ -204,7 +220,7 @@ class Upkeep:
     def _label_all(self, control: Control, found: list[Node], machines: Machines, *, only_new: bool = False) -> None:
         for change in duties.label_changes(control, found, machines):
             if not only_new or _is_new(change.node):
-                self._attempts.run(partial(self._label_and_activate, change, machines))
+                self._attempts.run(partial(self._change_node, control, change, machines))
 
     def _repair_managers(
         self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines
@@ -265,14 +281,24 @@ class Upkeep:
             rules.swap(self._context.store, partial(duties.end_blank, machine=machine), "leader")
 
         def edit(spec: dict[str, Any]) -> None:
-            seen = (spec.get("Labels") or {}, spec.get("Availability"))
-            if seen == (change.node.labels, change.node.availability):  # else it changed: wait for the next round
+            seen = nodes.parse({"ID": "", "Spec": spec})
+            same = (seen.labels, seen.availability) == (change.node.labels, change.node.availability)
+            if same and (not seen.emptying or change.availability == "drain"):  # else wait for the next round
                 spec["Labels"], spec["Availability"] = change.labels, change.availability
 
         log(f"label {change.node.hostname}" + ("" if nodes.POOL in change.node.labels else " (new)"))
         reach("reconcile.mark")
         nodes.change(self._context.engine, change.node.id, edit)
         reach("reconcile.marked")
+
+    def _change_node(self, control: Control, change: LabelChange, machines: Machines) -> None:
+        """If the inventory drains a node, its tasks are moved first. Other changes wait until moves off it have ended."""
+        node, ready = change.node, not change.node.emptying
+        if change.availability == "drain" != node.availability:
+            seconds = time_to_drain(control, node.labels.get(nodes.POOL, ""))
+            ready = self._placement.empty(node, seconds, "the inventory drains the node")
+        if ready:
+            self._label_and_activate(change, machines)
 
     def _remove_dead_manager(
         self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines

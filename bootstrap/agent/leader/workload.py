@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
+
+from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.stacks.moved import SPREAD, read_move
+from bootstrap.agent.stacks.tasks import ENDED
 
 # The states of nodes that run tasks. A new leader does not know the state of any node until the node has contacted it.
 PRESENT = ("ready", "unknown")
@@ -21,7 +26,9 @@ _BUILT_IN = (  # drivers for volumes and logs that every engine has
 _CSI = "plugin for CSI volumes"  # a fact of nodes, and what tasks with such volumes need
 _NO_VOLUME = "requested CSI volume mounts"  # in swarm's message, if a node has room but cannot use a task's volumes
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}  # names of the kernel and of images
-_ENDED = ("complete", "shutdown", "failed", "rejected", "remove", "orphaned")  # states of tasks that need no room
+# Tasks that use room. Ready: it starts after a delay. Complete: that of a job. Attachment: a container that is no task of
+# a service, in a network of the swarm.
+_TASKS = {"desired-state": ["ready", "running", "complete"], "runtime": ["container", "", "attachment"]}
 Amounts = tuple[tuple[str, int], ...]
 
 
@@ -144,17 +151,20 @@ class State(NamedTuple):
     blocked: dict[str, str]
 
 
+def read_tasks(engine: Engine) -> list[Any]:
+    """All tasks that may use room."""
+    return list(engine.request("GET", "/tasks", filters=json.dumps(_TASKS)) or ())
+
+
 def read_state(nodes: Iterable[Any], tasks: Iterable[Any], services: Iterable[Any]) -> State:
     """The state from the answers of the Engine API."""
     known = {one["ID"]: one.get("Spec") or {} for one in services}
     rooms = {one["ID"]: _read_room(one) for one in nodes if _accepts_tasks(one)}
     state = State(rooms, {}, {}, set(), [], {key: str(spec.get("Name") or key) for key, spec in known.items()}, {})
     ports = {key: _find_ports(spec) for key, spec in known.items()}
-    state.everywhere.extend(
-        _read_need(key, spec.get("TaskTemplate") or {}, ports[key]) for key, spec in known.items() if _is_global(spec)
-    )
+    state.everywhere.extend(read_service_need(key, spec) for key, spec in known.items() if _is_global(spec))
     for task in tasks:
-        if (task.get("Status") or {}).get("State") in _ENDED:  # the ended tasks of jobs stay listed
+        if (task.get("Status") or {}).get("State") in ENDED:  # the ended tasks of jobs stay listed
             continue
         service = str(task.get("ServiceID") or "")
         _add_task(
@@ -170,6 +180,8 @@ def _add_task(state: State, task: Mapping[str, Any], need: Need, service: Mappin
         later = task.get("DesiredState") == "ready"  # the task that it replaces may still be stopping
         if later or "no suitable node" not in why or need.service not in state.names:  # it may have been deleted
             return
+        if (move := read_move(service)) and move.kind == SPREAD:  # no machine is started only to spread tasks
+            return
         if _NO_VOLUME in why:
             state.blocked[state.names[need.service]] = "nodes have room, but cannot use its CSI volumes"
         else:
@@ -179,11 +191,19 @@ def _add_task(state: State, task: Mapping[str, Any], need: Need, service: Mappin
         state.rooms[node].take(need, 1)
     if "Global" in (service.get("Mode") or {}):
         return
-    spec = task.get("Spec") or {}
-    if not need.amounts or not _can_restart(service, spec) or _keeps_data(spec):
+    if _occupies(service, task.get("Spec") or {}, need):
         state.occupied.add(node)
     there = state.movable.setdefault(node, {})
     there[need] = there.get(need, 0) + 1
+
+
+def occupies_node(service: Mapping[str, Any]) -> bool:
+    """Whether a task of a service with this spec keeps its node from being removed: see State."""
+    return _occupies(service, service["TaskTemplate"], read_service_need("", service))
+
+
+def _occupies(service: Mapping[str, Any], spec: Mapping[str, Any], need: Need) -> bool:
+    return not need.amounts or not _can_restart(service, spec) or keeps_data(spec)
 
 
 def _can_restart(service: Mapping[str, Any], spec: Mapping[str, Any]) -> bool:
@@ -196,7 +216,7 @@ def _can_restart(service: Mapping[str, Any], spec: Mapping[str, Any]) -> bool:
     return "Replicated" in (service.get("Mode") or {}) and policy.get("Condition") != "none" and not limited
 
 
-def _keeps_data(spec: Mapping[str, Any]) -> bool:
+def keeps_data(spec: Mapping[str, Any]) -> bool:
     """Whether a task has data on its node. On another node, it would start without them."""
     return any(_is_on_node(one) for one in (spec.get("ContainerSpec") or {}).get("Mounts") or ())
 
@@ -266,6 +286,11 @@ def _find_plugins(spec: Mapping[str, Any]) -> tuple[str, ...]:
         for name in sorted(filter(None, names))
         if name not in _BUILT_IN
     )
+
+
+def read_service_need(key: str, service: Mapping[str, Any]) -> Need:
+    """What a new task needs, from the ID and the spec of its service."""
+    return _read_need(key, service.get("TaskTemplate") or {}, _find_ports(service))
 
 
 def _read_need(service: str, spec: Mapping[str, Any], ports: tuple[str, ...]) -> Need:

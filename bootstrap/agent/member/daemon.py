@@ -13,7 +13,7 @@ from typing import Any
 from bootstrap.agent import this_node
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine import dockerd
-from bootstrap.agent.engine.dockerd import INSTANCE, SETTINGS, VERSION
+from bootstrap.agent.engine.dockerd import INSTANCE, LEAVING, SETTINGS, VERSION
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain, log
 from bootstrap.agent.files import read_file, replace_file
 
@@ -48,6 +48,7 @@ def text(
     *,
     agent: str = "",
     address: str = "",
+    leaving: bool = False,
 ) -> str:
     """The content of daemon.json, with labels for the machine and for the inventory's settings.
 
@@ -58,6 +59,7 @@ def text(
     both = mtu.add(given, size)
     ours = {**({VERSION: agent} if agent else {}), INSTANCE: instance, SETTINGS: canonical(settings)}
     ours.update({DESCRIPTION_COUNTER: str(counter)} if counter else {})
+    ours.update({LEAVING: "true"} if leaving else {})
     ours.update({mtu.LABEL: str(size)} if both != given else {})
     kept = [one for one in both.get("labels", []) if one.partition("=")[0] not in ours]
     labels = [*kept, *(f"{key}={value}" for key, value in ours.items())]
@@ -128,7 +130,19 @@ def _build_text(context: Context, instance: str, settings: dict[str, Any], their
     if str(settings.get(METRICS)).startswith(PRIVATE):
         found = context.metadata.identity().address
         address = found if mtu.find_interface(found) else ""
-    return text(settings, instance, counter, theirs, mtu.accepted(context), agent=context.agent, address=address)
+    size, leaving = mtu.accepted(context), os.path.exists(_leaving_path(context))
+    return text(settings, instance, counter, theirs, size, agent=context.agent, address=address, leaving=leaving)
+
+
+def _leaving_path(context: Context) -> str:
+    return os.path.join(context.paths.run, "leaving")
+
+
+def announce_leaving(context: Context, instance: str) -> None:
+    """Give the engine the label LEAVING until the next boot. The managers see it within 20 seconds."""
+    replace_file(_leaving_path(context), "", lasting=False)
+    if write(context, instance):
+        context.service.reload()
 
 
 def _list_candidates(settings: dict[str, Any], found: str) -> list[dict[str, Any]]:

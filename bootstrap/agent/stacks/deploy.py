@@ -10,12 +10,13 @@ from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, explain, log
 
 from . import client, conflicts, objects, record, registries
+from .moved import update_state
 from .record import Record, Service
 from .report import find_rollbacks
-from .tasks import update_state
 
 _KINDS = ("services", "secrets", "configs", "networks")
 _UPDATE = 30  # seconds
+_MOVES = 60  # seconds
 _PAUSES = (2.0, 5.0, 10.0)  # seconds before each further attempt
 
 
@@ -29,6 +30,7 @@ def deploy(context: Context, name: str, wanted: dict[str, Any]) -> dict[str, Any
     """
     engine = context.engine
     before = _claim(engine, name)
+    _await_moves(context, name)
     conflicts.free_ports(context, wanted.get("ports") or {})
     with record.locked(context, name):
         services = record.read_services(engine, name)
@@ -54,6 +56,13 @@ def _claim(engine: Engine, name: str) -> Record:
         raise AgentError("bootstrap did not deploy the stack of that name", where=name, fix=fix, code="not_ours")
     record.create(engine, name)
     return {}
+
+
+def _await_moves(context: Context, name: str) -> None:
+    """A deployment ends a move. If its new task is still starting, swarm may keep that one and stop one that runs."""
+    end = context.clock.now() + _MOVES
+    while any(one.get("Moving") for one in record.read_services(context.engine, name)) and context.clock.now() < end:
+        context.clock.sleep(1)
 
 
 def _numbers(wanted: dict[str, Any]) -> dict[str, int]:

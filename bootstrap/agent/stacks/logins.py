@@ -10,7 +10,8 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import log
 
 from . import record, registries
-from .tasks import UPDATING, WANTED, read_tasks, update_state, waiting
+from .moved import read_move, update_state
+from .tasks import UPDATING, WANTED, read_tasks, waiting
 
 _RENEWED = 600.0  # seconds until a service whose tasks are still rejected gets another login
 
@@ -33,28 +34,46 @@ def renew_logins(context: Context, renewed: dict[str, float], logins: Mapping[st
     is a new version.
     """
     engine, now = context.engine, context.clock.now()
-    replaced = [{registries.OWN}] if context.metadata.passwords_last else [{registries.OWN}, set()]
     services = engine.request("GET", "/services", status="true") or []
     late = {one["name"] for one in waiting(engine, services) if one["rejected"]}
     for service in services:
         spec = service["Spec"]
         if spec["Name"] not in late or now - renewed.get(spec["Name"], -_RENEWED) < _RENEWED:
             continue
-        registry = registries.registry_of(spec["TaskTemplate"]["ContainerSpec"]["Image"])
-        allowed = logins is None or logins.get(registry, set()) in replaced
-        if allowed and registries.has_own(context, registry) and _is_settled(engine, service):
+        if (registry := _find_renewable(context, service, logins)) and _is_settled(engine, service):
             renewed[spec["Name"]] = now
             login, path = registries.auth_header(context, registry), f"/services/{service['ID']}/update"
             engine.request("POST", path, spec, login=login, version=service["Version"]["Index"])
             log(f"service {spec['Name']} has a new login to {registry}")
 
 
+def find_login(context: Context, service: dict[str, Any], logins: Mapping[str, Set[str]]) -> str:
+    """A new login for a service, as the engine's header; "" if `renew_logins` would not give it one."""
+    registry = _find_renewable(context, service, logins)
+    return registries.auth_header(context, registry) if registry else ""
+
+
+def _find_renewable(context: Context, service: dict[str, Any], logins: Mapping[str, Set[str]] | None) -> str:
+    """The registry of a service's image if this machine may replace the service's login to it, else ""."""
+    replaced = [{registries.OWN}] if context.metadata.passwords_last else [{registries.OWN}, set()]
+    registry = registries.registry_of(service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])
+    allowed = logins is None or logins.get(registry, set()) in replaced
+    return registry if allowed and registries.has_own(context, registry) else ""
+
+
 def _is_settled(engine: Engine, service: dict[str, Any]) -> bool:
-    """Whether a new login restarts only failed tasks. A service with an unfinished update would continue it."""
-    if update_state(service) in UPDATING:
+    """Whether a new login restarts only failed tasks. A service with an unfinished update would continue it.
+
+    Tasks that were moved have another placement than their service. Swarm updates these too.
+    """
+    if update_state(service) in UPDATING or read_move(service["Spec"]):
         return False
     tasks = (one for one in read_tasks(engine, service["Spec"]["Name"]) if one.get("DesiredState") in WANTED)
     running = (one for one in tasks if (one.get("Status") or {}).get("State") == "running")
-    # Only services name their runtime.
-    current = {key: value for key, value in service["Spec"]["TaskTemplate"].items() if key != "Runtime"}
-    return all(one.get("Spec") == current for one in running)
+    current = _comparable(service["Spec"]["TaskTemplate"])
+    return all(_comparable(one.get("Spec") or {}) == current for one in running)
+
+
+def _comparable(template: Mapping[str, Any]) -> dict[str, Any]:
+    """Only services name their runtime."""
+    return {key: value for key, value in template.items() if key not in ("Runtime", "Placement")}

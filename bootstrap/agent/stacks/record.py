@@ -12,6 +12,8 @@ from bootstrap.agent.engine.api import Engine, encode
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.this_node import digest
 
+from .moved import as_deployed
+
 NAMESPACE = "com.docker.stack.namespace"  # Docker's label with the name of an object's stack
 STACK, HASH, PRINT = "bootstrap.stack", "bootstrap.hash", "bootstrap.fingerprint"
 BASE, INHERITED = "bootstrap.base", "bootstrap.inherited"
@@ -66,8 +68,13 @@ def decode(record: Record, label: str) -> dict[str, Any]:
 
 
 def read_services(engine: Engine, stack: str) -> list[Service]:
-    """The services of a stack."""
-    return engine.labelled("services", f"{NAMESPACE}={stack}")
+    """The services of a stack, without the changes that moves of their tasks make."""
+    return [as_deployed(one) for one in engine.labelled("services", f"{NAMESPACE}={stack}")]
+
+
+def read_deployed(engine: Engine) -> list[Service]:
+    """The same for all services of the swarm, with their ServiceStatus."""
+    return [as_deployed(one) for one in engine.request("GET", "/services", status="true") or ()]
 
 
 def stack_of(service: Service) -> str:

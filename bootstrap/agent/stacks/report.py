@@ -8,14 +8,15 @@ from bootstrap.agent.engine.api import Engine
 
 from . import record as records
 from . import registries
+from .moved import update_state
 from .record import Record, Service
-from .tasks import error_of, find_newest_failure, read_tasks, update_state, waiting
+from .tasks import error_of, find_newest_failure, read_tasks, waiting
 
 BY_HAND = ""  # in place of the error of a service that a person has rolled back
 
 
 def describe_stacks(engine: Engine, services: list[Service]) -> list[dict[str, Any]]:
-    """All stacks. `services` are those of the swarm, with their ServiceStatus. Each result has "name", and:
+    """All stacks. `services` are those of `record.read_deployed`. Each result has "name", and:
 
     - "ours": bootstrap has deployed it. "hash" is None if its last deployment did not finish.
     - "live": the services are as bootstrap deployed them, except for their replicas. If tasks are rejected, it is false

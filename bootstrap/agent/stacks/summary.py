@@ -12,12 +12,12 @@ from typing import Any
 
 from bootstrap.agent.engine.api import Engine
 
+from .moved import update_state
 from .record import Service, stack_of
-from .tasks import WANTED, Task, describe_late, error_of, update_state
+from .tasks import ENDED, WANTED, Task, describe_late, error_of, state_of
 
 _MODES = {"Replicated": "replicated", "Global": "global", "ReplicatedJob": "job", "GlobalJob": "job"}
 _FAILED = ("failed", "rejected")
-_ENDED = ("complete", "shutdown", "remove", "orphaned", *_FAILED)
 _HOUR = 3600.0
 _FAILURES = 5  # the newest ones that are reported
 _LOOP, _LOOP_SECONDS = 3, 180.0  # failures in one place, and their time, that count as a crash loop
@@ -34,7 +34,7 @@ def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str
     """
     spec, counts = service["Spec"], service.get("ServiceStatus") or {}
     template, mode = spec.get("TaskTemplate") or {}, _MODES.get(next(iter(spec.get("Mode") or {}), ""), "replicated")
-    alive = [one for one in tasks if _state(one) not in _ENDED and one.get("NodeID") not in down]
+    alive = [one for one in tasks if state_of(one) not in ENDED and one.get("NodeID") not in down]
     running = sum(_describe_state(one) == "running" for one in alive)
     counted = {**service, "ServiceStatus": {**counts, "RunningTasks": running}}
     late = None if mode == "job" else describe_late(engine, counted, tasks)
@@ -50,7 +50,7 @@ def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str
         "changed_at": _cut_time((service.get("UpdateStatus") or {}).get("StartedAt") or service.get("UpdatedAt")),
         "change": _describe_change(service), "failures": _list_failures(tasks, now),
         "placed": _place(alive, _image(template)), "holds": _sum_reservations(alive),
-        "late": late, "looping": _is_looping(tasks, now),
+        "late": late, "looping": is_looping(tasks, now),
     }  # fmt: skip
 
 
@@ -61,20 +61,16 @@ def is_settled(summary: Mapping[str, Any]) -> bool:
     return not (moves or short or summary["looping"] or summary["update"] in ("updating", "rollback_started"))
 
 
-def _state(task: Task) -> str:
-    return str((task.get("Status") or {}).get("State") or "")
-
-
 def _describe_state(task: Task) -> str:
     """`starting`, `running` or `stopping`. Swarm wants the tasks of jobs to be `complete`."""
     if task.get("DesiredState") not in (*WANTED, "complete"):
         return "stopping"
-    return "running" if _state(task) == "running" else "starting"
+    return "running" if state_of(task) == "running" else "starting"
 
 
 def _is_waiting(task: Task) -> bool:
     """Whether the scheduler has found no node for the task."""
-    return _state(task) == "pending" and bool(task["Status"].get("Err")) and _describe_state(task) == "starting"
+    return state_of(task) == "pending" and bool(task["Status"].get("Err")) and _describe_state(task) == "starting"
 
 
 def _count_desired(service: Service, mode: str, alive: list[Task], late: Mapping[str, Any] | None) -> int:
@@ -136,7 +132,7 @@ def _sum_reservations(alive: list[Task]) -> dict[str, list[int]]:
     found: dict[str, list[int]] = {}
     for task in alive:
         cpus, memory = _reservation(task.get("Spec"))
-        if task.get("NodeID") and (cpus or memory) and _state(task) not in ("new", "pending"):
+        if task.get("NodeID") and (cpus or memory) and state_of(task) not in ("new", "pending"):
             before = found.get(task["NodeID"], [0, 0])
             found[task["NodeID"]] = [before[0] + cpus, before[1] + memory]
     return found
@@ -144,7 +140,7 @@ def _sum_reservations(alive: list[Task]) -> dict[str, list[int]]:
 
 def _find_failed(tasks: list[Task], since: float) -> list[Task]:
     oldest = datetime.fromtimestamp(max(since, 0.0), timezone.utc).strftime("%Y-%m-%dT%H:%M:%S")
-    return [one for one in tasks if _state(one) in _FAILED and _ended_at(one) >= oldest]
+    return [one for one in tasks if state_of(one) in _FAILED and _ended_at(one) >= oldest]
 
 
 def _list_failures(tasks: list[Task], now: float) -> list[dict[str, Any]]:
@@ -152,7 +148,8 @@ def _list_failures(tasks: list[Task], now: float) -> list[dict[str, Any]]:
     return [{"time": _ended_at(one), "node": one.get("NodeID"), "error": error_of(one)} for one in newest]
 
 
-def _is_looping(tasks: list[Task], now: float) -> bool:
+def is_looping(tasks: list[Task], now: float) -> bool:
+    """Whether tasks have failed again and again in the last minutes. `now` is in seconds since 1970."""
     places = Counter(one.get("Slot") or one.get("NodeID") for one in _find_failed(tasks, now - _LOOP_SECONDS))
     return max(places.values(), default=0) >= _LOOP
 

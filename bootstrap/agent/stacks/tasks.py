@@ -9,14 +9,16 @@ from typing import Any
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import redact
 
+from .moved import update_state
 from .record import Service
 
 Task = dict[str, Any]  # as the engine describes it
 WANTED = ("ready", "running")
+ENDED = ("complete", "shutdown", "failed", "rejected", "remove", "orphaned")
 UPDATING = ("updating", "rollback_started")
 _PAUSED = ("paused", "rollback_paused")
 _BAD = ("failed", "rejected", "orphaned")
-_ENDED = "its task has ended without an error, and its restart policy does not start it again"
+_NOT_RESTARTED = "its task has ended without an error, and its restart policy does not start it again"
 _LONGEST, _START = 200, 60  # characters of an error, and those of them that are from its start
 _SOON = 600  # seconds within which a second failure in the same place shows that the service is the cause
 
@@ -24,7 +26,7 @@ _SOON = 600  # seconds within which a second failure in the same place shows tha
 def waiting(engine: Engine, services: list[Service]) -> list[dict[str, Any]]:
     """The services with too few running tasks or a paused update, except for jobs, whose tasks end.
 
-    `services` come from the engine with their ServiceStatus. Each result has "name", "running", "desired", and:
+    `services` are those of `record.read_deployed`. Each result has "name", "running", "desired", and:
 
     - "error": "" as long as swarm only starts tasks, or replaces one that was lost.
     - "rejected": the task with this error could not be prepared. Most often, its image could not be pulled.
@@ -49,21 +51,19 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
     if running >= desired and not paused:
         return None
     failed = find_newest_failure(found if paused else _find_lasting(found))
+    if service.get("Moving") and running and not failed and not paused:  # a move has stopped a task first
+        return None
     stopped = str(service["UpdateStatus"].get("Message") or "its update failed") if paused else ""
     return {
         "name": name, "running": running, "desired": desired, "ended": ended,
-        "error": _ENDED if ended else error_of(failed) or stopped,
-        "rejected": not ended and _state(failed) == "rejected",
+        "error": _NOT_RESTARTED if ended else error_of(failed) or stopped,
+        "rejected": not ended and state_of(failed) == "rejected",
         "paused": paused and _restart_condition(service["Spec"].get("TaskTemplate")) == "any",  # else it may yet end
     }  # fmt: skip
 
 
-def update_state(service: Service) -> str:
-    """The state of a service's last update, such as `rollback_completed`; "" if none has begun."""
-    return str((service.get("UpdateStatus") or {}).get("State") or "")
-
-
-def _state(task: Task) -> str:
+def state_of(task: Task) -> str:
+    """The state that a task has reached, such as `running`."""
     return str((task.get("Status") or {}).get("State") or "")
 
 
@@ -85,9 +85,9 @@ def _find_lasting(tasks: list[Task]) -> list[Task]:
     for task in _oldest_first(tasks):
         places.setdefault(task.get("Slot") or task.get("NodeID"), []).append(task)
     lasting = []
-    for found in (one for one in places.values() if _state(one[-1]) != "running"):
-        ended = [one for one in found if _state(one) in (*_BAD, "complete", "shutdown")]
-        lasting += [one for one in found[-1:] if _state(one) == "pending"]
+    for found in (one for one in places.values() if state_of(one[-1]) != "running"):
+        ended = [one for one in found if state_of(one) in (*_BAD, "complete", "shutdown")]
+        lasting += [one for one in found[-1:] if state_of(one) == "pending"]
         lasting += ended[-1:] if ended and _fails_again(ended) else []
     return lasting
 
@@ -95,11 +95,11 @@ def _find_lasting(tasks: list[Task]) -> list[Task]:
 def _fails_again(ended: list[Task]) -> bool:
     """Whether the last of the tasks that have ended in one place shows a fault of the service."""
     last = ended[-1]
-    if _state(last) != "failed":
-        return _state(last) == "rejected"
+    if state_of(last) != "failed":
+        return state_of(last) == "rejected"
     if _restart_condition(last.get("Spec")) == "none":
         return True
-    return len(ended) > 1 and _state(ended[-2]) in _BAD and _seconds_between(ended[-2], last) < _SOON
+    return len(ended) > 1 and state_of(ended[-2]) in _BAD and _seconds_between(ended[-2], last) < _SOON
 
 
 def _seconds_between(first: Task, second: Task) -> float:
@@ -112,14 +112,16 @@ def _seconds_between(first: Task, second: Task) -> float:
 
 def find_newest_failure(tasks: list[Task]) -> Task:
     """The newest task that failed or that no node can run; {} if there is none."""
-    failed = (one for one in tasks if _state(one) in _BAD or (_state(one) == "pending" and one["Status"].get("Err")))
+    failed = (
+        one for one in tasks if state_of(one) in _BAD or (state_of(one) == "pending" and one["Status"].get("Err"))
+    )
     return max(failed, key=_time, default={})
 
 
 def error_of(task: Task) -> str:
     """The error of a task in one short line, without secrets. Docker puts the cause last, so a long one loses its middle."""
     status = task.get("Status") or {}
-    text = redact(" ".join(str(status.get("Err") or status.get("Message") or _state(task)).split()))
+    text = redact(" ".join(str(status.get("Err") or status.get("Message") or state_of(task)).split()))
     return text if len(text) <= _LONGEST else f"{text[:_START]} ... {text[_START + 5 - _LONGEST :]}"
 
 
@@ -132,7 +134,7 @@ def _find_complete(tasks: list[Task]) -> list[str]:
     return [
         str(one.get("NodeID"))
         for one in newest.values()
-        if (_state(one), one.get("DesiredState")) == ("complete", "shutdown")
+        if (state_of(one), one.get("DesiredState")) == ("complete", "shutdown")
     ]
 
 
@@ -154,12 +156,12 @@ def _count_nodes(engine: Engine, service: Service, tasks: list[Task]) -> tuple[i
     for task in _oldest_first(tasks):
         newest[str(task.get("NodeID") or "")] = task
     wanted = {node: task for node, task in newest.items() if task.get("DesiredState") in WANTED}
-    running = [task for task in wanted.values() if _state(task) == "running"]
+    running = [task for task in wanted.values() if state_of(task) == "running"]
     placement = (service["Spec"].get("TaskTemplate") or {}).get("Placement")
     failed = {
         node
         for node, task in newest.items()
-        if node not in wanted and _state(task) in _BAD and (task.get("Spec") or {}).get("Placement") == placement
+        if node not in wanted and state_of(task) in _BAD and (task.get("Spec") or {}).get("Placement") == placement
     }
     return len(running), len(wanted) + (len(failed & _find_active_nodes(engine)) if failed else 0)
 

@@ -33,6 +33,8 @@ APPLIED = "bootstrap.availability"  # the availability that the leader set last:
 # The value of the label HOLD while the node's engine is upgraded. If an operator had already set the availability, it
 # follows: `upgrade:pause`.
 UPGRADE = "upgrade"
+# While tasks are moved off a paused node: its earlier availability and a time, such as `active:1767225600`.
+EMPTYING = "bootstrap.emptying"
 POOL_KEYS = "bootstrap.pool-labels"  # the labels that came from the pool, to remove them if the pool drops them
 AGENT = dockerd.VERSION  # a label of the engine and of the node: see `agent_versions`
 _ELECTION = 60.0  # seconds in which the managers elect a leader
@@ -45,7 +47,8 @@ Machines = Optional[dict[str, Machine]]  # None: the provider gave no answer
 class Node(NamedTuple):
     """One node. `reachability` is None if it has no raft seat.
 
-    `instance` says which machine it is; it is only set by `identify`.
+    `instance` says which machine it is; it is only set by `identify`. While a node is paused to move its tasks,
+    `availability` and `labels` are as without that.
     """
 
     id: str
@@ -66,6 +69,8 @@ class Node(NamedTuple):
     sure: bool = False  # whether `instance` is certain
     version: int = 0  # increases with each committed change, even an empty one
     agent: str | None = None  # the version of the agent when the engine started
+    emptying: str = ""  # the label EMPTYING
+    leaving: bool = False  # its engine says that the cloud will terminate its machine in a moment
 
     @property
     def member(self) -> bool:
@@ -80,7 +85,8 @@ class Node(NamedTuple):
 
 def parse(raw: dict[str, Any]) -> Node:
     """A node from the Engine API's JSON."""
-    spec, described, status = raw.get("Spec") or {}, raw.get("Description") or {}, raw.get("Status") or {}
+    spec, described, status = dict(raw.get("Spec") or {}), raw.get("Description") or {}, raw.get("Status") or {}
+    emptying = end_emptying(spec)
     seat, engine, platform = raw.get("ManagerStatus"), described.get("Engine") or {}, described.get("Platform") or {}
     address = (seat.get("Addr") or "").rpartition(":")[0] if seat else status.get("Addr") or ""
     return Node(
@@ -94,13 +100,24 @@ def parse(raw: dict[str, Any]) -> Node:
         reachability=(seat.get("Reachability") or "unknown") if seat else None,
         engine=engine.get("EngineVersion") or "",
         arch=platform.get("Architecture") or "",
-        labels=dict(spec.get("Labels") or {}),
+        labels=spec["Labels"],
         created=raw.get("CreatedAt") or "",
         claim=(engine.get("Labels") or {}).get(INSTANCE) or None,
         daemon=(engine.get("Labels") or {}).get(DAEMON),
         version=int((raw.get("Version") or {}).get("Index") or 0),
         agent=(engine.get("Labels") or {}).get(AGENT),
+        emptying=emptying,
+        leaving=dockerd.LEAVING in (engine.get("Labels") or {}),
     )
+
+
+def end_emptying(spec: dict[str, Any]) -> str:
+    """Remove the label EMPTYING from a node's spec, and end its pause. Returns the label, or "" if there was none."""
+    labels = spec["Labels"] = dict(spec.get("Labels") or {})
+    found = str(labels.pop(EMPTYING, ""))
+    if found and spec.get("Availability") == "pause":  # else an operator has changed it
+        spec["Availability"] = found.partition(":")[0]
+    return found
 
 
 def read(engine: Engine) -> list[Node]:
@@ -113,7 +130,7 @@ def find(nodes: list[Node], node_id: str) -> Node | None:
     return next((node for node in nodes if node.id == node_id), None)
 
 
-def change(engine: Engine, node_id: str, edit: Callable[[dict[str, Any]], None], version: int | None = None) -> None:
+def change(engine: Engine, node_id: str, edit: Callable[[dict[str, Any]], object], version: int | None = None) -> None:
     """Edit a node's spec and commit it. If another writer was faster, read and edit it again.
 
     With `version`, the change is only made if the node still has that version; else EngineError is raised.
@@ -197,8 +214,8 @@ def set_availability(engine: Engine, node_id: str, availability: str, hold: bool
     """Set active, pause or drain. `hold` adds (True) or removes (False) the label that keeps it this way."""
 
     def edit(spec: dict[str, Any]) -> None:
-        spec["Availability"] = availability
-        labels = spec["Labels"] = dict(spec.get("Labels") or {})
+        end_emptying(spec)
+        spec["Availability"], labels = availability, spec["Labels"]
         if hold:
             labels[HOLD] = "true"
         elif hold is False:
@@ -295,7 +312,7 @@ def _identified(node: Node, seated: str | None, machines: Mapping[str, Machine])
         return known
     machine = machines.get(instance or "")
     hostname = machine.hostname if machine else node.hostname
-    return known._replace(hostname=hostname, daemon=None, agent=None)
+    return known._replace(hostname=hostname, daemon=None, agent=None, leaving=False)
 
 
 def _identify_by_labels(node: Node, machines: Mapping[str, Machine]) -> tuple[str | None, bool]:

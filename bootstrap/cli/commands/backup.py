@@ -11,9 +11,12 @@ from bootstrap.agent.guard import survives_stop
 from bootstrap.cli.new_file import new_file
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
+from bootstrap.cli.show.progress import Progress
 from bootstrap.engine.backup import back_up, choose_manager, record_kept
 from bootstrap.engine.session import Session
+from bootstrap.engine.tasks import list_interruptions, spread_after
 from bootstrap.errors import BootstrapError, UsageError
+from bootstrap.swarm.moves import Absence
 
 
 @verb(examples=["bootstrap backup prod.yml", "bootstrap backup prod.yml --to /backups/"])
@@ -25,7 +28,7 @@ def command(run: Run, file: Path, to: str | None) -> None:
     """Save the swarm's state outside the cluster.
 
     One manager makes the backup. Its engine restarts, because Docker requires it to be off while the state is copied. The
-    command chooses a manager that is not the leader, with the fewest tasks. With one or two managers, the swarm cannot change
+    command chooses a manager that is not the leader, with the fewest tasks, and moves them first. With one or two managers, the swarm cannot change
     meanwhile, so the command asks first. A backup contains the keys and secrets of the swarm.
     """
     run.resume_with("backup", file)
@@ -35,7 +38,9 @@ def command(run: Run, file: Path, to: str | None) -> None:
         run.need_consent()
     with session.lock("backup", run.lock_timeout):  # `roll` may be stopping another engine
         place = choose_manager(session)
-        run.say(place.effect, level="question" if place.downtime and not run.yes else "info")
+        absence = Absence([{"id": place.node_id, "hostname": place.manager.hostname}], restart=True)
+        lines = [place.effect, *list_interruptions(session, [absence] if place.tasks else [])]
+        run.say("\n".join(lines), level="question" if place.downtime and not run.yes else "info")
         if place.downtime:
             run.confirm("make the backup?")
         with session.noted("backup", place.manager.hostname):
@@ -45,9 +50,20 @@ def command(run: Run, file: Path, to: str | None) -> None:
                 _write(path, content)
                 if session.cluster.by_hosts and not session.cluster.backup.folder:
                     record_kept(session, made, len(content))
+        if place.tasks:
+            _spread_again(run, session)
     document = {key: made[key] for key in ("name", "created", "node", "engine", "epoch")}
     where = f", and written to {path}" if path else ""
     run.emit({**document, "file": str(path) if path else None}, f"backup {made['name']} is saved{where}")
+
+
+def _spread_again(run: Run, session: Session) -> None:
+    """The backup is saved, so a failure here is only a warning."""
+    try:
+        with Progress(run) as progress:
+            progress.follow(spread_after(session, "`backup`", pools=[session.cluster.managers.name]))
+    except BootstrapError as error:
+        run.say(f"the tasks were not spread again: {error.what}", level="warning")
 
 
 def _find_target(session: Session, to: str | None) -> Path | None:

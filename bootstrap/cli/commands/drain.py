@@ -7,7 +7,9 @@ import click
 from bootstrap.cli.nodes import find_node, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
+from bootstrap.engine.tasks import list_interruptions
 from bootstrap.errors import BootstrapError
+from bootstrap.swarm.moves import Absence
 from bootstrap.swarm.volumes import Fate
 
 
@@ -17,8 +19,8 @@ from bootstrap.swarm.volumes import Fate
 def command(run: Run, words: tuple[str, ...]) -> None:
     """Move all tasks off a node and keep it drained.
 
-    The node stays drained until `bootstrap undrain`. The command waits until no task is left, for at most the pool's
-    `timeouts.drain`. NODE is a hostname, an instance ID, or a node ID or its first characters.
+    Each task is replaced as in an update of its service. The command waits until no task is left, for at most the pool's
+    `timeouts.drain`. The node stays drained until `bootstrap undrain`. NODE is a hostname, an instance ID, or a node ID or its first characters.
     """
     file, word = file_and(words, "NODE")
     session = run.open(file)
@@ -28,7 +30,7 @@ def command(run: Run, words: tuple[str, ...]) -> None:
         node = find_node(session, word)
         pool = session.cluster.pool(str(node["pool"])) or session.cluster.managers
         undrain = f"`bootstrap undrain {session.cluster.file} {node['hostname']}`"
-        for line in session.describe_volumes([node], Fate.STAYS):
+        for line in (*session.describe_volumes([node], Fate.STAYS), *list_interruptions(session, [Absence([node])])):
             run.say(line, level="warning")
         try:
             session.drain(node["id"], pool.timeouts.drain)

@@ -13,6 +13,8 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.engine.remove import Member, describe_removal, remove
 from bootstrap.engine.session import Session
+from bootstrap.engine.tasks import list_interruptions
+from bootstrap.swarm.moves import Absence
 
 
 @verb(examples=["bootstrap remove prod.yml prod-web-3"])
@@ -21,7 +23,7 @@ from bootstrap.engine.session import Session
 def command(run: Run, words: tuple[str, ...]) -> None:
     """Remove a node and delete its machine.
 
-    The node is drained, leaves the swarm, and its machine is deleted. If its pool has more machines than the inventory asks
+    Its tasks are moved, it leaves the swarm, and its machine is deleted. If its pool has more machines than the inventory asks
     for, the pool shrinks by one; otherwise the next `bootstrap up`, or the cloud's group, starts another machine. The
     command refuses to remove a working manager that the inventory asks for: use `replace`.
     """
@@ -41,6 +43,7 @@ def remove_member(run: Run, file: Path, word: str) -> None:
             run.resume_with("remove", file, member.name)
         events = remove(session, member, parallel=run.parallel)  # raises here if too few managers would remain
         lines = [_consequence(session, member), *describe_removal(session, member)]
+        lines += list_interruptions(session, [Absence([member.node])] if member.node else [])
         run.say("\n".join(lines), level="info" if run.yes else "question")
         run.confirm("remove it?")
         with Progress(run) as progress:

@@ -15,6 +15,8 @@ from bootstrap.engine.remove import Member, describe_removal
 from bootstrap.engine.replace import replace
 from bootstrap.engine.roll import keep_availability
 from bootstrap.engine.session import Session
+from bootstrap.engine.successors import describe_absence, needs_successors
+from bootstrap.engine.tasks import list_interruptions, spread_after
 
 
 @verb(examples=["bootstrap replace prod.yml prod-web-1"])
@@ -23,8 +25,9 @@ from bootstrap.engine.session import Session
 def command(run: Run, words: tuple[str, ...]) -> None:
     """Replace a node with a new machine.
 
-    The node is drained and leaves the swarm, its machine is deleted, and a new one joins. A working manager is only removed
-    after an additional manager has joined, so the quorum is kept. An interrupted run prints the command that completes it.
+    Its tasks are moved, it leaves the swarm, and its machine is deleted. Before a working manager or a worker with tasks
+    leaves, another machine joins. The command returns when the services run again, and spreads their tasks. An interrupted
+    run prints the command that completes it.
     A host that the inventory lists (provider ssh) leaves the swarm and joins again.
     """
     file, word = file_and(words, "NODE")
@@ -41,14 +44,17 @@ def replace_member(run: Run, file: Path, word: str) -> None:
         member = find_member_to_change(session, word)
         events = replace(session, member, parallel=run.parallel)  # raises here if the node cannot be replaced now
         lines = [_consequence(session, member), *describe_removal(session, member)]
+        lines += list_interruptions(session, [describe_absence(session, [member])])
         run.say("\n".join(lines), level="info" if run.yes else "question")
         run.confirm("replace it?")
         if member.instance is not None:  # its IDs do not exist any more when it is deleted
             in_group = not session.provider.places and not member.manager  # then the group completes the replacement
+            in_group = in_group and not needs_successors(session, [member])
             run.resume_with(*(["up", file] if in_group else ["replace", file, member.name]))
         keep_availability(session, (member,))
         with Progress(run) as progress:
             progress.follow(events, finish=True)
+            progress.follow(spread_after(session, "`replace`", pools=[member.instance.pool] if member.instance else []))
         document = _document(session, member)
     now = f", now {document['instance']}" if document["instance"] else ""
     run.emit(document, f"{member.name}: replaced{now}")

@@ -24,9 +24,12 @@ from bootstrap.engine.roll import (
     roll,
 )
 from bootstrap.engine.session import Session
+from bootstrap.engine.successors import describe_absence
+from bootstrap.engine.tasks import list_interruptions, spread_after
 from bootstrap.errors import UsageError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance
+from bootstrap.swarm.moves import Absence
 from bootstrap.swarm.volumes import Fate
 
 
@@ -51,8 +54,8 @@ def command(run: Run, file: Path, *, pool: str | None, in_place: bool, reboot: b
     """Replace or upgrade outdated machines, so that the quorum and the services are kept.
 
     The command first applies the inventory, like `up`. Then it renews one worker as a test, the managers one at a time with the
-    leader last, and the other workers in batches (`max_unavailable` of the pool). Each node is drained first. Before each step
-    the cluster must be healthy, otherwise the command stops. Run it again to continue.
+    leader last, and the other workers in batches (`max_unavailable` of the pool). The tasks of each node are moved first, and
+    spread at the end. Before each step the cluster must be healthy, otherwise the command stops. Run it again to continue.
 
     New machines replace the old ones. Hosts that the inventory lists (provider ssh) are always upgraded in place. There,
     --in-place also upgrades engines that bootstrap did not install.
@@ -65,7 +68,7 @@ def command(run: Run, file: Path, *, pool: str | None, in_place: bool, reboot: b
         require_cluster(session)
         steps = plan_roll(session, pool, way)
         name_kept_engines(run, way)
-        for line in _volumes(session, steps, way):
+        for line in _consequences(session, steps, way):
             run.say(line)
         run.emit(document(session, steps, [], way), describe(steps))
     else:
@@ -131,7 +134,7 @@ def renew_outdated(
     name_kept_engines(run, way)
     if not steps:
         return steps, before
-    run.say("\n".join([describe(steps), *_volumes(session, steps, way)]), level="info" if run.yes else "question")
+    run.say("\n".join([describe(steps), *_consequences(session, steps, way)]), level="info" if run.yes else "question")
     if way is NEW_MACHINES:
         run.confirm("replace these machines? Their disks are deleted", kept="no machine was replaced")
     else:
@@ -140,14 +143,20 @@ def renew_outdated(
         )
     with progress:
         progress.follow(roll(session, pool, parallel=run.parallel, way=way), finish=True)
+        progress.follow(spread_after(session, "`roll`", pools={one.pool for step in steps for one in step}))
     return steps, before
 
 
-def _volumes(session: Session, steps: Sequence[Step], way: Way) -> list[str]:
-    """What happens to the data that services have on the machines of the steps."""
+def _consequences(session: Session, steps: Sequence[Step], way: Way) -> list[str]:
+    """What happens to the data on the machines of the steps, and which services are interrupted."""
     names = {one.name for step in steps for one in step}
     nodes = [node for node in session.nodes() if node["hostname"] in names] if names else []
-    return session.describe_volumes(nodes, Fate.DELETED if way is NEW_MACHINES else Fate.STAYS)
+    volumes = session.describe_volumes(nodes, Fate.DELETED if way is NEW_MACHINES else Fate.STAYS)
+    absences = [describe_absence(session, step) for step in steps]
+    return [
+        *volumes,
+        *list_interruptions(session, absences if way is NEW_MACHINES else [Absence(one.nodes) for one in absences]),
+    ]
 
 
 def document(session: Session, steps: Sequence[Step], replaced: Sequence[dict[str, Any]], way: Way) -> dict[str, Any]:

@@ -28,6 +28,7 @@ from bootstrap.cli.stages import (
     confirm_plan,
     make_plan,
     report_status,
+    undo_enlargement,
     wait_until_healthy,
 )
 from bootstrap.encoding import detect_encoding
@@ -72,7 +73,8 @@ def scale_group(run: Run, session: Session, pool: Pool, size: int, *, wait: bool
     """The sequence for a pool with `min` and `max`, whose group stores the size."""
     _check_bounds(pool, size)
     with session.locked(f"scale {pool.name}={size}", run.lock_timeout):
-        _require_manager(session, session.plan_up())  # a plan that is refused must not leave a changed size
+        plan = _require_manager(session, session.plan_up())  # a plan that is refused must not leave a changed size
+        undo_enlargement(run, session, plan, Progress(run))
         reach("scale.planned")
         session.set_size(pool.name, size)
         reach("scale.sized")

@@ -17,7 +17,7 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show import services as service_tables
 from bootstrap.cli.show import status
 from bootstrap.cli.show.tables import width
-from bootstrap.engine.services import read_workload, with_services
+from bootstrap.engine.services import read_workload, with_pile_notes, with_services
 from bootstrap.engine.status import Survey
 from bootstrap.errors import EXIT_DIFFERENT, BootstrapError
 
@@ -53,9 +53,9 @@ def command(run: Run, file: Path, *, check: bool, wait: float | None, watch: boo
 
     def complete(survey: Survey) -> dict[str, Any]:
         survey = session.with_log_notes(survey) if session.cluster.logs else survey
-        if not (services or run.json):
-            return survey.document
-        return with_services(session.cluster, survey, read_workload(session.cluster, survey))
+        if services or run.json:
+            return with_services(session.cluster, survey, read_workload(session.cluster, survey))
+        return with_pile_notes(session.cluster, survey)
 
     if watch:
         _watch(run, lambda: show(complete(session.survey()), width()))

@@ -7,12 +7,11 @@ from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 
 import click
 
 from bootstrap.cli.nodes import find_machine
-from bootstrap.cli.options import complete_words, default_file, file_and, is_file, verb
+from bootstrap.cli.options import complete_words, file_and_optional, verb
 from bootstrap.cli.run import Run
 from bootstrap.engine.lost_quorum import NO_KEY
 from bootstrap.engine.session import Session
@@ -36,7 +35,7 @@ def command(run: Run, words: tuple[str, ...]) -> None:
     fails. If no stored key is right and no other manager has the key, it asks for it, or reads it from stdin if there is no
     terminal. Without NODE, it unlocks all managers.
     """
-    file, node = _split(words)
+    file, node = file_and_optional(words, "NODE")
     session = run.open(file)
     machines = _choose_managers(session, node)
     with session.noted("unlock", node) as step:
@@ -53,13 +52,6 @@ def command(run: Run, words: tuple[str, ...]) -> None:
     nodes = [{"node": name, "unlocked": result == UNLOCKED} for name, result in results.items()]
     text = "\n".join(f"{name}: {result}" for name, result in results.items())
     run.emit({"cluster": session.cluster.name, "nodes": nodes}, text)
-
-
-def _split(words: Sequence[str]) -> tuple[Path, str | None]:
-    """The inventory and NODE, which can both be left out."""
-    if not words:
-        return default_file(), None
-    return (Path(words[0]), None) if len(words) == 1 and is_file(words[0]) else file_and(words, "NODE")
 
 
 def _choose_managers(session: Session, node: str | None) -> Sequence[Instance]:

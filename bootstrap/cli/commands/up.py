@@ -10,6 +10,7 @@ from bootstrap.cli.options import choose_disks, disk_options, file_argument, for
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import apply_stages, confirm_plan, make_plan, report_status, wait_until_healthy
+from bootstrap.engine.tasks import list_new_stacks, spread_new_stacks
 from bootstrap.errors import UsageError
 
 
@@ -49,8 +50,11 @@ def up(run: Run, file: Path, foreign: str | None, *, wait: bool, roll: bool = Fa
                 rolling.complete_upgrades(run, session, progress, way)
         plan = make_plan(session)
         confirm_plan(run, plan)
-        apply_stages(run, session, plan, progress, wait=wait)
+        applied = apply_stages(run, session, plan, progress, wait=wait)
         if roll:
             rolling.renew_outdated(run, session, progress, None, way)
         status = wait_until_healthy(run, session, progress, wait=wait)
+        if wait and list_new_stacks(applied):
+            with progress:
+                progress.follow(spread_new_stacks(session, applied))
     report_status(run, status)

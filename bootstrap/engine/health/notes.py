@@ -9,6 +9,7 @@ from typing import Any
 
 from bootstrap.engine.health import Facts, Note, shorten_list
 from bootstrap.engine.health.exposure import exposure_notes
+from bootstrap.engine.health.spread import move_notes, pool_notes
 from bootstrap.engine.health.stacks import missing_ipsec, stack_notes
 from bootstrap.model.cluster import Cluster, Packages
 from bootstrap.model.engines import NEWEST, engine_of, flaws, oldest_api, split_incompatible
@@ -34,6 +35,7 @@ def notes(facts: Facts) -> Iterator[Note]:
     yield from _scaled(facts)
     yield from _reserve(facts)
     yield from stack_notes(facts)
+    yield from move_notes(facts)
     yield from missing_ipsec(facts)
     yield from incompatible_engines({node["hostname"]: node["engine"] for node in facts.nodes})
 
@@ -54,6 +56,7 @@ def configuration_notes(facts: Facts) -> Iterator[Note]:
         message = f"{since}; when the new one is in service, the additional manager is removed with its machine{stays}"
         fix = f"if that run was interrupted, continue it with `{facts.up}` or `{again}`"
         yield Note("replacing", replacing.get("hostname"), message, fix)
+    yield from pool_notes(facts)
     yield from default_with_flaws(facts.cluster, facts.control or None)
 
 

@@ -1,4 +1,4 @@
-"""Which nodes lose their tasks by a plan, and the notes about the data on them."""
+"""Which nodes lose their tasks by a plan, and the notes about their data and their services."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ from bootstrap.engine.health import Note
 from bootstrap.model.cluster import Availability, Cluster
 from bootstrap.model.naming import LABEL_DISK
 from bootstrap.model.resource import Plan
+from bootstrap.swarm.moves import Absence, describe_interruptions
 from bootstrap.swarm.node import Node
+from bootstrap.swarm.settings import NodeSettings
 from bootstrap.swarm.view import View
 from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
 
@@ -22,6 +24,21 @@ def volume_notes(
     for fate, emptied in _find_emptied(cluster, nodes, plan, sizes or {}).items():
         for name, sentence in describe_volumes(view, emptied, fate):
             yield Note("volumes", name, sentence, "copy the data first if the services need it")
+
+
+def interruption_notes(
+    cluster: Cluster, view: View, nodes: Sequence[Mapping[str, Any]], plan: Plan, sizes: Mapping[str, int] | None = None
+) -> Iterator[Note]:
+    """The same for each service that is interrupted on these nodes, or on those whose engines restart."""
+    emptied = _find_emptied(cluster, nodes, plan, sizes or {})
+    restarted = {one.resource.id for one in plan.changes if isinstance(one.resource, NodeSettings)}
+    certain = [Absence([node for fate, found in emptied.items() if fate is not Fate.AT_RISK for node in found])]
+    certain += [Absence([node], restart=True) for node in nodes if node["id"] in restarted]
+    fix = "to avoid this, give the service a second replica or `update_config.order: start-first`, and room on another node"
+    for name, sentence in describe_interruptions(view, certain):
+        yield Note("interrupted", name, sentence, fix)
+    for name, sentence in describe_interruptions(view, [Absence([node]) for node in emptied.get(Fate.AT_RISK, ())]):
+        yield Note("interrupted", name, f"if the pool's group chooses this machine, {sentence}", fix)
 
 
 def _find_emptied(

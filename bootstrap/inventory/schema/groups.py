@@ -129,7 +129,7 @@ class TimeoutsBlock(Block):
         description="Time for the cluster to become healthy after `up` and the boot of new machines. Default: 10m.",
     )
     drain: Deadline | None = field(
-        default=None, description="Time for the tasks of a drained node to stop. Default: 15m."
+        default=None, description="Time for the tasks of a drained node to move and stop. Default: 15m."
     )
     command: Deadline | None = field(default=None, description="Time for one command on a node. Default: 10m.")
 
@@ -321,6 +321,11 @@ NOT_ON_MANAGERS = {
 }
 
 
+_SPREAD = (
+    "Let the leader move running tasks to and from these nodes, so that each service is spread evenly. Default: no."
+)
+
+
 class ManagersBlock(Layer):
     """The swarm's managers: an odd number, spread across the zones."""
 
@@ -331,6 +336,7 @@ class ManagersBlock(Layer):
     )
     machine: Line | None = field(default=None, description="Machine type, such as t3.small or e2-medium.")
     hosts: ListOf[HostBlock] | None = field(default=None, description="List of machines (ssh only).")
+    spread: bool | None = field(default=None, description=_SPREAD)
 
 
 _UNAVAILABLE = "use a value such as 2 or 25%"
@@ -379,6 +385,7 @@ class PoolBlock(Layer):
     data: Annotated[DataBlock, _SHORT_DATA] | None = field(
         default=None, description="Give each machine a disk for named volumes that outlives it: a size, or a map."
     )
+    spread: bool | None = field(default=None, description=_SPREAD)
 
 
 class StackBlock(Block):

@@ -29,6 +29,7 @@ pools:
     machines: [m7i.large, m6i.large]   # in order of preference
     labels: {tier: web}                # node labels, for placement constraints
     autoscale: {cpu: 60}
+    spread: true                       # move running tasks to new machines
     # spot: 70%                        # use spot machines for 70% of the pool
 
 networks:

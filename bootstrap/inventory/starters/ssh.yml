@@ -25,6 +25,7 @@ managers:
 pools:
   web:
     labels: {tier: web}       # node labels, for placement constraints
+    spread: true              # move running tasks to hosts that are new or have returned
     hosts:
       - {address: 10.0.0.21, name: w1, zone: a}
       - {address: 10.0.0.22, name: w2, zone: b, labels: {disk: ssd}}

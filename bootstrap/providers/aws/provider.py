@@ -14,6 +14,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, spread
 from bootstrap.model.finding import Finding
 from bootstrap.model.logs import Line, Logs, Query
+from bootstrap.model.naming import pool_group
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import fleet
 from bootstrap.providers.aws import doctor, logs
@@ -181,6 +182,14 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
     def set_size(self, pool: str, size: int) -> None:
         """Set the desired capacity of the pool's group."""
         scaling_groups.set_size(self.cluster, self._context, pool, size)
+
+    def enlarge(self, pool: str, size: int) -> Sequence[Resource]:
+        """See Enlarging."""
+        self.update_template(pool)
+        name = pool_group(self.cluster.name, pool)
+        for group in (one for one in existing_groups(self._context, self.control) if one.name == name):
+            group.enlarge(size)
+        return ()
 
     def update_template(self, pool: str) -> None:
         """Add a version to the pool's launch template, once per run: AWS limits the number of versions."""

@@ -236,6 +236,12 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         by_leader = rule.get("tasks") or "scale" in recorded  # the inventory may have changed since the last `up`
         groups.set_size(self._context, pool, size, by_load=bool(rule.get("cpu")) and not by_leader)
 
+    def enlarge(self, pool: str, size: int) -> Sequence[Resource]:
+        """See Enlarging."""
+        self.update_template(pool)
+        groups.enlarge(self._context, pool, size)
+        return ()
+
     def update_template(self, pool: str) -> None:
         """Create a new template, unless the present one is the same, and let the pool's groups use it."""
         self._template(pool).create()

@@ -12,7 +12,7 @@ from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.inventory.providers.local import DEFAULT_IMAGE, DEFAULT_MEMORY
 from bootstrap.lab import disk, paths, preflight, records, state
 from bootstrap.lab.host import HostRunner
-from bootstrap.lab.records import GroupRecord, HostRecord, resize
+from bootstrap.lab.records import GroupRecord, HostRecord, at_places, resize
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.finding import Finding
 from bootstrap.model.naming import disk_name
@@ -154,6 +154,17 @@ class LocalProvider(LocalDisks):
         raise BootstrapError(
             "the pool does not exist yet", where=pool, fix="run `bootstrap up` first", code="no_cluster"
         )
+
+    def enlarge(self, pool: str, size: int) -> Sequence[Resource]:
+        """See Enlarging. The new hosts get the last places, which a smaller size removes first."""
+        group = next(one for one in self._with_templates(self._wanted_groups()) if one.pool == pool)
+        places = next((one.slots for one in self._groups() if one.name == group.name), group.slots)
+        last = max(places, default=0)
+        group = at_places(group, [*places, *range(last + 1, last + 1 + size - len(places))])
+        off = [slot for slot in all_slots(self.cluster, [group]) if not self._runs(slot.hostname)]
+        preflight.check(len(off), {slot.pool.image or DEFAULT_IMAGE for slot in off})
+        records.save_group(self._folder, group)
+        return [self._host(slot, group, ()) for slot in off]
 
     def leave(self, instance: Instance, *, shrink: bool) -> None:
         """See Provider."""

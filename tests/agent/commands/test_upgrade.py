@@ -157,7 +157,7 @@ def test_a_service_that_fails_for_another_reason_does_not_stop_an_upgrade(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     late = [{"name": "web", "running": 0, "desired": 1, "error": "No such image", "ended": False}]
-    monkeypatch.setattr(upgrade.tasks, "waiting", lambda engine, services: late)
+    monkeypatch.setattr("bootstrap.agent.stacks.tasks.waiting", lambda engine, services: late)
 
     upgrade.suspend(cluster.leader.context, node_id(cluster, "i-04"), 300)
 

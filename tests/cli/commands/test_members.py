@@ -303,3 +303,32 @@ def test_a_manager_is_replaced_with_an_additional_one_also_during_an_election(
 
     assert result.exit_code == 0, result.stderr
     assert "adding a manager" in result.stderr
+
+
+@pytest.mark.parametrize(
+    "argv", [("drain", "prod-web-1"), ("remove", "prod-web-1"), ("replace", "prod-web-1"), ("scale", "web=2")]
+)
+def test_services_that_are_interrupted_are_named(pair: tuple[Session, World], say: Say, argv: tuple[str, str]) -> None:
+    pair[1].tasks, pair[1].interrupted = {"prod-web-1": 1, "prod-web-3": 1}, {"shop_db": "its only task stops first"}
+
+    result = say(argv[0], "prod.yml", argv[1], "--yes")
+
+    assert result.exit_code == 0, result.stderr
+    assert "service shop_db will be interrupted: its only task stops first" in result.stderr
+
+
+def test_replace_waits_for_the_tasks_and_spreads_them(pair: tuple[Session, World], say: Say) -> None:
+    pair[1].tasks = {"prod-web-1": 1}
+    say("replace", "prod.yml", "prod-web-1", "--yes")
+    assert [one[0] for one in pair[1].calls if one[0] != "status"][-2:] == ["await-tasks", "spread"]
+
+
+def test_a_dry_run_of_spread_needs_no_lock(pair: tuple[Session, World], say: Say) -> None:
+    pair[1].lock = LockInfo("other@there", "up", "now", "7")
+
+    assert document(say("spread", "prod.yml", "--dry-run", "-o", "json")) == {
+        "cluster": "prod",
+        "dry_run": True,
+        "services": [],
+    }
+    assert say("spread", "prod.yml", "shop_web").exit_code == 4

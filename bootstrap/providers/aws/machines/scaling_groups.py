@@ -128,6 +128,11 @@ class ScalingGroup(Resource):
         self._set_pinned(before=old.pinned)
         self._set_reserve(old.reserve, old.arrival)
 
+    def enlarge(self, size: int) -> None:
+        """Give an existing group this size. Until its next update, the CPU usage only adds machines."""
+        replace(self, only_adds=bool(self.cpu))._set_cpu_target(self.cpu, only_adds=self.only_adds)  # noqa: SLF001
+        self._call("update_auto_scaling_group", MaxSize=max(self.maximum, size), DesiredCapacity=size)
+
     def delete(self) -> None:
         """Terminate its machines, wait for them, and delete it. During `down`, no leader drains the nodes."""
         found, control = find_group(self.context, self.name), self.control()

@@ -379,6 +379,22 @@ def set_size(context: GcpContext, pool: str, size: int, *, by_load: bool) -> Non
 
     `by_load` says whether the inventory wants one. It is switched on again even if an earlier run was interrupted here.
     """
+    group, mode = _stop_autoscaler(context, pool)
+    try:
+        context.gcp.change(group.path, "resize", size=size)
+    finally:
+        if mode == "ON" or (mode and by_load):
+            set_autoscaler_mode(context, group.name, "ON")
+
+
+def enlarge(context: GcpContext, pool: str, size: int) -> None:
+    """Resize the pool's group. Its autoscaler would undo that, so it is off until the group's next update."""
+    group, _ = _stop_autoscaler(context, pool)
+    context.gcp.change(group.path, "resize", size=size)
+
+
+def _stop_autoscaler(context: GcpContext, pool: str) -> tuple[Group, str]:
+    """Prepare the pool's group for a new size. Returns it, and the mode that its autoscaler had."""
     group = next((one for one in find_groups(context) if one.pool == pool and not one.disk), None)
     if group is None:
         raise BootstrapError("the pool has no group yet", where=pool, fix="run `bootstrap up` first", code="no_cluster")
@@ -386,8 +402,4 @@ def set_size(context: GcpContext, pool: str, size: int, *, by_load: bool) -> Non
     mode = autoscaler_mode(context, group.name)
     if mode not in {"", "OFF"}:
         set_autoscaler_mode(context, group.name, "OFF")
-    try:
-        context.gcp.change(group.path, "resize", size=size)
-    finally:
-        if mode == "ON" or (mode and by_load):
-            set_autoscaler_mode(context, group.name, "ON")
+    return group, mode

@@ -1,0 +1,249 @@
+"""The steps of a move, which replaces tasks of one service as an update of this service would.
+
+- To empty nodes, constraints exclude them. Swarm then updates only their tasks, by the service's `update_config`.
+- To spread tasks, the replicas change by one and back: first up for `order: start-first`, else first down. Swarm adds a
+  task on the node that has the fewest, and removes one from the node that has the most.
+
+All state is in the service's label (stacks/moved.py), and each write names the version that it is based on. So any
+manager can take the next step, and the leader completes the moves of commands that have ended.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from datetime import datetime, timezone
+from typing import Any, NamedTuple
+
+from bootstrap.agent.checkpoint import reach
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.errors import RETRYABLE, explain, log
+from bootstrap.agent.stacks import logins, moved
+from bootstrap.agent.stacks.moved import DONE, EMPTY, KEPT, MOVE, UNFINISHED, Move, read_move, update_state
+from bootstrap.agent.stacks.record import Service
+from bootstrap.agent.stacks.tasks import ENDED, WANTED, Task, error_of, find_newest_failure, state_of
+from bootstrap.agent.swarm import nodes
+
+POLL = 1.0  # seconds between two steps
+FAILED, NO_ROOM, LATE = "failed", "no room", "late"  # outcomes of a move that has not done all its work
+_SCHEDULING = 10.0  # seconds after which a task without a node counts as one for which there is no room
+_CONFLICTS = ("out_of_sequence", "not_found")
+
+
+class Progress(NamedTuple):
+    """The tasks of a service during a move. Those on nodes that are down are left out."""
+
+    running: list[Task]
+    starting: list[Task]
+    stuck: list[Task]  # swarm finds no node for them
+    stopping: list[Task]
+    failed: list[Task]  # since the move began
+
+
+def read_progress(tasks: Iterable[Task], states: Mapping[str, str], after: int, now: float) -> Progress:
+    """Sort the tasks of a service. `states` are those of all nodes, by ID; `after`: see Move."""
+    found = Progress([], [], [], [], [])
+    electing = "unknown" in states.values()  # a new leader places no task on nodes that have not contacted it
+    for task in tasks:
+        state, node = state_of(task), task.get("NodeID")
+        if state in ("failed", "rejected") and version_of(task) > after:
+            found.failed.append(task)
+        if state in ENDED or (node and states.get(node, "down") == "down"):
+            continue
+        if task.get("DesiredState") not in WANTED:
+            found.stopping.extend([task] if node else [])
+        elif state == "running":
+            found.running.append(task)
+        else:
+            waits = not node and not electing and task["Status"].get("Err") and _age(task, now) >= _SCHEDULING
+            (found.stuck if waits else found.starting).append(task)
+    return found
+
+
+def version_of(found: Mapping[str, Any]) -> int:
+    """The version of a task or service."""
+    return int((found.get("Version") or {}).get("Index") or 0)
+
+
+def _age(task: Task, now: float) -> float:
+    return now - datetime.fromisoformat(task["CreatedAt"][:19]).replace(tzinfo=timezone.utc).timestamp()
+
+
+def next_step(service: Service, move: Move, progress: Progress, now: float) -> Move | None:
+    """The move after its next write, or None while it has to wait. `now` is in seconds since 1970."""
+    if moved.is_redeployed(service, move):
+        # Any write would continue a paused update. One that does not end may be waiting for an excluded node.
+        state = update_state(service)
+        waits = state.endswith("paused") or (state in UNFINISHED and now < move.until)
+        return None if waits else _end(move._replace(kept=_keep(moved.as_deployed(service))))
+    if move.kind == EMPTY:
+        return _continue_emptying(move, progress, update_state(service), now)
+    return _end(move) if moved.is_overtaken(service) else _continue_spreading(move, progress, now)
+
+
+def _continue_emptying(move: Move, progress: Progress, state: str, now: float) -> Move | None:
+    wanted = [*progress.running, *progress.starting]
+    left = [one for one in wanted if one.get("NodeID") in move.nodes]
+    starting = [one for one in progress.starting if one not in left]
+    if not left and not starting and not progress.stuck:
+        stopping = any(one["NodeID"] in move.nodes for one in progress.stopping)
+        return None if stopping and now < move.until else _end(move)
+    if now >= move.until:
+        return _end(move, LATE)
+    # Without the constraint, swarm keeps either of two tasks in a slot, even if only the other one runs.
+    slots = Counter(one.get("Slot") for one in wanted if one.get("NodeID") and one["DesiredState"] == "running")
+    if max(slots.values(), default=0) > 1:
+        return None
+    if state == "paused" or (state == "completed" and progress.failed):  # the latter with `failure_action: continue`
+        return _end(move, FAILED, error_of(find_newest_failure(progress.failed)) or "it ended soon after its start")
+    return _end(move, NO_ROOM) if progress.stuck and not starting else None
+
+
+def _continue_spreading(move: Move, progress: Progress, now: float) -> Move | None:
+    if move.extra < 0:
+        stopped = len(progress.running) + len(progress.starting) + len(progress.stopping) < move.replicas
+        return move._replace(extra=0) if stopped or now >= move.until else None
+    error = error_of(find_newest_failure(progress.failed))
+    if len(progress.running) >= move.replicas + move.extra:
+        return _end(move, FAILED if error else "", error)
+    if progress.stuck or now >= move.until:
+        return _end(move, FAILED if error else NO_ROOM if progress.stuck else LATE, error)
+    # With fewer replicas, swarm would keep a task that fails on an empty node, and stop one that runs.
+    used = {one["NodeID"] for one in progress.running}
+    unfit = {one["NodeID"] for one in progress.failed if one.get("NodeID")} - used - {*move.nodes}
+    return move._replace(nodes=(*move.nodes, *sorted(unfit))) if unfit else None
+
+
+def _end(move: Move, outcome: str = "", error: str = "") -> Move:
+    """The last step but one, so that the version to which `docker service rollback` returns moves nothing."""
+    return Move(DONE, move.kept, outcome=outcome, error=error, step=move.step)
+
+
+def _keep(service: Service) -> dict[str, Any]:
+    """Swarm sets the state of an update that has not ended again by itself."""
+    kept = {key: service[key] for key in KEPT if service.get(key)}
+    return {
+        key: value for key, value in kept.items() if key != "UpdateStatus" or update_state(service) not in UNFINISHED
+    }
+
+
+def begin(context: Context, service: Service, tasks: Iterable[Task], move: Move) -> bool:
+    """Begin a move of which `kind`, `until`, and `nodes` or `extra` are set. False if the service has changed meanwhile."""
+    spec = service["Spec"]
+    complete = move._replace(
+        kept=_keep(moved.as_deployed(service)),
+        replicas=moved.replicas_of(spec),
+        placed="Placement" in spec["TaskTemplate"],
+        rolls_back=(spec.get("UpdateConfig") or {}).get("FailureAction") == "rollback",
+        after=max(map(version_of, tasks), default=0),
+    )
+    reach("move.begin")
+    begun = _write(context.engine, service, complete)
+    reach("move.begun")
+    return begun
+
+
+def advance(context: Context) -> dict[str, Move]:
+    """Take the next step of each move. Returns the moves that have not ended, by service ID."""
+    services = [one for one in context.engine.labelled("services", MOVE) if read_move(one["Spec"])]
+    if not services:
+        return {}
+    states = {node.id: node.state for node in nodes.read(context.engine)}
+    for service in services:
+        _try_to_advance(context, service, states)
+    return list_moves(context.engine)
+
+
+def _try_to_advance(context: Context, service: Service, states: Mapping[str, str]) -> None:
+    """If swarm refuses the change of one service, the other moves continue."""
+    try:
+        _advance(context, service, states)
+    except EngineError as error:
+        if error.kind not in ("unknown", "not_found"):
+            raise
+        log(f"the move of service {service['Spec']['Name']} cannot continue: {explain(error)}")
+
+
+def list_moves(engine: Engine) -> dict[str, Move]:
+    """The moves that have not ended, by service ID."""
+    return {one["ID"]: move for one in engine.labelled("services", MOVE) if (move := read_move(one["Spec"]))}
+
+
+def read_tasks(engine: Engine, service: Service) -> list[Task]:
+    """All tasks of a service. Raises EngineError, since a missing answer must not look like an empty node."""
+    return list(engine.request("GET", "/tasks", filters=json.dumps({"service": [service["ID"]]})) or ())
+
+
+def _advance(context: Context, service: Service, states: Mapping[str, str]) -> None:
+    engine, move, now = context.engine, read_move(service["Spec"]), context.clock.wall()
+    if move is None:
+        return
+    if move.kind == DONE:
+        _finish(context, service, move)
+        return
+    progress = read_progress(read_tasks(engine, service), states, move.after, now)
+    if login := _find_login(context, service, move, progress):
+        after = max(map(version_of, progress.failed))
+        _write(engine, service, move._replace(renewed=True, after=after), login)
+    elif (step := next_step(service, move, progress, now)) and _write(engine, service, step):
+        reach("move.stepped")
+        _advance(context, engine.request("GET", f"/services/{service['ID']}"), states)
+
+
+def _find_login(context: Context, service: Service, move: Move, progress: Progress) -> str:
+    """A new login if a node could not pull the image, and that of a cloud's registry may have expired; else ""."""
+    rejected = any(state_of(one) == "rejected" for one in progress.failed)
+    if rejected and not move.renewed and not moved.is_overtaken(service):
+        with suppress(*RETRYABLE):  # then the move fails with the error of the task
+            return logins.find_login(context, service, logins.deployed_logins(context.engine))
+    return ""
+
+
+def _finish(context: Context, service: Service, move: Move) -> None:
+    """Remove the label. If `docker service rollback` has brought it back, return to the version that it keeps."""
+    spec = moved.without_move(service["Spec"])
+    if moved.is_overtaken(service) and update_state(service) in UNFINISHED:
+        return
+    if service.get("PreviousSpec") == spec:
+        if _roll_back(context, service, move):
+            return
+    elif moved.is_redeployed(service, move):
+        _write(context.engine, service, move._replace(kept=_keep(moved.as_deployed(service))))
+        return
+    reach("move.end")
+    _update(context.engine, service, spec)
+    reach("move.ended")
+
+
+def _roll_back(context: Context, service: Service, move: Move) -> bool:
+    """False if there is no earlier version, or swarm refuses it, for example because one of its configs is gone."""
+    what = f"roll back {service['Spec']['Name']}"
+    try:
+        if move.kept.get("PreviousSpec") and _update(context.engine, service, move.kept["PreviousSpec"]):
+            context.record(what, detail="`docker service rollback` had only returned to a move of its tasks")
+    except EngineError as error:
+        if not 400 <= error.status < 500:
+            raise
+        context.record(what, outcome="failed", detail=explain(error))
+        return False
+    return bool(move.kept.get("PreviousSpec"))
+
+
+def _write(engine: Engine, service: Service, move: Move, login: str = "") -> bool:
+    spec = moved.as_deployed(service)["Spec"]
+    step = move._replace(step=move.step + 1, template=moved.hash_template(spec))
+    return _update(engine, service, moved.with_move(spec, step), login)
+
+
+def _update(engine: Engine, service: Service, spec: moved.Spec, login: str = "") -> bool:
+    """False if the service has changed since it was read. Without `login`, the engine keeps the present one."""
+    try:
+        engine.request("POST", f"/services/{service['ID']}/update", spec, login=login, version=version_of(service))
+    except EngineError as error:
+        if error.kind not in _CONFLICTS:
+            raise
+        return False
+    return True

@@ -1,0 +1,70 @@
+"""The leader's part in moves of tasks: it completes all moves, empties nodes that leave, and spreads tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import log
+from bootstrap.agent.stacks.moved import Move
+from bootstrap.agent.store import Control
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.nodes import Machines, Node
+
+from . import moves
+from .emptying import ABANDONED, Emptying
+from .spreading import Balancing
+
+
+class Placement:
+    """What it remembers is lost with the leader. The next one reads the moves from the services."""
+
+    def __init__(self, context: Context) -> None:
+        self._context, self._balancing = context, Balancing(context)
+        self._moving: dict[str, Move] = {}
+        self._emptying: dict[str, tuple[Emptying, float]] = {}  # by node ID, with the time of the last question
+        self._labels: dict[str, tuple[str, float]] = {}  # node ID -> its label EMPTYING, and since when it has it
+        self._paused = False  # whether this round has paused a node, whose moves begin in the next one
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the next step of a move can be due at any moment."""
+        return self._paused or any(move.until > self._context.clock.wall() for move in self._moving.values())
+
+    def advance(self, found: list[Node]) -> bool:
+        """Take the next step of each move, also with `reconcile off`. Returns whether the next round should begin now."""
+        before, paused = self._moving, self._paused
+        self._moving, self._paused = moves.advance(self._context), False
+        self._restore_abandoned(found)
+        return paused or bool(before.keys() - self._moving.keys())
+
+    def _restore_abandoned(self, found: list[Node]) -> None:
+        """Return the nodes to service that an interrupted command has left paused."""
+        now, before = self._context.clock.now(), self._labels
+        paused = [node for node in found if node.emptying]
+        self._labels = {
+            one.id: before[one.id] if before.get(one.id, ("",))[0] == one.emptying else (one.emptying, now)
+            for one in paused
+        }
+        self._emptying = {key: one for key, one in self._emptying.items() if now - one[1] < ABANDONED}
+        excluded = {key for move in self._moving.values() for key in move.nodes}
+        for node in paused:
+            if now - self._labels[node.id][1] >= ABANDONED and node.id not in excluded:
+                log(f"{node.hostname} returns to service: the run that moved its tasks has ended")
+                nodes.change(self._context.engine, node.id, nodes.end_emptying, version=node.version)
+
+    def empty(self, node: Node, timeout: float, reason: str) -> bool:
+        """Continue to move the tasks off a node. Returns whether it may be drained now."""
+        known = self._emptying.get(node.id)
+        emptying = known[0] if known else Emptying(self._context, node.id, timeout, reason)
+        self._emptying[node.id] = emptying, self._context.clock.now()
+        if emptying.step(self._moving):
+            return True
+        self._moving = moves.list_moves(self._context.engine)
+        self._paused = self._paused or not node.emptying
+        return False
+
+    def spread(self, control: Control, found: list[Node], machines: Machines, spare: Collection[str]) -> None:
+        """Begin moves that spread tasks: see `Balancing.run`."""
+        if self._balancing.run(control, found, machines, spare):
+            self._moving = moves.list_moves(self._context.engine)

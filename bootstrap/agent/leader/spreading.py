@@ -1,0 +1,210 @@
+"""Spread the tasks of services over the nodes, one task of a service at a time: by the leader, or by a command."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from functools import partial
+from typing import Any, NamedTuple
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.stacks.moved import SPREAD, Move, read_move, replicas_of
+from bootstrap.agent.stacks.record import Service, stack_of
+from bootstrap.agent.store import Control
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.nodes import POOL, Machines, Node
+
+from . import moves, workload
+from .duties import wanted_availability
+from .layout import Allows, Layout, Shift, read_layout
+
+AT_ONCE = 10  # services whose tasks move at the same time
+TRIES = 3  # moves of a service that leave it as uneven as it was, until it is left alone
+_LONGEST = 900.0  # seconds for one move
+_CALM = 20.0  # seconds for which the nodes must not have changed, at least
+_BOOT = 300.0  # seconds to wait for machines that have not joined, so that no task moves twice
+_AGAIN = 300.0  # seconds until tasks are read again although nodes and services look the same
+_PAUSE, _LONGEST_PAUSE = 600.0, 86400.0  # seconds after moves without progress; they double each time
+
+
+class Attempt(NamedTuple):
+    """The last move of a service: how uneven the service was before it, and how many moves began like that."""
+
+    unevenness: int
+    number: int
+    time: float
+
+
+class Spreading:
+    """Begins moves, and remembers those that have not helped."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self.attempts: dict[str, Attempt] = {}  # by service ID
+
+    def step(self, services: list[Service], allows: Allows, most: int, reason: str) -> bool:
+        """Begin at most this many moves of these services, which are all of the swarm. Returns whether there were any."""
+        context = self._context
+        tasks = workload.read_tasks(context.engine)
+        layout = Layout(context.engine.nodes(), tasks, services)
+        before = {key: dict(layout.counts[key]) for key in layout.list_crowded()}
+        self.attempts = {key: one for key, one in self.attempts.items() if key in layout.services}
+        shifts = layout.choose_shifts((key for key in before if self._may_try(key, before[key])), allows, most)
+        raws = {one["ID"]: one for one in services}
+        for shift in shifts:
+            key, service = shift.service, raws[shift.service]
+            move = Move(SPREAD, {}, context.clock.wall() + _LONGEST, extra=1 if layout.adds_first(key) else -1)
+            if moves.begin(context, service, moves.read_tasks(context.engine, service), move):
+                self.attempts[key] = Attempt(
+                    _measure(before[key]), self._count(key, before[key]) + 1, context.clock.now()
+                )
+                source, target = shift.sources[0], shift.targets[0]
+                gap = f"{before[key][source]} of its tasks, {layout.name_of(target)} has {before[key].get(target, 0)}"
+                detail = f"{reason}: {layout.name_of(source)} has {gap}"
+                context.record(f"move {service['Spec']['Name']}", node=layout.name_of(source), detail=detail)
+        return bool(shifts)
+
+    def _count(self, key: str, counts: Mapping[str, int]) -> int:
+        """How many of the last moves of a service have not made it more even."""
+        last = self.attempts.get(key)
+        return last.number if last and _measure(counts) == last.unevenness else 0
+
+    def _may_try(self, key: str, counts: Mapping[str, int]) -> bool:
+        count = self._count(key, counts)
+        if count < TRIES:
+            return True
+        pause = min(_LONGEST_PAUSE, _PAUSE * 2.0 ** min(count - TRIES, 10))
+        return self._context.clock.now() >= self.attempts[key].time + pause
+
+
+def _measure(counts: Mapping[str, int]) -> int:
+    """A number that falls with each move to a node that has at least two tasks fewer."""
+    return sum(count * count for count in counts.values())
+
+
+def allow_by_pools(control: Control, spare: Collection[str], layout: Layout, shift: Shift) -> bool:
+    """Whether the leader may move a task: it leaves a pool with `spread: true` or enters one, and leaves none with `false`.
+
+    A `spare` node only gets tasks if its pool also grows with its CPU usage, and if they do not keep it from being removed.
+    """
+
+    def settings(found: Iterable[str], key: str) -> set[Any]:
+        return {control["pools"].get(pool, {}).get(key) for pool in set(map(layout.pool_of, found))}
+
+    sources = settings(shift.sources, "spread")
+    if False in sources or True not in sources | settings(shift.targets, "spread"):
+        return False
+    idle = settings((node for node in shift.targets if node in spare), "follows_cpu")
+    return not idle or (idle == {True} and not workload.occupies_node(layout.services[shift.service]["Spec"]))
+
+
+class Balancing:
+    """Runs on the leader, once a round, if a pool has `spread: true`."""
+
+    def __init__(self, context: Context) -> None:
+        self._context, self._spreading = context, Spreading(context)
+        self._nodes: tuple[object, float] = (None, 0.0)  # their state, and since when they have it
+        self._even: tuple[object, float] = (None, 0.0)  # the state in which nothing was to move, and when
+
+    def run(self, control: Control, found: list[Node], machines: Machines, spare: Collection[str]) -> bool:
+        """Begin moves if the cluster is calm. Returns whether it did. `spare`: nodes that scaling by tasks will remove."""
+        settings, now = {name: pool.get("spread") for name, pool in control["pools"].items()}, self._context.clock.now()
+        if not any(settings.values()) or not self._is_calm(control, found, machines):
+            return False
+        services = self._context.engine.request("GET", "/services", status="true") or []
+        state = self._nodes, settings, set(spare), [(one["Version"], one.get("ServiceStatus")) for one in services]
+        known = self._even[0] == state and now < self._even[1] + _AGAIN
+        if known or all(replicas_of(one["Spec"]) < 2 for one in services) or self._context.metadata.is_busy():
+            return False
+        most = AT_ONCE - sum(read_move(one["Spec"]) is not None for one in services)
+        begun = self._spreading.step(services, partial(allow_by_pools, control, spare), most, "to spread its tasks")
+        self._even = (None, 0.0) if begun else (state, now)
+        return begun
+
+    def _is_calm(self, control: Control, found: list[Node], machines: Machines) -> bool:
+        now, joined = self._context.clock.now(), {node.instance for node in found if POOL in node.labels}
+        on = (one for one in (machines or {}).values() if one.state in ("pending", "running"))
+        coming = {
+            one.instance for one in on if wanted_availability(control, one.pool, one.instance) == "active"
+        } - joined
+        state = {(node.id, node.state, node.availability, node.emptying, node.leaving) for node in found}, coming
+        if state != self._nodes[0]:
+            self._nodes = state, now
+        leaving = any(one.taken_by and key in joined for key, one in (machines or {}).items())
+        if leaving or control.get("change") or any(node.emptying for node in found):
+            return False
+        return now - self._nodes[1] >= (_BOOT if coming else max(_CALM, rules.timer(control, "stable") / 2))
+
+
+class Selection(NamedTuple):
+    """What a command spreads: services by name or stack, or tasks that leave or enter pools. Empty means all."""
+
+    services: Collection[str] = ()
+    stacks: Collection[str] = ()
+    pools: Collection[str] = ()
+
+    def allows(self, layout: Layout, shift: Shift) -> bool:
+        """Whether the move is selected."""
+        service = layout.services[shift.service]
+        named = not self.services or service["Spec"]["Name"] in self.services
+        named = named and (not self.stacks or stack_of(service) in self.stacks)
+        near = (layout.pool_of(node) in self.pools for node in (*shift.sources, *shift.targets))
+        return named and (not self.pools or any(near))
+
+
+def spread(context: Context, selection: Selection, timeout: float, reason: str, *, dry_run: bool) -> dict[str, Any]:
+    """Spread the selected services once. Returns {"services": [{"name", "before", "after", "why", "failed"}]}.
+
+    It lists the services that were uneven, with their tasks by hostname. "why" is the reason if one still is, and "failed"
+    says whether moves were tried.
+    """
+    layout = nodes.ask_leader(context.clock, lambda: read_layout(context.engine))
+    if unknown := set(selection.services) - {one["Spec"]["Name"] for one in layout.services.values()}:
+        what = f"there is no service '{min(unknown)}'"
+        raise AgentError(what, fix="`bootstrap status --services` lists the services", code="no_service")
+    before = {key: _name_counts(layout, key) for key in _list_uneven(layout, selection)}
+    if dry_run:
+        while layout.choose_shifts(list(layout.list_crowded()), selection.allows, AT_ONCE):
+            pass  # each move makes a service more even
+    elif before:
+        _move_all(context, selection.allows, timeout, reason)
+        layout = nodes.ask_leader(context.clock, lambda: read_layout(context.engine))
+    uneven = set(_list_uneven(layout, selection))
+    found = [
+        _describe(layout, key, counts, uneven=key in uneven) for key, counts in before.items() if key in layout.services
+    ]
+    return {"services": sorted(found, key=lambda one: str(one["name"]))}
+
+
+def _list_uneven(layout: Layout, selection: Selection) -> list[str]:
+    return [
+        key for key in layout.list_crowded() if (shift := layout.find_shift(key)) and selection.allows(layout, shift)
+    ]
+
+
+def _name_counts(layout: Layout, key: str) -> dict[str, int]:
+    return dict(sorted((layout.name_of(node), count) for node, count in layout.counts[key].items() if count))
+
+
+def _describe(layout: Layout, key: str, before: dict[str, int], *, uneven: bool) -> dict[str, Any]:
+    last, obstacle = layout.last_moves.get(key), layout.find_obstacle(key) if uneven else ""
+    failure = f"a new task failed: {last.error}" if last and last.error else "swarm has not moved its tasks in time"
+    return {
+        "name": layout.services[key]["Spec"]["Name"], "before": before, "after": _name_counts(layout, key),
+        "why": (obstacle or failure) if uneven else None, "failed": uneven and not obstacle,
+    }  # fmt: skip
+
+
+def _move_all(context: Context, allows: Allows, timeout: float, reason: str) -> None:
+    spreading, end, idle = Spreading(context), context.clock.now() + timeout, 0
+
+    def step() -> bool:
+        moving = sum(move.until > context.clock.wall() for move in moves.advance(context).values())
+        services = context.engine.request("GET", "/services") or []
+        return bool(spreading.step(services, allows, AT_ONCE - moving, reason) or moving)
+
+    # After the last write of a move, swarm needs a moment to remove the additional task.
+    while idle < 2 and context.clock.now() < end:
+        idle = 0 if nodes.ask_leader(context.clock, step) else idle + 1
+        context.clock.sleep(moves.POLL)

@@ -1,0 +1,162 @@
+"""The label of a service whose tasks are being moved, and the service as it would be without the move.
+
+Swarm has no call that moves a task, so a move changes the service for a while: see leader/moves.py. The label is set
+in the same write and says how to undo the change. It also keeps what swarm forgets with each write: the previous
+version, and the state of the last update. After a move, swarm's `PreviousSpec` has the label, until the next change.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from bootstrap.agent.this_node import digest
+
+MOVE = "bootstrap.move"
+EMPTY, SPREAD, DONE = "empty", "spread", "done"  # the kinds of moves; DONE changes nothing but the label
+KEPT = ("PreviousSpec", "UpdateStatus", "UpdatedAt")
+UNFINISHED = ("updating", "paused", "rollback_started", "rollback_paused")  # states of updates
+Spec = dict[str, Any]
+
+
+class Move(NamedTuple):
+    """The content of the label."""
+
+    kind: str
+    kept: dict[str, Any]  # the service's KEPT keys before the move
+    until: float = 0.0  # seconds since 1970 at which the move ends in any case
+    nodes: tuple[str, ...] = ()  # IDs of the nodes that constraints exclude
+    replicas: int = 0  # before the move
+    extra: int = 0  # added to them: 1, -1 or 0
+    placed: bool = True  # the service had a `Placement`
+    rolls_back: bool = False  # its `failure_action` was `rollback`, which would discard the label
+    template: str = ""  # see `hash_template`
+    after: int = 0  # tasks with a higher version have changed during the move
+    renewed: bool = False  # the service got a new registry login
+    outcome: str = ""  # of DONE: see leader/moves.py
+    error: str = ""  # of a task that failed
+    step: int = 0  # increases with each write
+
+
+def read_move(spec: Mapping[str, Any] | None) -> Move | None:
+    """The move in the labels of a spec. A label that cannot be read counts as none."""
+    text = ((spec or {}).get("Labels") or {}).get(MOVE)
+    if not text:
+        return None
+    try:
+        found = {key: value for key, value in json.loads(text).items() if key in Move._fields}
+        return Move(**{**found, "nodes": tuple(found["nodes"])})
+    except (ValueError, LookupError, TypeError, AttributeError):
+        return None
+
+
+def with_move(spec: Spec, move: Move) -> Spec:
+    """A spec without a move, changed for this one."""
+    new = _copy(spec)
+    new["Labels"] = {**(new.get("Labels") or {}), MOVE: json.dumps(move._asdict(), separators=(",", ":"))}
+    if move.nodes:
+        placement = new["TaskTemplate"].setdefault("Placement", {})
+        placement["Constraints"] = [*(placement.get("Constraints") or ()), *map(_exclude, move.nodes)]
+    if move.extra:
+        new["Mode"]["Replicated"]["Replicas"] = move.replicas + move.extra
+    if move.rolls_back:
+        new["UpdateConfig"]["FailureAction"] = "pause"
+    return new
+
+
+def without_move(spec: Spec, *, keep_replicas: bool = False) -> Spec:
+    """The spec without what its move has changed. What others have changed since then stays."""
+    move = read_move(spec)
+    if move is None:
+        return spec
+    new = _copy(spec)
+    del new["Labels"][MOVE]
+    _remove_constraints(new["TaskTemplate"], move)
+    if move.extra and replicas_of(spec) == move.replicas + move.extra and not keep_replicas:
+        new["Mode"]["Replicated"]["Replicas"] = move.replicas
+    if move.rolls_back and (new.get("UpdateConfig") or {}).get("FailureAction") == "pause":
+        new["UpdateConfig"]["FailureAction"] = "rollback"
+    return new
+
+
+def _remove_constraints(template: dict[str, Any], move: Move) -> None:
+    placement = template.get("Placement") or {}
+    for constraint in map(_exclude, move.nodes):
+        if constraint in (placement.get("Constraints") or ()):
+            placement["Constraints"].remove(constraint)
+    if move.nodes and not placement.get("Constraints"):
+        placement.pop("Constraints", None)
+        if not placement and not move.placed:
+            template.pop("Placement", None)
+
+
+def _exclude(node_id: str) -> str:
+    return f"node.id!={node_id}"
+
+
+def _copy(spec: Spec) -> Spec:
+    return dict(json.loads(json.dumps(spec)))
+
+
+def replicas_of(spec: Mapping[str, Any]) -> int:
+    """The replicas of a replicated service; 0 for other modes."""
+    return int(((spec.get("Mode") or {}).get("Replicated") or {}).get("Replicas") or 0)
+
+
+def hash_template(spec: Mapping[str, Any]) -> str:
+    """A hash of the parts of a spec whose change replaces tasks."""
+    return digest(json.dumps([spec.get("TaskTemplate"), spec.get("EndpointSpec")], sort_keys=True).encode())[:16]
+
+
+def update_state(service: Mapping[str, Any]) -> str:
+    """The state of a service's last update, such as `rollback_completed`; "" if none has begun."""
+    return str((service.get("UpdateStatus") or {}).get("State") or "")
+
+
+def is_overtaken(service: Mapping[str, Any]) -> bool:
+    """Whether another program has written a service with a move since the move's last step. Each step changes the label."""
+    before = service.get("PreviousSpec")
+    return not before or read_move(before) == read_move(service["Spec"]) or update_state(service).startswith("rollback")
+
+
+def is_redeployed(service: Mapping[str, Any], move: Move) -> bool:
+    """Whether another program has begun an update or a rollback of a service during its move."""
+    changed = hash_template(without_move(service["Spec"])) != move.template
+    return is_overtaken(service) and (changed or update_state(service).startswith("rollback"))
+
+
+def _is_scaled(service: Mapping[str, Any]) -> bool:
+    """Whether another program has set the replicas during the move, even if to the number that the move had set."""
+    spec, before = service["Spec"], service.get("PreviousSpec")
+    same_move = before is not None and read_move(before) == read_move(spec)
+    return same_move and (before == spec or replicas_of(before or {}) != replicas_of(spec))
+
+
+def as_deployed(service: dict[str, Any]) -> dict[str, Any]:
+    """A service of the Engine API as it would be without its present or last move. "Moving" is set during a move."""
+    move, last = read_move(service["Spec"]), read_move(service.get("PreviousSpec"))
+    if move is None:
+        return service if last is None else _after_move(service, last)
+    spec = without_move(service["Spec"], keep_replicas=_is_scaled(service))
+    shown = {**service, "Spec": spec, "Moving": True}
+    if service.get("ServiceStatus"):
+        shown["ServiceStatus"] = {**service["ServiceStatus"], "DesiredTasks": replicas_of(spec)}
+    if not is_redeployed(service, move):
+        return _with_kept(shown, move)
+    return {**shown, "PreviousSpec": without_move(service["PreviousSpec"])} if last else shown
+
+
+def _after_move(service: dict[str, Any], last: Move) -> dict[str, Any]:
+    before, state = without_move(service["PreviousSpec"]), update_state(service)
+    if before == service["Spec"]:
+        own = state in UNFINISHED or state.startswith("rollback")
+        return {**_with_kept(service, last), **({"UpdateStatus": service["UpdateStatus"]} if own else {})}
+    shown = {**service, "PreviousSpec": before}
+    if last.kind == DONE and last.kept.get("PreviousSpec") == service["Spec"] and state not in UNFINISHED:
+        shown["UpdateStatus"] = {**(service.get("UpdateStatus") or {}), "State": "rollback_completed"}  # by the leader
+    return shown
+
+
+def _with_kept(service: dict[str, Any], move: Move) -> dict[str, Any]:
+    return {**{key: value for key, value in service.items() if key not in KEPT}, **move.kept}

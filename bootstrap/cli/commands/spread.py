@@ -1,0 +1,38 @@
+"""`bootstrap spread`."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+
+import click
+
+from bootstrap.cli.options import file_and_optional, option, verb, words_argument
+from bootstrap.cli.run import Run
+from bootstrap.engine.tasks import describe_spread, spread_tasks
+from bootstrap.errors import BootstrapError
+
+
+@verb(examples=["bootstrap spread prod.yml --dry-run", "bootstrap spread prod.yml shop_web"])
+@words_argument("[SERVICE]")
+@option("--dry-run", is_flag=True, help="Print where the tasks would run afterwards, and change nothing.")
+@click.pass_obj
+def command(run: Run, words: tuple[str, ...], *, dry_run: bool) -> None:
+    """Spread the tasks of services evenly over the nodes.
+
+    A task moves if a node with room has at least two tasks of its service fewer. It is replaced as in an update of its
+    service, one at a time; other tasks keep running. Services with data on their nodes, or with the label
+    `bootstrap.spread: "false"`, are left alone.
+    """
+    file, service = file_and_optional(words, "SERVICE")
+    named = [service] if service else []
+    session = run.open(file)
+    run.resume_with("spread", file, *named)
+    with nullcontext() if dry_run else session.locked(" ".join(["spread", *named]), run.lock_timeout):
+        found = spread_tasks(session, {"services": named, "dry_run": dry_run, "reason": "`bootstrap spread`"})
+        if failed := [describe_spread(one) for one in found if one["failed"]]:
+            run.say("\n".join(describe_spread(one) for one in found if not one["failed"]))
+            fix = "correct the cause, then run the same command again"
+            raise BootstrapError("; ".join(failed), where=session.cluster.name, fix=fix, code="move_failed")
+    services = [{key: value for key, value in one.items() if key != "failed"} for one in found]
+    text = "\n".join(map(describe_spread, found)) or "no task has to move"
+    run.emit({"cluster": session.cluster.name, "dry_run": dry_run, "services": services}, text)

@@ -1,0 +1,88 @@
+"""Ask a manager about the tasks of nodes that go out of service, and let it move and spread tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from bootstrap.errors import EXIT_USAGE, BootstrapError
+from bootstrap.remote.agent import ANSWER, Agent
+from bootstrap.remote.runner import CommandFailed
+from bootstrap.swarm.view import View
+
+
+class Absence(NamedTuple):
+    """Nodes of a status that are out of service at the same time.
+
+    With `restart`, only their engines restart. With `successors`, machines like them join first.
+    """
+
+    nodes: Sequence[Mapping[str, Any]]
+    restart: bool = False
+    successors: bool = False
+
+
+def has_services(view: View, kind: str = "services") -> bool:
+    """Whether the swarm may have services, or `replicated` ones with several tasks. Older agents do not count them."""
+    counts = view.document["swarm"].get("counts")
+    return view.current_agent.sends if counts is None else bool(counts[kind])
+
+
+def moves_tasks(view: View) -> bool:
+    """Whether the installed agent moves tasks before it drains a node."""
+    return "counts" in view.document["swarm"]
+
+
+def ask_interruptions(view: View, absences: Sequence[Absence]) -> list[Mapping[str, Any]]:
+    """For each absence: {"services": {name: why it is interrupted}, "tasks": how many run on its nodes}."""
+    if not absences or not has_services(view):
+        return [{"services": {}, "tasks": 0} for _ in absences]
+    steps = [{**one._asdict(), "nodes": [node["id"] for node in one.nodes]} for one in absences]
+    return list(view.current_agent.call("interruptions", document={"steps": steps})["steps"])
+
+
+def describe_interruptions(view: View, absences: Sequence[Absence]) -> Iterator[tuple[str, str]]:
+    """(hostnames, sentence) for each service that is interrupted, although tasks are moved first.
+
+    It raises no error, because a command must still work in a damaged cluster.
+    """
+    absences = [one for one in absences if one.nodes]
+    names = [", ".join(str(node["hostname"]) for node in one.nodes) for one in absences]
+    try:
+        found = ask_interruptions(view, absences)
+    except BootstrapError as error:
+        yield names[0], f"it is unknown which services are interrupted ({error.what})"
+        return
+    for name, step in zip(names, found, strict=True):
+        yield from (
+            (name, f"service {service} will be interrupted: {why}") for service, why in step["services"].items()
+        )
+
+
+def report_interrupted(answer: Mapping[str, Any], node: str, say: Callable[[str], None]) -> None:
+    """Warn of the services whose tasks the agent could not move off a node after all."""
+    for service, why in (answer.get("interrupted") or {}).items():
+        say(f"warning: {node}: service {service} was interrupted: {why}")
+
+
+def vacate(agent: Agent, node_id: str, timeout: float) -> Mapping[str, Any]:
+    """Let a manager move the tasks off a node whose engine will restart. An older agent moves none."""
+    try:
+        return agent.call("vacate", node_id, "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)
+    except CommandFailed as error:
+        if error.result.code != EXIT_USAGE:
+            raise
+    return {}
+
+
+def await_tasks(view: View, timeout: float) -> list[Mapping[str, Any]]:
+    """Wait until all services run their tasks. Returns those that do not: see `waiting` in agent/stacks/tasks.py."""
+    if not has_services(view):
+        return []
+    return list(view.current_agent.call("await-tasks", "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)["late"])
+
+
+def spread(view: View, wish: Mapping[str, Any], timeout: float) -> list[Mapping[str, Any]]:
+    """Spread tasks once. The wish and the result are explained in the agent's commands/moves.py."""
+    options = ("--timeout", f"{timeout:g}")
+    return list(view.current_agent.call("spread", *options, document=wish, timeout=timeout + ANSWER)["services"])

@@ -1,0 +1,442 @@
+"""Tasks leave a node, and are spread, as an update of their service would replace them."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from bootstrap.agent import checkpoint
+from bootstrap.agent.commands import moves as commands
+from bootstrap.agent.commands import status, upgrade
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.leader import removal, spreading, workload
+from bootstrap.agent.stacks import logins, record
+from bootstrap.agent.stacks.report import BY_HAND, find_rollbacks
+from tests.agent import moving, mutants
+from tests.agent.fake_swarm import copy_of
+from tests.agent.fake_tasks import spec
+from tests.agent.interruption import KilledError
+from tests.agent.moving import A, B, C, Moving, scale, set_image
+
+ORDERS = pytest.mark.parametrize(("order", "allowed"), [("start-first", {3, 4}), ("stop-first", {2, 3})])
+VOLUME = {"ContainerSpec": {"Image": "db:1", "Mounts": [{"Type": "volume", "Source": "data"}]}}
+STEPS = ("move.paused", "move.begin", "move.begun", "move.stepped", "move.end", "move.ended", "move.emptied")
+CAUGHT = {
+    "no_pause": (moving.the_node_is_written_during_its_drain, "tasks were lost"),
+    "no_refusal": (moving.new_tasks_fail_during_a_drain, "tasks were lost"),
+    "no_exclusion": (moving.a_new_task_fails_on_an_empty_node, "has not ended"),
+    "own_number_wins": (moving.a_person_sets_the_number_that_the_move_has_set, "number was changed"),
+    "moves_during_updates": (moving.an_update_is_paused_before_a_drain, "service was changed"),
+}
+
+
+@pytest.fixture
+def world(tmp_path):
+    yield Moving(tmp_path)
+    checkpoint.watch(None)
+
+
+def spread(world, **wish):
+    return {one.pop("name"): one for one in commands.spread(world.context, {"reason": "test", **wish}, 900)["services"]}
+
+
+def kill_at(step):
+    def watch(name):
+        if name == step:
+            checkpoint.watch(None)
+            raise KilledError
+
+    checkpoint.watch(watch)
+
+
+@pytest.mark.parametrize("mutant", CAUGHT)
+def test_a_scenario_passes_and_catches_its_mutant(tmp_path, monkeypatch, mutant):
+    scenario, reason = CAUGHT[mutant]
+    scenario(Moving(tmp_path / "real"))
+    getattr(mutants, mutant)(monkeypatch)
+    with pytest.raises(AssertionError, match=reason):
+        scenario(Moving(tmp_path / "mutant"))
+
+
+# ---- emptying a node
+
+
+@ORDERS
+def test_a_drain_replaces_only_the_nodes_tasks_in_the_services_order(world, order, allowed):
+    wanted = spec("web", 3, order=order, action="rollback")
+    world.swarm.create(wanted, A, A, B)
+
+    assert world.drain(A) == {}
+
+    assert world.swarm.seen["web"] == allowed
+    assert (world.swarm.started["web"], world.spec("web")) == (2, wanted)
+    assert sorted(one["Slot"] for one in world.swarm.running("web")) == [1, 2, 3]
+    assert world.availability(A) == "drain"
+    assert "bootstrap.emptying" not in world.cluster.nodes()[A]["Spec"]["Labels"]
+    assert [(one["node"], one["detail"]) for one in world.moves()] == [(A, "the node is drained")]
+
+
+def test_a_service_without_a_placement_has_none_afterwards(world):
+    wanted = spec("web", 1)
+    del wanted["TaskTemplate"]["Placement"]
+    world.swarm.create(wanted, A)
+    world.drain(A)
+    assert (world.spec("web"), len(world.moves())) == (wanted, 1)
+
+
+def test_a_service_without_room_elsewhere_is_not_changed(world):
+    world.swarm.create(spec("big", 3, order="start-first", memory=600), A, B, C)
+    world.drain(A)
+    assert "PreviousSpec" not in world.swarm.service("big")
+
+
+def test_a_move_ends_when_the_room_is_used_up(world):
+    wanted = spec("big", 5, order="start-first", memory=400)
+    world.swarm.create(wanted, A, A, B, B, C)
+
+    assert world.drain(A) == {"interrupted": {"big": "swarm found no room for its tasks"}}
+
+    assert (world.swarm.shares("big"), world.spec("big")) == ({B: 2, C: 2}, wanted)
+
+
+@pytest.mark.parametrize("action", ["pause", "rollback", "continue"])
+def test_a_node_stays_if_its_tasks_fail_elsewhere(world, action):
+    world.swarm.create(spec("web", 2, order="start-first", action=action), A, A)
+    world.swarm.fails = lambda task: "failed"
+
+    with pytest.raises(AgentError, match="web: it does not start"):
+        removal.remove(world.context, world.swarm.node(A), 900)
+
+    world.run(30)
+    assert (world.availability(A), min(world.swarm.seen["web"])) == ("active", 2)
+    assert not world.deployed("web").get("UpdateStatus")
+
+
+def test_a_service_that_already_fails_does_not_prevent_a_drain(world):
+    world.swarm.fails = lambda task: "failed"
+    world.swarm.create(spec("web", 2), A)
+    world.drain(A)
+    assert world.availability(A) == "drain"
+
+
+def test_a_drain_does_what_fits_in_its_time(world):
+    world.swarm.create(spec("web", 6, order="start-first"), *[A] * 6)
+
+    answer = world.drain(A, timeout=40)
+
+    assert list(answer["interrupted"]) == ["web"]
+    assert 1 < world.swarm.started["web"] <= 7
+    assert (world.availability(A), world.is_moving("web")) == ("drain", False)
+
+
+def test_a_drain_waits_for_an_update_and_then_moves_the_service(world):
+    world.swarm.create(spec("web", 3, order="start-first"), B, B, A)
+    world.write("web", set_image("app:2"))
+    world.run(1)
+    world.drain(A)
+    assert min(world.swarm.seen["web"]) == 3
+    assert world.deployed("web")["PreviousSpec"] == spec("web", 3, order="start-first")
+
+
+def test_a_restart_moves_no_task_with_data_and_leaves_the_node_active(world):
+    world.swarm.create(spec("db", 1, **VOLUME), A)
+    world.swarm.create(spec("web", 2), A, A)
+
+    commands.vacate(world.context, world.swarm.node(A), 900)
+
+    assert (world.swarm.shares("db"), world.swarm.shares("web")) == ({A: 1}, {B: 1, C: 1})
+    assert world.availability(A) == "active"
+
+
+def test_an_upgrade_moves_the_tasks_and_returns_the_node_to_service(world):
+    world.swarm.create(spec("web", 3, order="start-first"), A, A, A)
+    upgrade.suspend(world.context, world.swarm.node(A), 900)
+    upgrade.resume(world.context, world.swarm.node(A))
+    world.run(20)
+    assert (min(world.swarm.seen["web"]), world.availability(A)) == (3, "active")
+    assert "bootstrap.hold" not in world.cluster.nodes()[A]["Spec"]["Labels"]
+
+
+@ORDERS
+def test_the_leader_moves_the_tasks_of_machines_that_leave_together_only_once(world, order, allowed):
+    world.swarm.create(spec("web", 3, order=order), A, A, B)
+    world.cluster.take(A)
+    world.cluster.take(B)
+
+    world.run(70)
+
+    assert not {A, B} & set(world.cluster.hosts)
+    assert (world.swarm.seen["web"], world.swarm.started["web"]) == (allowed, 3)
+
+
+def test_the_leader_moves_the_tasks_before_the_inventory_drains_a_node(world):
+    world.swarm.create(spec("web", 3, order="start-first"), A, A, A)
+    world.cluster.store.control["machines"] = {A: {"availability": "drain"}}
+    world.run(70)
+    assert (min(world.swarm.seen["web"]), world.availability(A)) == (3, "drain")
+    assert not {"bootstrap.hold", "bootstrap.emptying"} & set(world.cluster.nodes()[A]["Spec"]["Labels"])
+
+
+def test_a_spot_worker_leaves_when_the_leader_has_moved_its_tasks(world):
+    world.swarm.create(spec("web", 2, order="start-first"), A, A)
+    host, began = world.cluster.hosts[A], world.cluster.clock.now()
+    vars(host.context.service)["reload"] = lambda: host.engine.relabel(["bootstrap.leaving=true"])
+    vars(host.metadata)["identity"] = lambda: world.cluster.machines[A]._replace(state="terminating", taken_by="spot")
+    world.meanwhile = world.cluster.leader.agent.tick
+
+    host.agent.tick()
+
+    assert "bootstrap.leaving=true" in Path(host.context.paths.daemon).read_text()
+    assert (host.engine.state, min(world.swarm.seen["web"])) == ("inactive", 2)
+    assert world.cluster.clock.now() - began < 60
+
+
+def test_a_move_renews_a_login_that_has_expired(world, monkeypatch):
+    world.swarm.create(spec("web", 2, order="start-first"), A, A)
+    world.swarm.fails = lambda task: "" if task["Login"] else "rejected"
+    monkeypatch.setattr(logins, "find_login", lambda *_: "new")
+    world.drain(A)
+    assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (2, {B: 1, C: 1})
+
+
+# ---- interruptions, and other writers
+
+
+@pytest.mark.parametrize("step", STEPS)
+def test_the_leader_completes_the_move_of_an_interrupted_drain(world, step):
+    wanted = spec("web", 3, order="start-first", action="rollback")
+    world.swarm.create(wanted, A, A, B)
+    kill_at(step)
+    with pytest.raises(KilledError):
+        world.drain(A)
+
+    world.run(75)
+
+    assert (world.spec("web"), min(world.swarm.seen["web"])) == (wanted, 3)
+    assert world.availability(A) == "active"
+    assert "bootstrap.hold" not in world.cluster.nodes()[A]["Spec"]["Labels"]
+
+
+@ORDERS
+@pytest.mark.parametrize("step", STEPS[1:-1])
+def test_the_next_leader_completes_the_spreading(world, order, allowed, step):
+    wanted = spec("web", 3, order=order)
+    world.swarm.create(wanted, A, A, B)
+    world.spread_pool()
+    kill_at(step)
+    with pytest.raises(KilledError):
+        world.run(80)
+    world.cluster.terminate(world.cluster.leader.instance)
+
+    world.run(100)
+
+    assert (world.spec("web"), world.swarm.shares("web")) == (wanted, {A: 1, B: 1, C: 1})
+    assert world.swarm.seen["web"] == allowed
+
+
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+@pytest.mark.parametrize("number", [0, 2, 3, 4, 7])
+def test_a_number_that_a_person_sets_during_a_move_stays(world, order, number):
+    world.swarm.create(spec("web", 3, order=order), A, A, A)
+    world.once(lambda: world.is_moving("web"), lambda: world.write("web", scale(number)))
+    spread(world)
+    assert world.spec("web") == spec("web", number, order=order)
+
+
+def test_an_update_during_a_move_is_not_changed_until_it_has_ended(world):
+    world.swarm.create(spec("web", 3, order="start-first"), A, A, A)
+    world.once(lambda: world.is_moving("web"), lambda: world.write("web", set_image("app:2")))
+
+    world.drain(A)
+
+    deployed = world.deployed("web")
+    assert not world.is_moving("web")
+    assert world.spec("web") == spec("web", 3, order="start-first", ContainerSpec={"Image": "app:2"})
+    assert (deployed["PreviousSpec"], deployed["UpdateStatus"]["State"]) == (
+        spec("web", 3, order="start-first"),
+        "completed",
+    )
+
+
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+def test_a_move_is_neither_drift_nor_a_problem(world, order):
+    engine = world.context.engine
+    world.swarm.create(spec("web", 3, order=order, action="rollback", labels={record.NAMESPACE: "shop"}), A, A, A)
+    record.create(engine, "shop")
+    record.write(
+        engine, "shop", {record.HASH: "1", record.PRINT: record.fingerprint(record.read_services(engine, "shop"), {})}
+    )
+    seen, moved = [], set()
+
+    def look():
+        swarm = status.report(world.context, "1")["swarm"]
+        seen.extend((one["live"], one["waiting"], one["updating"], one["scaled"]) for one in swarm["stacks"])
+        moved.update(swarm["moving"])
+
+    world.meanwhile = look
+    spread(world)
+    world.drain(A)
+
+    assert moved == {"web"}
+    assert [one for one in seen if one != (True, [], [], {})] == []
+
+
+# ---- the previous version
+
+
+@pytest.fixture
+def updated(world):
+    """`web` was updated from app:1 to app:2, and then moved twice."""
+    world.swarm.create(spec("web", 2), A, B)
+    world.write("web", set_image("app:2"))
+    world.run(40)
+    before = copy_of(world.swarm.service("web"))
+    for instance in list(world.swarm.shares("web")):
+        world.drain(instance)
+    assert len(world.moves()) == 2
+    return before
+
+
+def test_the_previous_version_is_kept(world, updated):
+    kept = ("Spec", "PreviousSpec", "UpdateStatus")
+    assert [world.deployed("web")[key] for key in kept] == [updated[key] for key in kept]
+
+
+def test_docker_service_rollback_returns_to_it_and_back(world, updated):
+    world.write("web", rollback="previous")
+    world.run(45)
+    assert world.spec("web") == updated["PreviousSpec"]
+    assert find_rollbacks(world.context.engine, [world.deployed("web")]) == {"web": BY_HAND}
+
+    world.write("web", rollback="previous")
+    world.run(45)
+    assert (world.spec("web"), world.deployed("web")["PreviousSpec"]) == (updated["Spec"], updated["PreviousSpec"])
+
+
+def test_the_next_update_replaces_it(world, updated):
+    world.write("web", set_image("app:3"))
+    assert world.deployed("web")["PreviousSpec"] == updated["Spec"]
+
+
+def test_a_move_does_not_hide_a_rollback(world):
+    world.swarm.create(spec("web", 2, order="start-first", action="rollback"), A, A)
+    world.swarm.fails = lambda task: "failed" if task["Spec"]["ContainerSpec"]["Image"] == "app:2" else ""
+    world.write("web", set_image("app:2"))
+    world.run(40)
+    assert spread(world)["web"]["why"] == "its last update was rolled back"
+
+    world.drain(A)
+
+    assert len(world.moves()) == 1
+    assert world.deployed("web")["UpdateStatus"]["State"] == "rollback_completed"
+    assert "PreviousSpec" not in world.deployed("web")
+
+
+# ---- spreading
+
+
+@pytest.mark.parametrize(("order", "allowed"), [("start-first", {6, 7}), ("stop-first", {5, 6})])
+def test_the_leader_spreads_six_tasks_with_four_moves_and_then_rests(world, order, allowed):
+    world.swarm.create(spec("web", 6, order=order), *[A] * 6)
+    world.spread_pool()
+
+    world.run(100)
+    assert world.swarm.shares("web") == {A: 2, B: 2, C: 2}
+    world.run(60)
+
+    assert (world.swarm.started["web"], world.swarm.seen["web"]) == (4, allowed)
+    assert world.moves()[0]["detail"] == f"to spread its tasks: {A} has 6 of its tasks, {B} has 0"
+    assert len(world.moves()) == 4
+
+
+def test_a_service_that_uses_its_slots_keeps_them(world):
+    slotted = {"ContainerSpec": {"Image": "app:1", "Env": ["ID={{ .Task.Slot }}"]}}
+    world.swarm.create(spec("web", 3, order="start-first", **slotted), A, A, A)
+    slots = set()
+    world.meanwhile = lambda: slots.update(one["Slot"] for one in world.swarm.tasks("web"))
+    assert spread(world)["web"]["after"] == {A: 1, B: 1, C: 1}
+    assert slots == {1, 2, 3}
+
+
+@pytest.mark.parametrize(
+    "prevent",
+    [
+        lambda world: world.spread_pool(spread=False),
+        lambda world: world.cluster.store.control["pools"]["web"].pop("spread"),
+        lambda world: world.cluster.store.control.update(reconcile=False),
+        lambda world: vars(world.cluster.leader.metadata).update(is_busy=lambda: True),
+        lambda world: world.cluster.boot("worker"),
+        lambda world: world.spec("web")["Labels"].update({"bootstrap.spread": "false"}),
+    ],
+    ids=["false", "not set", "reconcile off", "a command runs", "a machine boots", "label"],
+)
+def test_the_leader_does_not_spread(world, prevent):
+    world.swarm.create(spec("web", 3), A, A, A)
+    world.spread_pool()
+    prevent(world)
+    world.run(60)
+    assert world.moves() == []
+
+
+def test_nothing_moves_while_a_node_comes_and_goes(world):
+    world.swarm.create(spec("web", 3), A, A, A)
+    world.spread_pool()
+    for _ in range(6):
+        world.cluster.world.grey ^= {world.swarm.node(C)}
+        world.run(12)
+    assert world.moves() == []
+
+
+def test_moves_without_progress_are_repeated_less_and_less(world, monkeypatch):
+    monkeypatch.setattr(spreading, "_PAUSE", 120.0)
+    monkeypatch.setattr(spreading, "_AGAIN", 30.0)
+    world.swarm.create(spec("web", 2, order="start-first"), A, A)
+    world.swarm.fails = lambda task: "" if task["NodeID"] == world.swarm.node(A) else "rejected"
+    world.spread_pool()
+    world.cluster.run(200)
+    assert len(world.moves()) == 3
+    world.cluster.run(200)
+    assert len(world.moves()) == 4
+
+
+def test_the_command_names_what_it_leaves_alone_and_what_fails(world):
+    world.swarm.create(spec("db", 2, **VOLUME), A, A)
+    world.swarm.create(spec("web", 2, order="start-first"), A, A)
+    world.swarm.fails = lambda task: "" if task["NodeID"] == world.swarm.node(A) else "rejected"
+
+    found = spread(world)
+
+    assert (found["db"]["why"], found["db"]["failed"]) == ("it has data on its nodes", False)
+    assert (found["web"]["why"], found["web"]["failed"]) == ("a new task failed: it does not start", True)
+    with pytest.raises(AgentError, match="there is no service 'wbe'"):
+        spread(world, services=["wbe"])
+
+
+def test_a_dry_run_predicts_the_result_and_changes_nothing(world):
+    world.swarm.create(spec("web", 6), *[A] * 6)
+    world.swarm.create(spec("other", 2), A, A)
+    predicted = spread(world, services=["web"], dry_run=True)
+    assert world.moves() == []
+    assert spread(world, services=["web"]) == predicted
+    assert list(predicted) == ["web"]
+
+
+def test_an_added_task_without_room_starts_no_machine(world):
+    world.swarm.create(spec("web", 2, order="start-first", memory=400), A, A)
+    kill_at("move.begun")
+    with suppress(KilledError):
+        spread(world)
+    for worker in (B, C):
+        world.cluster.hosts[worker].engine.up = False
+    world.cluster.clock.sleep(1)
+    engine = world.context.engine
+
+    assert [one["Status"]["State"] for one in world.swarm.tasks("web")] == ["running", "running", "pending"]
+    assert (
+        workload.read_state(engine.nodes(), workload.read_tasks(engine), engine.request("GET", "/services")).waiting
+        == {}
+    )
+    world.run(15)
+    assert (world.is_moving("web"), world.swarm.seen["web"]) == (False, {2})

@@ -1,0 +1,138 @@
+"""A fake cluster whose swarm runs tasks, and the scenarios of moves that the mutants must not survive."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.leader import removal
+from bootstrap.agent.stacks.moved import as_deployed
+from bootstrap.agent.swarm import nodes
+from tests.agent.fake_swarm import copy_of
+from tests.agent.fake_tasks import Orchestrator, spec
+from tests.agent.fakes import formed_cluster
+
+A, B, C = "i-04", "i-05", "i-06"  # the workers
+
+
+class Moving:
+    """Three managers and three workers. `meanwhile` is called each second."""
+
+    def __init__(self, folder):
+        self.cluster = formed_cluster(folder, managers=3, workers=3)
+        self.swarm, self.meanwhile = Orchestrator(self.cluster), lambda: None
+        self.cluster.clock.meanwhile = self._pass_time
+        for host in self.cluster.hosts.values():
+            vars(host.metadata)["is_busy"] = lambda: False
+
+    def _pass_time(self):
+        self.cluster.speak()
+        self.swarm.step()
+        self.meanwhile()
+
+    @property
+    def context(self):
+        return self.cluster.leader.context
+
+    def run(self, seconds):
+        """Run the leader's agent each second, and the other managers' less often."""
+        for second in range(seconds):
+            managers = [one for one in self.cluster.hosts.values() if one.agent.upkeep and one.engine.up]
+            for host in managers if second % 3 == 0 else [self.cluster.leader]:
+                host.agent.tick()
+            self.cluster.end_released()
+            self.cluster.clock.sleep(1)
+
+    def drain(self, instance, timeout=900):
+        return removal.drain(self.context, self.swarm.node(instance), timeout, hold=True)
+
+    def spread_pool(self, **more):
+        self.cluster.store.control["pools"]["web"].update({"spread": True, **more})
+
+    def availability(self, instance):
+        return self.cluster.nodes()[instance]["Spec"]["Availability"]
+
+    def spec(self, name):
+        return self.swarm.service(name)["Spec"]
+
+    def deployed(self, name):
+        return as_deployed(self.swarm.service(name))
+
+    def write(self, name, edit=lambda _: None, **query):
+        """Change a service as a person does."""
+        service = copy_of(self.swarm.service(name))
+        edit(service["Spec"])
+        path, version = f"/services/{name}/update", service["Version"]["Index"]
+        self.context.engine.request("POST", path, service["Spec"], version=version, **query)
+        self.swarm.step()
+
+    def once(self, condition, action):
+        """Run an action as soon as the condition holds."""
+
+        def look():
+            if condition():
+                self.meanwhile = lambda: None
+                action()
+
+        self.meanwhile = look
+
+    def is_moving(self, name):
+        return "bootstrap.move" in self.spec(name)["Labels"]
+
+    def moves(self):
+        return [one for one in self.cluster.store.audit if one["what"].startswith("move ")]
+
+
+def scale(replicas):
+    return lambda found: found["Mode"]["Replicated"].update(Replicas=replicas)
+
+
+def set_image(image):
+    return lambda found: found["TaskTemplate"]["ContainerSpec"].update(Image=image)
+
+
+def the_node_is_written_during_its_drain(world):
+    world.swarm.create(spec("web", 3, order="start-first"), A, A, A)
+    world.once(lambda: world.is_moving("web"), lambda: nodes.barrier(world.context.engine, world.swarm.node(A)))
+    with suppress(AgentError):
+        world.drain(A)
+    assert min(world.swarm.seen["web"]) == 3, "tasks were lost"
+
+
+def new_tasks_fail_during_a_drain(world):
+    wanted = spec("web", 2, order="start-first", action="rollback")
+    world.swarm.create(wanted, A, A)
+    world.swarm.fails = lambda task: "failed"
+    with suppress(AgentError):
+        world.drain(A)
+    world.run(30)
+    assert min(world.swarm.seen["web"]) == 2, "tasks were lost"
+    assert (world.spec("web"), world.availability(A)) == (wanted, "active")
+
+
+def a_new_task_fails_on_an_empty_node(world):
+    world.swarm.create(spec("web", 3, order="start-first"), A, A, A)
+    world.swarm.fails = lambda task: "" if task["NodeID"] == world.swarm.node(A) else "rejected"
+    world.spread_pool()
+    world.cluster.run(120)
+    assert len(world.moves()) > 1, "the first move has not ended"
+    assert min(world.swarm.seen["web"]) == 3, "tasks were lost"
+
+
+def a_person_sets_the_number_that_the_move_has_set(world):
+    world.swarm.create(spec("web", 2, order="start-first"), A, A)
+    world.spread_pool()
+    world.once(lambda: world.is_moving("web"), lambda: world.write("web", scale(3)))
+    world.run(60)
+    assert world.spec("web") == spec("web", 3, order="start-first"), "the number was changed"
+
+
+def an_update_is_paused_before_a_drain(world):
+    world.swarm.create(spec("web", 3), A, A, B)
+    world.swarm.fails = lambda task: "failed" if task["Spec"]["ContainerSpec"]["Image"] == "app:2" else ""
+    world.write("web", set_image("app:2"))
+    world.run(20)
+    before = copy_of(world.swarm.service("web")["Version"])
+    with suppress(AgentError):
+        world.drain(A)
+    assert world.swarm.service("web")["Version"] == before, "the service was changed"
