@@ -7,6 +7,7 @@ from typing import Any
 
 from bootstrap.engine.remove import Member
 from bootstrap.engine.session import Session, no_cluster_error
+from bootstrap.engine.successors import read_enlarged
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.providers.base import Instance
@@ -82,7 +83,7 @@ def find_node(session: Session, word: str) -> Mapping[str, Any]:
 
 
 def find_member_or_place(session: Session, word: str) -> Member:
-    """Like `find_member`. Also finds a machine that an interrupted run left partly created or deleted, or a manager that
+    """Like `find_member`. Also finds a machine that an interrupted run left partly created or deleted, or one that
     it has already replaced.
     """
     try:
@@ -92,6 +93,8 @@ def find_member_or_place(session: Session, word: str) -> Member:
         if word == replacing.get("instance") != replacing.get("hostname"):
             return find_member_or_place(session, str(replacing["hostname"]))  # the new machine can have the same name
         places = {one.resource.name for one in session.plan_up().changes if one.resource.kind == "host"}
+        old = (one for record in read_enlarged(session).values() for one in record["machines"].items())
+        places |= {name for pair in old for name in pair}
         if word not in {*places, replacing.get("hostname")}:
             raise
     return Member(None, None, word)

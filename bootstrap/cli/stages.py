@@ -41,7 +41,7 @@ def confirm_plan(run: Run, plan: Plan) -> None:
     """Show the plan and ask for confirmation if it changes anything. BootstrapError if it cannot be applied."""
     require_possible(plan.refusals)
     show_plan(run, plan)
-    if plan or plan.agents:
+    if _changes_anything(plan):
         run.confirm("apply this plan?")
     reach("up.agreed")
 
@@ -58,9 +58,16 @@ def require_possible(refusals: Sequence[BootstrapError]) -> None:
 
 def show_plan(run: Run, plan: Plan) -> None:
     """Print the plan on stderr; if a question follows, even with -q."""
-    run.say(
-        plans.text(plan, every=bool(run.verbose)), level="info" if run.yes or not (plan or plan.agents) else "question"
-    )
+    level = "info" if run.yes or not _changes_anything(plan) else "question"
+    run.say(plans.text(plan, every=bool(run.verbose)), level=level)
+
+
+def _changes_anything(plan: Plan) -> bool:
+    return bool(plan or plan.agents) or _is_enlarged(plan)
+
+
+def _is_enlarged(plan: Plan) -> bool:
+    return any(one["code"] == ENLARGED for one in plan.notes)
 
 
 def apply_plan(run: Run, session: Session, plan: Plan, progress: Progress) -> FailedTogether | None:
@@ -200,11 +207,13 @@ def apply_stages(run: Run, session: Session, plan: Plan, progress: Progress, *, 
 
 def undo_enlargement(run: Run, session: Session, plan: Plan, progress: Progress) -> Plan:
     """Remove the additional workers of an interrupted replacement. Returns what is left of the plan."""
-    if plan.unknown or not any(one["code"] == ENLARGED for one in plan.notes):
+    if plan.unknown or not _is_enlarged(plan):
         return plan
     with progress:
         progress.follow(end_enlargement(session, run.parallel), finish=True)
-    return session.plan_up()
+    plan = session.plan_up()
+    require_possible(plan.refusals)
+    return plan
 
 
 def finish_replacement(run: Run, session: Session, progress: Progress) -> None:

@@ -83,21 +83,20 @@ def _replace_workers(session: Session, members: Sequence[Member], parallel: int)
         yield from enlarge(session, machines, parallel)
     if session.provider.places:
         yield from _replace_machines(session, members, None, parallel)
-    elif enlarged or _has_successors(session, machines):
+    elif enlarged:
         plan = partial(_plan_deletions, session, members, None)
         yield from remove_machines(session, machines, plan, shrink=True, parallel=parallel)
-    else:
+    elif not _are_succeeded(session, machines):
+        yield from end_enlargement(session, parallel)
         yield from _replace_in_group(session, members, None, parallel)
     yield from end_enlargement(session, parallel)
     return True
 
 
-def _has_successors(session: Session, machines: Sequence[Instance]) -> bool:
-    """Whether an interrupted run has enlarged the pool for these machines, and then moved their tasks."""
-    record = read_enlarged(session).get(machines[0].pool) if machines else None
-    if record is None or not {one.id for one in machines} <= set(record["machines"]):
-        return False
-    return bool(sum(one.pool == machines[0].pool for one in session.instances()) > record["size"])
+def _are_succeeded(session: Session, machines: Sequence[Instance]) -> bool:
+    """Whether an interrupted run has started the successors of these machines, and marked them for deletion."""
+    old = {key for record in read_enlarged(session).values() for key in record["machines"]}
+    return bool(machines) and all(one.id in old and one.state == "terminating" for one in machines)
 
 
 def _plan_deletions(session: Session, members: Sequence[Member], replacing: Replacement | None) -> Plan:

@@ -1,8 +1,9 @@
 """Enlarge a pool while workers are replaced, so that their tasks have room and are not interrupted.
 
 In a cloud's group, the additional machines are the successors. Where a successor gets the name of the old machine, they
-are only there in between. The control object records it under `enlarged`: {pool: {"size", "machines"}}, with the pool's
-earlier size and the instance IDs of the old machines. So the next run can undo it.
+are only there in between. The control object records it under `enlarged`, so that the next run can continue or undo it:
+{pool: {"size", "machines", "known"}}. These are the pool's earlier size, the hostnames of the old machines by instance ID,
+and the IDs of all machines that the pool had.
 """
 
 from __future__ import annotations
@@ -14,11 +15,11 @@ from typing import Any
 from bootstrap.checkpoint import reach
 from bootstrap.engine.events import Event, Note
 from bootstrap.engine.planning import diff
-from bootstrap.engine.ready import Wanted, wait_in_service
+from bootstrap.engine.ready import Wanted, grouped, wait_in_service
 from bootstrap.engine.remove import Member, apply_single, plan_for, require_known
 from bootstrap.engine.session import Session
 from bootstrap.engine.tasks import wait_for_tasks
-from bootstrap.errors import BootstrapError
+from bootstrap.errors import BootstrapError, InterruptedRun
 from bootstrap.model.resource import Action, Plan
 from bootstrap.providers.base import Enlarging, Instance, Refusing
 from bootstrap.swarm.moves import Absence, ask_interruptions
@@ -44,10 +45,20 @@ def describe_absence(session: Session, members: Sequence[Member]) -> Absence:
 
 
 def needs_successors(session: Session, members: Sequence[Member]) -> bool:
-    """Whether the pool is enlarged for these members. Nodes without tasks need no machine in their place meanwhile."""
+    """Whether the pool is enlarged for these members: they have tasks, or an interrupted run has moved these."""
     if not can_enlarge(session, members):
         return False
-    return bool(ask_interruptions(session.ask(), [Absence([one.node for one in members if one.node])])[0]["tasks"])
+    machines = [one.instance for one in members if one.instance]
+    if {one.id for one in machines} == read_enlarged(session).get(machines[0].pool, {}).get("machines", {}).keys():
+        return True
+    absence = Absence([one.node for one in members if one.node])
+    return bool(ask_interruptions(session.ask(), [absence])[0]["tasks"]) and not has_changes(session, machines[0].pool)
+
+
+def has_changes(session: Session, pool: str) -> bool:
+    """Whether `up` would change the pool's group or machines. The end of an enlargement would apply that unasked."""
+    changes = () if pool in read_enlarged(session) else _plan_pool(session, pool).changes
+    return any(not one.resource.kind.endswith("template") for one in changes)
 
 
 def read_enlarged(session: Session) -> Mapping[str, Mapping[str, Any]]:
@@ -57,20 +68,23 @@ def read_enlarged(session: Session) -> Mapping[str, Mapping[str, Any]]:
 
 def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> Iterator[Event]:
     """Add a machine to the pool for each of these, and wait until they accept tasks."""
-    provider, pool, old = session.provider, machines[0].pool, sorted(one.id for one in machines)
+    provider, pool, old = session.provider, machines[0].pool, {one.id: one.hostname for one in machines}
     if not isinstance(provider, Enlarging):
         raise TypeError(provider)
     if read_enlarged(session).get(pool, {}).get("machines", old) != old:
         yield from end_enlargement(session, parallel)
-    record = read_enlarged(session).get(pool) or {"size": session.sizes()[pool], "machines": old}
+    present, known = session.sizes()[pool], [one.id for one in session.instances() if one.pool == pool]
+    record = read_enlarged(session).get(pool) or {"size": present, "machines": old, "known": known}
     more = "another machine" if len(old) == 1 else f"{len(old)} more machines"
-    yield Note(f"{', '.join(one.hostname for one in machines)}: starting {more} in pool {pool} for the tasks")
+    yield Note(f"{', '.join(old.values())}: starting {more} in pool {pool} for the tasks")
     provider.change_control(lambda now: {**now, "enlarged": {**(now.get("enlarged") or {}), pool: record}})
     reach("replace.enlarging")
-    size = record["size"] + len(old)
     try:
-        yield from apply_single(session, diff(session.cluster.name, provider.enlarge(pool, size), []), parallel)
-        yield from wait_for_machines(session, _find_additional(session, pool, size, len(old)))
+        hosts = provider.enlarge(pool, max(present, record["size"] + len(old)))  # an autoscaler may have added more
+        yield from apply_single(session, diff(session.cluster.name, hosts, []), parallel)
+        yield from wait_for_machines(session, _find_additional(session, pool, record))
+    except InterruptedRun:
+        raise
     except BootstrapError as error:
         if error.code != "unhealthy":  # else the new machine stays, so that its logs can be read
             yield from end_enlargement(session, parallel)
@@ -81,23 +95,25 @@ def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> It
     yield from wait_for_tasks(session)  # such as the proxy of a new entry node
 
 
-def _find_additional(session: Session, pool: str, size: int, count: int) -> Wanted:
-    """The `count` newest machines of a pool that grows to `size`. Raises BootstrapError if the provider refuses them."""
-    began = datetime.now(UTC)
+def _find_additional(session: Session, pool: str, record: Mapping[str, Any]) -> Wanted:
+    """The machines that the pool gains. Raises BootstrapError if the provider refuses them."""
+    began, count = datetime.now(UTC), len(record["machines"])
 
     def wanted(machines: Sequence[Instance]) -> Collection[str]:
-        there = _newest_first(machines, pool)
-        refused = session.provider.refused() if len(there) < size and isinstance(session.provider, Refusing) else {}
+        missing = len(_list_additional(machines, pool, record)) < count
+        refused = session.provider.refused() if missing and isinstance(session.provider, Refusing) else {}
         if pool in refused and refused[pool].at >= began:
             raise BootstrapError(refused[pool].what, where=f"pool {pool}", fix=refused[pool].fix, code="refused")
-        missing = [f"{pool} {number}" for number in range(len(there) + 1, size + 1)]
-        return [*missing, *(one.hostname for one in there[:count])]
+        return grouped(pool, count, record["known"])(machines)
 
     return wanted
 
 
-def _newest_first(machines: Sequence[Instance], pool: str) -> list[Instance]:
-    return sorted((one for one in machines if one.pool == pool and one.state != "terminating"), key=lambda one: one.age)
+def _list_additional(machines: Sequence[Instance], pool: str, record: Mapping[str, Any]) -> list[Instance]:
+    """Their age does not identify them, since a machine from the reserve is as old as its first start."""
+    return [
+        one for one in machines if one.pool == pool and one.state != "terminating" and one.id not in record["known"]
+    ]
 
 
 def end_enlargement(session: Session, parallel: int) -> Iterator[Event]:
@@ -114,7 +130,7 @@ def end_enlargement(session: Session, parallel: int) -> Iterator[Event]:
 
 def _end_places(session: Session, pool: str, record: Mapping[str, Any], parallel: int) -> Iterator[Event]:
     """The additional machines have the last places. They keep their tasks until all other places are in service."""
-    session.set_size(pool, record["size"])
+    session.set_size(pool, max(record["size"], session.sizes()[pool] - len(record["machines"])))
     plan = _plan_pool(session, pool)
     names = [
         one.resource.name for one in plan.changes if one.resource.kind == "host" and one.action is not Action.DELETE
@@ -122,18 +138,18 @@ def _end_places(session: Session, pool: str, record: Mapping[str, Any], parallel
     if names:
         yield from apply_single(session, plan_for(plan, *names), parallel)
         yield from wait_for_machines(session, lambda _: names)
+    yield from wait_for_tasks(session)  # such as the proxy of the new machine
 
 
 def _end_group(session: Session, pool: str, record: Mapping[str, Any], parallel: int) -> Iterator[Event]:
-    """If old machines stay, delete the newest ones. A group that is only made smaller would choose by itself."""
-    there = _newest_first(session.instances(), pool)
-    stay = [one for one in there if one.id in record["machines"]]
-    surplus = max(0, min(len(stay), len(there) - record["size"]))
-    for machine in [one for one in there if one not in stay][:surplus]:
+    """If old machines stay, delete as many additional ones. A group that is only made smaller would choose by itself."""
+    there = [one for one in session.instances() if one.pool == pool and one.state != "terminating"]
+    stay, additional = sum(one.id in record["machines"] for one in there), _list_additional(there, pool, record)
+    for machine in additional[: max(0, min(stay, len(there) - record["size"]))]:
         session.provider.leave(machine, shrink=True)
     plan = _plan_pool(session, pool)
     yield from apply_single(session, plan_for(plan, *(one.resource.name for one in plan.changes)), parallel)
-    if len(stay) > surplus:  # the group is still trying to start machines
+    if stay > len(additional):  # the group is still trying to start machines
         session.set_size(pool, record["size"])
 
 

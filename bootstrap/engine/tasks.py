@@ -55,7 +55,11 @@ def wait_for_tasks(session: Session) -> Iterator[Event]:
 
 def spread_tasks(session: Session, wish: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Spread tasks once, within the longest `timeouts.drain`: see `moves.spread`."""
-    return moves.spread(session.ask(), wish, float(max(one.timeouts.drain for one in session.cluster.groups)))
+    view = session.ask()
+    if not wish.get("dry_run") and not moves.moves_tasks(view):  # an older leader would not complete a move
+        what, fix = "the agents are too old to move tasks", f"run `bootstrap up {session.cluster.file}`"
+        raise BootstrapError(what, where=session.cluster.name, fix=fix, code="old_agent")
+    return moves.spread(view, wish, float(max(one.timeouts.drain for one in session.cluster.groups)))
 
 
 def describe_spread(service: Mapping[str, Any]) -> str:
@@ -83,7 +87,8 @@ def spread_new_stacks(session: Session, plan: Plan) -> Iterator[Event]:
 
 def _spread(session: Session, work: str, **selection: Sequence[str]) -> Iterator[Event]:
     wish = {**selection, "reason": f"to spread its tasks after {work}"}
-    yield from (Note(f"tasks of service {describe_spread(one)}") for one in spread_tasks(session, wish))
+    if moves.moves_tasks(session.ask()):
+        yield from (Note(f"tasks of service {describe_spread(one)}") for one in spread_tasks(session, wish))
 
 
 def spread_after_plan(session: Session, plan: Plan) -> Iterator[Event]:

@@ -144,7 +144,7 @@ class FakeManager(Engine):
         return [
             one for one in self._managed().tasks
             if one.get("NodeID") in wanted.get("node", [one.get("NodeID")])
-            and one.get("ServiceID") in wanted.get("service", [one.get("ServiceID")])
+            and one.get("ServiceID") in (None, *wanted.get("service", [one.get("ServiceID")]))
             and one.get("DesiredState", "running") in wanted.get("desired-state", [one.get("DesiredState", "running")])
             and one.get("Spec", {}).get("Runtime", "container") in wanted.get("runtime", ["container"])
         ]  # fmt: skip

@@ -79,8 +79,10 @@ class Moving:
     def is_moving(self, name):
         return "bootstrap.move" in self.spec(name)["Labels"]
 
-    def moves(self):
-        return [one for one in self.cluster.store.audit if one["what"].startswith("move ")]
+    def moves(self, outcomes=("done",)):
+        return [
+            one for one in self.cluster.store.audit if one["what"].startswith("move ") and one["outcome"] in outcomes
+        ]
 
 
 def scale(replicas):
@@ -93,7 +95,7 @@ def set_image(image):
 
 def the_node_is_written_during_its_drain(world):
     world.swarm.create(spec("web", 3, order="start-first"), A, A, A)
-    world.once(lambda: world.is_moving("web"), lambda: nodes.barrier(world.context.engine, world.swarm.node(A)))
+    world.once(lambda: world.swarm.started["web"], lambda: nodes.barrier(world.context.engine, world.swarm.node(A)))
     with suppress(AgentError):
         world.drain(A)
     assert min(world.swarm.seen["web"]) == 3, "tasks were lost"
@@ -122,7 +124,7 @@ def a_new_task_fails_on_an_empty_node(world):
 def a_person_sets_the_number_that_the_move_has_set(world):
     world.swarm.create(spec("web", 2, order="start-first"), A, A)
     world.spread_pool()
-    world.once(lambda: world.is_moving("web"), lambda: world.write("web", scale(3)))
+    world.once(lambda: world.swarm.started["web"], lambda: world.write("web", scale(3)))
     world.run(60)
     assert world.spec("web") == spec("web", 3, order="start-first"), "the number was changed"
 

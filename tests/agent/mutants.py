@@ -234,7 +234,8 @@ def no_pause(patch: pytest.MonkeyPatch) -> None:
 
 def no_refusal(patch: pytest.MonkeyPatch) -> None:
     """A node is drained although its tasks fail elsewhere."""
-    patch.setattr(emptying.Emptying, "read_outcomes", lambda self: {})
+    real = moves._end
+    patch.setattr(moves, "_end", lambda *given: real(*given)._replace(working=False))
 
 
 def no_exclusion(patch: pytest.MonkeyPatch) -> None:

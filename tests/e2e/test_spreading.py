@@ -164,7 +164,7 @@ def test_a_drain_is_killed(cluster, step):
 def test_a_number_that_a_person_sets_during_a_move_stays(cluster, number):
     cluster.face.json("scale", "app=1")
     cluster.face.healthy()
-    cluster.ask("move.begun:2=hold")
+    cluster.ask("move.stepped:2=hold")
     cluster.face.json("scale", "app=3")
     eventually("a move", lambda: cluster.specs()["shop_web"]["Mode"]["Replicated"]["Replicas"] == 4)
 

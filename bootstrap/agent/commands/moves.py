@@ -44,9 +44,19 @@ def vacate(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
 
 
 def list_late(context: Context, patience: float) -> list[dict[str, Any]]:
-    """The services that lack tasks: see `tasks.waiting`. From the time `patience` on, those with errors are left out."""
+    """The services whose missing tasks may yet start: see `tasks.waiting`. From `patience` on, those without errors."""
     late = [one for one in tasks.waiting(context.engine, record.read_deployed(context.engine)) if not one["ended"]]
-    return [one for one in late if not one["error"] or context.clock.now() < patience]
+    return [
+        one for one in late if _is_coming(context, one["name"]) and (not one["error"] or context.clock.now() < patience)
+    ]
+
+
+def _is_coming(context: Context, service: str) -> bool:
+    """Whether swarm may start a task of the service. It starts none if the restart policy is used up."""
+    found = tasks.read_tasks(context.engine, service)
+    return not found or any(
+        one.get("DesiredState") in tasks.WANTED and tasks.state_of(one) != "running" for one in found
+    )
 
 
 def await_tasks(context: Context, timeout: float) -> dict[str, Any]:

@@ -7,6 +7,7 @@ which the leader restores if the label is not renewed.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import Any
 
@@ -14,58 +15,89 @@ from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, log
-from bootstrap.agent.stacks.moved import DONE, EMPTY, Move, read_move, replicas_of, update_state
+from bootstrap.agent.stacks.moved import EMPTY, Move, read_move, replicas_of, update_state
 from bootstrap.agent.stacks.record import Service
-from bootstrap.agent.stacks.summary import is_looping
-from bootstrap.agent.stacks.tasks import UPDATING, WANTED, state_of
+from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, state_of
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import EMPTYING, Node
 
 from . import moves
-from .layout import read_layout
+from .layout import describe_update, read_layout
 
 ABANDONED = 45.0  # seconds without a renewal of a node's label, after which the leader returns the node to service
 _RENEWAL = 10.0
 _UPDATE = 60.0  # seconds to wait for the end of an update, after which its service can be moved
 _STOP = 60.0  # seconds of a drain's time that are kept for the tasks that were not moved; at most a quarter
 _RETURN = 45.0  # seconds to wait for the moves off a node that returns to service
-_OUTCOMES = {
-    moves.NO_ROOM: "swarm found no room for its tasks",
-    moves.LATE: "its move took longer than `timeouts.drain`",
-}
+_RETRY = 30.0  # seconds until the leader repeats a move that has failed
 
 
 class Emptying:
     """The moves off one node, within `timeout` seconds. With `restart`, tasks that have data on the node stay.
 
-    `reason` is for the audit trail.
+    `reason` is for the audit trail. If a working service fails elsewhere, that is in `failed`; with `retries`, its move is
+    repeated instead. `interrupted` has the other services that stay unexpectedly. Both have the reasons by name.
     """
 
-    def __init__(self, context: Context, node_id: str, timeout: float, reason: str, *, restart: bool = False) -> None:
-        self._context, self._id, self._reason, self._restart = context, node_id, reason, restart
+    def __init__(
+        self,
+        context: Context,
+        node_id: str,
+        timeout: float,
+        reason: str,
+        *,
+        restart: bool = False,
+        retries: bool = False,
+    ) -> None:
+        self._context, self._id, self._reason, self._restart, self._retries = context, node_id, reason, restart, retries
         now = context.clock.now()
         self._end, self._patience = now + timeout - min(_STOP, timeout / 4), now + min(_UPDATE, timeout / 2)
         self._renewed = float("-inf")
-        self._handled: set[str] = set()  # IDs of services
-        self._working: set[str] = set()  # those that ran all their tasks when their move began
+        self._moved: set[str] = set()  # IDs of the services whose move has not been judged yet
+        self._after: dict[str, float] = {}  # service ID -> when it is moved again; infinite if it stays
+        self.failed: dict[str, str] = {}
+        self.interrupted: dict[str, str] = {}
 
     def step(self, moving: Mapping[str, Move]) -> bool:
         """Begin the moves that are possible now. Returns whether nothing is left to do. `moving`: see `moves.advance`."""
         engine, now = self._context.engine, self._context.clock.now()
         node = nodes.parse(engine.request("GET", f"/nodes/{self._id}"))
-        if node.state == "down" or node.availability == "drain" or now >= self._end + 2 * moves.POLL:
+        if node.state == "down" or node.availability == "drain":
             return True
-        own = {key for key, move in moving.items() if self._id in move.nodes}
-        self._handled |= own
-        left = _list_services(engine, self._id) - self._handled
-        if not left and not own:
+        own = {key for key, move in moving.items() if move.kind == EMPTY and self._id in move.nodes}
+        self._moved |= own
+        self._judge(self._moved - moving.keys())
+        left = {key for key in _list_services(engine, self._id) if self._after.get(key, 0.0) < math.inf}
+        if now >= self._end + 2 * moves.POLL:
+            self.interrupted.update({one["Spec"]["Name"]: moves.OUTCOMES[moves.LATE] for one in self._read(left)})
+            return True
+        if not self._moved and (not left or self.failed):
             return True
         if not node.emptying or now >= self._renewed + _RENEWAL:
             self._pause()
+        due = {key for key in left - moving.keys() if self._after.get(key, 0.0) <= now}
         # Only after a pause, so that nodes which leave together do not get each other's tasks.
-        if node.emptying and now < self._end and (due := left - moving.keys()):
+        if node.emptying and now < self._end and due and not self.failed:
             self._begin(node, due)
         return False
+
+    def _read(self, keys: set[str]) -> list[Service]:
+        services = self._context.engine.request("GET", "/services", status="true") if keys else ()
+        return [one for one in services or () if one["ID"] in keys]
+
+    def _judge(self, ended: set[str]) -> None:
+        """Look at the moves that have ended. If a deployment has cut one short, its service is moved again."""
+        for service in self._read(ended):
+            key, name, last = service["ID"], service["Spec"]["Name"], read_move(service.get("PreviousSpec"))
+            if last is None or not last.outcome:
+                continue
+            fails = last.outcome == moves.FAILED and last.working
+            self._after[key] = self._context.clock.now() + _RETRY if fails and self._retries else math.inf
+            if fails:
+                self.failed.update({} if self._retries else {name: last.error})
+            elif last.working:
+                self.interrupted[name] = moves.OUTCOMES[last.outcome]
+        self._moved -= ended
 
     def _pause(self) -> None:
         def edit(spec: dict[str, Any]) -> None:
@@ -79,45 +111,35 @@ class Emptying:
         reach("move.paused")
 
     def _begin(self, node: Node, due: set[str]) -> None:
-        engine, clock = self._context.engine, self._context.clock
-        raws = [one for one in engine.request("GET", "/services") or () if one["ID"] in due]
-        ready = [one for one in raws if update_state(one) not in UPDATING or clock.now() >= self._patience]
-        self._handled |= due - {one["ID"] for one in raws}
-        if not ready:
+        if not (ready := [one for one in self._read(due) if self._is_ready(one)]):
             return
-        layout = read_layout(engine)
+        layout = read_layout(self._context.engine)
         paused = {key for key, raw in layout.nodes.items() if nodes.parse(raw).emptying} | {self._id}
-        for service in (one for one in ready if one["ID"] in layout.services and not read_move(one["Spec"])):
-            why = layout.refuse_emptying(service["ID"], paused, restart=self._restart)
-            if why:
-                log(f"service {service['Spec']['Name']} is not moved off {node.hostname}: {why}")
-            if why or self._move(node, service, paused & layout.counts[service["ID"]].keys()):
-                self._handled.add(service["ID"])
+        for service in (one for one in ready if one["ID"] in layout.services):
+            key, name = service["ID"], service["Spec"]["Name"]
+            if why := layout.refuse_emptying(key, paused, restart=self._restart):
+                log(f"service {name} is not moved off {node.hostname}: {why}")
+                self._after[key] = math.inf
+                self.interrupted.update({name: why} if describe_update(service) else {})
+                continue
+            until = self._context.clock.wall() + self._end - self._context.clock.now()
+            move = Move(EMPTY, {}, until, tuple(sorted(paused & layout.counts[key].keys() | {self._id})))
+            if moves.begin(self._context, service, move, pulls=layout.needs_pull(key)):
+                self._moved.add(key)
+                self._context.record(f"move {name}", node=node.hostname, detail=self._reason)
 
-    def _move(self, node: Node, service: Service, excluded: set[str]) -> bool:
-        context, tasks = self._context, moves.read_tasks(self._context.engine, service)
-        until = context.clock.wall() + self._end - context.clock.now()
-        move = Move(EMPTY, {}, until, tuple(sorted(excluded | {self._id})))
-        if not moves.begin(context, service, tasks, move):
+    def _is_ready(self, service: Service) -> bool:
+        """After a failed move, the next one must not stop a second task while the first one is missing."""
+        running = int((service.get("ServiceStatus") or {}).get("RunningTasks") or 0)
+        if read_move(service["Spec"]) or (service["ID"] in self._after and running < replicas_of(service["Spec"])):
             return False
-        running = sum(state_of(one) == "running" and one["DesiredState"] in WANTED for one in tasks)
-        if running >= replicas_of(service["Spec"]) and not is_looping(tasks, context.clock.wall()):
-            self._working.add(service["ID"])
-        context.record(f"move {service['Spec']['Name']}", node=node.hostname, detail=self._reason)
-        return True
-
-    def read_outcomes(self) -> dict[str, Move]:
-        """The last steps of the moves that have not done all their work, by service. Those that failed before are left out."""
-        services = self._context.engine.request("GET", "/services") if self._working else ()
-        ours = (one for one in services or () if one["ID"] in self._working)
-        last = {one["Spec"]["Name"]: read_move(one["Spec"]) or read_move(one.get("PreviousSpec")) for one in ours}
-        return {name: move for name, move in last.items() if move and move.kind == DONE and move.outcome}
+        return update_state(service) not in UPDATING or self._context.clock.now() >= self._patience
 
 
 def _list_services(engine: Engine, node_id: str) -> set[str]:
-    """The IDs of the services with replicas that run on a node."""
-    running = (one for one in engine.tasks(node_id) if state_of(one) == "running" and one.get("Slot"))
-    return {one["ServiceID"] for one in running if one.get("DesiredState") in WANTED}
+    """The IDs of the services with replicas that run or start on a node."""
+    wanted = (one for one in engine.tasks(node_id) if one.get("Slot") and one.get("DesiredState") in WANTED)
+    return {one["ServiceID"] for one in wanted if state_of(one) not in ENDED}
 
 
 def empty(context: Context, node_id: str, timeout: float, reason: str, *, restart: bool = False) -> dict[str, Any]:
@@ -133,14 +155,13 @@ def empty(context: Context, node_id: str, timeout: float, reason: str, *, restar
     except EngineError as error:
         if error.kind != "not_found":  # else the leader has removed the node meanwhile
             raise
-    outcomes = nodes.ask_leader(context.clock, emptying.read_outcomes)
-    if failed := [f"{name}: {move.error}" for name, move in outcomes.items() if move.outcome == moves.FAILED]:
+    if failed := [f"{name}: {error}" for name, error in emptying.failed.items()]:
         restore(context, node_id)
         what = f"the node stays in service, because tasks failed on other nodes: {'; '.join(failed)}"
         force = f"to stop the tasks all the same, first run `docker node update --availability drain {node_id}` on a manager"
         raise AgentError(what, fix=f"correct the cause, then run the same command again; {force}", code="move_failed")
     reach("move.emptied")
-    return {"interrupted": {name: _OUTCOMES[move.outcome] for name, move in outcomes.items()}} if outcomes else {}
+    return {"interrupted": emptying.interrupted} if emptying.interrupted else {}
 
 
 def restore(context: Context, node_id: str) -> None:

@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Any, Callable, NamedTuple
 
 from bootstrap.agent.engine.api import Engine
-from bootstrap.agent.stacks.moved import UNFINISHED, as_deployed, read_move, replicas_of, update_state
+from bootstrap.agent.stacks.moved import UNFINISHED, as_deployed, read_move, replicas_of, starts_first, update_state
 from bootstrap.agent.stacks.record import Service
 from bootstrap.agent.stacks.tasks import WANTED, Task, state_of
 from bootstrap.agent.swarm.nodes import POOL
@@ -37,11 +37,6 @@ class Shift(NamedTuple):
 
 
 Allows = Callable[["Layout", Shift], bool]
-
-
-def starts_first(spec: Mapping[str, Any]) -> bool:
-    """Whether an update starts the new task before it stops the old one."""
-    return (spec.get("UpdateConfig") or {}).get("Order") == "start-first"
 
 
 def uses_slots(spec: Mapping[str, Any]) -> bool:
@@ -196,6 +191,10 @@ class Layout:
                 self.apply(shift)
                 found.append(shift)
         return found
+
+    def needs_pull(self, key: str) -> bool:
+        """Whether a new task of a service can start on a node that may lack its image."""
+        return any(not self.counts[key].get(node) for node in self._list_fitting(self.need_of(key)))
 
     def refuse_emptying(self, key: str, nodes: Collection[str], *, restart: bool) -> str:
         """Why a service's tasks cannot be moved off these nodes, or "". `restart`: the nodes return in a moment."""

@@ -11,7 +11,6 @@ manager can take the next step, and the leader completes the moves of commands t
 from __future__ import annotations
 
 import json
-from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime, timezone
@@ -22,13 +21,17 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import RETRYABLE, explain, log
 from bootstrap.agent.stacks import logins, moved
-from bootstrap.agent.stacks.moved import DONE, EMPTY, KEPT, MOVE, UNFINISHED, Move, read_move, update_state
+from bootstrap.agent.stacks.moved import DONE, KEPT, MOVE, SPREAD, UNFINISHED, Move, read_move, update_state
 from bootstrap.agent.stacks.record import Service
-from bootstrap.agent.stacks.tasks import ENDED, WANTED, Task, error_of, find_newest_failure, state_of
+from bootstrap.agent.stacks.summary import is_looping
+from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, Task, error_of, find_newest_failure, state_of
 from bootstrap.agent.swarm import nodes
 
 POLL = 1.0  # seconds between two steps
 FAILED, NO_ROOM, LATE = "failed", "no room", "late"  # outcomes of a move that has not done all its work
+OUTCOMES = {NO_ROOM: "swarm found no room for its tasks", LATE: "its move took too long"}
+_FAILURES, _FAILING = 3, 120.0  # failed tasks, and seconds, after which a move does not wait for a better moment to end
+_LOGIN = 1200.0  # seconds for which a new login to a cloud's registry is used
 _SCHEDULING = 10.0  # seconds after which a task without a node counts as one for which there is no room
 _CONFLICTS = ("out_of_sequence", "not_found")
 
@@ -74,42 +77,60 @@ def _age(task: Task, now: float) -> float:
 
 def next_step(service: Service, move: Move, progress: Progress, now: float) -> Move | None:
     """The move after its next write, or None while it has to wait. `now` is in seconds since 1970."""
+    state = update_state(service)
     if moved.is_redeployed(service, move):
         # Any write would continue a paused update. One that does not end may be waiting for an excluded node.
-        state = update_state(service)
-        waits = state.endswith("paused") or (state in UNFINISHED and now < move.until)
+        waits = (state.endswith("paused") and move.action != "continue") or (state in UPDATING and now < move.until)
         return None if waits else _end(move._replace(kept=_keep(moved.as_deployed(service))))
-    if move.kind == EMPTY:
-        return _continue_emptying(move, progress, update_state(service), now)
-    return _end(move) if moved.is_overtaken(service) else _continue_spreading(move, progress, now)
+    if move.kind == SPREAD and moved.is_overtaken(service):
+        return _end(move)
+    if move.applied:
+        return (
+            _continue_spreading(move, progress, now)
+            if move.kind == SPREAD
+            else _continue_update(move, progress, state, now)
+        )
+    if state in UNFINISHED:
+        return _end_early(move, progress, state, now)
+    if now < move.began + POLL:  # swarm has not looked at the first write yet
+        return None
+    return _end(move) if move.kind == SPREAD and state else move._replace(applied=True)  # else its tasks are elsewhere
 
 
-def _continue_emptying(move: Move, progress: Progress, state: str, now: float) -> Move | None:
-    wanted = [*progress.running, *progress.starting]
-    left = [one for one in wanted if one.get("NodeID") in move.nodes]
-    starting = [one for one in progress.starting if one not in left]
-    if not left and not starting and not progress.stuck:
-        stopping = any(one["NodeID"] in move.nodes for one in progress.stopping)
-        return None if stopping and now < move.until else _end(move)
+def _continue_update(move: Move, progress: Progress, state: str, now: float) -> Move | None:
+    if any(one["NodeID"] in move.nodes for one in progress.running) or progress.starting or progress.stuck:
+        return _end_early(move, progress, state, now)
+    stopping = any(one["NodeID"] in move.nodes for one in progress.stopping)
+    return None if stopping and now < move.until else _end(move)
+
+
+def _end_early(move: Move, progress: Progress, state: str, now: float) -> Move | None:
+    """The end of a move whose update cannot succeed; None while it can."""
+    failed = state == "paused" or (state == "completed" and progress.failed)  # the latter with `max_failure_ratio`
+    # After the next write, swarm keeps either of two tasks in a slot, even if only the other one runs.
+    slots = {one.get("Slot") for one in progress.running}
+    beside = any(
+        one.get("Slot") in slots and one.get("NodeID") and one["DesiredState"] == "running" for one in progress.starting
+    )
+    if failed and (not beside or len(progress.failed) >= _FAILURES or now >= move.until):
+        return _end(move, FAILED, _describe_failure(progress) or "it ended soon after its start")
     if now >= move.until:
         return _end(move, LATE)
-    # Without the constraint, swarm keeps either of two tasks in a slot, even if only the other one runs.
-    slots = Counter(one.get("Slot") for one in wanted if one.get("NodeID") and one["DesiredState"] == "running")
-    if max(slots.values(), default=0) > 1:
-        return None
-    if state == "paused" or (state == "completed" and progress.failed):  # the latter with `failure_action: continue`
-        return _end(move, FAILED, error_of(find_newest_failure(progress.failed)) or "it ended soon after its start")
-    return _end(move, NO_ROOM) if progress.stuck and not starting else None
+    return _end(move, NO_ROOM) if progress.stuck and not progress.starting else None
+
+
+def _describe_failure(progress: Progress) -> str:
+    return error_of(find_newest_failure(progress.failed))
 
 
 def _continue_spreading(move: Move, progress: Progress, now: float) -> Move | None:
     if move.extra < 0:
         stopped = len(progress.running) + len(progress.starting) + len(progress.stopping) < move.replicas
         return move._replace(extra=0) if stopped or now >= move.until else None
-    error = error_of(find_newest_failure(progress.failed))
+    error = _describe_failure(progress)
     if len(progress.running) >= move.replicas + move.extra:
         return _end(move, FAILED if error else "", error)
-    if progress.stuck or now >= move.until:
+    if progress.stuck or now >= move.until or (len(progress.failed) >= _FAILURES and now >= move.began + _FAILING):
         return _end(move, FAILED if error else NO_ROOM if progress.stuck else LATE, error)
     # With fewer replicas, swarm would keep a task that fails on an empty node, and stop one that runs.
     used = {one["NodeID"] for one in progress.running}
@@ -119,7 +140,7 @@ def _continue_spreading(move: Move, progress: Progress, now: float) -> Move | No
 
 def _end(move: Move, outcome: str = "", error: str = "") -> Move:
     """The last step but one, so that the version to which `docker service rollback` returns moves nothing."""
-    return Move(DONE, move.kept, outcome=outcome, error=error, step=move.step)
+    return Move(DONE, move.kept, working=move.working, login=move.login, outcome=outcome, error=error, step=move.step)
 
 
 def _keep(service: Service) -> dict[str, Any]:
@@ -130,20 +151,40 @@ def _keep(service: Service) -> dict[str, Any]:
     }
 
 
-def begin(context: Context, service: Service, tasks: Iterable[Task], move: Move) -> bool:
-    """Begin a move of which `kind`, `until`, and `nodes` or `extra` are set. False if the service has changed meanwhile."""
-    spec = service["Spec"]
+def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> bool:
+    """Begin a move of which `kind`, `until`, and `nodes` or `extra` are set. False if the service has changed meanwhile.
+
+    The first write only sets the label, and if a node `pulls` the image, a login in place of one that may have expired.
+    Either can make swarm update tasks, which must not happen while the move has stopped another one.
+    """
+    spec, tasks, now = service["Spec"], read_tasks(context.engine, service), context.clock.wall()
+    last, running = read_move(service.get("PreviousSpec")), sum(map(is_running, tasks))
+    renewed = last.login if last else 0.0
+    login = _find_login(context, service) if pulls and now >= renewed + _LOGIN else ""
+    working = running >= moved.replicas_of(spec) and not is_looping(tasks, now)
+    action = (spec.get("UpdateConfig") or {}).get("FailureAction", "")
     complete = move._replace(
-        kept=_keep(moved.as_deployed(service)),
-        replicas=moved.replicas_of(spec),
-        placed="Placement" in spec["TaskTemplate"],
-        rolls_back=(spec.get("UpdateConfig") or {}).get("FailureAction") == "rollback",
-        after=max(map(version_of, tasks), default=0),
-    )
+        kept=_keep(moved.as_deployed(service)), began=now, until=move.until if working else min(move.until, now + _FAILING),
+        replicas=moved.replicas_of(spec), placed="Placement" in spec["TaskTemplate"], working=working,
+        action=action if action != "pause" else "",
+        after=max(map(version_of, tasks), default=0), login=now if login else renewed,
+    )  # fmt: skip
     reach("move.begin")
-    begun = _write(context.engine, service, complete)
+    begun = _write(context.engine, service, complete, login)
     reach("move.begun")
     return begun
+
+
+def is_running(task: Task) -> bool:
+    """Whether a task runs, and is not being stopped."""
+    return state_of(task) == "running" and task.get("DesiredState") in WANTED
+
+
+def _find_login(context: Context, service: Service) -> str:
+    with suppress(*RETRYABLE):  # the present login may still be valid
+        if context.metadata.registries:
+            return logins.find_login(context, service, logins.deployed_logins(context.engine))
+    return ""
 
 
 def advance(context: Context) -> dict[str, Move]:
@@ -179,57 +220,56 @@ def read_tasks(engine: Engine, service: Service) -> list[Task]:
 
 def _advance(context: Context, service: Service, states: Mapping[str, str]) -> None:
     engine, move, now = context.engine, read_move(service["Spec"]), context.clock.wall()
-    if move is None:
+    if move is None or _roll_back(context, service, move):
         return
     if move.kind == DONE:
         _finish(context, service, move)
         return
-    progress = read_progress(read_tasks(engine, service), states, move.after, now)
-    if login := _find_login(context, service, move, progress):
-        after = max(map(version_of, progress.failed))
-        _write(engine, service, move._replace(renewed=True, after=after), login)
-    elif (step := next_step(service, move, progress, now)) and _write(engine, service, step):
+    step = next_step(service, move, read_progress(read_tasks(engine, service), states, move.after, now), now)
+    if step and _write(engine, service, step):
         reach("move.stepped")
+        _record_end(context, service, move, step)
         _advance(context, engine.request("GET", f"/services/{service['ID']}"), states)
 
 
-def _find_login(context: Context, service: Service, move: Move, progress: Progress) -> str:
-    """A new login if a node could not pull the image, and that of a cloud's registry may have expired; else ""."""
-    rejected = any(state_of(one) == "rejected" for one in progress.failed)
-    if rejected and not move.renewed and not moved.is_overtaken(service):
-        with suppress(*RETRYABLE):  # then the move fails with the error of the task
-            return logins.find_login(context, service, logins.deployed_logins(context.engine))
-    return ""
+def _record_end(context: Context, service: Service, move: Move, step: Move) -> None:
+    what, replicas = f"move {service['Spec']['Name']}", moved.replicas_of(moved.as_deployed(service)["Spec"])
+    if step.outcome:
+        context.record(what, outcome="failed", detail=step.error or OUTCOMES[step.outcome])
+    elif step.kind == DONE and replicas == move.number:
+        context.record(what, detail=f"the service keeps {replicas} replicas: another program has written this number")
 
 
 def _finish(context: Context, service: Service, move: Move) -> None:
-    """Remove the label. If `docker service rollback` has brought it back, return to the version that it keeps."""
-    spec = moved.without_move(service["Spec"])
+    """Remove the label."""
     if moved.is_overtaken(service) and update_state(service) in UNFINISHED:
         return
-    if service.get("PreviousSpec") == spec:
-        if _roll_back(context, service, move):
-            return
-    elif moved.is_redeployed(service, move):
+    if moved.is_redeployed(service, move) and not moved.is_rolled_into(service):
         _write(context.engine, service, move._replace(kept=_keep(moved.as_deployed(service))))
         return
     reach("move.end")
-    _update(context.engine, service, spec)
+    _update(context.engine, service, moved.without_move(service["Spec"]))
     reach("move.ended")
 
 
 def _roll_back(context: Context, service: Service, move: Move) -> bool:
-    """False if there is no earlier version, or swarm refuses it, for example because one of its configs is gone."""
-    what = f"roll back {service['Spec']['Name']}"
+    """Make a rollback that the move has prevented. Returns whether there is one."""
+    state, what = update_state(service), f"roll back {service['Spec']['Name']}"
+    if state == "paused" and move.action == "rollback" and moved.is_redeployed(service, move):
+        if _update(context.engine, service, service["Spec"], rollback="previous"):
+            context.record(what, detail="its update has failed during a move of its tasks")
+        return True
+    if state != "rollback_completed" or not moved.is_rolled_into(service) or not move.kept.get("PreviousSpec"):
+        return False
     try:
-        if move.kept.get("PreviousSpec") and _update(context.engine, service, move.kept["PreviousSpec"]):
+        if _update(context.engine, service, move.kept["PreviousSpec"]):
             context.record(what, detail="`docker service rollback` had only returned to a move of its tasks")
     except EngineError as error:
         if not 400 <= error.status < 500:
             raise
-        context.record(what, outcome="failed", detail=explain(error))
+        context.record(what, outcome="failed", detail=explain(error))  # one of its configs may be gone
         return False
-    return bool(move.kept.get("PreviousSpec"))
+    return True
 
 
 def _write(engine: Engine, service: Service, move: Move, login: str = "") -> bool:
@@ -238,10 +278,12 @@ def _write(engine: Engine, service: Service, move: Move, login: str = "") -> boo
     return _update(engine, service, moved.with_move(spec, step), login)
 
 
-def _update(engine: Engine, service: Service, spec: moved.Spec, login: str = "") -> bool:
+def _update(engine: Engine, service: Service, spec: moved.Spec, login: str = "", **query: str) -> bool:
     """False if the service has changed since it was read. Without `login`, the engine keeps the present one."""
     try:
-        engine.request("POST", f"/services/{service['ID']}/update", spec, login=login, version=version_of(service))
+        engine.request(
+            "POST", f"/services/{service['ID']}/update", spec, login=login, version=version_of(service), **query
+        )
     except EngineError as error:
         if error.kind not in _CONFLICTS:
             raise

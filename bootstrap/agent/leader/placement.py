@@ -56,7 +56,7 @@ class Placement:
     def empty(self, node: Node, timeout: float, reason: str) -> bool:
         """Continue to move the tasks off a node. Returns whether it may be drained now."""
         known = self._emptying.get(node.id)
-        emptying = known[0] if known else Emptying(self._context, node.id, timeout, reason)
+        emptying = known[0] if known else Emptying(self._context, node.id, timeout, reason, retries=True)
         self._emptying[node.id] = emptying, self._context.clock.now()
         if emptying.step(self._moving):
             return True

@@ -26,11 +26,13 @@ _CALM = 20.0  # seconds for which the nodes must not have changed, at least
 _BOOT = 300.0  # seconds to wait for machines that have not joined, so that no task moves twice
 _AGAIN = 300.0  # seconds until tasks are read again although nodes and services look the same
 _PAUSE, _LONGEST_PAUSE = 600.0, 86400.0  # seconds after moves without progress; they double each time
+_FORGOTTEN = 2 * _LONGEST_PAUSE
 
 
 class Attempt(NamedTuple):
-    """The last move of a service: how uneven the service was before it, and how many moves began like that."""
+    """The last move of a service: its replicas, how uneven they were, and how many moves have begun without progress."""
 
+    replicas: int
     unevenness: int
     number: int
     time: float
@@ -49,30 +51,29 @@ class Spreading:
         tasks = workload.read_tasks(context.engine)
         layout = Layout(context.engine.nodes(), tasks, services)
         before = {key: dict(layout.counts[key]) for key in layout.list_crowded()}
-        self.attempts = {key: one for key, one in self.attempts.items() if key in layout.services}
+        now, raws = context.clock.now(), {one["ID"]: one for one in services}
+        self.attempts = {key: one for key, one in self.attempts.items() if key in raws and now < one.time + _FORGOTTEN}
         shifts = layout.choose_shifts((key for key in before if self._may_try(key, before[key])), allows, most)
-        raws = {one["ID"]: one for one in services}
         for shift in shifts:
-            key, service = shift.service, raws[shift.service]
+            key, counts, source, target = shift.service, before[shift.service], shift.sources[0], shift.targets[0]
             move = Move(SPREAD, {}, context.clock.wall() + _LONGEST, extra=1 if layout.adds_first(key) else -1)
-            if moves.begin(context, service, moves.read_tasks(context.engine, service), move):
-                self.attempts[key] = Attempt(
-                    _measure(before[key]), self._count(key, before[key]) + 1, context.clock.now()
-                )
-                source, target = shift.sources[0], shift.targets[0]
-                gap = f"{before[key][source]} of its tasks, {layout.name_of(target)} has {before[key].get(target, 0)}"
+            if moves.begin(context, raws[key], move, pulls=not counts.get(target)):
+                self.attempts[key] = Attempt(sum(counts.values()), _measure(counts), self._count(key, counts), now)
+                gap = f"{counts[source]} of its tasks, {layout.name_of(target)} has {counts.get(target, 0)}"
                 detail = f"{reason}: {layout.name_of(source)} has {gap}"
-                context.record(f"move {service['Spec']['Name']}", node=layout.name_of(source), detail=detail)
+                context.record(f"move {raws[key]['Spec']['Name']}", node=layout.name_of(source), detail=detail)
         return bool(shifts)
 
     def _count(self, key: str, counts: Mapping[str, int]) -> int:
-        """How many of the last moves of a service have not made it more even."""
+        """How often a service was not more even after a move than before it. Its tasks may also have returned."""
         last = self.attempts.get(key)
-        return last.number if last and _measure(counts) == last.unevenness else 0
+        if last is None or last.replicas != sum(counts.values()):
+            return 0
+        return last.number + (_measure(counts) >= last.unevenness)
 
     def _may_try(self, key: str, counts: Mapping[str, int]) -> bool:
         count = self._count(key, counts)
-        if count < TRIES:
+        if count < TRIES or count == self.attempts[key].number:
             return True
         pause = min(_LONGEST_PAUSE, _PAUSE * 2.0 ** min(count - TRIES, 10))
         return self._context.clock.now() >= self.attempts[key].time + pause
@@ -130,9 +131,9 @@ class Balancing:
         } - joined
         state = {(node.id, node.state, node.availability, node.emptying, node.leaving) for node in found}, coming
         if state != self._nodes[0]:
-            self._nodes = state, now
+            self._nodes, self._spreading.attempts = (state, now), {}
         leaving = any(one.taken_by and key in joined for key, one in (machines or {}).items())
-        if leaving or control.get("change") or any(node.emptying for node in found):
+        if leaving or control.get("change"):
             return False
         return now - self._nodes[1] >= (_BOOT if coming else max(_CALM, rules.timer(control, "stable") / 2))
 

@@ -10,8 +10,8 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import log
 
 from . import record, registries
-from .moved import read_move, update_state
-from .tasks import UPDATING, WANTED, read_tasks, waiting
+from .moved import read_move, starts_first, update_state
+from .tasks import UPDATING, WANTED, read_tasks, state_of, waiting
 
 _RENEWED = 600.0  # seconds until a service whose tasks are still rejected gets another login
 
@@ -64,16 +64,16 @@ def _find_renewable(context: Context, service: dict[str, Any], logins: Mapping[s
 def _is_settled(engine: Engine, service: dict[str, Any]) -> bool:
     """Whether a new login restarts only failed tasks. A service with an unfinished update would continue it.
 
-    Tasks that were moved have another placement than their service. Swarm updates these too.
+    Swarm also updates tasks that were moved, since their placement differs. That must not stop the only one that runs.
     """
     if update_state(service) in UPDATING or read_move(service["Spec"]):
         return False
     tasks = (one for one in read_tasks(engine, service["Spec"]["Name"]) if one.get("DesiredState") in WANTED)
-    running = (one for one in tasks if (one.get("Status") or {}).get("State") == "running")
-    current = _comparable(service["Spec"]["TaskTemplate"])
-    return all(_comparable(one.get("Spec") or {}) == current for one in running)
-
-
-def _comparable(template: Mapping[str, Any]) -> dict[str, Any]:
-    """Only services name their runtime."""
-    return {key: value for key, value in template.items() if key not in ("Runtime", "Placement")}
+    running = [one.get("Spec") or {} for one in tasks if state_of(one) == "running"]
+    spared = len(running) > 1 or starts_first(service["Spec"])
+    ignored = ("Runtime", "Placement") if spared else ("Runtime",)  # only services name their runtime
+    current, *specs = (
+        {key: value for key, value in one.items() if key not in ignored}
+        for one in (service["Spec"]["TaskTemplate"], *running)
+    )
+    return all(one == current for one in specs)

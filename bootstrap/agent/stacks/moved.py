@@ -27,16 +27,29 @@ class Move(NamedTuple):
     kept: dict[str, Any]  # the service's KEPT keys before the move
     until: float = 0.0  # seconds since 1970 at which the move ends in any case
     nodes: tuple[str, ...] = ()  # IDs of the nodes that constraints exclude
+    extra: int = 0  # added to the replicas: 1, -1 or 0
+    applied: bool = False  # the service has these two changes. The first write only sets the label
+    began: float = 0.0
     replicas: int = 0  # before the move
-    extra: int = 0  # added to them: 1, -1 or 0
     placed: bool = True  # the service had a `Placement`
-    rolls_back: bool = False  # its `failure_action` was `rollback`, which would discard the label
+    action: str = ""  # its `failure_action`, if that was not `pause`. A move stops at a failure, and keeps its label
+    working: bool = False  # all its tasks ran, and had not failed again and again
     template: str = ""  # see `hash_template`
     after: int = 0  # tasks with a higher version have changed during the move
-    renewed: bool = False  # the service got a new registry login
+    login: float = 0.0  # when this or an earlier move gave the service a new registry login
     outcome: str = ""  # of DONE: see leader/moves.py
     error: str = ""  # of a task that failed
     step: int = 0  # increases with each write
+
+    @property
+    def excluded(self) -> tuple[str, ...]:
+        """The nodes that the service's constraints exclude now."""
+        return self.nodes if self.applied else ()
+
+    @property
+    def number(self) -> int | None:
+        """The replicas that the move has set now, or None."""
+        return self.replicas + self.extra if self.applied and self.extra else None
 
 
 def read_move(spec: Mapping[str, Any] | None) -> Move | None:
@@ -55,12 +68,12 @@ def with_move(spec: Spec, move: Move) -> Spec:
     """A spec without a move, changed for this one."""
     new = _copy(spec)
     new["Labels"] = {**(new.get("Labels") or {}), MOVE: json.dumps(move._asdict(), separators=(",", ":"))}
-    if move.nodes:
+    if move.excluded:
         placement = new["TaskTemplate"].setdefault("Placement", {})
-        placement["Constraints"] = [*(placement.get("Constraints") or ()), *map(_exclude, move.nodes)]
-    if move.extra:
-        new["Mode"]["Replicated"]["Replicas"] = move.replicas + move.extra
-    if move.rolls_back:
+        placement["Constraints"] = [*(placement.get("Constraints") or ()), *map(_exclude, move.excluded)]
+    if move.number is not None:
+        new["Mode"]["Replicated"]["Replicas"] = move.number
+    if move.action:
         new["UpdateConfig"]["FailureAction"] = "pause"
     return new
 
@@ -73,19 +86,19 @@ def without_move(spec: Spec, *, keep_replicas: bool = False) -> Spec:
     new = _copy(spec)
     del new["Labels"][MOVE]
     _remove_constraints(new["TaskTemplate"], move)
-    if move.extra and replicas_of(spec) == move.replicas + move.extra and not keep_replicas:
+    if replicas_of(spec) == move.number and not keep_replicas:
         new["Mode"]["Replicated"]["Replicas"] = move.replicas
-    if move.rolls_back and (new.get("UpdateConfig") or {}).get("FailureAction") == "pause":
-        new["UpdateConfig"]["FailureAction"] = "rollback"
+    if move.action and (new.get("UpdateConfig") or {}).get("FailureAction") == "pause":
+        new["UpdateConfig"]["FailureAction"] = move.action
     return new
 
 
 def _remove_constraints(template: dict[str, Any], move: Move) -> None:
     placement = template.get("Placement") or {}
-    for constraint in map(_exclude, move.nodes):
+    for constraint in map(_exclude, move.excluded):
         if constraint in (placement.get("Constraints") or ()):
             placement["Constraints"].remove(constraint)
-    if move.nodes and not placement.get("Constraints"):
+    if move.excluded and not placement.get("Constraints"):
         placement.pop("Constraints", None)
         if not placement and not move.placed:
             template.pop("Placement", None)
@@ -102,6 +115,11 @@ def _copy(spec: Spec) -> Spec:
 def replicas_of(spec: Mapping[str, Any]) -> int:
     """The replicas of a replicated service; 0 for other modes."""
     return int(((spec.get("Mode") or {}).get("Replicated") or {}).get("Replicas") or 0)
+
+
+def starts_first(spec: Mapping[str, Any]) -> bool:
+    """Whether an update starts the new task before it stops the old one."""
+    return (spec.get("UpdateConfig") or {}).get("Order") == "start-first"
 
 
 def hash_template(spec: Mapping[str, Any]) -> str:
@@ -126,6 +144,12 @@ def is_redeployed(service: Mapping[str, Any], move: Move) -> bool:
     return is_overtaken(service) and (changed or update_state(service).startswith("rollback"))
 
 
+def is_rolled_into(service: Mapping[str, Any]) -> bool:
+    """Whether `docker service rollback` has returned a service to a step of a move, instead of its previous version."""
+    before = service.get("PreviousSpec")
+    return update_state(service).startswith("rollback") and without_move(before or {}) == without_move(service["Spec"])
+
+
 def _is_scaled(service: Mapping[str, Any]) -> bool:
     """Whether another program has set the replicas during the move, even if to the number that the move had set."""
     spec, before = service["Spec"], service.get("PreviousSpec")
@@ -142,7 +166,7 @@ def as_deployed(service: dict[str, Any]) -> dict[str, Any]:
     shown = {**service, "Spec": spec, "Moving": True}
     if service.get("ServiceStatus"):
         shown["ServiceStatus"] = {**service["ServiceStatus"], "DesiredTasks": replicas_of(spec)}
-    if not is_redeployed(service, move):
+    if not is_redeployed(service, move) or is_rolled_into(service):
         return _with_kept(shown, move)
     return {**shown, "PreviousSpec": without_move(service["PreviousSpec"])} if last else shown
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
@@ -44,18 +45,19 @@ def replace_member(run: Run, file: Path, word: str) -> None:
         member = find_member_to_change(session, word)
         events = replace(session, member, parallel=run.parallel)  # raises here if the node cannot be replaced now
         lines = [_consequence(session, member), *describe_removal(session, member)]
-        lines += list_interruptions(session, [describe_absence(session, [member])])
+        enlarges, known = needs_successors(session, [member]), {one.id for one in session.instances()}
+        absence = describe_absence(session, [member])
+        lines += list_interruptions(session, [absence if member.manager else absence._replace(successors=enlarges)])
         run.say("\n".join(lines), level="info" if run.yes else "question")
         run.confirm("replace it?")
         if member.instance is not None:  # its IDs do not exist any more when it is deleted
-            in_group = not session.provider.places and not member.manager  # then the group completes the replacement
-            in_group = in_group and not needs_successors(session, [member])
+            in_group = not session.provider.places and not (member.manager or enlarges)  # the group completes it
             run.resume_with(*(["up", file] if in_group else ["replace", file, member.name]))
         keep_availability(session, (member,))
         with Progress(run) as progress:
             progress.follow(events, finish=True)
             progress.follow(spread_after(session, "`replace`", pools=[member.instance.pool] if member.instance else []))
-        document = _document(session, member)
+        document = _document(session, member, known)
     now = f", now {document['instance']}" if document["instance"] else ""
     run.emit(document, f"{member.name}: replaced{now}")
 
@@ -69,10 +71,13 @@ def _consequence(session: Session, member: Member) -> str:
     return f"{member.name}: its machine {member.instance.id} is deleted {member.disk_fate}; a new machine replaces it"
 
 
-def _document(session: Session, member: Member) -> dict[str, Any]:
-    machines, pool = session.instances(), member.instance.pool if member.instance else ""
+def _document(session: Session, member: Member, known: Collection[str]) -> dict[str, Any]:
+    """`known` are the IDs of the machines before. One from the reserve is new, but not young."""
+    machines = [one for one in session.instances() if one.state != "terminating"]
+    pool = member.instance.pool if member.instance else ""
     same_name = (one for one in machines if one.hostname == member.name)
-    youngest = min((one for one in machines if one.pool == pool), key=lambda one: one.age, default=None)
+    own = (one for one in machines if one.pool == pool)
+    youngest = min(own, key=lambda one: (one.id in known, one.age), default=None)
     new = next(same_name, youngest)  # a group gives its new machine another hostname
     instance = new.id if new else None
     nodes = session.status()["nodes"]

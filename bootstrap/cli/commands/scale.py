@@ -34,6 +34,7 @@ from bootstrap.cli.stages import (
 from bootstrap.encoding import detect_encoding
 from bootstrap.engine.remove import require_known
 from bootstrap.engine.session import Session
+from bootstrap.engine.successors import read_enlarged
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.inventory import InvalidInventory
 from bootstrap.inventory.parse import yaml_reader
@@ -74,7 +75,8 @@ def scale_group(run: Run, session: Session, pool: Pool, size: int, *, wait: bool
     _check_bounds(pool, size)
     with session.locked(f"scale {pool.name}={size}", run.lock_timeout):
         plan = _require_manager(session, session.plan_up())  # a plan that is refused must not leave a changed size
-        undo_enlargement(run, session, plan, Progress(run))
+        if pool.name in read_enlarged(session):  # else the next `up` would reduce the new size
+            undo_enlargement(run, session, plan, Progress(run))
         reach("scale.planned")
         session.set_size(pool.name, size)
         reach("scale.sized")

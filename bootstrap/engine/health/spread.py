@@ -35,8 +35,13 @@ def pool_notes(facts: Facts) -> Iterator[Note]:
             fix = "add `spread: true` to the pool; `spread: false` only hides this note"
             yield Note("spread_off", None, message, fix)
     for name, record in ((facts.control or {}).get("enlarged") or {}).items():
-        message = f"pool {name} has more than its {record['size']} machines while some are replaced"
-        yield Note("enlarged", None, message, f"if that run was interrupted, repeat it, or undo this with `{facts.up}`")
+        message = f"pool {name} has additional machines to replace {shorten_list(record['machines'].values())}"
+        yield Note(
+            "enlarged",
+            None,
+            message,
+            f"if that run was interrupted, repeat it; otherwise `{facts.up}` deletes the additional machines",
+        )
 
 
 def pile_notes(cluster: Cluster, nodes: Sequence[_Document], services: Sequence[_Document]) -> Iterator[Note]:

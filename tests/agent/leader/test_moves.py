@@ -197,8 +197,82 @@ def test_a_move_renews_a_login_that_has_expired(world, monkeypatch):
     world.swarm.create(spec("web", 2, order="start-first"), A, A)
     world.swarm.fails = lambda task: "" if task["Login"] else "rejected"
     monkeypatch.setattr(logins, "find_login", lambda *_: "new")
+    vars(world.cluster.leader.metadata)["registries"] = ".*"
     world.drain(A)
     assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (2, {B: 1, C: 1})
+
+
+def test_a_new_login_does_not_stop_a_moved_task_while_another_one_is_missing(world, monkeypatch):
+    world.cluster.hosts[C].engine.up = False
+    world.swarm.create(spec("web", 2), A, A)
+    world.drain(A)
+    world.cluster.hosts[C].engine.up = True
+    world.swarm.fails = lambda task: "" if task["Login"] else "rejected"
+    monkeypatch.setattr(logins, "find_login", lambda *_: "new")
+    vars(world.cluster.leader.metadata)["registries"] = ".*"
+
+    spread(world)
+
+    assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (1, {B: 1, C: 1})
+
+
+def test_the_leader_repeats_a_failed_move_before_it_drains(world):
+    world.swarm.create(spec("web", 2, order="start-first"), A, A)
+    world.swarm.fails = lambda task: "failed" if world.swarm.started["web"] == 1 else ""
+    world.cluster.take(A)
+    world.run(110)
+    assert (A in world.cluster.hosts, min(world.swarm.seen["web"])) == (False, 2)
+    assert [one["outcome"] for one in world.moves(("done", "failed"))] == ["done", "failed", "done"]
+
+
+def test_a_second_run_also_stops_at_the_failure_of_the_first_ones_move(world):
+    world.swarm.create(spec("web", 2, order="start-first"), A, A)
+    world.swarm.fails = lambda task: "failed"
+    kill_at("move.stepped")
+    with pytest.raises(KilledError):
+        world.drain(A)
+    with pytest.raises(AgentError, match="stays in service"):
+        world.drain(A)
+    assert min(world.swarm.seen["web"]) == 2
+
+
+def test_a_service_is_moved_again_if_a_deployment_has_removed_the_constraint(world):
+    wanted = spec("web", 3, order="start-first")
+    world.swarm.create(wanted, A, A, A)
+    world.once(lambda: world.is_moving("web"), lambda: world.write("web", lambda found: found.update(copy_of(wanted))))
+    world.drain(A)
+    assert (min(world.swarm.seen["web"]), len(world.moves())) == (3, 2)
+
+
+@pytest.mark.parametrize("work", [spread, lambda world: world.drain(A)], ids=["spread", "drain"])
+def test_a_bad_update_during_a_move_is_rolled_back_as_its_service_asks(world, work):
+    wanted = spec("web", 3, order="start-first", action="rollback")
+    world.swarm.create(wanted, A, A, A)
+    world.swarm.fails = lambda task: "failed" if task["Spec"]["ContainerSpec"]["Image"] == "bad:1" else ""
+    world.once(lambda: world.swarm.started["web"], lambda: world.write("web", set_image("bad:1")))
+
+    work(world)
+    world.run(20)
+
+    assert (world.spec("web"), world.deployed("web")["UpdateStatus"]["State"]) == (wanted, "rollback_completed")
+
+
+def test_a_rollback_during_a_move_returns_to_the_previous_version(world):
+    world.swarm.create(spec("web", 2), A, B)
+    world.write("web", set_image("app:2"))
+    world.run(40)
+    world.swarm.started.clear()
+    world.once(lambda: world.swarm.started["web"], lambda: world.write("web", rollback="previous"))
+    world.drain(next(iter(world.swarm.shares("web"))))
+    assert world.spec("web") == spec("web", 2)
+
+
+def test_no_command_waits_for_a_task_that_swarm_does_not_start_again(world):
+    world.swarm.create(spec("web", 2), A, B)
+    world.swarm.swarm.tasks.pop()
+    world.swarm.step()
+    began = world.cluster.clock.now()
+    assert (commands.await_tasks(world.context, 600), world.cluster.clock.now()) == ({"late": []}, began)
 
 
 # ---- interruptions, and other writers
@@ -240,7 +314,7 @@ def test_the_next_leader_completes_the_spreading(world, order, allowed, step):
 @pytest.mark.parametrize("number", [0, 2, 3, 4, 7])
 def test_a_number_that_a_person_sets_during_a_move_stays(world, order, number):
     world.swarm.create(spec("web", 3, order=order), A, A, A)
-    world.once(lambda: world.is_moving("web"), lambda: world.write("web", scale(number)))
+    world.once(lambda: world.spec("web")["Mode"] != spec("web", 3)["Mode"], lambda: world.write("web", scale(number)))
     spread(world)
     assert world.spec("web") == spec("web", number, order=order)
 
@@ -401,6 +475,24 @@ def test_moves_without_progress_are_repeated_less_and_less(world, monkeypatch):
     assert len(world.moves()) == 4
 
 
+def test_tasks_that_return_are_not_spread_for_ever(world):
+    world.swarm.create(spec("web", 3), A, A, A)
+    moving = spreading.Spreading(world.context)
+
+    def move_once():
+        begun = moving.step(world.context.engine.request("GET", "/services"), lambda *_: True, 1, "test")
+        world.run(20)
+        return begun
+
+    moves = []
+    for _ in range(5):
+        moves += [move_once(), move_once()]
+        for task in world.swarm.running("web"):
+            task["NodeID"] = world.swarm.node(A)
+
+    assert moves == [True] * 6 + [False] * 4
+
+
 def test_the_command_names_what_it_leaves_alone_and_what_fails(world):
     world.swarm.create(spec("db", 2, **VOLUME), A, A)
     world.swarm.create(spec("web", 2, order="start-first"), A, A)
@@ -425,7 +517,7 @@ def test_a_dry_run_predicts_the_result_and_changes_nothing(world):
 
 def test_an_added_task_without_room_starts_no_machine(world):
     world.swarm.create(spec("web", 2, order="start-first", memory=400), A, A)
-    kill_at("move.begun")
+    kill_at("move.stepped")
     with suppress(KilledError):
         spread(world)
     for worker in (B, C):

@@ -17,7 +17,7 @@ GROUP = "prod-pool-app"
 OTHERS = """\
 hooks: {pre_join: [image.sh]}
 pools:
-  edge: {count: 1}
+  edge: {count: 1, public: true}
   app: {min: 1, max: 3, spread: true, spot: true}
 stacks: {shop: shop.yml}
 https: {pool: edge, tls: internal, sites: {shop.test: "shop_web:8080"}}

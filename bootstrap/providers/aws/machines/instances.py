@@ -29,7 +29,7 @@ from bootstrap.providers.aws.context import (
 )
 from bootstrap.providers.aws.machines.launch_templates import profile_name
 from bootstrap.providers.aws.machines.reserve import end_arrival
-from bootstrap.providers.aws.machines.scaling_groups import find_groups
+from bootstrap.providers.aws.machines.scaling_groups import find_group, find_groups
 from bootstrap.providers.base import Instance
 from bootstrap.providers.fleet import REPLACE, Machine
 
@@ -138,7 +138,7 @@ class AwsHost(fleet.GroupHost):
 
     def _terminate(self) -> None:
         """Let its group terminate it. Raises AwsError while the group is still launching it, which AWS does not cancel."""
-        given = {"InstanceId": self.name, "ShouldDecrementDesiredCapacity": self.mark != REPLACE}
+        given = {"InstanceId": self.name, "ShouldDecrementDesiredCapacity": self.mark != REPLACE and self._may_shrink()}
         try:
             self.context.aws.call("autoscaling", "terminate_instance_in_auto_scaling_group", **given)
         except AwsError as error:
@@ -149,6 +149,11 @@ class AwsHost(fleet.GroupHost):
                     return
                 end_arrival(self.context, self.group, self.name)
             raise
+
+    def _may_shrink(self) -> bool:
+        """AWS refuses to make a group smaller than its minimum, which may have changed since the machine was marked."""
+        group = find_group(self.context, self.group)
+        return group is None or group["DesiredCapacity"] > group["MinSize"]
 
     def _release(self) -> bool:
         """Complete the group's lifecycle hook. False as long as the hook has not started."""

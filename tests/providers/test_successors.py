@@ -1,0 +1,118 @@
+"""`replace` of a worker with tasks in the groups of the simulated clouds. The swarm is a fake."""
+
+from __future__ import annotations
+
+from dataclasses import replace as changed
+
+import pytest
+
+from bootstrap.cli.nodes import find_member_or_place
+from bootstrap.engine import ready
+from bootstrap.engine.replace import replace
+from bootstrap.engine.session import Session
+from bootstrap.engine.successors import end_enlargement
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Size
+from tests.engine.test_replace import KilledError, watched
+from tests.fakes.clock import FakeClock
+from tests.fakes.cluster import cluster, pool
+from tests.fakes.provider import FakeRunner, World, node
+from tests.providers.test_contract import ids, plan, subject, up  # noqa: F401 - a fixture
+from tests.samples import sampled
+
+GCP = pytest.param("gcp", marks=[pytest.mark.process, pytest.mark.timeout(300)])
+pytestmark = pytest.mark.parametrize("subject", ["aws", GCP], indirect=True)
+STEPS = ["replace.enlarging", "replace.enlarged", "remove.marked", "apply.host.delete.end", "replace.shrinking"]
+
+
+class Pool:
+    """A cluster with the pool `web`, whose new machines join at once unless `joins` is false."""
+
+    def __init__(self, subject, patch, size, **settings):  # noqa: F811
+        self._subject, self.world, self.joins, self._seen = subject, World(target=1), True, set()
+        self.open(size, **settings)
+        up(self.provider)
+        patch.setattr(type(self.provider), "runner", lambda _, machine: self._connect(machine))
+        patch.setattr(type(self.provider), "start", lambda *_: None, raising=False)
+        patch.setattr(ready, "POLL", 600.0)
+        self.before = ids(self.provider, "web")
+        self.old = next(one for one in self.provider.instances() if one.pool == "web")
+        self.world.tasks[self.old.hostname] = 2
+        self._connect(self.old)
+
+    def open(self, size, **settings):
+        """Use an inventory with these settings."""
+        self.provider = self._subject.open(cluster(changed(pool("web", size), **settings), managers=1))
+        self.session = Session(self.provider.cluster, self.provider, FakeClock(), say=lambda _: None)
+
+    def _connect(self, machine):
+        self.world.machines = {one.hostname: one for one in self.provider.instances()}
+        for one in self.world.machines.values():
+            if self.joins and one.id not in self._seen:
+                self._seen.add(one.id)
+                self.world.nodes[one.hostname] = node(one)
+        return FakeRunner(self.world, machine.hostname)
+
+    def replace(self):
+        list(replace(self.session, find_member_or_place(self.session, self.old.hostname), parallel=8))
+
+    def interrupt(self, step):
+        def kill(name):
+            if name == step:
+                raise KilledError
+
+        with watched(kill), pytest.raises(KilledError):
+            self.replace()
+
+    def assert_replaced(self, size):
+        now = ids(self.provider, "web")
+        assert (self.before - now, len(now), self.provider.control().get("enlarged")) == ({self.old.id}, size, None)
+
+
+@pytest.fixture
+def web(subject, monkeypatch):  # noqa: F811
+    return lambda size, **settings: Pool(subject, monkeypatch, size, **settings)
+
+
+@pytest.mark.parametrize("step", sampled(STEPS, 5))
+def test_the_same_command_completes_an_interrupted_replacement(web, step):
+    one = web(Size(1, 2, 2), autoscale={"cpu": 60})
+    one.interrupt(step)
+    one.replace()
+    one.assert_replaced(2)
+    assert plan(one.provider).changes == ()
+
+
+def test_up_deletes_only_the_additional_machine(web):
+    one = web(Size.of(2))
+    one.interrupt("replace.enlarged")
+    list(end_enlargement(one.session, 8))
+    assert (ids(one.provider, "web"), plan(one.provider).changes) == (one.before, ())
+
+
+@pytest.mark.sweep
+def test_a_pool_that_has_grown_meanwhile_stays_large(web):
+    one = web(Size(1, 9, 2))
+    one.interrupt("replace.enlarged")
+    one.provider.set_size("web", 5)
+    one.replace()
+    one.assert_replaced(4)
+
+
+@pytest.mark.sweep
+def test_changes_of_the_inventory_are_not_applied(web):
+    one = web(Size(1, 6, 3))
+    one.open(Size(1, 2, 2))
+    one.replace()
+    one.assert_replaced(3)
+
+
+@pytest.mark.sweep
+def test_the_old_machine_stays_until_its_successor_is_in_service(web):
+    one = web(Size.of(1))
+    one.joins = False
+    for _ in range(2):
+        with pytest.raises(BootstrapError, match="not in service"):
+            one.replace()
+        one.world.tasks.clear()
+    assert one.before < ids(one.provider, "web")
