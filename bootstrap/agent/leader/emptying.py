@@ -95,8 +95,8 @@ class Emptying:
             self._after[key] = self._context.clock.now() + _RETRY if fails and self._retries else math.inf
             if fails:
                 self.failed.update({} if self._retries else {name: last.error})
-            elif last.working:
-                self.interrupted[name] = moves.OUTCOMES[last.outcome]
+            else:
+                self.interrupted[name] = last.error or moves.OUTCOMES[last.outcome]
         self._moved -= ended
 
     def _pause(self) -> None:

@@ -158,10 +158,9 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     Either can make swarm update tasks, which must not happen while the move has stopped another one.
     """
     spec, tasks, now = service["Spec"], read_tasks(context.engine, service), context.clock.wall()
-    last, running = read_move(service.get("PreviousSpec")), sum(map(is_running, tasks))
+    last, working = read_move(service.get("PreviousSpec")), _is_working(spec, tasks, move, now)
     renewed = last.login if last else 0.0
     login = _find_login(context, service) if pulls and now >= renewed + _LOGIN else ""
-    working = running >= moved.replicas_of(spec) and not is_looping(tasks, now)
     action = (spec.get("UpdateConfig") or {}).get("FailureAction", "")
     complete = move._replace(
         kept=_keep(moved.as_deployed(service)), began=now, until=move.until if working else min(move.until, now + _FAILING),
@@ -175,9 +174,11 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     return begun
 
 
-def is_running(task: Task) -> bool:
-    """Whether a task runs, and is not being stopped."""
-    return state_of(task) == "running" and task.get("DesiredState") in WANTED
+def _is_working(spec: moved.Spec, tasks: list[Task], move: Move, now: float) -> bool:
+    """Whether the service has something to lose: all its tasks run, or one that has to move has run for a while."""
+    running = [one for one in tasks if state_of(one) == "running" and one.get("DesiredState") in WANTED]
+    complete = len(running) >= moved.replicas_of(spec) and not is_looping(tasks, now)
+    return complete or any(one["NodeID"] in move.nodes and _age(one, now) >= _FAILING for one in running)
 
 
 def _find_login(context: Context, service: Service) -> str:

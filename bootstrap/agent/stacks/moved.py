@@ -33,7 +33,7 @@ class Move(NamedTuple):
     replicas: int = 0  # before the move
     placed: bool = True  # the service had a `Placement`
     action: str = ""  # its `failure_action`, if that was not `pause`. A move stops at a failure, and keeps its label
-    working: bool = False  # all its tasks ran, and had not failed again and again
+    working: bool = False  # a failure of the move is not one that the service had anyway
     template: str = ""  # see `hash_template`
     after: int = 0  # tasks with a higher version have changed during the move
     login: float = 0.0  # when this or an earlier move gave the service a new registry login

@@ -121,6 +121,15 @@ def test_a_service_that_already_fails_does_not_prevent_a_drain(world):
     assert world.availability(A) == "drain"
 
 
+def test_the_last_tasks_of_a_failing_service_are_not_stopped(world):
+    world.swarm.fails = lambda task: "failed"
+    world.swarm.create(spec("web", 2, order="start-first"), A)
+    world.swarm.running("web")[0]["CreatedAt"] = "2026-01-01T00:00:00Z"
+    with pytest.raises(AgentError, match="stays in service"):
+        world.drain(A)
+    assert world.swarm.shares("web") == {A: 1}
+
+
 def test_a_drain_does_what_fits_in_its_time(world):
     world.swarm.create(spec("web", 6, order="start-first"), *[A] * 6)
 
