@@ -27,7 +27,7 @@ def write_stack(folder, pool="app"):
         "endpoint_mode": "dnsrr",
         "placement": {"constraints": [f"node.labels.bootstrap.pool == {pool}"]},
     }
-    health = {"interval": "1s", "timeout": "5s", "start_period": "60s", "retries": 20}
+    health = {"interval": "3s", "timeout": "10s", "start_period": "60s", "retries": 10}
     services = {
         "web": {
             "image": rig.IMAGE,
@@ -119,10 +119,9 @@ def traffic(addresses, trust):
     def get():
         for address in addresses():
             try:
-                line = rig.connect(address, SITE, trust, timeout=2)
+                line = rig.connect(address, SITE, trust, timeout=15)
             except OSError:
                 continue
-            line.settimeout(15)
             return rig.ask(line, SITE).status
         return "no entry node"
 
