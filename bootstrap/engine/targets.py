@@ -28,11 +28,16 @@ def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[
         return
     entry = cluster.https is not None and cluster.https.pool == pool.name
     patience = session.patience(pool.timeouts.healthy if entry else min(RECOVERY, pool.timeouts.healthy))
-    active = {one["instance"]: one["hostname"] for one in session.nodes() if one["availability"] == "active"}
+    nodes = session.nodes()
+    names = {one["instance"]: one["hostname"] for one in nodes}
+    drained = {one["instance"] for one in nodes if one["availability"] != "active"}
     progress = patience.start()
-    while others := (yield from _list_others(session, {one.id for one in leaving}, active)):
+    while others := (yield from _list_others(session, {one.id for one in leaving}, drained)):
         late = find_late(others, entry=entry)
-        lines = {active[one.instance]: f"{one.group} does not use it: {one.reason or one.state}" for one in late}
+        lines = {
+            names.get(one.instance, one.instance): f"{one.group} does not use it: {one.reason or one.state}"
+            for one in late
+        }
         if not lines:
             return
         if patience.is_over(progress):
@@ -47,18 +52,20 @@ def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[
 
 
 def _list_others(
-    session: Session, leaving: Collection[str], active: Collection[str]
+    session: Session, leaving: Collection[str], drained: Collection[str]
 ) -> Generator[Event, None, list[Target]]:
-    """The active targets that stay in the groups in which a leaving machine gets traffic. Both are instance IDs."""
+    """The targets that stay in the groups in which a leaving machine gets traffic, also if they have not joined yet.
+
+    `leaving` and `drained` are instance IDs.
+    """
     survey = survey_targets(session.provider)
     if survey.error and not survey.error.code.endswith("_denied"):  # the policy of an earlier release may lack this
         raise survey.error
     if survey.error:
         yield Note(f"warning: cannot wait for the load balancer: {survey.error.what}; {survey.error.fix}")
     groups = {one.group for one in survey.targets if one.instance in leaving and one.state == "healthy"}
-    return [
-        one for one in survey.targets if one.group in groups and one.instance in active and one.instance not in leaving
-    ]
+    ignored = {*leaving, *drained}
+    return [one for one in survey.targets if one.group in groups and one.instance not in ignored]
 
 
 def find_late(others: Sequence[Target], *, entry: bool) -> list[Target]:

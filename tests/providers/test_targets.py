@@ -10,9 +10,11 @@ from bootstrap.engine.health.https import HttpsSurvey
 from bootstrap.engine.ready import is_settled
 from bootstrap.engine.roll import roll
 from bootstrap.engine.session import Session
+from bootstrap.engine.targets import wait_for_targets
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Disk
 from bootstrap.model.https import Https
+from bootstrap.providers.background import Target
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.provider import FakeRunner, World, node
 from tests.providers.test_contract import ids, subject, up  # noqa: F401 - a fixture
@@ -76,6 +78,17 @@ def test_roll_always_leaves_a_healthy_target(site, subject):  # noqa: F811
     assert {"target_starting", "target_unhealthy"} & {one["code"] for one in document["notes"] + document["problems"]}
     others = [one for one in document["problems"] if one["code"] == "target_unhealthy"]
     assert not is_settled({**document, "healthy": not others})
+    assert bool(others) is (site.provider.cluster.provider == "gcp")
+
+
+def test_the_last_healthy_target_stays_while_the_other_machine_has_not_joined(site, monkeypatch):
+    last, booting = (one for one in site.provider.instances() if one.pool == "edge")
+    targets = [Target(last.id, "https", "healthy"), Target(booting.id, "https", "initial")]
+    monkeypatch.setattr(type(site.provider), "targets", lambda _: targets)
+    monkeypatch.setattr(Session, "nodes", lambda _: [node(last)])
+
+    with pytest.raises(BootstrapError, match="no healthy target left"):
+        list(wait_for_targets(site.session, [last]))
 
 
 @pytest.mark.sweep

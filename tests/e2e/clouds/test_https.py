@@ -62,6 +62,7 @@ def test_a_drained_entry_node_fails_the_health_check_before_it_stops_serving(clo
         watching = thread.submit(watch, 400)
         face.run("drain", str(face.file), edge["hostname"], "--yes")
     # The last line can lack a status: a proxy that ends closes the connections whose request it has not read.
+    assert {len(line) for line in watching.result()[:-1]} == {3}
     failing = [float(when) for when, *statuses in watching.result() if statuses == ["503", "308"]]
     assert failing[-1] - failing[0] > INTERVAL * (CHECKS + 1) + (LAG if cloud.provider == "aws" else 0)
 
