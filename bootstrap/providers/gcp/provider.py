@@ -297,7 +297,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         offers.refuse_unsuitable_zones(self.cluster, self.api, changed("machine"), zones)
         for pool in changed("machine", "disk", "image"):
             offers.refuse_boot_disk(self.api, self.cluster, pool)
-        refuse_backends(self.cluster, context, new)
+        refuse_backends(self.cluster, context, {*new, *(pools.keys() - there.keys())})  # `new` has no pools with data
 
     def _may_have_disks(self) -> bool:
         """Whether the cluster has or had data disks. The control object lists a disk before it has a schedule."""

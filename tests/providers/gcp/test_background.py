@@ -151,6 +151,17 @@ def test_an_autoscaler_that_needs_a_person_is_reported(prod: Project, status: st
     assert found == [("scaling", "edge", f"the autoscaler of pool edge does not work: It cannot ({kind})")] * reported
 
 
+def test_a_warning_beside_a_stockout_needs_no_person(prod: Project) -> None:
+    prod.gcp.autoscalers.report(
+        "prod-pool-edge", "ERROR", ZONE_RESOURCE_STOCKOUT="No.", CAPPED_AT_MAX_NUM_REPLICAS="No."
+    )
+
+    found = setbacks(prod)
+
+    prod.gcp.autoscalers.report("prod-pool-edge", "ACTIVE")
+    assert found == []
+
+
 def test_a_cluster_without_these_features_causes_no_call(project: Project) -> None:
     provider, before = project.open(gcp_cluster("plain")), len(project.gcp.calls)
 

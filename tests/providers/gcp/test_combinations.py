@@ -153,10 +153,20 @@ def test_a_missing_backend_service_of_an_existing_pool_blocks_no_plan(project: P
     assert "there is no backend service absent" in " ".join(project.said)
 
 
+def test_a_pool_keeps_its_backend_service_if_the_next_one_does_not_exist(project: Project, proxy: str) -> None:
+    project.up(working := gcp_cluster("typo", {"edge": {"count": 1, "target_groups": [proxy]}}))
+
+    with pytest.raises(BootstrapError, match="no such backend service"):
+        project.up(gcp_cluster("typo", {"edge": {"count": 1, "target_groups": ["absent"]}}))
+
+    assert project.up(working) == []
+
+
 @pytest.mark.parametrize(
     ("pool", "said"),
     [
         ({"target_groups": ["absent"]}, "no such backend service"),
+        ({"target_groups": ["absent"], "data": {"size": "10GiB"}}, "no such backend service"),
         ({"machine": "c4a-standard-2", "disk": {"type": "pd-ssd"}}, "cannot use a boot disk of type pd-ssd"),
         ({"machine": "n2-standard-2", "disk": {"type": "hyperdisk-balanced"}}, "cannot use a boot disk"),
         ({"machine": "c3-standard-4", "disk": {"type": "pd-standard"}}, "cannot use a boot disk"),

@@ -28,6 +28,8 @@ def set_backends(context: GcpContext, scope: str, group: str, wanted: Sequence[s
     `scope` is the path of the group's zone or region. It is removed first, since the old and the new service may need
     balancing modes that one group cannot have together.
     """
+    for name in sorted({*wanted} - {*old}):
+        _backend_service(context, name)  # if it is missing, the group stays where it is
     for name in sorted({*wanted} ^ {*old}, key=lambda name: (name in wanted, name)):
         change = partial(_set_backend, context, scope, group, name, on=name in wanted)
         context.retry(change, lambda error: error.stale)  # pools with the same service are changed at the same time

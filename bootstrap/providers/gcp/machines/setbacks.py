@@ -72,9 +72,9 @@ def check_autoscalers(cluster: Cluster, context: GcpContext) -> Iterator[Setback
     pools = {pool_group(cluster.name, one.name): one.name for one in cluster.pools if (one.autoscale or {}).get("cpu")}
     for scaler in context.find_all(f"{context.region}/autoscalers"):
         every = scaler.get("statusDetails") or ()
-        lasting = [one for one in every if "STOCKOUT" not in one.get("type", "")]  # an error too, but it passes
-        failed = scaler.get("status") == "ERROR" and bool(lasting or not every)
-        details = [one for one in lasting if failed or one.get("type") in _SCALING]
+        stockout = any("STOCKOUT" in one.get("type", "") for one in every)  # an error too, but it passes
+        failed = scaler.get("status") == "ERROR" and not stockout
+        details = [one for one in every if failed or one.get("type") in _SCALING]
         if (pool := pools.get(scaler["name"])) and (failed or details):
             why = "; ".join(f"{str(one.get('message')).rstrip('.')} ({one.get('type')})" for one in details) or "ERROR"
             delete = f"delete the autoscaler {scaler['name']} in the Google Cloud console, then run `bootstrap up {cluster.file}`"
