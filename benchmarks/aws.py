@@ -19,8 +19,8 @@ sys.path.insert(0, str(ROOT))
 from measured import calls, terraform  # noqa: E402 - of this checkout
 from measured.calls import Cost, print_costs  # noqa: E402
 
-from tests.cloud.hostless import Region, hostless  # noqa: E402 - the region is the tests'
 from tests.e2e.aws.terraform import OFFLINE, is_there  # noqa: E402
+from tests.simulators.aws.hostless import Region, hostless  # noqa: E402 - the region is the tests'
 
 INVENTORY = """\
 version: 1

@@ -23,8 +23,8 @@ from measured.terraform_gcp import adapt_project, describe_provider, find_resour
 
 from bootstrap import inventory  # noqa: E402
 from tests.e2e.aws.terraform import is_there  # noqa: E402
-from tests.gcp.project import FakeGcp  # noqa: E402
 from tests.providers.gcp.runs import Project  # noqa: E402
+from tests.simulators.gcp.project import FakeGcp  # noqa: E402
 
 INVENTORY = """\
 version: 1

@@ -18,7 +18,7 @@ from typing import Any
 
 ROOT = Path(__file__).parent.parent
 sys.path.insert(0, str(ROOT))
-from bootstrap.engine.session import Session, open_session  # noqa: E402 - of this checkout
+from bootstrap.core.session import Session, open_session  # noqa: E402 - of this checkout
 from bootstrap.providers.base import SshWay  # noqa: E402
 from bootstrap.providers.ssh.control import Control  # noqa: E402
 from bootstrap.providers.ssh.host import WantedHost  # noqa: E402

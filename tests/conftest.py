@@ -18,8 +18,8 @@ import pytest
 from hypothesis import settings
 
 from tests.e2e.aws import terraform
-from tests.gcp import gcloud
 from tests.samples import shuffled, some
+from tests.simulators.gcp import gcloud
 
 # No deadline, because the machine may be busy. No database, because it would be a folder in the checkout.
 settings.register_profile("default", deadline=None, database=None, derandomize=True)  # the same examples in every run

@@ -17,12 +17,12 @@ from bootstrap.cli.options import Global, global_options
 from bootstrap.cli.root import COMMANDS, root
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.model.cluster import Size
 from bootstrap.model.resource import Plan
 from bootstrap.providers.base import LockInfo
 from tests.compatibility.surface import reported_codes
-from tests.engine.formed import formed
+from tests.core.formed import formed
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.provider import FakeProvider
 from tests.test_readme import DOCS, ROOT, blocks

@@ -18,8 +18,8 @@ REPLACED = {"_sha2"}  # newer, but the agent uses hashlib instead if it is missi
 FORBIDDEN = [  # module, the line that is added to it, the import that must be reported
     (
         "bootstrap/model/naming.py",
-        "import bootstrap.engine.planning",
-        "bootstrap.model.naming -> bootstrap.engine.planning",
+        "import bootstrap.core.plan.planning",
+        "bootstrap.model.naming -> bootstrap.core.plan.planning",
     ),
     ("bootstrap/remote/runner.py", "import bootstrap.lab", "bootstrap.remote.runner -> bootstrap.lab"),
     (
@@ -29,11 +29,11 @@ FORBIDDEN = [  # module, the line that is added to it, the import that must be r
     ),
     ("bootstrap/misplaced.py", "", "- bootstrap.misplaced"),
     ("bootstrap/agent/guard.py", "import bootstrap.errors", "bootstrap.agent.guard -> bootstrap.errors"),
-    ("bootstrap/engine/planning.py", "import bootstrap.agent", "bootstrap.engine.planning -> bootstrap.agent"),
+    ("bootstrap/core/plan/planning.py", "import bootstrap.agent", "bootstrap.core.plan.planning -> bootstrap.agent"),
     ("bootstrap/providers/base.py", "import boto3", "bootstrap.providers.base -> boto3"),
     ("bootstrap/swarm/view.py", "from google.cloud import compute_v1", "bootstrap.swarm.view -> google"),
-    ("bootstrap/engine/session.py", "import fabric", "bootstrap.engine.session -> fabric"),
-    ("bootstrap/engine/session.py", "import bootstrap.engine.replace", "- .session -> .replace"),
+    ("bootstrap/core/session.py", "import fabric", "bootstrap.core.session -> fabric"),
+    ("bootstrap/core/session.py", "import bootstrap.core.operations.replace", "- .session -> .operations"),
 ]
 
 
@@ -115,4 +115,4 @@ def test_only_the_guard_decides_from_the_margin_of_the_quorum() -> None:
     files = (ROOT / "bootstrap").rglob("*.py")
     users = {str(file.relative_to(ROOT / "bootstrap")) for file in files if "can_lose" in file.read_text("utf-8")}
 
-    assert users == {"agent/guard.py", "engine/status.py", "cli/show/status.py", "cli/show/graph.py"}
+    assert users == {"agent/guard.py", "core/health/status.py", "cli/show/status.py", "cli/show/graph.py"}

@@ -7,8 +7,8 @@ from typing import Any
 
 from bootstrap.clouds.gcp.api import SCOPE
 from measured.terraform import Imported
-from tests.gcp.calls import OWNER
-from tests.gcp.project import FakeGcp
+from tests.simulators.gcp.calls import OWNER
+from tests.simulators.gcp.project import FakeGcp
 
 ENDPOINTS = {
     "compute": "compute/v1", "storage": "storage/v1", "secret_manager": "v1", "iam": "v1", "iam_beta": "v1",

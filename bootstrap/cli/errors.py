@@ -14,7 +14,7 @@ import click
 
 from bootstrap.cli.options import read_global_options
 from bootstrap.cli.run import Run, discard
-from bootstrap.engine.log_output import redact
+from bootstrap.core.log_output import redact
 from bootstrap.errors import (
     EXIT_FAILED,
     BootstrapError,

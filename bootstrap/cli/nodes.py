@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from bootstrap.engine.remove import Member
-from bootstrap.engine.session import Session, no_cluster_error
-from bootstrap.engine.successors import read_enlarged
+from bootstrap.core.operations.remove import Member
+from bootstrap.core.operations.successors import read_enlarged
+from bootstrap.core.session import Session, no_cluster_error
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.providers.base import Instance

@@ -15,10 +15,10 @@ from click.core import ParameterSource
 from click.shell_completion import CompletionItem
 
 from bootstrap.cli.run import Run
-from bootstrap.engine import log_output
+from bootstrap.core import log_output
 
 if TYPE_CHECKING:
-    from bootstrap.engine.session import Session
+    from bootstrap.core.session import Session
 
 FILE_VARIABLE = "BOOTSTRAP_FILE"
 FILE_DEFAULT = "bootstrap.yml"

@@ -17,7 +17,7 @@ import click
 
 from bootstrap import inventory
 from bootstrap.cli.signals import Signals
-from bootstrap.engine.log_output import redact
+from bootstrap.core.log_output import redact
 from bootstrap.errors import BootstrapError, UsageError
 
 if TYPE_CHECKING:
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
     from pathlib import Path
     from typing import TextIO
 
-    from bootstrap.engine.session import Session
+    from bootstrap.core.session import Session
 
 # A command without its inventory: `bootstrap status`, `bootstrap up --adopt`, or `bootstrap logs FILE NODE`.
 _INCOMPLETE = re.compile(r"(`bootstrap (?:local )?[a-z-]+)(?: FILE\b|(?=(?: --[a-z-]+)*`))")
 
 
 def _open_session(path: Path, *, say: Callable[[str], None], **how: Any) -> Session:
-    from bootstrap.engine.session import open_session  # noqa: PLC0415 - it loads the libraries that read the inventory
+    from bootstrap.core.session import open_session  # noqa: PLC0415 - it loads the libraries that read the inventory
 
     return open_session(path, say=say, **how)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from bootstrap.cli.run import Run
-from bootstrap.engine.service_logs import Timeline, open_reader
+from bootstrap.core.watch.service_logs import Timeline, open_reader
 from bootstrap.errors import BootstrapError
 from bootstrap.model.logs import Line, Query, format_time
 

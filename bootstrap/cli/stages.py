@@ -13,14 +13,14 @@ from bootstrap.cli.show import plan as plans
 from bootstrap.cli.show import status
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.show.tables import width
-from bootstrap.engine.health.spread import ENLARGED
-from bootstrap.engine.progress import in_words
-from bootstrap.engine.ready import POLL, Wanted, grouped, healthy_timeout, is_settled, resume_upkeep, wait_in_service
-from bootstrap.engine.remove import require_known
-from bootstrap.engine.replace import end_replacement
-from bootstrap.engine.session import Session
-from bootstrap.engine.successors import end_enlargement
-from bootstrap.engine.tasks import list_new_stacks, spread_after_plan, wait_for_pools
+from bootstrap.core.health.spread import ENLARGED
+from bootstrap.core.operations.remove import require_known
+from bootstrap.core.operations.replace import end_replacement
+from bootstrap.core.operations.successors import end_enlargement
+from bootstrap.core.operations.tasks import list_new_stacks, spread_after_plan, wait_for_pools
+from bootstrap.core.session import Session
+from bootstrap.core.wait.progress import in_words
+from bootstrap.core.wait.ready import POLL, Wanted, grouped, healthy_timeout, is_settled, resume_upkeep, wait_in_service
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.naming import LABEL_POOL
 from bootstrap.model.resource import Action, Plan

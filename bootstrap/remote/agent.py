@@ -128,7 +128,7 @@ def parse_answer(result: Result) -> dict[str, Any] | None:
 
 
 def run_script(runner: Runner, path: str, *arguments: str, timeout: float) -> Result:
-    """Run a file of this package that imports only the standard library, such as `engine/probe.py`.
+    """Run a file of this package that imports only the standard library, such as `core/doctor/probe.py`.
 
     It is not sent through stdin: on some clouds that needs the store and the agent.
     """

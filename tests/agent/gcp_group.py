@@ -12,8 +12,8 @@ from bootstrap.agent.gcp.fetch import Google
 from bootstrap.agent.gcp.metadata import GcpMetadata, mark_of
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.web import Answer, Ask
-from tests.gcp.project import FakeGcp
-from tests.gcp.timeline import Clock
+from tests.simulators.gcp.project import FakeGcp
+from tests.simulators.gcp.timeline import Clock
 
 PROJECT = "/compute/v1/projects/demo-project"
 REGION = f"{PROJECT}/regions/europe-west3"

@@ -15,9 +15,9 @@ from typing import Any
 
 from tests.chaos.cli import CommandLine, Ended, succeeded
 from tests.chaos.crashes import EXPIRED, INTERRUPT, KILL, UNANSWERED, Case, Differences, Target, cases
-from tests.cloud.account import Account, differences, standing
-from tests.cloud.cloud import Call, Fault
-from tests.cloud.hostless import Region, hostless
+from tests.simulators.aws.account import Account, differences, standing
+from tests.simulators.aws.cloud import Call, Fault
+from tests.simulators.aws.hostless import Region, hostless
 
 READ = re.compile("Describe|Get|Head|List")
 INVENTORY = """\

@@ -19,7 +19,7 @@ from click.testing import Result as CommandResult
 from bootstrap import checkpoint, inventory
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.lab import cgroups, command, fabric, image, network, paths, power, preflight, records, state, sysctl
 from bootstrap.lab import host as lab_host
 from bootstrap.lab.records import HostRecord

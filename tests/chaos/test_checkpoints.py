@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from bootstrap.engine import session  # noqa: F401 - this and the next two define all kinds of resources
+from bootstrap.core import session  # noqa: F401 - this and the next two define all kinds of resources
 from bootstrap.lab.network import cable
 from bootstrap.providers.aws import provider as aws  # noqa: F401
 from bootstrap.providers.local import provider  # noqa: F401
@@ -43,7 +43,7 @@ ELSEWHERE = {
     **dict.fromkeys(checkpoints.applied(checkpoints.AWS), "tests/chaos/crashes_aws.py"),
     **dict.fromkeys(checkpoints.applied(checkpoints.GCP), "tests/providers/gcp/test_interrupted.py"),
     **dict.fromkeys(("host.left", "host.leaving", "host.prepared", "host.pushing"), "tests/e2e/ssh/test_racks.py"),
-    **dict.fromkeys(checkpoints.applied(["disk"]), "tests/engine/test_disks.py"),
+    **dict.fromkeys(checkpoints.applied(["disk"]), "tests/core/test_disks.py"),
     **dict.fromkeys(checkpoints.applied(["snapshot", "snapshot-schedule"]), "tests/providers/gcp/test_disks.py"),
     **dict.fromkeys(checkpoints.applied(["logs"]), "tests/providers/aws/test_logs.py"),
     **dict.fromkeys(checkpoints.applied(checkpoints.AWS_BALANCER), "tests/providers/aws/test_load_balancer.py"),
@@ -54,11 +54,11 @@ ELSEWHERE = {
     "apply.node.update.end": "tests/chaos/crashes_changes.py",
     **dict.fromkeys(
         (f"quorum.{step}" for step in ("begun", "fenced", "forced", "released", "added", "rotated")),
-        "tests/engine/test_lost_quorum.py",
+        "tests/core/test_lost_quorum.py",
     ),
     "remove.marked": "tests/chaos/replace.py",
     "replace.covered": "tests/chaos/replace.py",
-    **dict.fromkeys(("replace.enlarging", "replace.enlarged", "replace.shrinking"), "tests/engine/test_successors.py"),
+    **dict.fromkeys(("replace.enlarging", "replace.enlarged", "replace.shrinking"), "tests/core/test_successors.py"),
     "replace.renewed": "tests/chaos/replace.py",
     "replace.surged": "tests/chaos/replace.py",
     "roll.replaced": "tests/chaos/crashes_changes.py",
@@ -67,9 +67,9 @@ ELSEWHERE = {
         (f"upgrade.{step}" for step in ("fetched", "installed", "ready", "rebooted", "suspended")),
         "tests/e2e/ssh/test_roll_in_place.py",
     ),
-    "wait.health": "tests/engine/test_ready.py",
-    "wait.quorum": "tests/engine/test_ready.py",
-    "wait.service": "tests/engine/test_replace.py",
+    "wait.health": "tests/core/test_ready.py",
+    "wait.quorum": "tests/core/test_ready.py",
+    "wait.service": "tests/core/test_replace.py",
 }
 
 

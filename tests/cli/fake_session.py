@@ -10,14 +10,14 @@ from typing import Any, ClassVar
 
 from ruamel.yaml import YAML
 
+from bootstrap.core.events import Event, NodeProgress
+from bootstrap.core.health.status import Survey
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
+from bootstrap.core.trail import Step
+from bootstrap.core.wait.ready import Patience
+from bootstrap.core.wait.repair import Recovery
 from bootstrap.encoding import decode_text
-from bootstrap.engine.apply import apply
-from bootstrap.engine.events import Event, NodeProgress
-from bootstrap.engine.planning import diff
-from bootstrap.engine.ready import Patience
-from bootstrap.engine.recovery import Recovery
-from bootstrap.engine.status import Survey
-from bootstrap.engine.trail import Step
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.inventory import InvalidInventory, Problem
 from bootstrap.model.cluster import Cluster, Docker, Host, Packages, Pool, Role, Size

@@ -19,7 +19,7 @@ from tests.cli.fake_session import World
 
 ROOT = Path(__file__).parents[2]
 HEAVY = ("rich", "ruamel", "jinja2", "boto3", "botocore", "google", "paramiko", "fabric")
-OURS = ("bootstrap.model", "bootstrap.providers", "bootstrap.remote", "bootstrap.swarm", "bootstrap.engine.session")
+OURS = ("bootstrap.model", "bootstrap.providers", "bootstrap.remote", "bootstrap.swarm", "bootstrap.core.session")
 
 
 def loaded(name: str) -> click.Command:
@@ -72,7 +72,12 @@ UNUSED = (
     *("bootstrap.clouds.aws", "bootstrap.clouds.gcp", "bootstrap.inventory.published_schema"),
     *("bootstrap.inventory.providers.aws", "bootstrap.inventory.providers.gcp", "bootstrap.inventory.providers.local"),
     *("bootstrap.inventory.compose",),
-    *("bootstrap.engine.doctor", "bootstrap.engine.roll", "bootstrap.engine.in_place", "bootstrap.engine.backup"),
+    *(
+        "bootstrap.core.doctor.checks",
+        "bootstrap.core.operations.roll",
+        "bootstrap.core.operations.in_place",
+        "bootstrap.core.operations.backup",
+    ),
 )
 
 

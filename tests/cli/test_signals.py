@@ -19,7 +19,7 @@ from bootstrap.model.cluster import Size
 from bootstrap.remote.runner import Result
 from tests.cli.conftest import Invoke, document
 from tests.cli.fake_session import FakeRunner, FakeSession, World, load
-from tests.engine.formed import formed
+from tests.core.formed import formed
 
 
 @dataclass

@@ -14,11 +14,11 @@ from jsonschema import Draft202012Validator
 
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import LockInfo
 from tests.compatibility.documents import DOCTOR, FAILURE, INVALID, PLAN, STATUS, VALIDATE, Schema
-from tests.engine.formed import formed
+from tests.core.formed import formed
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.provider import FakeProvider
 

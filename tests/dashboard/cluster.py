@@ -19,7 +19,7 @@ from bootstrap.agent.errors import AgentError
 from bootstrap.agent.files import Paths
 from bootstrap.cli.dashboard.board import Board
 from bootstrap.cli.dashboard.server import Server
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.remote.runner import Result

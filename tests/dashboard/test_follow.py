@@ -6,11 +6,11 @@ from dataclasses import replace
 import pytest
 
 from bootstrap.cli.dashboard.content import PATIENCE, Content
-from bootstrap.engine.follow import IDLE, Follower, Pace, Snapshot
+from bootstrap.core.watch.follow import IDLE, Follower, Pace, Snapshot
 from bootstrap.errors import BootstrapError
 from bootstrap.model.logs import Logs
+from tests.core.formed import change
 from tests.dashboard.cluster import USAGE, WallClock, break_image, create, deploy_shop
-from tests.engine.formed import change
 
 
 class Page:

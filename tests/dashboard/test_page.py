@@ -12,10 +12,10 @@ from selenium.webdriver import Keys
 
 from bootstrap.cli.dashboard.board import render_once
 from bootstrap.errors import BootstrapError
+from tests.core.formed import change
 from tests.dashboard.browser import SCREENS, open_chromium
 from tests.dashboard.cluster import break_image, create, deploy_shop, serve, set_node
 from tests.dashboard.engine import CANARY, GIB
-from tests.engine.formed import change
 
 pytestmark = [pytest.mark.sweep, pytest.mark.process]
 

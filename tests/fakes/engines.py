@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from bootstrap.engine.in_place import BOOT_ID, BUSY
-from bootstrap.engine.session import Session
+from bootstrap.core.operations.in_place import BOOT_ID, BUSY
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import Instance
 from bootstrap.remote.runner import Result
-from tests.engine.formed import formed
+from tests.core.formed import formed
 from tests.fakes.provider import FakeProvider, FakeRunner, World
 
 HOLD = "bootstrap.hold"

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from bootstrap.engine.targets import find_late
+from bootstrap.core.operations.targets import find_late
 from bootstrap.providers.background import Target, find_late_snapshot
 from bootstrap.providers.disks import Disk
 

@@ -15,8 +15,8 @@ from moto.ec2.models import ec2_backends
 
 from bootstrap.clouds.aws import Aws
 from bootstrap.clouds.gcp.api import Gcp
-from bootstrap.engine.apply import apply
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError, FailedTogether, LockedError
 from bootstrap.model.cluster import Cluster, Size
 from bootstrap.model.resource import Plan
@@ -24,16 +24,16 @@ from bootstrap.providers.aws.provider import AwsProvider
 from bootstrap.providers.base import Enlarging, Instance, Provider, Remembering
 from bootstrap.providers.gcp.provider import GcpProvider
 from bootstrap.providers.local.provider import LocalProvider
-from tests.cloud.overlay import Cloud, Fault, install
-from tests.cloud.reserve import arrive_all
-from tests.cloud.saved import once
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import REGION, cluster, on_aws, on_gcp, pool
 from tests.fakes.provider import FakeProvider, World
-from tests.gcp.project import FakeGcp
-from tests.gcp.resources import ROOT
 from tests.providers.machine import Machine
 from tests.samples import sampled
+from tests.simulators.aws.overlay import Cloud, Fault, install
+from tests.simulators.aws.reserve import arrive_all
+from tests.simulators.aws.saved import once
+from tests.simulators.gcp.project import FakeGcp
+from tests.simulators.gcp.resources import ROOT
 
 WEB = pool("web", Size(1, 6, 3))
 MADE = cluster(WEB, pool("db", 1))
@@ -47,7 +47,9 @@ class Subject:
     fail: Callable[[str, bool], None]
     kinds: frozenset[str]  # the kinds of resources that are compared; test doubles lack some
     age: Callable[[], None] = lambda: None  # makes existing machines older than new ones
-    once: Callable[[str, Callable[[], object]], object] = lambda _name, create: create()  # see tests/cloud/saved.py
+    once: Callable[[str, Callable[[], object]], object] = lambda _name, create: (
+        create()
+    )  # see tests/simulators/aws/saved.py
     clock: Any = None  # of a cloud
     arrive: Callable[[], None] = lambda: None  # tells the groups that their new machines have joined
     delay_targets: Callable[[float], None] = lambda _seconds: None  # until a load balancer uses a new machine

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.engine.session import render_scripts
+from bootstrap.core.session import render_scripts
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Docker, Packages
 from bootstrap.model.engines import NEWEST

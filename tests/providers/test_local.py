@@ -11,8 +11,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from bootstrap.engine.apply import apply
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError, FailedTogether, UsageError
 from bootstrap.lab import cgroups, disk, image, network, paths, preflight, records
 from bootstrap.lab.records import HostRecord

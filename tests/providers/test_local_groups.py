@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bootstrap.engine.apply import apply
+from bootstrap.core.plan.apply import apply
 from bootstrap.lab import host, launch, paths, records
 from bootstrap.lab.records import GroupRecord
 from bootstrap.model.cluster import Cluster, Size

@@ -14,9 +14,9 @@ from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.inventory.providers.gcp import GcpSettings
 from bootstrap.providers.secret_source import read_secret
-from tests.cloud.overlay import Cloud, install
 from tests.fakes.clock import FakeClock
-from tests.gcp.project import FakeGcp
+from tests.simulators.aws.overlay import Cloud, install
+from tests.simulators.gcp.project import FakeGcp
 
 WHERE = "registries.ghcr.io.password"
 

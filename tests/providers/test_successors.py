@@ -7,13 +7,13 @@ from dataclasses import replace as changed
 import pytest
 
 from bootstrap.cli.nodes import find_member_or_place
-from bootstrap.engine import ready
-from bootstrap.engine.replace import replace
-from bootstrap.engine.session import Session
-from bootstrap.engine.successors import end_enlargement
+from bootstrap.core.operations.replace import replace
+from bootstrap.core.operations.successors import end_enlargement
+from bootstrap.core.session import Session
+from bootstrap.core.wait import ready
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
-from tests.engine.test_replace import KilledError, watched
+from tests.core.test_replace import KilledError, watched
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.provider import FakeRunner, World, node

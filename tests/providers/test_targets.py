@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from bootstrap.engine.health.https import HttpsSurvey
-from bootstrap.engine.ready import is_settled
-from bootstrap.engine.roll import roll
-from bootstrap.engine.session import Session
-from bootstrap.engine.targets import wait_for_targets
+from bootstrap.core.health.https import HttpsSurvey
+from bootstrap.core.operations.roll import roll
+from bootstrap.core.operations.targets import wait_for_targets
+from bootstrap.core.session import Session
+from bootstrap.core.wait.ready import is_settled
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Disk
 from bootstrap.model.https import Https
@@ -38,7 +38,7 @@ class Site:
         patch.setattr(type(self.provider), "start", lambda *_: None, raising=False)
         patch.setattr(Session, "_survey_https", lambda *_: HttpsSurvey(spec.https, [], {}))
         patch.setattr(Session, "wait_healthy", lambda *_: iter(()))  # `replace` has none, so this must not matter
-        patch.setattr("bootstrap.engine.targets.INTERVAL", SLOW)
+        patch.setattr("bootstrap.core.operations.targets.INTERVAL", SLOW)
         self._connect(self.provider.instances()[0], counts=False)
         subject.clock.sleep(SLOW)
         self.before = ids(self.provider, "edge")

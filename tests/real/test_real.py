@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.gcp.project import FakeGcp
 from tests.real.__main__ import COST
 from tests.real.report import redact
 from tests.real.trial import ROOT, read_commands
+from tests.simulators.gcp.project import FakeGcp
 from tests.test_readme import LEFT_OUT, blocks
 
 LONGEST = 500  # seconds

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.model.cluster import SwarmSettings
-from tests.engine.formed import actions, formed
+from tests.core.formed import actions, formed
 from tests.fakes.provider import World
 
 

@@ -12,7 +12,7 @@ from typing import Any, cast
 
 import pytest
 
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack, StackFile
 from bootstrap.model.secret import Secret

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.engine.session import open_session
+from bootstrap.core.session import open_session
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers import provider_named
 from bootstrap.inventory.providers.aws import AwsSettings

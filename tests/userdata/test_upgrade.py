@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.engine.in_place import BUSY
+from bootstrap.core.operations.in_place import BUSY
 from bootstrap.remote.agent import PUSH
 from tests.userdata.cases import upgrades
 from tests.userdata.machine import AL2023, DEBIAN, FEDORA, ROCKY, Machine

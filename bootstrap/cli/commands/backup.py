@@ -12,9 +12,9 @@ from bootstrap.cli.new_file import new_file
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
-from bootstrap.engine.backup import back_up, choose_manager, record_kept
-from bootstrap.engine.session import Session
-from bootstrap.engine.tasks import list_interruptions, spread_after
+from bootstrap.core.operations.backup import back_up, choose_manager, record_kept
+from bootstrap.core.operations.tasks import list_interruptions, spread_after
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.swarm.moves import Absence
 

@@ -22,7 +22,7 @@ from bootstrap.cli.docker_context import (
 )
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.base import Instance, SshWay

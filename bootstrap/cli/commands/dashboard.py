@@ -16,7 +16,7 @@ from bootstrap.cli.dashboard.browser import name_program, open_browser
 from bootstrap.cli.dashboard.server import Server
 from bootstrap.cli.options import default_file, option, refuse_questions, verb
 from bootstrap.cli.run import Run
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 
 
 @verb(examples=["bootstrap dashboard prod.yml staging.yml", "bootstrap dashboard prod.yml --port 8470 --no-open"])

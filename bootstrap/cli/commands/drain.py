@@ -7,7 +7,7 @@ import click
 from bootstrap.cli.nodes import find_node, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
-from bootstrap.engine.tasks import list_interruptions
+from bootstrap.core.operations.tasks import list_interruptions
 from bootstrap.errors import BootstrapError
 from bootstrap.swarm.moves import Absence
 from bootstrap.swarm.volumes import Fate

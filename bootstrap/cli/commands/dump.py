@@ -26,8 +26,8 @@ from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
 from bootstrap.cli.show.plan import plain
-from bootstrap.engine.log_output import REDACTED, redact
-from bootstrap.engine.session import Session
+from bootstrap.core.log_output import REDACTED, redact
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.inventory.parse import yaml_reader
 from bootstrap.inventory.redaction import SECRET

@@ -13,7 +13,7 @@ from bootstrap.cli.options import Duration, file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.plan import plain
 from bootstrap.cli.show.tables import Column, table, width
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 
 POLL = 1.0  # seconds between two requests with --follow
 COLUMNS = (

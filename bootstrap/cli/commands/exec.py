@@ -16,7 +16,7 @@ from bootstrap.cli.nodes import find_pool
 from bootstrap.cli.options import command_after_dashes, file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.signals import Signals
-from bootstrap.engine.session import Session, no_cluster_error
+from bootstrap.core.session import Session, no_cluster_error
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Instance
 from bootstrap.remote.runner import Result, Runner, Stoppable

@@ -12,8 +12,8 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show.graph import PLAIN, PRETTY, as_json, picture, text
 from bootstrap.cli.show.graph_svg import svg
 from bootstrap.cli.show.tables import width
-from bootstrap.engine.session import Session
-from bootstrap.engine.status import Survey
+from bootstrap.core.health.status import Survey
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, UsageError
 
 

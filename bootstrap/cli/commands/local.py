@@ -11,7 +11,7 @@ import click
 from bootstrap.cli.nodes import find_machine
 from bootstrap.cli.options import default_file, file_and, global_options, is_file, verb, words_argument
 from bootstrap.cli.run import Run
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.errors import UsageError
 
 if TYPE_CHECKING:

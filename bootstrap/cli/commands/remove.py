@@ -11,9 +11,9 @@ from bootstrap.cli.nodes import find_member_to_change, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
-from bootstrap.engine.remove import Member, describe_removal, remove
-from bootstrap.engine.session import Session
-from bootstrap.engine.tasks import list_interruptions
+from bootstrap.core.operations.remove import Member, describe_removal, remove
+from bootstrap.core.operations.tasks import list_interruptions
+from bootstrap.core.session import Session
 from bootstrap.swarm.moves import Absence
 
 

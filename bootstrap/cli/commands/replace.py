@@ -12,12 +12,12 @@ from bootstrap.cli.nodes import find_member_to_change, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
-from bootstrap.engine.remove import Member, describe_removal
-from bootstrap.engine.replace import replace
-from bootstrap.engine.roll import keep_availability
-from bootstrap.engine.session import Session
-from bootstrap.engine.successors import describe_absence, needs_successors
-from bootstrap.engine.tasks import list_interruptions, spread_after
+from bootstrap.core.operations.remove import Member, describe_removal
+from bootstrap.core.operations.replace import replace
+from bootstrap.core.operations.roll import keep_availability
+from bootstrap.core.operations.successors import describe_absence, needs_successors
+from bootstrap.core.operations.tasks import list_interruptions, spread_after
+from bootstrap.core.session import Session
 
 
 @verb(examples=["bootstrap replace prod.yml prod-web-1"])

@@ -13,8 +13,8 @@ from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import apply_stages, confirm_plan, make_plan, wait_until_healthy
-from bootstrap.engine.in_place import InPlace
-from bootstrap.engine.roll import (
+from bootstrap.core.operations.in_place import InPlace
+from bootstrap.core.operations.roll import (
     NEW_MACHINES,
     Step,
     Way,
@@ -23,9 +23,9 @@ from bootstrap.engine.roll import (
     require_cluster,
     roll,
 )
-from bootstrap.engine.session import Session
-from bootstrap.engine.successors import describe_absence
-from bootstrap.engine.tasks import list_interruptions, spread_after
+from bootstrap.core.operations.successors import describe_absence
+from bootstrap.core.operations.tasks import list_interruptions, spread_after
+from bootstrap.core.session import Session
 from bootstrap.errors import UsageError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance

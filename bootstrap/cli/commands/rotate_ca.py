@@ -22,7 +22,7 @@ def command(run: Run, file: Path) -> None:
     to start while a node is down, and names the nodes that delay it. If it fails, run it again to continue. At the end, the join
     tokens are new too, and they are published for new machines.
     """
-    from bootstrap.engine.rotate_ca import rotate_ca  # noqa: PLC0415 - `--help` does not need it
+    from bootstrap.core.operations.rotate_ca import rotate_ca  # noqa: PLC0415 - `--help` does not need it
 
     run.resume_with("rotate-ca", file)
     session = run.open(file)

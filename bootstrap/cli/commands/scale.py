@@ -31,10 +31,10 @@ from bootstrap.cli.stages import (
     undo_enlargement,
     wait_until_healthy,
 )
+from bootstrap.core.operations.remove import require_known
+from bootstrap.core.operations.successors import read_enlarged
+from bootstrap.core.session import Session
 from bootstrap.encoding import detect_encoding
-from bootstrap.engine.remove import require_known
-from bootstrap.engine.session import Session
-from bootstrap.engine.successors import read_enlarged
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.inventory import InvalidInventory
 from bootstrap.inventory.parse import yaml_reader

@@ -8,7 +8,7 @@ import click
 
 from bootstrap.cli.options import file_and_optional, option, verb, words_argument
 from bootstrap.cli.run import Run
-from bootstrap.engine.tasks import describe_spread, spread_tasks
+from bootstrap.core.operations.tasks import describe_spread, spread_tasks
 from bootstrap.errors import BootstrapError
 
 

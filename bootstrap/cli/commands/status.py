@@ -17,8 +17,8 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show import services as service_tables
 from bootstrap.cli.show import status
 from bootstrap.cli.show.tables import width
-from bootstrap.engine.services import read_workload, with_pile_notes, with_services
-from bootstrap.engine.status import Survey
+from bootstrap.core.health.services import read_workload, with_pile_notes, with_services
+from bootstrap.core.health.status import Survey
 from bootstrap.errors import EXIT_DIFFERENT, BootstrapError
 
 POLL = 1.0  # seconds between two checks with --wait

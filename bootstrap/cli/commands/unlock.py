@@ -13,8 +13,8 @@ import click
 from bootstrap.cli.nodes import find_machine
 from bootstrap.cli.options import complete_words, file_and_optional, verb
 from bootstrap.cli.run import Run
-from bootstrap.engine.lost_quorum import NO_KEY
-from bootstrap.engine.session import Session
+from bootstrap.core.operations.lost_quorum import NO_KEY
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.cluster import Role
 from bootstrap.model.secret import Secret

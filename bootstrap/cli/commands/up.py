@@ -10,7 +10,7 @@ from bootstrap.cli.options import choose_disks, disk_options, file_argument, for
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import apply_stages, confirm_plan, make_plan, report_status, wait_until_healthy
-from bootstrap.engine.tasks import list_new_stacks, spread_new_stacks
+from bootstrap.core.operations.tasks import list_new_stacks, spread_new_stacks
 from bootstrap.errors import UsageError
 
 

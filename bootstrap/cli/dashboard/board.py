@@ -10,10 +10,10 @@ from typing import Any
 
 from bootstrap.cli.dashboard import page
 from bootstrap.cli.dashboard.content import Content
-from bootstrap.engine.follow import LATE, Follower, Snapshot, take_snapshot
-from bootstrap.engine.history import format_time
-from bootstrap.engine.session import Session
-from bootstrap.engine.status import Survey
+from bootstrap.core.health.status import Survey
+from bootstrap.core.session import Session
+from bootstrap.core.watch.follow import LATE, Follower, Snapshot, take_snapshot
+from bootstrap.core.watch.history import format_time
 from bootstrap.errors import BootstrapError
 
 HOLD = 10.0  # seconds for which a request waits for a change

@@ -10,11 +10,11 @@ from typing import Any
 from bootstrap.cli.run import complete_commands
 from bootstrap.cli.show.plan import ROLL
 from bootstrap.cli.show.services import format_ports, without_repeats
-from bootstrap.engine.follow import Snapshot
-from bootstrap.engine.history import format_time
-from bootstrap.engine.log_output import redact
-from bootstrap.engine.services import NEEDS_PERSON, describe_reservation, service_command
-from bootstrap.engine.status import describe_machine
+from bootstrap.core.health.services import NEEDS_PERSON, describe_reservation, service_command
+from bootstrap.core.health.status import describe_machine
+from bootstrap.core.log_output import redact
+from bootstrap.core.watch.follow import Snapshot
+from bootstrap.core.watch.history import format_time
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Instance
 

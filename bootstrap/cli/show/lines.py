@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from bootstrap.cli.run import Run
-from bootstrap.engine.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, NodeProgress, Note, Shown
+from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, NodeProgress, Note, Shown
 from bootstrap.model.resource import Action, Change
 
 STOPPING = "stopping after the current steps (press Ctrl-C again to stop at once)"

@@ -16,7 +16,7 @@ from rich.text import Text
 
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.lines import STOPPING, as_line, resource_name
-from bootstrap.engine.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, NodeProgress, Shown
+from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, NodeProgress, Shown
 from bootstrap.model.resource import Change
 
 STEPS = ("boot", "engine", "joining", "joined")

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from bootstrap.cli.show.tables import cut
-from bootstrap.engine.health import shorten_list
+from bootstrap.core.health import shorten_list
 from bootstrap.model.resource import Action, Change, Disruption, FieldChange, Plan
 
 SIGNS = {

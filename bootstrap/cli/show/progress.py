@@ -10,7 +10,7 @@ from typing import Any, Protocol, Self
 
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.lines import Lines
-from bootstrap.engine.events import Event, NodeProgress, Note, Shown, Waiting
+from bootstrap.core.events import Event, NodeProgress, Note, Shown, Waiting
 
 AGAIN = 60.0  # seconds until the same note is shown again: two alternating notes would flood the output
 WAKE = 0.1  # seconds between two checks for a signal

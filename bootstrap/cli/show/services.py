@@ -10,7 +10,7 @@ import click
 
 from bootstrap.cli.show.status import list_entries, verdict
 from bootstrap.cli.show.tables import Column, table
-from bootstrap.engine.services import NEEDS_PERSON, describe_reservation, format_bytes
+from bootstrap.core.health.services import NEEDS_PERSON, describe_reservation, format_bytes
 
 SERVICES = (Column("SERVICE"), Column("STATE"), Column("TASKS"), Column("IMAGE", 1), Column("RESERVES", 3),
             Column("PORTS", 2), Column("CHANGED", 4))  # fmt: skip

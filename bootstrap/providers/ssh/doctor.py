@@ -100,7 +100,7 @@ def _examine(fleet: Fleet, host: HostState) -> HostReport:
 
 
 def _check_duplicates(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
-    """Find duplicate machine IDs and hostnames. For an existing cluster, engine/doctor does this for all nodes."""
+    """Find duplicate machine IDs and hostnames. For an existing cluster, core/doctor/checks does this for all nodes."""
     if not fleet.inspect().control:
         facts = [(host.seen.name, host.seen.reported) for host in hosts]
         yield from find_duplicates((name, found.machine, found.hostname) for name, found in facts)

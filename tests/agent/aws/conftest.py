@@ -6,9 +6,9 @@ from collections.abc import Iterator
 import pytest
 
 from tests.agent.aws.wire import Premises
-from tests.cloud.cloud import Cloud
-from tests.cloud.overlay import install
 from tests.fakes.clock import FakeClock
+from tests.simulators.aws.cloud import Cloud
+from tests.simulators.aws.overlay import install
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ from bootstrap.agent.aws.metadata import AwsMetadata
 from bootstrap.agent.leader.duties import without_disk
 from bootstrap.agent.metadata import Machine, MetadataUnavailable
 from tests.agent.aws.wire import Premises, Wire
-from tests.cloud.cloud import Cloud, Fault
-from tests.cloud.sketch import REGION
+from tests.simulators.aws.cloud import Cloud, Fault
+from tests.simulators.aws.sketch import REGION
 
 
 @pytest.fixture

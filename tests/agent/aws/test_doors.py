@@ -18,10 +18,10 @@ from bootstrap.agent.store import StaleWrite, StoreUnavailable
 from bootstrap.agent.web import Answer
 from tests.agent.aws.wire import BUCKET, Premises, Wire
 from tests.agent.fakes import FakeClock as AgentClock
-from tests.cloud.cloud import Cloud, Fault
-from tests.cloud.overlay import install
-from tests.cloud.sketch import REGION
 from tests.fakes.clock import FakeClock
+from tests.simulators.aws.cloud import Cloud, Fault
+from tests.simulators.aws.overlay import install
+from tests.simulators.aws.sketch import REGION
 
 KEY = "prod/control/cluster.json"
 

@@ -17,10 +17,10 @@ from bootstrap.agent.metadata import LASTING, RESERVE, Absence, Machine, Metadat
 from bootstrap.agent.web import Answer
 from bootstrap.providers.aws.machines.reserve import arrival_hook
 from tests.agent.aws.wire import BUCKET, CLUSTER, UID, Premises, Wire
-from tests.cloud.cloud import Cloud, Fault
-from tests.cloud.groups import LEAD
-from tests.cloud.sketch import REGION
 from tests.fakes.clock import FakeClock
+from tests.simulators.aws.cloud import Cloud, Fault
+from tests.simulators.aws.groups import LEAD
+from tests.simulators.aws.sketch import REGION
 
 MANAGERS, WEB = (f"{CLUSTER}-{pool}-{UID[:4]}" for pool in ("managers", "web"))
 

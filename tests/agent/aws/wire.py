@@ -17,10 +17,10 @@ from bootstrap.agent.aws.fetch import IMDS
 from bootstrap.agent.web import Answer, Ask
 from bootstrap.lab.metadata import Request
 from bootstrap.providers.aws.machines.reserve import arrival_hook
-from tests.cloud.cloud import FABRIC, current
-from tests.cloud.metadata_service import Ec2Tree
-from tests.cloud.scaling import LATE
-from tests.cloud.sketch import REGION, Sketch
+from tests.simulators.aws.cloud import FABRIC, current
+from tests.simulators.aws.metadata_service import Ec2Tree
+from tests.simulators.aws.scaling import LATE
+from tests.simulators.aws.sketch import REGION, Sketch
 
 BUCKET, CLUSTER, UID = "bootstrap-prod", "prod", "0123456789abcdef"
 ANYTHING = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}

@@ -11,7 +11,7 @@ from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader import duties
 from bootstrap.agent.member import data_disk
 from tests.agent.fakes import Cluster, formed_cluster
-from tests.cloud.noise import fill_with_noise
+from tests.simulators.aws.noise import fill_with_noise
 
 SIZE = 64 << 20
 

@@ -13,10 +13,10 @@ from bootstrap.agent.store import StaleWrite, Store, StoreUnavailable
 from bootstrap.agent.store.objects import ObjectStore
 from tests.agent.aws.wire import CLUSTER, Premises, Wire
 from tests.agent.store.contract import StoreContract
-from tests.cloud.cloud import Cloud
-from tests.cloud.overlay import install
-from tests.cloud.sketch import REGION
 from tests.fakes.clock import FakeClock
+from tests.simulators.aws.cloud import Cloud
+from tests.simulators.aws.overlay import install
+from tests.simulators.aws.sketch import REGION
 
 
 class MemoryDoors:

@@ -12,11 +12,11 @@ from click.testing import Result as Answer
 
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.model.cluster import Backup, Host
 from bootstrap.remote.runner import Result
 from tests.cli.conftest import document
-from tests.engine.formed import formed
+from tests.core.formed import formed
 from tests.fakes.provider import FakeRunner, World
 
 Say = Callable[..., Answer]

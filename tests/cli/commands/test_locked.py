@@ -12,14 +12,14 @@ from click.testing import CliRunner, Result
 
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Host, Size
 from bootstrap.model.secret import Secret
 from bootstrap.remote import runner as remote
 from bootstrap.remote.agent import Agent
 from tests.cli.conftest import document
-from tests.engine.formed import formed
+from tests.core.formed import formed
 from tests.fakes.provider import FakeRunner, World
 
 KEY = "SWMKEY-1-right"

@@ -11,11 +11,11 @@ from click.testing import CliRunner, Result
 from bootstrap import checkpoint
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import LockInfo
 from tests.cli.conftest import document
-from tests.engine.formed import formed
+from tests.core.formed import formed
 from tests.fakes.provider import FakeProvider, World
 
 Say = Callable[..., Result]

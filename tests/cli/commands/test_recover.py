@@ -9,13 +9,13 @@ from click.testing import CliRunner, Result
 
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from bootstrap.engine.backup import Backup
-from bootstrap.engine.session import Session
+from bootstrap.core.operations.backup import Backup
+from bootstrap.core.session import Session
 from bootstrap.providers.base import Instance
 from tests.cli.conftest import Invoke, document
 from tests.cli.fake_session import World
-from tests.engine.test_lost_quorum import A, B, C, lost, recover
-from tests.engine.test_replace import KilledError, killed_at
+from tests.core.test_lost_quorum import A, B, C, lost, recover
+from tests.core.test_replace import KilledError, killed_at
 
 OFF = (C, "prod-managers-a-2", "prod-managers-b-2")
 
@@ -164,7 +164,7 @@ def test_a_backup_is_not_restored_if_a_manager_returns_while_a_person_is_asked(m
     def ready(session: Session, _: str) -> list[Instance]:
         return [machine for machine in session.instances() if machine.hostname == A]
 
-    monkeypatch.setattr("bootstrap.engine.backup._ready_managers", ready)
+    monkeypatch.setattr("bootstrap.core.operations.backup._ready_managers", ready)
     monkeypatch.setattr("bootstrap.cli.commands.recover.read_backup", lambda *_, **options: backup)
     monkeypatch.setattr(Run, "confirm_by_name", ask)
 

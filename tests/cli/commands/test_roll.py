@@ -10,10 +10,10 @@ from click.testing import CliRunner, Result
 
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.model.cluster import Host, Size
 from tests.cli.conftest import document
-from tests.engine.formed import formed
+from tests.core.formed import formed
 from tests.fakes.engines import racks
 from tests.fakes.provider import World
 

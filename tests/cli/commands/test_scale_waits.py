@@ -14,14 +14,14 @@ from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import ScaledPool, wait_until_healthy
-from bootstrap.engine.progress import MOMENT
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
+from bootstrap.core.wait.progress import MOMENT
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size, Timeouts
 from bootstrap.model.resource import Plan
 from bootstrap.providers.local.group import Slot
 from tests.cli.conftest import document
-from tests.engine.formed import formed
+from tests.core.formed import formed
 from tests.fakes.provider import FakeProvider, World
 
 Scale = Callable[..., Result]

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from bootstrap.agent.logs import containers, volume
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from bootstrap.engine.health.logs import log_notes
+from bootstrap.core.health.logs import log_notes
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.model.logs import Logs

@@ -8,12 +8,12 @@ from click.testing import CliRunner
 
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.planning import diff
 from bootstrap.model.cluster import Network, Size, Stack, SwarmSettings
 from bootstrap.swarm.refusals import find_refusals
 from bootstrap.swarm.view import Silence
 from tests.cli.conftest import document
-from tests.engine.formed import after, change, formed
+from tests.core.formed import after, change, formed
 from tests.fakes.provider import FakeProvider
 from tests.fakes.world import Thing
 

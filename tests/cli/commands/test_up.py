@@ -9,7 +9,7 @@ from typing import Any
 import click
 import pytest
 
-from bootstrap.engine.events import Event, Note
+from bootstrap.core.events import Event, Note
 from tests.cli.conftest import Invoke, document
 from tests.cli.fake_session import FakeSession, Overlay, Thing, World
 

@@ -12,7 +12,7 @@ from bootstrap.cli.show import progress
 from bootstrap.cli.show.lines import STOPPING
 from bootstrap.cli.show.live import Live
 from bootstrap.cli.show.progress import Progress
-from bootstrap.engine.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, Event, NodeProgress, Note
+from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, Event, NodeProgress, Note
 from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Action, Change
 from tests.cli.fake_session import Thing, World

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cloud.lab import LabCloud
 from tests.e2e.clouds.simulated import remains
+from tests.simulators.aws.lab import LabCloud
 
 
 @pytest.fixture(scope="module")

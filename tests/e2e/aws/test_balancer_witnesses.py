@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from tests.chaos.cli import CommandLine
-from tests.cloud.hostless import hostless
-from tests.cloud.permissions import key_of
 from tests.e2e.aws import terraform
 from tests.e2e.aws.test_witnesses import query
+from tests.simulators.aws.hostless import hostless
+from tests.simulators.aws.permissions import key_of
 
 pytestmark = [pytest.mark.process, pytest.mark.sweep, pytest.mark.timeout(480)]
 INVENTORY = """\

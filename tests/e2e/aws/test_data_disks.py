@@ -6,11 +6,11 @@ import pytest
 
 from bootstrap.agent.member.data_disk import MOUNT
 from bootstrap.lab import power, state
-from tests.cloud.cloud import Fault
-from tests.cloud.hotplug import image_of
 from tests.e2e import rows
 from tests.e2e.clouds.aws import Aws
 from tests.e2e.face import eventually
+from tests.simulators.aws.cloud import Fault
+from tests.simulators.aws.hotplug import image_of
 
 pytestmark = [pytest.mark.lab, pytest.mark.sweep]
 

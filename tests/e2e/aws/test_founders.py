@@ -15,11 +15,11 @@ from bootstrap.lab.records import HostRecord
 from tests.chaos import oracle
 from tests.chaos.election import CLAIM, INIT, PUBLISH, reached_steps, set_checkpoints
 from tests.chaos.history import Generation, History, ask, inits, root_of
-from tests.cloud.cloud import Fault
-from tests.cloud.lab import LabCloud
 from tests.e2e.clouds.aws import Aws
 from tests.e2e.face import Face, by_role, eventually
 from tests.lab.live import output_of, sh
+from tests.simulators.aws.cloud import Fault
+from tests.simulators.aws.lab import LabCloud
 
 pytestmark = [pytest.mark.lab, pytest.mark.sweep]  # the same elections run on `local` with each change
 

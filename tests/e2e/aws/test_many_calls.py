@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.chaos.crashes_aws import aws_target
-from tests.cloud.cloud import Fault
+from tests.simulators.aws.cloud import Fault
 
 pytestmark = [pytest.mark.process, pytest.mark.sweep, pytest.mark.timeout(900)]
 THROTTLED = {"RequestLimitExceeded", "SlowDown", "Throttling", "ThrottlingException"}

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cloud.cloud import Fault
-from tests.cloud.lab import LabCloud
 from tests.e2e.manual import default_network, inventory, missing, quick_start, typed
+from tests.simulators.aws.cloud import Fault
+from tests.simulators.aws.lab import LabCloud
 
 pytestmark = pytest.mark.lab
 ZONES = {"c": "b", "d": "c"}  # of this region, and the page's names for them

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cloud.lab import LabCloud
 from tests.e2e.face import Face, by_role
 from tests.remote.sshd import make_key
+from tests.simulators.aws.lab import LabCloud
 
 pytestmark = [pytest.mark.lab, pytest.mark.sweep]
 

@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 
 from tests.chaos.cli import CommandLine
-from tests.cloud.hostless import Region, hostless
 from tests.e2e.aws import terraform
+from tests.simulators.aws.hostless import Region, hostless
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 INVENTORY = """\

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from bootstrap.lab.records import HostRecord
-from tests.cloud.cloud import Fault
-from tests.cloud.lab import LabCloud
 from tests.e2e.clouds.simulated import LATE, Simulated
+from tests.simulators.aws.cloud import Fault
+from tests.simulators.aws.lab import LabCloud
 
 
 class Aws(Simulated):

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.cloud.lab import LabCloud
 from tests.e2e.clouds.aws import Aws
 from tests.e2e.clouds.gcp import Gcp
 from tests.e2e.clouds.simulated import Simulated, remains
-from tests.gcp.lab import LabGcp
+from tests.simulators.aws.lab import LabCloud
+from tests.simulators.gcp.lab import LabGcp
 
 
 @pytest.fixture(scope="module", params=["aws", "gcp"])

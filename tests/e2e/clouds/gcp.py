@@ -9,8 +9,8 @@ from typing import Any
 
 from bootstrap.lab.records import HostRecord
 from tests.e2e.clouds.simulated import LATE, Simulated
-from tests.gcp.faults import Fault
-from tests.gcp.lab import COMPUTE, PROJECT, LabGcp
+from tests.simulators.gcp.faults import Fault
+from tests.simulators.gcp.lab import COMPUTE, PROJECT, LabGcp
 
 
 class Gcp(Simulated):

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from bootstrap.lab.records import HostRecord
-from tests.cloud.lab import LabCloud
 from tests.e2e.face import Face
-from tests.gcp.lab import LabGcp
 from tests.lab.live import stays, traces
+from tests.simulators.aws.lab import LabCloud
+from tests.simulators.gcp.lab import LabGcp
 
 LATE = 6.0  # seconds until a slow call is done; the agent waits for 5
 # Short timers as on `local`: those of production would make the tests take hours.

@@ -9,13 +9,13 @@ import pytest
 
 from bootstrap.model.https import HEALTH_PATH
 from bootstrap.providers.entry import CHECKS, INTERVAL
-from tests.cloud.balancers import LAG
 from tests.e2e import overlay
 from tests.e2e.clouds.aws import Aws
 from tests.e2e.clouds.gcp import Gcp
 from tests.e2e.clouds.simulated import ready
 from tests.e2e.face import eventually
 from tests.e2e.https.rig import AWAIT_IMAGE, build_image, importing
+from tests.simulators.aws.balancers import LAG
 
 pytestmark = [pytest.mark.lab, pytest.mark.sweep]
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.cloud.cloud import Fault as AwsFault
 from tests.e2e.clouds.simulated import ready
 from tests.e2e.face import eventually
 from tests.e2e.logs import COUNTER, HOOK, HOOKS, IMAGES, by_task
-from tests.gcp.faults import Fault as GcpFault
+from tests.simulators.aws.cloud import Fault as AwsFault
+from tests.simulators.gcp.faults import Fault as GcpFault
 
 pytestmark = [pytest.mark.lab, pytest.mark.sweep]
 

@@ -9,8 +9,8 @@ from tests.e2e import rows
 from tests.e2e.clouds.gcp import Gcp
 from tests.e2e.clouds.simulated import remains
 from tests.e2e.face import Face, eventually
-from tests.gcp.faults import Fault
-from tests.gcp.lab import COMPUTE, LabGcp
+from tests.simulators.gcp.faults import Fault
+from tests.simulators.gcp.lab import COMPUTE, LabGcp
 
 pytestmark = [pytest.mark.lab, pytest.mark.sweep]
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.manual import default_network, inventory, missing, quick_start, typed
-from tests.gcp.lab import PROJECT, LabGcp
+from tests.simulators.gcp.lab import PROJECT, LabGcp
 
 pytestmark = pytest.mark.lab
 

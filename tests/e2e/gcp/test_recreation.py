@@ -5,8 +5,8 @@ import pytest
 from tests.e2e.clouds.gcp import Gcp
 from tests.e2e.clouds.simulated import ready, remains
 from tests.e2e.face import eventually
-from tests.gcp.faults import Fault
-from tests.gcp.lab import LabGcp
+from tests.simulators.gcp.faults import Fault
+from tests.simulators.gcp.lab import LabGcp
 
 pytestmark = [pytest.mark.lab, pytest.mark.sweep]
 

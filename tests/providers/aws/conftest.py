@@ -9,9 +9,9 @@ import pytest
 
 from bootstrap.clouds.aws import Aws
 from bootstrap.providers.aws.context import AwsContext
-from tests.cloud.overlay import Cloud, install
 from tests.fakes.clock import FakeClock
 from tests.providers.aws.delayed_ec2 import Paced
+from tests.simulators.aws.overlay import Cloud, install
 
 REGION = "eu-central-1"
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from bootstrap.clouds.aws import Aws
-from tests.cloud.policies import OBJECTS, PREFIXES, Demand, Document, allowed
 from tests.providers.aws.prerequisite_runs import ACCOUNT, REGION
+from tests.simulators.aws.policies import OBJECTS, PREFIXES, Demand, Document, allowed
 
 Call = tuple[str, str, Mapping[str, Any]]
 # S3 permissions that differ from the operation's name

@@ -21,9 +21,9 @@ from bootstrap.providers.base import Instance, SshWay
 from bootstrap.providers.fleet import Machine
 from bootstrap.remote.connections import Connections
 from bootstrap.remote.ssh import SshRunner
-from tests.cloud.overlay import Cloud, Fault, Imagined, install
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import REGION, cluster, on_aws, pool
+from tests.simulators.aws.overlay import Cloud, Fault, Imagined, install
 
 ED = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAICpdMq6DDvxYVRohfsOV4wKJKkrqy6yc1Ycmjq8FAmUm"
 EC = "ecdsa-sha2-nistp256 AAAAE2VjZHNhLXNoYTItbmlzdHAyNTYAAAAIbmlzdHAyNTYAAABBBOpDpEZGVowWRLZqPZ1eKR3qw+svd6mdaI406NJYmr81Yadb5F+NZgOJu9QWxXz6QGLa0rdZJpfN2qvb15brH8A="  # fmt: skip

@@ -28,9 +28,9 @@ from bootstrap.errors import BootstrapError
 from bootstrap.providers.aws.state.store import cluster_bucket
 from bootstrap.providers.control import read
 from tests.cli.test_root import Terminal
-from tests.cloud.overlay import Cloud, Fault, install
 from tests.fakes.clock import FakeClock
 from tests.providers.aws.prerequisite_runs import aws_cluster
+from tests.simulators.aws.overlay import Cloud, Fault, install
 
 PROJECT = Path(__file__).parents[3] / "pyproject.toml"
 

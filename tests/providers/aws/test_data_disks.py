@@ -13,9 +13,9 @@ from moto.ec2.models import ec2_backends
 from moto.iam.models import iam_backends
 
 from bootstrap.clouds.aws import Aws
-from bootstrap.engine.apply import apply
-from bootstrap.engine.disks import plan_disks
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.disks import plan_disks
+from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import AwsNetwork
 from bootstrap.model.cluster import Cluster, Data, KeptDisks, Snapshots
@@ -26,14 +26,14 @@ from bootstrap.providers.aws.machines.launch_templates import Catalogue, Image
 from bootstrap.providers.aws.policies import Scope, manager_policy, operator_policy, worker_policy
 from bootstrap.providers.aws.provider import AwsProvider
 from bootstrap.providers.disks import Disk, Storing
-from tests.cloud.lifecycle import FIRST
-from tests.cloud.overlay import Cloud, Fault, Imagined, install
-from tests.cloud.permissions import key_of
-from tests.cloud.policies import Demand, allowed
-from tests.cloud.volumes import OPTIMIZING
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import REGION, cluster, on_aws, pool
 from tests.providers.aws.prerequisite_runs import ACCOUNT, aws_cluster
+from tests.simulators.aws.lifecycle import FIRST
+from tests.simulators.aws.overlay import Cloud, Fault, Imagined, install
+from tests.simulators.aws.permissions import key_of
+from tests.simulators.aws.policies import Demand, allowed
+from tests.simulators.aws.volumes import OPTIMIZING
 
 HOURLY = Snapshots(3600, 2)
 NEW = Disk("db-1", "db", "a", 5, "gp3", 1, "0123456789abcdef")

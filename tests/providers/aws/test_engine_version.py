@@ -7,15 +7,15 @@ from dataclasses import replace
 import pytest
 
 from bootstrap.agent.store.objects import ObjectStore
-from bootstrap.engine.apply import apply
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
 from bootstrap.model.cluster import Docker, Packages
 from bootstrap.model.engines import FIRST, NEWEST
 from bootstrap.providers import open_provider
 from bootstrap.providers.aws.state.store import cluster_bucket
 from bootstrap.providers.control import change
-from tests.cloud.cloud import current
 from tests.fakes.cluster import cluster, on_aws, pool
+from tests.simulators.aws.cloud import current
 
 UNNAMED = Docker(Packages.DOCKER_CE)
 

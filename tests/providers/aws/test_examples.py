@@ -9,12 +9,12 @@ import pytest
 
 from bootstrap import inventory
 from bootstrap.clouds.aws import Aws
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.providers.aws.provider import AwsProvider
-from tests.cloud.account import differences, standing
-from tests.cloud.overlay import Cloud, install
 from tests.fakes.clock import FakeClock
 from tests.providers.test_contract import plan, up
+from tests.simulators.aws.account import differences, standing
+from tests.simulators.aws.overlay import Cloud, install
 
 EXAMPLES = sorted((Path(__file__).parents[3] / "inventories").glob("*.yml"))
 TEXTS = {"starter": inventory.starter("aws")}

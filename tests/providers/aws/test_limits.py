@@ -12,18 +12,18 @@ import pytest
 from bootstrap import inventory
 from bootstrap.agent.aws.metadata import ARRIVAL
 from bootstrap.clouds.aws import Aws
-from bootstrap.engine.apply import apply
-from bootstrap.engine.health.notes import costs
-from bootstrap.engine.planning import diff
+from bootstrap.core.health.notes import costs
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
 from bootstrap.providers.aws.machines.instances import find_machines
 from bootstrap.providers.aws.machines.launch_templates import Catalogue
 from bootstrap.providers.aws.provider import AwsProvider
-from tests.cloud.overlay import Cloud, Fault, install
-from tests.cloud.scaling import RETRY
 from tests.fakes.clock import FakeClock
+from tests.simulators.aws.overlay import Cloud, Fault, install
+from tests.simulators.aws.scaling import RETRY
 
 FILE = """\
 version: 1

@@ -12,9 +12,9 @@ import boto3
 import pytest
 
 from bootstrap.clouds.aws import Aws
-from bootstrap.engine.apply import apply
-from bootstrap.engine.health.exposure import exposure_notes
-from bootstrap.engine.planning import diff
+from bootstrap.core.health.exposure import exposure_notes
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.inventory.providers import provider_named
 from bootstrap.inventory.providers.aws import AwsNetwork
@@ -27,15 +27,15 @@ from bootstrap.providers.aws.names import aws_balancer
 from bootstrap.providers.aws.policies import Scope, operator_policy
 from bootstrap.providers.aws.provider import AwsProvider
 from bootstrap.providers.entry import CHECKS, INTERVAL, TIMEOUT
-from tests.cloud.balancers import LAG
-from tests.cloud.overlay import Cloud, Fault, install
-from tests.cloud.permissions import key_of
-from tests.cloud.policies import Demand, allowed
-from tests.cloud.reserve import arrive_all
-from tests.cloud.sketch import Sketch
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import REGION, cluster, on_aws, pool
 from tests.providers.aws.prerequisite_runs import ACCOUNT, aws_cluster
+from tests.simulators.aws.balancers import LAG
+from tests.simulators.aws.overlay import Cloud, Fault, install
+from tests.simulators.aws.permissions import key_of
+from tests.simulators.aws.policies import Demand, allowed
+from tests.simulators.aws.reserve import arrive_all
+from tests.simulators.aws.sketch import Sketch
 
 BALANCED = Https("edge", load_balancer=True)
 PARTS = {"load-balancer/bootstrap-prod", "target-group/bootstrap-prod-80", "target-group/bootstrap-prod-443"}

@@ -20,9 +20,9 @@ from bootstrap.providers import object_lock
 from bootstrap.providers.aws.state.store import lock_file
 from bootstrap.providers.base import LockInfo
 from bootstrap.providers.object_lock import Lock
-from tests.cloud.cloud import Fault, current
 from tests.fakes.clock import FakeClock
 from tests.providers.aws.prerequisite_runs import ACCOUNT, REGION, aws_cluster, locked
+from tests.simulators.aws.cloud import Fault, current
 
 PROD = aws_cluster()
 

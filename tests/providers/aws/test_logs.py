@@ -12,15 +12,15 @@ import pytest
 from bootstrap.agent.aws.logs import CloudWatch
 from bootstrap.agent.log_entry import Entry, Source
 from bootstrap.agent.web import Answer
-from bootstrap.engine.apply import apply
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
 from bootstrap.model.logs import Logs, Query
 from bootstrap.providers.aws import logs
 from bootstrap.providers.aws.policies import Scope, manager_policy, operator_policy, worker_policy
-from tests.cloud.policies import Demand, allowed
 from tests.fakes.cluster import REGION
 from tests.providers.aws.prerequisite_runs import ACCOUNT, aws_cluster
+from tests.simulators.aws.policies import Demand, allowed
 
 
 class Node:

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from bootstrap.clouds.aws import Aws
-from bootstrap.engine.apply import Part, Step, apply, order
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.apply import Part, Step, apply, order
+from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import AwsIam, AwsNetwork, AwsProfiles
 from bootstrap.model.cluster import Cluster, Size, Timeouts
@@ -19,9 +19,9 @@ from bootstrap.model.resource import Plan
 from bootstrap.providers.aws.context import CLUSTER, POOL, ROLE, UID, AwsContext, settings_of, tag_list
 from bootstrap.providers.aws.machines.scaling_groups import wanted_groups
 from bootstrap.providers.aws.provider import AwsProvider
-from tests.cloud.overlay import Cloud, Fault, install
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import REGION, cluster, on_aws, pool
+from tests.simulators.aws.overlay import Cloud, Fault, install
 
 WEB = pool("web", Size(1, 6, 2))
 BUSY: dict[str, Any] = {"code": "ScalingActivityInProgress", "status": 400}  # AWS is changing a group

@@ -12,8 +12,8 @@ import boto3
 import pytest
 
 from bootstrap.clouds.aws import Aws
-from bootstrap.engine.apply import apply
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
 from bootstrap.model.cluster import Cluster, Data, Role, Size
 from bootstrap.providers.aws.policies import (
     Document,
@@ -28,14 +28,14 @@ from bootstrap.providers.aws.policies import (
 from bootstrap.providers.aws.provider import AwsProvider
 from bootstrap.providers.aws.state import bucket, secrets
 from bootstrap.providers.aws.state.store import S3Bucket
-from tests.cloud.overlay import Cloud, install
-from tests.cloud.permissions import key_of
-from tests.cloud.policies import Demand, allowed
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import cluster, on_aws, pool
 from tests.providers.aws.delayed_ec2 import Paced
 from tests.providers.aws.prerequisite_runs import ACCOUNT, REGION, aws_cluster, down, opened, up, upload_agent
 from tests.providers.aws.recorded_calls import Recorded, refused
+from tests.simulators.aws.overlay import Cloud, install
+from tests.simulators.aws.permissions import key_of
+from tests.simulators.aws.policies import Demand, allowed
 
 SCOPE = Scope.of(aws_cluster(), ACCOUNT)
 BUCKET_CLIENT = S3Bucket(Aws(REGION), f"bootstrap-prod-{REGION}-{ACCOUNT}", ACCOUNT)

@@ -10,14 +10,12 @@ from typing import Any
 import pytest
 
 from bootstrap.clouds.aws import READS, Aws, AwsError
-from bootstrap.engine.apply import apply
+from bootstrap.core.plan.apply import apply
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers import object_lock
 from bootstrap.providers.aws.state.store import cluster_bucket
 from bootstrap.userdata.agent_zip import agent_zipapp
-from tests.cloud.cloud import Fault, current
-from tests.cloud.saved import once
 from tests.providers.aws.prerequisite_runs import (
     ACCOUNT,
     REGION,
@@ -32,6 +30,8 @@ from tests.providers.aws.prerequisite_runs import (
     upload_agent,
 )
 from tests.providers.aws.recorded_calls import Recorded
+from tests.simulators.aws.cloud import Fault, current
+from tests.simulators.aws.saved import once
 
 PROD, EUROPE = aws_cluster(), aws_cluster("prod-eu")
 WHOLE = {"buckets": 1, "keys": 2, "aliases": 2, "parameters": 3, "roles": 2, "profiles": 2}

@@ -8,18 +8,18 @@ from dataclasses import dataclass, replace
 import pytest
 
 from bootstrap.clouds.aws import Aws
-from bootstrap.engine.apply import apply
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Size, Timeouts
 from bootstrap.providers.aws.context import AwsContext
 from bootstrap.providers.aws.machines.reserve import end_reserve
 from bootstrap.providers.aws.provider import AwsProvider
 from bootstrap.providers.fleet import reserve_of
-from tests.cloud.groups import LEAD
-from tests.cloud.overlay import Cloud, Fault, install
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import REGION, cluster, on_aws, pool
+from tests.simulators.aws.groups import LEAD
+from tests.simulators.aws.overlay import Cloud, Fault, install
 
 GROUP = "prod-pool-web"
 

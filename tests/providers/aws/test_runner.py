@@ -27,10 +27,10 @@ from bootstrap.providers.aws.machines.access import SsmAccess
 from bootstrap.providers.aws.runner import SsmRunner, terminal
 from bootstrap.providers.base import Instance
 from tests.agent.aws.wire import BUCKET, Premises, Wire
-from tests.cloud.overlay import Cloud, Fault, Imagined, install
-from tests.cloud.sketch import REGION
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import cluster
+from tests.simulators.aws.overlay import Cloud, Fault, Imagined, install
+from tests.simulators.aws.sketch import REGION
 
 pytestmark = pytest.mark.process
 

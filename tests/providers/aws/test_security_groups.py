@@ -10,8 +10,8 @@ from bootstrap.model.cluster import Network, Stack, SwarmSettings
 from bootstrap.providers.aws.context import AwsContext, tags_of
 from bootstrap.providers.aws.network.security_groups import group_ids, group_names, security_groups_of
 from bootstrap.providers.aws.network.vpc import own_vpc_id
-from tests.cloud.saved import once
 from tests.providers.aws.network_runs import HTTPS, cluster, down, plan, pool, resource_ids, shown, up
+from tests.simulators.aws.saved import once
 
 DMZ = pool("dmz", public=True, open=(HTTPS, {"port": 53, "protocol": "udp", "from": ["2001:DB8::/32"]}))
 WANTED = cluster(pool(), DMZ, zones=("a",), egress="public")

@@ -8,8 +8,8 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.gcp.project import FakeGcp
 from tests.providers.gcp.runs import Project
+from tests.simulators.gcp.project import FakeGcp
 
 
 @pytest.fixture(scope="module")

@@ -12,8 +12,8 @@ from bootstrap.agent.gcp.fetch import Google
 from bootstrap.agent.web import Answer, Ask
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp.context import node_target
-from tests.gcp.project import FakeGcp
-from tests.gcp.server import AnswerLostError
+from tests.simulators.gcp.project import FakeGcp
+from tests.simulators.gcp.server import AnswerLostError
 
 CANARY = "SWMTKN-1-canary"
 

@@ -11,14 +11,14 @@ from typing import Any
 
 from bootstrap import inventory
 from bootstrap.clouds.gcp.api import Gcp
-from bootstrap.engine.apply import apply
-from bootstrap.engine.disks import plan_disks
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.disks import plan_disks
+from bootstrap.core.plan.planning import diff
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
 from bootstrap.providers.gcp.context import settings_of
 from bootstrap.providers.gcp.provider import GcpProvider
-from tests.gcp.project import FakeGcp
+from tests.simulators.gcp.project import FakeGcp
 
 WEB = {"min": 1, "max": 4, "machine": "e2-small", "open": [{"port": 443, "from": ["0.0.0.0/0"]}]}
 

@@ -11,8 +11,8 @@ import pytest
 from bootstrap.model.https import Https
 from bootstrap.providers.background import Watching
 from bootstrap.providers.gcp.identity import policies
-from tests.gcp.roles import grants, permission
 from tests.providers.gcp.runs import Project, gcp_cluster
+from tests.simulators.gcp.roles import grants, permission
 
 pytestmark = pytest.mark.process
 REGION = "projects/demo-project/regions/europe-west3"

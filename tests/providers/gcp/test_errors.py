@@ -14,8 +14,8 @@ import pytest
 from bootstrap.clouds.gcp.errors import AGAIN, explain_error
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.gcp.identity import existing_accounts, wanted_accounts
-from tests.gcp.instances import UNUSABLE
 from tests.providers.gcp.runs import Project, gcp_cluster
+from tests.simulators.gcp.instances import UNUSABLE
 
 pytestmark = pytest.mark.process
 PROD = gcp_cluster()

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from bootstrap import inventory
-from tests.gcp.project import FakeGcp
 from tests.providers.gcp.runs import Project
+from tests.simulators.gcp.project import FakeGcp
 
 pytestmark = pytest.mark.process
 ROOT = Path(__file__).parents[3]

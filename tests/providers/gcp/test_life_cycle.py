@@ -16,17 +16,17 @@ from bootstrap.agent.gcp.metadata import GcpMetadata
 from bootstrap.agent.metadata import MetadataUnavailable
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store.objects import ObjectStore
-from bootstrap.engine.apply import apply
-from bootstrap.engine.planning import diff
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
 from bootstrap.providers.base import Instance
 from bootstrap.providers.gcp.identity import GET_TOKENS, PULL, policies
 from bootstrap.providers.gcp.provider import GcpProvider
 from bootstrap.userdata.agent_zip import agent_zipapp
-from tests.gcp.calls import OWNER
-from tests.gcp.project import FakeGcp
-from tests.gcp.roles import grants, permission
 from tests.providers.gcp.machine import CANARY, doors_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
+from tests.simulators.gcp.calls import OWNER
+from tests.simulators.gcp.project import FakeGcp
+from tests.simulators.gcp.roles import grants, permission
 
 pytestmark = pytest.mark.process
 JOBS = {"count": 1, "machine": "e2-small", "labels": {"tier": "jobs"}}

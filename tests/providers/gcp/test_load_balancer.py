@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from bootstrap.engine.health.exposure import exposure_notes
+from bootstrap.core.health.exposure import exposure_notes
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.https import Https
 from bootstrap.providers.gcp.identity import policies
-from tests.gcp import gcloud
-from tests.gcp.roles import grants, permission
 from tests.providers.gcp.runs import Project, gcp_cluster
+from tests.simulators.gcp import gcloud
+from tests.simulators.gcp.roles import grants, permission
 
 pytestmark = pytest.mark.process
 rarely = pytest.mark.sweep

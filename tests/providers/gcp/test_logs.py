@@ -17,9 +17,9 @@ from bootstrap.cli.run import Run
 from bootstrap.model.logs import Logs, Query
 from bootstrap.providers.gcp import logs
 from bootstrap.providers.gcp.identity import policies
-from tests.gcp import timeline
-from tests.gcp.roles import grants
 from tests.providers.gcp.runs import gcp_cluster
+from tests.simulators.gcp import timeline
+from tests.simulators.gcp.roles import grants
 
 pytestmark = pytest.mark.process
 

@@ -12,9 +12,9 @@ from bootstrap.clouds.gcp import api as client
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.gcp.identity import policies
 from bootstrap.providers.gcp.state.store import SETTINGS, bucket_of
-from tests.gcp.project import FakeGcp
-from tests.gcp.storage import default_bindings
 from tests.providers.gcp.runs import Project, gcp_cluster
+from tests.simulators.gcp.project import FakeGcp
+from tests.simulators.gcp.storage import default_bindings
 
 pytestmark = pytest.mark.process
 

@@ -11,9 +11,9 @@ from bootstrap.agent.metadata import RESERVE
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp.machines.reserve import LONGEST, preparation_time, read_reserve
-from tests.gcp.resources import ROOT
 from tests.providers.gcp.machine import doors_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
+from tests.simulators.gcp.resources import ROOT
 
 pytestmark = pytest.mark.process
 GROUP = "projects/demo-project/regions/europe-west3/instanceGroupManagers/prod-pool-web"

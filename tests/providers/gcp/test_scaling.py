@@ -16,10 +16,10 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp.identity import RESIZE, policies
 from bootstrap.providers.gcp.machines.tags import wanted_tag
-from tests.gcp.calls import OWNER
-from tests.gcp.roles import grants, permission
 from tests.providers.gcp.machine import doors_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster, shown
+from tests.simulators.gcp.calls import OWNER
+from tests.simulators.gcp.roles import grants, permission
 
 pytestmark = pytest.mark.process
 GROUPS = "/compute/v1/projects/demo-project/regions/europe-west3/instanceGroupManagers"

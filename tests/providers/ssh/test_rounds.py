@@ -16,7 +16,7 @@ import pytest
 from benchmarks import ssh_scale
 from bootstrap.cli.commands.up import up
 from bootstrap.cli.run import Run
-from bootstrap.engine.session import Session
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import LockInfo, SshWay
 from bootstrap.providers.ssh.fleet import UNTOUCHED, Fleet

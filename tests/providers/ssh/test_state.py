@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.ssh_scale import address, measure, open_cluster, state
-from bootstrap.engine.session import Session, open_session
+from bootstrap.core.session import Session, open_session
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Host

@@ -1,0 +1,93 @@
+"""What a cloud does in the background, in a status: the targets of load balancers, and work that has failed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from bootstrap.core.health import Facts, Note, Problem
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster
+from bootstrap.providers.background import Setback, Target, Watching
+from bootstrap.providers.base import Provider
+from bootstrap.providers.entry import balanced_pool
+
+STARTING = "target_starting"  # the code of a note for which `up` waits
+
+
+@dataclass(frozen=True)
+class TargetSurvey:
+    """The targets of all load balancers, or the error with which the cloud refused to list them."""
+
+    targets: Sequence[Target] = ()
+    error: BootstrapError | None = None
+
+    def problems(self, facts: Facts) -> Iterator[Problem]:
+        """Entry nodes that fail the checks of the cluster's own load balancer."""
+        for node, target in self._of_active_nodes(facts, "unhealthy"):
+            if _is_own(facts.cluster, node, target):
+                fix = f"{facts.wait}; if the problem remains, check that no firewall blocks its port 80"
+                yield Problem("target_unhealthy", node["hostname"], _describe(target, "fails the checks of"), fix)
+
+    def notes(self, facts: Facts) -> Iterator[Note]:
+        """New targets, and those that fail the user's own checks. Their service need not run on every node."""
+        if self.error:
+            yield _unseen("the health of the load balancers' targets", self.error)
+        for node, target in self._of_active_nodes(facts, "initial"):
+            yield Note("target_starting", node["hostname"], _describe(target, "gets no traffic yet from"), facts.wait)
+        for node, target in self._of_active_nodes(facts, "unused"):
+            fix = "give this group a listener, and its load balancer the node's zone"
+            yield Note("target_unhealthy", node["hostname"], _describe(target, "gets no traffic from"), fix)
+        for node, target in self._of_active_nodes(facts, "unhealthy"):
+            if not _is_own(facts.cluster, node, target):
+                fix = "if it should get traffic, check the port and path of this health check, and the pool's `open`"
+                yield Note("target_unhealthy", node["hostname"], _describe(target, "fails the checks of"), fix)
+
+    def _of_active_nodes(self, facts: Facts, state: str) -> Iterator[tuple[Mapping[str, Any], Target]]:
+        """Each node once, with its first target in this state."""
+        found = {one.instance: one for one in reversed(self.targets) if one.state == state}
+        for node in facts.nodes:
+            if node["instance"] in found and (node["state"], node["availability"]) == ("ready", "active"):
+                yield node, found[node["instance"]]
+
+
+def _is_own(cluster: Cluster, node: Mapping[str, Any], target: Target) -> bool:
+    pool = cluster.pool(node["pool"])
+    return pool is not None and pool.name == balanced_pool(cluster) and target.group not in pool.target_groups
+
+
+def _describe(target: Target, verb: str) -> str:
+    return f"it {verb} {target.group}" + (f": {target.reason}" if target.reason else "")
+
+
+def _unseen(what: str, error: BootstrapError) -> Note:
+    return Note("unseen", None, f"cannot read {what}: {error.what}", error.fix or "run the same command again")
+
+
+def survey_targets(provider: Provider) -> TargetSurvey:
+    """Ask the provider. A policy from an earlier release may not allow this, so an error does not end a command."""
+    try:
+        return TargetSurvey(provider.targets() if isinstance(provider, Watching) else ())
+    except BootstrapError as error:
+        return TargetSurvey(error=error)
+
+
+def with_setbacks(provider: Provider, document: Mapping[str, Any]) -> dict[str, Any]:
+    """The status with the problems of what the cloud has given up or is late with."""
+    try:
+        found = [_as_problem(one).as_json() for one in (provider.setbacks() if isinstance(provider, Watching) else ())]
+    except BootstrapError as error:
+        return {
+            **document,
+            "notes": [*document["notes"], _unseen("the state of snapshots and scaling", error).as_json()],
+        }
+    return {**document, "healthy": document["healthy"] and not found, "problems": [*document["problems"], *found]}
+
+
+def _as_problem(one: Setback) -> Problem:
+    if one.work == "snapshot":
+        return Problem("snapshot_failed", None, one.what, one.fix)
+    if one.work == "scaling":
+        return Problem("scaling_failed", None, one.what, one.fix)
+    return Problem("disk_unusable", None, one.what, one.fix)

@@ -1,0 +1,124 @@
+"""The data disks in a status: each with its machine and its last snapshot, and why a machine cannot use its disk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+from bootstrap.core.health import Note, Problem
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster
+from bootstrap.providers.base import Instance, Provider
+from bootstrap.providers.disks import Disk, Storing, current_disks
+from bootstrap.remote.agent import Agent
+from bootstrap.remote.background import ask_all
+
+UNUSABLE = "disk_unusable"  # the code of a problem that only a person can solve
+_NOT_GROWN = "disk_not_grown"
+_ANSWER = 20.0  # seconds
+_LITTLE = 1 << 30  # bytes of free space, or a twentieth of a small disk
+
+
+@dataclass(frozen=True)
+class DiskSurvey:
+    """All disks, and by instance ID what the machines report about theirs: see `report` in the agent's data_disk.py."""
+
+    cluster: Cluster
+    listed: Mapping[str, Any] = field(default_factory=dict)  # the disks in the control object
+    found: Sequence[Disk] = ()
+    instances: Sequence[Instance] = ()
+    reports: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    complete: bool = True  # whether the provider has listed all zones
+    unattached: Mapping[str, str] = field(default_factory=dict)  # by instance ID: why the cloud refuses its disk
+
+    def document(self) -> list[dict[str, Any]]:
+        """The `disks` of the status."""
+        names, current = {one.id: one.hostname for one in self.instances}, current_disks(self.found)
+        wanted = {name for pool in self.cluster.pools for name in pool.disks}
+        return [
+            {
+                "name": one.name, "id": one.id, "pool": one.pool, "zone": one.zone, "size_gib": one.size,
+                "type": one.type or None, "machine": names.get(one.machine), "instance": one.machine or None,
+                "kept": one.name not in wanted or one != current[one.name],
+                "free_bytes": self.reports.get(one.machine, {}).get("free"), "last_snapshot": one.snapshot or None,
+            }
+            for one in sorted(self.found, key=lambda one: (one.pool, len(one.name), one.name, -one.generation))
+        ]  # fmt: skip
+
+    def problems(self) -> Iterator[Problem]:
+        """Every disk of the inventory exists, and its machine can write to it."""
+        file, current, ids = self.cluster.file, current_disks(self.found), {one.id for one in self.found}
+        for name in (name for pool in self.cluster.pools for name in pool.disks):
+            known = self.listed.get(name, {}).get("id")
+            if not self.complete and known not in ids:  # it may be in a zone that is not listed
+                continue
+            if known and known not in ids:
+                fix = f"restore a snapshot with `from`, or run `bootstrap up {file} --new-disks` to get an empty disk"
+                yield Problem("disk_lost", None, f"disk {name} ({known}) does not exist any more", fix)
+            elif name not in current:
+                yield Problem("disk_missing", None, f"disk {name} does not exist yet", f"bootstrap up {file}")
+            elif current[name].fault:
+                what = f"disk {name} cannot be attached: {current[name].fault}"
+                yield Problem("disk_waiting", None, what, f"when the disk is free, run `bootstrap up {file}`")
+        for machine in self.instances:
+            yield from self._machine_problems(machine, self.reports.get(machine.id, {}))
+
+    def _machine_problems(self, machine: Instance, report: Mapping[str, Any]) -> Iterator[Problem]:
+        name, disk, problem = machine.hostname, machine.disk, report.get("problem")
+        logs = f"bootstrap logs {self.cluster.file} {name}"
+        waits = f"its engine waits for disk {disk}: {problem['what']}" if problem else ""
+        if machine.id in self.unattached and all(one.machine != machine.id for one in self.found):
+            what = f"the cloud refuses to attach disk {disk}: {self.unattached[machine.id]}"
+            fix = "check the disk's state and key, and the managers' policy; the leader keeps trying"
+            yield Problem("disk_unusable", name, what, fix)
+        elif problem and problem["code"] == UNUSABLE:
+            yield Problem("disk_unusable", name, waits, problem["fix"])
+        elif problem and problem["code"] != _NOT_GROWN:
+            yield Problem("disk_waiting", name, waits, f"wait; if the problem remains, run `{logs} --boot`")
+        elif report.get("writable") is False:
+            fix = "reboot the machine, which checks and repairs the file system"
+            yield Problem("disk_failed", name, f"disk {disk} is read-only after an error", fix)
+        elif not problem and report.get("growing"):
+            yield Problem("disk_growing", name, f"the file system of disk {disk} is being enlarged", logs)
+        elif "free" in report and report["free"] < min(_LITTLE, report["total"] // 20):
+            fix = f"increase `data` of pool {machine.pool}, then run `bootstrap up {self.cluster.file}`"
+            what = f"disk {disk} is nearly full ({report['free'] >> 20} MiB free)"
+            yield Problem("disk_full", name, what, problem["fix"] if problem else fix)
+
+    def notes(self) -> Iterator[Note]:
+        """The disks that are larger than their file system can become while it is in use."""
+        for machine in self.instances:
+            problem = self.reports.get(machine.id, {}).get("problem")
+            if problem and problem["code"] == _NOT_GROWN:
+                yield Note(
+                    "disk_not_grown", machine.hostname, f"disk {machine.disk}: {problem['what']}", problem["fix"]
+                )
+
+
+def survey_disks(
+    cluster: Cluster, provider: Provider, control: Mapping[str, Any] | None, instances: Sequence[Instance]
+) -> DiskSurvey:
+    """Ask the provider and the machines with a disk. A cluster that never had one causes no call."""
+    listed = (control or {}).get("disks") or {}
+    if not isinstance(provider, Storing) or not (listed or any(pool.data for pool in cluster.pools)):
+        return DiskSurvey(cluster)
+
+    def ask(machine: Instance) -> Mapping[str, Any]:
+        with suppress(BootstrapError):  # other checks report a machine that does not respond
+            return Agent(provider.runner(machine), machine.hostname).call("data-disk", timeout=_ANSWER)
+        return {}
+
+    on = [one for one in instances if one.disk and one.state == "running" and not (one.fault and one.fault.silent)]
+    reports = dict(zip((one.id for one in on), ask_all(ask, on), strict=True))
+    return DiskSurvey(
+        cluster, listed, provider.disks(), instances, reports, unattached=(control or {}).get("unattached") or {}
+    )
+
+
+def note_successor(cluster: Cluster, old: Disk) -> Note:
+    """The note of a plan that creates a new disk with the name of this one."""
+    what = f"{old.name} gets a new disk; the present one, {old.id}, is kept until `down --purge`"
+    fix = f"`bootstrap roll {cluster.file}` then replaces its machine" if old.machine else "no machine uses it"
+    return Note("disk_replaced", None, what, fix)

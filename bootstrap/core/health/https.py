@@ -1,0 +1,164 @@
+"""The part `https` of the status, with its problems and notes.
+
+A certificate that cannot be obtained is only a note: before the first `up`, DNS cannot point to the entry nodes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from bootstrap.core.health import Facts, Note, Problem, shorten_list
+from bootstrap.model.cluster import Cluster
+from bootstrap.model.https import ACME, CERTS, OWN, PROXY, STACK, Https
+from bootstrap.providers.base import Instance, Provider
+from bootstrap.providers.entry import Exposing
+from bootstrap.swarm.https import read_report
+from bootstrap.swarm.view import Silence, View
+
+SOON, SHARE = 21 * 86400, 0.2  # a certificate expires soon within these seconds and this share of its lifetime
+
+
+def survey_https(
+    cluster: Cluster, provider: Provider, view: View | Silence, machines: Sequence[Instance]
+) -> HttpsSurvey:
+    """Ask the provider and a manager about a cluster with `https`."""
+    assert cluster.https is not None  # noqa: S101 - the caller has checked it
+    if isinstance(provider, Exposing):
+        addresses = list(provider.dns_targets())
+    elif cluster.by_hosts:  # a host's address in the swarm can be a private one
+        addresses = [host.address for pool in cluster.groups if pool.name == cluster.https.pool for host in pool.hosts]
+    else:
+        addresses = [one.address for one in machines if (one.pool, one.state) == (cluster.https.pool, "running")]
+    return HttpsSurvey(cluster.https, addresses, read_report(view) if isinstance(view, View) else {})
+
+
+@dataclass(frozen=True)
+class HttpsSurvey:
+    """The inventory's sites, the targets for their DNS records, and the manager's report: see `read_report`."""
+
+    https: Https
+    addresses: Sequence[str]
+    report: Mapping[str, Any]
+
+    def document(self) -> dict[str, Any]:
+        """The value of `https` in the status. It includes the sites of the user's Caddyfile."""
+        wanted = {one.name: one for one in self.https.sites}
+        sites = [
+            {
+                "name": name,
+                "tls": self._sites[name]["tls"] if name in self._sites else wanted[name].tls,
+                "certificate": self._state(name),
+                "expires": _format_time(self._sites.get(name, {}).get("expires")),
+                "services": [f"{one.service}:{one.port}" for one in wanted[name].backends] if name in wanted else [],
+            }
+            for name in dict.fromkeys((*wanted, *self._sites))
+        ]
+        known = {"copied": self.report.get("copied"), "root_certificate": self.report.get("root")}
+        return {"addresses": list(self.addresses), "sites": sites, **known}
+
+    @property
+    def _sites(self) -> Mapping[str, Mapping[str, Any]]:
+        return dict(self.report.get("sites") or {})
+
+    def _state(self, name: str) -> str:
+        site = self._sites.get(name)
+        if site is None:
+            return "unknown"
+        if site["expires"] is None:
+            return "failed" if site["failure"] else "pending"
+        left = site["expires"] - self.report["now"]
+        soon = min(SOON, SHARE * (site["expires"] - site["begins"]))
+        return "expired" if left <= 0 else "expiring" if left < soon else "valid"
+
+    def problems(self, facts: Facts) -> Iterator[Problem]:
+        """Entry nodes that do not serve, sites without a valid certificate, and services that do not answer."""
+        if not self.report or not isinstance(facts.view, View):
+            return
+        yield from self._entry_problems(facts)
+        expired = [name for name in self._sites if self._state(name) == "expired"]
+        lasting = [name for name in expired if self._sites[name]["failure"] or self._sites[name]["tls"] == OWN]
+        lasting = [] if _stack(facts).get("updating") else lasting  # the update may bring a new certificate
+        if pending := [
+            name for name in self._sites if self._state(name) in {"pending", "expired"} and name not in lasting
+        ]:
+            message = f"no valid certificate yet for {shorten_list(pending)}"
+            yield Problem("https_starting", None, message, f"{facts.wait}; {_show_log(facts, CERTS)}")
+        for name in lasting:
+            message = f"the certificate of {name} expired at {_format_time(self._sites[name]['expires'])}"
+            yield Problem("certificate_expired", None, message, self._renew(facts, name))
+        for backend, names in self._find_backends("silent").items():
+            service, _, port = backend.partition(":")
+            message = f"site {names}: service {service} does not answer HTTP on port {port}"
+            fix = "use the port on which its containers listen, and let them listen on 0.0.0.0"
+            yield Problem("site_down", None, message, f"{fix}; {_show_log(facts, service)}")
+
+    def _entry_problems(self, facts: Facts) -> Iterator[Problem]:
+        entries = self.report.get("entries") or {}
+        late = _stack(facts).get("waiting")  # `stacks.services` reports it
+        failed = any(self._state(name) == "failed" for name in self._sites)  # then proxies may keep their configuration
+        for name, entry in entries.items():
+            if entry["error"]:
+                message = f"the managers cannot reach its proxy on port 443: {entry['error']}"
+                fix = f"{facts.wait}; if the problem remains, check its firewall; {_show_log(facts, PROXY)}"
+                yield Problem("entry_down", name, message, fix)
+            elif self._sites and not entry["current"] and not failed:
+                restart = _on_manager(facts, "update", "--force", PROXY)
+                yield Problem("https_starting", name, "its proxy has an old configuration", facts.wait_or(restart))
+        if "error" in self.report:
+            yield Problem("https_starting", None, f"the sites are unknown: {self.report['error']}", facts.wait)
+        elif not entries and not late:
+            fix = f"give the pool an active node; {facts.wait}"
+            yield Problem("entry_down", None, f"no proxy runs in the pool {self.https.pool}", fix)
+        elif "sites" not in self.report and not late and not all(one["error"] for one in entries.values()):
+            fix = f"{facts.wait}; {_show_log(facts, CERTS)}"
+            yield Problem("https_starting", None, "the certificate service does not answer", fix)
+
+    def notes(self, facts: Facts) -> Iterator[Note]:
+        """Certificates that cannot be obtained or expire soon, and services without replicas."""
+        for name, site in self._sites.items():
+            if site["failure"]:
+                message = f"cannot obtain a certificate for {name}: {site['failure']}"
+                yield Note("certificate_failed", None, message, self._renew(facts, name))
+            if self._state(name) == "expiring":
+                message = f"the certificate of {name} expires at {_format_time(site['expires'])}"
+                yield Note("certificate_expiring", None, message, self._renew(facts, name))
+        for backend, names in self._find_backends("stopped").items():
+            message = f"site {names}: service {backend.partition(':')[0]} has no replicas"
+            yield Note("site_stopped", None, message, "scale it up, or remove the site")
+
+    def _find_backends(self, state: str) -> dict[str, str]:
+        """The services and ports in this state, each with the names of its sites."""
+        found: dict[str, list[str]] = {}
+        for site in self.https.sites:
+            for backend in (f"{one.service}:{one.port}" for one in site.backends):
+                if (self.report.get("backends") or {}).get(backend) == state:
+                    found.setdefault(backend, []).append(site.name)
+        return {backend: shorten_list(names) for backend, names in found.items()}
+
+    def _renew(self, facts: Facts, name: str) -> str:
+        tls = self._sites[name]["tls"]
+        if tls == OWN:
+            return f"replace its `certificate` and `key`, then run `{facts.up}`"
+        retry = f"Caddy retries by itself, and at once after `{_on_manager(facts, 'update', '--force', CERTS)}`"
+        dns = f"check that {name} points to {', '.join(self.addresses) or 'the entry nodes'}, and that port 80 is open"
+        return f"{dns}; {retry}" if tls == ACME else retry
+
+
+def _stack(facts: Facts) -> Mapping[str, Any]:
+    stacks = facts.view.stacks if isinstance(facts.view, View) else ()
+    return next((one for one in stacks if one["name"] == STACK), {})
+
+
+def _on_manager(facts: Facts, *words: str) -> str:
+    return facts.command("ssh", facts.leader, "--", "docker", "service", *words)
+
+
+def _show_log(facts: Facts, service: str) -> str:
+    return f"`{_on_manager(facts, 'logs', '--tail', '20', service)}` shows its log"
+
+
+def _format_time(seconds: int | None) -> str | None:
+    return None if seconds is None else f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -1,0 +1,65 @@
+"""Notes about the logs of services. They are not problems, so that a store that is down blocks no `up` and no `roll`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from bootstrap.core.health import Note, shorten_list
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster
+from bootstrap.model.logs import SETTING
+from bootstrap.model.resource import Plan
+from bootstrap.providers.base import Instance
+from bootstrap.remote.agent import Agent
+from bootstrap.remote.background import ask_all
+from bootstrap.remote.runner import Runner
+
+MOST = 64  # nodes that are asked
+_ANSWER = 10.0  # seconds
+_BRIEF = 10  # seconds: shorter failures are not reported
+_DAY = 86400
+Reports = Mapping[str, Mapping[str, Any]]  # by hostname: see `report` in the agent's logs/shipper.py
+
+
+def ask_nodes(machines: Sequence[Instance], runner: Callable[[Instance], Runner]) -> Reports:
+    """The reports of the machines that respond; in a large cluster, of a sample."""
+
+    def ask(machine: Instance) -> Mapping[str, Any]:
+        with suppress(BootstrapError):  # other checks report a machine that does not respond
+            return Agent(runner(machine), machine.hostname).call("logs-state", timeout=_ANSWER)
+        return {}
+
+    on = [one for one in machines if one.state == "running" and not (one.fault and one.fault.silent)]
+    on = on[:: -(-len(on) // MOST) or 1]
+    return {one.hostname: report for one, report in zip(on, ask_all(ask, on, 16), strict=True) if report}
+
+
+def log_notes(cluster: Cluster, reports: Reports) -> Iterator[Note]:
+    """The nodes that do not send their logs, and those that have lost lines in the last day."""
+    stopped = [name for name, one in reports.items() if not one["running"]]
+    if stopped:
+        cause = "see `journalctl -u bootstrap-logs` on the node; the unit starts again with the engine"
+        fix = f"run `bootstrap up {cluster.file}` if `logs` is new; otherwise {cause}"
+        yield Note("logs_stopped", None, f"no logs are collected on {shorten_list(stopped)}", fix)
+    failing = {name: one for name, one in reports.items() if one["running"] and one["failing_s"] >= _BRIEF}
+    if failing:
+        worst = max(failing.values(), key=lambda one: one["waiting_bytes"])
+        state = f"up to {worst['waiting_bytes'] / (1 << 20):.1f} MiB wait on a node"
+        what = f"cannot send the logs of {shorten_list(failing)} for {worst['failing_s']} s ({worst['error']}); {state}"
+        fix = "check the log store; services keep running, and the oldest lines are dropped when `logs.buffer` is full"
+        yield Note("logs_waiting", None, what, fix)
+    for name, lost in ((name, one["lost"]) for name, one in reports.items()):
+        if lost and lost["ago_s"] < _DAY:
+            lines = f"{lost['lines']} log lines" if lost["lines"] else "log lines"
+            what = f"{lines} were dropped, the last ones {lost['ago_s'] // 60} min ago"
+            yield Note("logs_dropped", name, what, "check the log store, or increase `logs.buffer`")
+
+
+def note_new_containers(plan: Plan) -> Iterator[Note]:
+    """The note of a plan that turns `logs` on in a running cluster."""
+    fields = (one for change in plan.changes if change.resource.kind == "node" for one in change.fields)
+    if any(one.name == f"daemon.{SETTING}" and one.old is None for one in fields):
+        what = "Docker applies log settings only to new containers, and earlier lines are not sent to the store"
+        yield Note("logs_begin", None, what, "nothing to do: the restart of an engine replaces the tasks of its node")

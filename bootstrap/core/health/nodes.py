@@ -1,0 +1,217 @@
+"""Checks of each machine and each node."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any
+
+from bootstrap.core.health import Facts, Problem, doing, shorten_list
+from bootstrap.model import naming
+from bootstrap.model.cluster import Pool, Role
+from bootstrap.providers.base import Instance
+
+_BOOTING = {"boot", "engine", "joining"}
+_OUTSIDE = {"boot", "engine"}  # the engine is in no swarm; the managers notice some seconds later that it has left
+_LITTLE = 2 << 30  # bytes of free disk space, or a tenth of a small disk; the agent uses the same limit
+_Node = dict[str, Any]
+
+
+def unlisted(facts: Facts) -> Iterator[Problem]:
+    """The provider lists the machines of all zones."""
+    if facts.unlisted:
+        yield Problem("zone_unknown", None, describe_unlisted(facts.unlisted), facts.wait)
+
+
+def describe_unlisted(zones: Collection[str]) -> str:
+    """What is unknown about these zones."""
+    return (
+        f"the cloud does not list the machines in zone {', '.join(sorted(zones))} at the moment: their state is unknown"
+    )
+
+
+def machines(facts: Facts) -> Iterator[Problem]:
+    """Every machine is on and has no injected fault."""
+    for one in facts.instances:
+        if one.state == "stopped":
+            yield Problem("machine_stopped", one.hostname, "its machine is off", facts.up)
+        elif one.fault is not None and one.fault.full:
+            yield Problem("disk_full", one.hostname, one.fault.what, one.fault.fix)
+        elif one.fault is not None:
+            yield Problem("machine_fault", one.hostname, one.fault.what, one.fault.fix)
+
+
+def readiness(facts: Facts) -> Iterator[Problem]:
+    """Every node has a machine and is ready, and every manager is reachable."""
+    unknown = []
+    for node in facts.nodes:
+        machine = facts.machine(node["instance"])
+        if machine is None:
+            yield _without_machine(facts, node)
+        elif machine.state == "stopped" or machine.fault is not None:
+            continue  # `machines` reports the cause
+        elif node["state"] == "unknown" and not _boots(machine):
+            unknown.append(str(node["hostname"]))
+        elif node["state"] != "ready" or machine.step in _OUTSIDE:
+            yield _not_ready(facts, node, machine)
+        elif node["role"] == "manager" and node["reachability"] != "reachable":
+            fix = f"run `{facts.command('doctor')}` to check its ports, and `{facts.command('logs', node['hostname'])}`"
+            yield Problem("manager_unreachable", node["hostname"], "the other managers cannot reach it", fix)
+    if unknown:
+        yield _unknown_state(facts, unknown)
+
+
+def _without_machine(facts: Facts, node: _Node) -> Problem:
+    """A node without a machine of this cluster: its machine is gone, or it belongs to another cluster."""
+    remove = facts.command("remove", node["id"])
+    if naming.LABEL_INSTANCE in node["labels"] or node["state"] == "down":
+        who, fix = facts.by_leader("removes the node automatically")
+        instance = node["labels"].get(naming.LABEL_INSTANCE)
+        back = any(one["instance"] == instance for one in facts.nodes) if instance else False
+        what = "has joined again as another node" if back else "no longer exists"
+        message = f"the machine of node {node['id'][:12]} {what}; {who}"
+        first = facts.wait if facts.upkeep else f"run `{fix}`"
+        return Problem("ghost", node["hostname"], message, f"{first}; to remove the node now, run `{remove}`")
+    if not node["address"]:  # it has just joined, so its machine is not known yet
+        message = f"node {node['id'][:12]} has not reported its address yet"
+        return Problem("node_not_ready", node["hostname"], message, facts.wait)
+    message = f"node {node['id'][:12]} at {node['address']} is not a machine of this cluster"
+    return Problem("stranger", node["hostname"], message, f"if it does not belong here, run `{remove}`")
+
+
+def _not_ready(facts: Facts, node: _Node, machine: Instance) -> Problem:
+    name = node["hostname"]
+    if _boots(machine):
+        message = f"its machine is starting ({doing(machine)}); it rejoins automatically"
+        return Problem("node_not_ready", name, message, facts.wait_or(facts.command("logs", name)))
+    restart = facts.command("ssh", name, "--", "systemctl", "restart", "docker")
+    message = f"its engine does not respond to the managers (state {node['state']}, node {node['id'][:12]})"
+    return Problem(
+        "node_not_ready", name, message, f"run `{facts.command('logs', name)}` to see the cause, then `{restart}`"
+    )
+
+
+def _boots(machine: Instance) -> bool:
+    return machine.state == "pending" or machine.step in _BOOTING
+
+
+def _unknown_state(facts: Facts, names: list[str]) -> Problem:
+    """Nodes that have not reported to a new leader. This is one problem, however many nodes there are."""
+    alone = len(names) == 1
+    whose = "its state" if alone else f"the state of {shorten_list(names)}"
+    message = f"{whose} is not known yet: a new leader waits for a report from every node"
+    fix = facts.wait_or(facts.command("doctor"))
+    return Problem("node_not_ready", names[0] if alone else None, message, fix)
+
+
+def managers(facts: Facts) -> Iterator[Problem]:
+    """The health that each manager reports. The swarm shows a manager with a full disk as reachable."""
+    names = {node["instance"]: node["hostname"] for node in facts.nodes if node["instance"]}
+    reported = {one.hostname for one in facts.instances if one.fault is not None and one.fault.full}
+    for instance, report in (facts.agent.get("health") or {}).items():
+        if instance not in names:
+            continue
+        if names[instance] not in reported and _is_full(report.get("disk_free"), report.get("disk_total")):
+            reported.add(names[instance])
+            yield _full(facts, names[instance], report["disk_free"])
+        elif report.get("ailing") and _is_otherwise_healthy(facts, instance):
+            fix = f"run `{facts.command('logs', names[instance])}` to see the cause"
+            yield Problem("manager_ailing", names[instance], report["ailing"], fix)
+    disk, responder = facts.agent.get("disk") or {}, facts.agent.get("hostname")
+    if responder not in reported and _is_full(disk.get("free_bytes"), disk.get("total_bytes")):
+        yield _full(facts, responder, disk["free_bytes"])
+
+
+def roles(facts: Facts) -> Iterator[Problem]:
+    """The machines of managers are managers in the swarm."""
+    for node in facts.nodes:
+        machine = facts.machine(node["instance"])
+        if machine is None or machine.state != "running" or machine.fault is not None or node["state"] != "ready":
+            continue
+        if machine.role is Role.MANAGER and node["role"] != "manager":
+            who, fix = _promote(facts, node)
+            message = f"it is a worker in the swarm, but its machine is a manager's; {who}"
+            yield Problem("manager_demoted", node["hostname"], message, fix)
+
+
+def _promote(facts: Facts, node: _Node) -> tuple[str, str]:
+    if node["hold"]:
+        return "it is drained by hand, so the leader does not promote it", facts.command("undrain", node["hostname"])
+    return facts.by_leader("promotes it")
+
+
+def _is_otherwise_healthy(facts: Facts, instance: str) -> bool:
+    """Whether the node has no other problem that explains why its manager does not report."""
+    machine = facts.machine(instance)
+    node = next(one for one in facts.nodes if one["instance"] == instance)
+    return machine is not None and machine.state == "running" and not machine.fault and node["state"] == "ready"
+
+
+def _is_full(free: int | None, total: int | None) -> bool:
+    return bool(total) and free is not None and free < min(_LITTLE, (total or 0) // 10)
+
+
+def _full(facts: Facts, hostname: str | None, free: int) -> Problem:
+    prune = facts.command("ssh", hostname or "NODE", "--", "docker", "system", "prune", "-f")
+    message = f"its disk is nearly full ({free // 2**20} MiB free)"
+    return Problem("disk_full", hostname, message, f"free disk space, for example with `{prune}`")
+
+
+def addresses(facts: Facts) -> Iterator[Problem]:
+    """The leader recognises each worker's machine by its address."""
+    for node in facts.nodes:
+        if machine := _unrecognised(facts, node):
+            message = (
+                f"it connects from {node['address']}, which is not a known address of its machine ({machine.address}), "
+                "so it gets no labels and no tasks"
+            )
+            yield Problem("address_unknown", node["hostname"], message, facts.up)
+
+
+def _unrecognised(facts: Facts, node: _Node) -> Instance | None:
+    """The machine of a worker whose address the leader does not know, as behind NAT. None for all other nodes."""
+    machine = facts.machine(node["instance"])
+    waits = node["role"] == "worker" and node["state"] == "ready" and naming.LABEL_INSTANCE not in node["labels"]
+    return machine if waits and machine is not None and machine.address != node["address"] else None
+
+
+def availability(facts: Facts) -> Iterator[Problem]:
+    """Every node has the availability of its pool, unless a person drained it."""
+    for node in facts.nodes:
+        pool, own = facts.cluster.pool(node["pool"]), _host_settings(facts, node).get("availability")
+        if pool is None or node["hold"] or node["availability"] == (own or pool.availability) or not node["instance"]:
+            continue
+        machine = facts.machine(node["instance"])
+        if _unrecognised(facts, node) or (machine is not None and machine.state == "terminating"):
+            continue
+        who, fix = facts.by_leader("sets it within seconds")
+        if (known := _applied(facts, pool, "availability")) != pool.availability:
+            who, fix = f"the leader uses the value of the last `up`, which is {known}", facts.up
+        message = f"its availability is {node['availability']} instead of {own or pool.availability}; {who}"
+        yield Problem("availability", node["hostname"], message, fix)
+
+
+def labels(facts: Facts) -> Iterator[Problem]:
+    """Every node has the labels of the inventory."""
+    for node in facts.nodes:
+        pool = facts.cluster.pool(node["pool"]) if node["pool"] else None
+        if pool is None or not node["instance"] or _unrecognised(facts, node):
+            continue
+        wanted = {**pool.labels, **(_host_settings(facts, node).get("labels") or {})}
+        late = sorted(key for key, value in wanted.items() if node["labels"].get(key) != value)
+        if not late:
+            continue
+        who, fix = facts.by_leader("sets them within seconds")
+        if _applied(facts, pool, "labels") != pool.labels:
+            who, fix = "the leader uses the labels of the last `up`", facts.up
+        yield Problem("labels", node["hostname"], f"it lacks labels of the inventory: {', '.join(late)}; {who}", fix)
+
+
+def _applied(facts: Facts, pool: Pool, key: str) -> Any:
+    """A pool's setting as of the last `up`, which the leader applies to nodes."""
+    return ((facts.control or {}).get("pools") or {}).get(pool.name, {}).get(key, getattr(pool, key))
+
+
+def _host_settings(facts: Facts, node: _Node) -> Mapping[str, Any]:
+    """The settings of this host, if the inventory lists hosts."""
+    found: Mapping[str, Any] = ((facts.control or {}).get("machines") or {}).get(node["instance"]) or {}
+    return found

@@ -1,0 +1,309 @@
+"""Notes, which do not affect the cluster's health, for example paused upkeep, engine versions, prices, and unknown facts."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from bootstrap.core.health import Facts, Note, shorten_list
+from bootstrap.core.health.exposure import exposure_notes
+from bootstrap.core.health.spread import move_notes, pool_notes
+from bootstrap.core.health.stacks import missing_ipsec, stack_notes
+from bootstrap.model.cluster import Cluster, Packages
+from bootstrap.model.engines import NEWEST, engine_of, flaws, oldest_api, split_incompatible
+from bootstrap.model.naming import is_suspended
+from bootstrap.model.resource import Action, Billed, Plan, Resource
+from bootstrap.swarm.agents import is_superseded
+from bootstrap.swarm.view import Silence, View
+
+_RECENT = timedelta(hours=1)  # how long a status explains a changed size
+_LATE = 1200.0  # seconds after which a scheduled backup should be complete
+_SETTLED = 60.0  # seconds after which a new manager should have booted, joined and reported its health
+
+
+def notes(facts: Facts) -> Iterator[Note]:
+    """All notes of a status."""
+    yield from configuration_notes(facts)
+    yield from _unknown(facts)
+    yield from _misdescribed(facts)
+    yield from _upgrading(facts)
+    yield from _late_rotation(facts)
+    yield from _missing_backup(facts)
+    yield from _idle(facts)
+    yield from _scaled(facts)
+    yield from _reserve(facts)
+    yield from stack_notes(facts)
+    yield from move_notes(facts)
+    yield from missing_ipsec(facts)
+    yield from incompatible_engines({node["hostname"]: node["engine"] for node in facts.nodes})
+
+
+def configuration_notes(facts: Facts) -> Iterator[Note]:
+    """Notes from the control object and the inventory. A plan shows them too."""
+    control = facts.control or {}
+    if control.get("reconcile") is False:
+        effect = "join tokens are not rotated, new nodes get no tasks, and lost nodes are not removed"
+        message = f"automatic upkeep is paused: {effect}"
+        yield Note("reconcile_off", None, message, facts.command("reconcile", "on"))
+    if replacing := control.get("surge"):
+        place = f" in zone {replacing['zone']}" if replacing.get("zone") else ""
+        since = f"a manager{place} is being replaced since {replacing.get('since')}"
+        again = facts.command("replace", str(replacing.get("hostname")))
+        scales = any("scale" in pool for pool in control.get("pools", {}).values())
+        stays = "; until then, idle machines of the pools are not removed" if scales else ""
+        message = f"{since}; when the new one is in service, the additional manager is removed with its machine{stays}"
+        fix = f"if that run was interrupted, continue it with `{facts.up}` or `{again}`"
+        yield Note("replacing", replacing.get("hostname"), message, fix)
+    yield from pool_notes(facts)
+    yield from default_with_flaws(facts.cluster, facts.control or None)
+
+
+def costs(cluster: Cluster, plan: Plan) -> Iterator[Note]:
+    """The cost of each group if the inventory has prices, and of the billed settings that the plan turns on."""
+    for one, old in ((one.resource, one.old) for one in plan.changes if one.action is not Action.DELETE):
+        if isinstance(one, Billed) and (added := one.describe_added_cost(old)):
+            yield Note("cost", None, *added)
+    for group, cost in monthly_cost(cluster).items():
+        what = "calculated with on-demand prices, without disks and traffic"
+        yield Note("cost", None, f"{group}: {cost} per month", what)
+
+
+def _unknown(facts: Facts) -> Iterator[Note]:
+    """What this status could not determine."""
+    if (facts.control or {}).get("phase") != "FORMED":
+        return
+    if not isinstance(facts.view, View):
+        hidden = "nodes, networks, stacks, live tokens and reachable managers"
+        message = f"{hidden} are unknown, because no manager responds with a quorum"
+        yield Note("unseen", None, message, f"run `{facts.command('doctor')}` to check each machine")
+        return
+    reports = facts.view.document.get("health")
+    silent = [node["hostname"] for node in facts.nodes
+              if node["role"] == "manager" and _is_settled(facts, node) and node["instance"] not in (reports or {})]  # fmt: skip
+    if reports is not None and silent:
+        yield Note(
+            "unseen", None, f"these managers have not reported their health yet: {', '.join(silent)}", facts.wait
+        )
+    if facts.document["tokens"]["published_is_live"] is None:
+        yield Note("unseen", None, "it is unknown whether the published join token is valid", facts.wait)
+
+
+def _idle(facts: Facts) -> Iterator[Note]:
+    """A healthy swarm in which no task can start, also not on machines that are started for it."""
+    grows = any(pool.follows_tasks for pool in facts.cluster.pools)
+    if facts.nodes and not grows and not any(node["availability"] == "active" for node in facts.nodes):
+        fix = f"run `{facts.command('undrain', 'NODE')}`, or set `availability: active` in the inventory"
+        yield Note("no_capacity", None, "no node accepts tasks: all are drained or paused", fix)
+
+
+def _scaled(facts: Facts) -> Iterator[Note]:
+    """Why the leader has changed the size of a pool, and services whose tasks no pool can run."""
+    control, events = facts.control or {}, f"`{facts.command('events')}` lists all changes"
+    pools = control.get("pools") or {}
+    following = {name for name, one in pools.items() if one.get("scale")}  # what the leader recorded of others is old
+    for pool in facts.cluster.pools:
+        if pool.follows_tasks and pool.name in pools and pool.name not in following:
+            message = f"pool {pool.name} does not follow its tasks: the cluster does not have this rule yet, or an older version of bootstrap has removed it"
+            yield Note("scaling_off", None, message, facts.up)
+    oldest = (datetime.now(UTC) - _RECENT).strftime("%Y-%m-%dT%H:%M:%SZ")
+    for pool, one in (control.get("scaled") or {}).items():
+        if one.get("failure") and pool in following:
+            fix = "correct the cause, such as a missing permission of the managers; the leader tries again every 15 seconds"
+            message = (
+                f"pool {pool} should have {one['size']} machines, but its size cannot be changed: {one['failure']}"
+            )
+            yield Note("scaling_failed", None, message, fix)
+        elif one["at"] >= oldest and not one.get("failure"):
+            message = f"pool {pool} was changed from {one['from']} to {one['size']} machines at {one['at'][11:16]} UTC"
+            yield Note("scaled", None, f"{message}: {one['why']}", events)
+    for service, why in (control.get("stuck") or {}).items() if following else ():
+        fix = "change the service's reservations or constraints, or the pools in the inventory"
+        yield Note("tasks_wait", None, f"tasks of service {service} wait: {why}", fix)
+
+
+def _reserve(facts: Facts) -> Iterator[Note]:
+    """The stopped machines that a pool starts first."""
+    for pool, one in (facts.document.get("reserve") or {}).items():
+        late = "" if one["ready"] >= one["wanted"] else "; the others are being prepared"
+        message = f"pool {pool} has {one['ready']} of {one['wanted']} machines in reserve{late}"
+        yield Note("reserve", None, message, facts.wait if late else "they start when the pool grows")
+
+
+def scaling_rules(cluster: Cluster) -> Iterator[Note]:
+    """The rule of each pool whose size follows its tasks."""
+    for pool in cluster.pools:
+        rule, size = pool.autoscale or {}, pool.size
+        if rule.get("tasks"):
+            least = f"{size.minimum} to {size.maximum} machines"
+            message = f"pool {pool.name} has {least}: more while tasks wait for room, fewer if some are not needed for"
+            yield Note(
+                "autoscale", None, f"{message} {rule['idle']} s", f"`bootstrap events {cluster.file}` lists each change"
+            )
+
+
+def _is_settled(facts: Facts, node: Mapping[str, Any]) -> bool:
+    machine = facts.machine(node["instance"])
+    return machine is not None and machine.age >= _SETTLED
+
+
+def _misdescribed(facts: Facts) -> Iterator[Note]:
+    """Nodes that the swarm shows with the description of another node. We do not rely on it, but placement by hostname
+    does.
+    """
+    names = {node["id"]: node["hostname"] for node in facts.nodes}
+    for raw in facts.view.nodes if isinstance(facts.view, View) else ():
+        if raw.get("described_as"):
+            message = f"the swarm shows node {raw['id'][:12]} with the hostname and labels of another node; its agent corrects this"
+            fix = f"{facts.wait}; until then, placement by hostname can choose the wrong node"
+            yield Note("misdescribed", names.get(raw["id"], raw["hostname"]), message, fix)
+
+
+def _upgrading(facts: Facts) -> Iterator[Note]:
+    """Nodes that are drained for an upgrade of their engine."""
+    for node in facts.nodes:
+        if is_suspended(node["labels"]):
+            fix = f"if that run was interrupted, continue it with `{facts.command('roll', '--in-place')}`"
+            yield Note("upgrading", node["hostname"], "it is drained while its engine is upgraded", fix)
+
+
+def _late_rotation(facts: Facts) -> Iterator[Note]:
+    """The join tokens are more than twice as old as `tokens.rotate_every`."""
+    every, age = facts.cluster.rotate_every, _age((facts.control or {}).get("rotated_at"))
+    if every and age > 2 * every:
+        message = f"the join tokens are {age / 3600:.0f} h old and should be rotated every {every / 3600:.0f} h"
+        yield Note("rotation_late", None, message, f"run `{facts.command('logs', facts.leader)}` to see the cause")
+
+
+def _age(stamp: Any) -> float:
+    """The seconds since a time stamp; 0 if it is unknown."""
+    try:
+        return (datetime.now(UTC) - datetime.fromisoformat(stamp)).total_seconds()
+    except (TypeError, ValueError):
+        return 0.0
+
+
+def _missing_backup(facts: Facts) -> Iterator[Note]:
+    """The managers wanted to make a scheduled backup, and had a reason not to, or did not finish it."""
+    control, backup = facts.control or {}, facts.cluster.backup
+    every = backup.every if backup.folder or not facts.cluster.by_hosts else None
+    run, last = control.get("backup_run") or {}, (control.get("last_backup") or {}).get("created")
+    why = run.get("why")
+    if not why and _age(run.get("at")) > _LATE:
+        why = f"a manager was chosen for it at {run['at']}, and has not finished"
+    elif not why and every and _age(last) > 2 * every:
+        why = f"the last one is of {last}"
+    if every and why:
+        fix = f"run `{facts.command('backup')}`; `backup.allow_downtime: true` lets the schedule interrupt services"
+        yield Note("backup_late", None, f"the scheduled backup was not made: {why}", fix)
+
+
+def with_notes(plan: Plan, cluster: Cluster, control: Mapping[str, Any]) -> Plan:
+    """The plan with notes about what `up` does after its changes, what it does not do, and prices."""
+    facts = Facts(cluster, {}, {}, dict(control), Silence(), plan)
+    added = (
+        *configuration_notes(facts),
+        *scaling_rules(cluster),
+        *costs(cluster, plan),
+        *exposure_notes(cluster, plan),
+    )
+    return replace(plan, notes=(*plan.notes, *(one.as_json() for one in added)))
+
+
+def mixed_engines(
+    cluster: Cluster, control: Mapping[str, Any] | None, view: View | Silence, desired: Iterable[Resource]
+) -> tuple[Mapping[str, str | None], ...]:
+    """Notes for a plan: engines of present and future nodes between which encrypted networks do not work.
+
+    A host that existed before may have its own `engine_version`.
+    """
+    hosts = {one.name: str(getattr(one, "engine_version", "")) for one in desired if one.kind == "host"}
+    nodes = {str(one["hostname"]): str(one["engine"]) for one in view.nodes} if isinstance(view, View) else {}
+    future = future_engines(cluster, control)
+    found = (*incompatible_engines({**hosts, **nodes, **future}), *refused_clients(nodes.values(), future.values()))
+    return tuple(one.as_json() for one in found)
+
+
+def newer_agent(view: View | Silence) -> tuple[Mapping[str, str | None], ...]:
+    """A note if the nodes have a newer agent than `up` would install."""
+    if not isinstance(view, View) or not is_superseded(view):
+        return ()
+    message = "the nodes have the agent of a newer version of bootstrap, so `up` does not update it"
+    return (Note("agent_newer", None, message, "install that version here too").as_json(),)
+
+
+def refused_clients(engines: Collection[str], future: Collection[str]) -> Iterator[Note]:
+    """A note if new machines get an engine that refuses clients which the present engines accept."""
+    api, version = max(((oldest_api(old, new), new) for old in engines for new in future), default=("", ""))
+    if api:
+        message = f"engine {version} refuses programs that use an API older than {api}"
+        fix = (
+            "before `bootstrap roll`, update programs that use Docker's socket, for example Traefik to 3.6.1 or 2.11.31"
+        )
+        yield Note("engine_api", None, message, fix)
+
+
+def incompatible_engines(engines: Mapping[str, str]) -> Iterator[Note]:
+    """A note if encrypted networks do not work between some nodes. `engines` is the version by hostname."""
+    groups = split_incompatible(engines.values())
+    if all(groups):
+        one, other = (_describe(engines, versions) for versions in groups)
+        message = f"encrypted overlay networks do not work between {one} and {other}"
+        fix = f"install the same engine version on all nodes; {NEWEST} is the newest tested one"
+        yield Note("engine_mix", None, message, fix)
+
+
+def _describe(engines: Mapping[str, str], versions: list[str]) -> str:
+    """`engine 29.1.3 (m1, m2)`."""
+    names = shorten_list(name for name, version in engines.items() if version in versions)
+    return f"engine {' and '.join(versions)} ({names})"
+
+
+def future_engines(cluster: Cluster, control: Mapping[str, Any] | None) -> dict[str, str]:
+    """The version that new machines of each pool get. Hosts of the inventory are left out, because they may have an
+    engine.
+    """
+    known = engine_of(control)
+    pools = [] if cluster.by_hosts else [one for one in cluster.groups if one.docker.packages is Packages.DOCKER_CE]
+    return {f"new machines of {one.name}": one.docker.version or known for one in pools}
+
+
+def default_with_flaws(cluster: Cluster, control: Mapping[str, Any] | None) -> Iterator[Note]:
+    """A note if the cluster keeps a version with known flaws, because the inventory sets none."""
+    version = engine_of(control)
+    uses = any(one.docker.packages is Packages.DOCKER_CE and one.docker.version is None for one in cluster.groups)
+    if uses and (known := flaws(version)):
+        message = f"new machines get engine {version}, because the cluster was created with it: {known[0]}"
+        fix = f'set `docker: {{version: "{NEWEST}"}}` in the inventory, then run `bootstrap roll`'
+        yield Note("engine_old", None, message, fix)
+
+
+HOURS = 730  # hours per month, as cloud providers calculate
+
+
+@dataclass(frozen=True)
+class Cost:
+    """Cost per month, from the minimum size with the cheapest machine type to the maximum with the most expensive."""
+
+    least: float
+    most: float
+    currency: str
+
+    def __str__(self) -> str:
+        """`46 USD`, or `147 to 1,533 USD`."""
+        least, most = f"{self.least:,.0f}", f"{self.most:,.0f}"
+        return f"{most if least == most else f'{least} to {most}'} {self.currency}"
+
+
+def monthly_cost(cluster: Cluster) -> Mapping[str, Cost]:
+    """The cost by group, with on-demand prices and without disks and traffic. Groups without all prices are omitted."""
+    prices: Mapping[str, float] = getattr(cluster.settings, "prices", None) or {}
+    currency = str(getattr(cluster.settings, "currency", ""))
+    costs: dict[str, Cost] = {}
+    for pool in cluster.groups:
+        hourly = [prices[one] for one in pool.machines if one in prices]
+        if hourly and len(hourly) == len(pool.machines):
+            least, most = pool.size.minimum * min(hourly), pool.size.maximum * max(hourly)
+            costs[pool.name] = Cost(least * HOURS, most * HOURS, currency)
+    return costs

@@ -1,0 +1,81 @@
+"""Notes about where tasks run: moves, pools whose new machines stay empty, and replicas on one node or in one zone."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from bootstrap.core.health import Facts, Note, shorten_list
+from bootstrap.model.cluster import Cluster
+from bootstrap.model.naming import LABEL_ZONE
+from bootstrap.swarm.view import View
+
+ENLARGED = "enlarged"  # the code of a note
+_Document = Mapping[str, Any]
+
+
+def move_notes(facts: Facts) -> Iterator[Note]:
+    """Services whose tasks are being moved, and the nodes that are paused for that."""
+    if not isinstance(facts.view, View):
+        return
+    if moving := facts.view.document["swarm"].get("moving"):
+        message = f"tasks of these services are being moved to other nodes: {shorten_list(moving)}"
+        yield Note("tasks_moving", None, message, f"`{facts.command('events')}` lists each move with its reason")
+    for node in (one for one in facts.view.nodes if one.get("emptying")):
+        fix = "if that run was interrupted, the leader returns the node to service a minute after the last move"
+        yield Note("emptying", node["hostname"], "it is paused while its tasks are moved to other nodes", fix)
+
+
+def pool_notes(facts: Facts) -> Iterator[Note]:
+    """Pools whose new machines get no work, and those that a replacement has enlarged."""
+    for pool in facts.cluster.pools:
+        if pool.spread is None and (pool.autoscale or {}).get("cpu"):
+            message = f"pool {pool.name} grows with its CPU usage, but its new machines stay empty: swarm moves no running task"
+            fix = "add `spread: true` to the pool; `spread: false` only hides this note"
+            yield Note("spread_off", None, message, fix)
+    for name, record in ((facts.control or {}).get("enlarged") or {}).items():
+        message = f"pool {name} has additional machines to replace {shorten_list(record['machines'].values())}"
+        yield Note(
+            "enlarged",
+            None,
+            message,
+            f"if that run was interrupted, repeat it; otherwise `{facts.up}` deletes the additional machines",
+        )
+
+
+def pile_notes(cluster: Cluster, nodes: Sequence[_Document], services: Sequence[_Document]) -> Iterator[Note]:
+    """Services that one failure would stop. `nodes` are those of the status with their resources."""
+    by_id = {node["id"]: node for node in nodes}
+    for service in (one for one in services if one.get("piled")):
+        used = [by_id[key] for key in dict.fromkeys(one[0] for one in service["placed"]) if key in by_id]
+        others = [by_id[key] for key in service["suited"] if key in by_id and _has_room(by_id[key], service)]
+        name, free = service["name"], [node for node in others if node not in used]
+        runs = f"all {service['running']} replicas of service {name} run"
+        spread = f"bootstrap spread {cluster.file} {shlex.quote(name)}"
+        if len(used) == 1 and free:
+            message = f"{runs} on this node, although {shorten_list(node['hostname'] for node in free)} can take some"
+            yield Note("one_node", used[0]["hostname"], message, spread)
+        elif used and (zones := sorted({node["zone"] for node in free if node["zone"]} - {used[0]["zone"]})):
+            message = f"{runs} in zone {used[0]['zone']}, although there is room in {', '.join(zones)}"
+            crowded = service["running"] > len(used) and all(node["zone"] in zones for node in free)
+            yield Note("one_zone", None, message, spread if crowded else _describe_zone_fix(service))
+
+
+def _has_room(node: _Document, service: _Document) -> bool:
+    size = node["resources"]
+    active = (node["state"], node["availability"]) == ("ready", "active") and size
+    return bool(active) and all(
+        size[key] - size[f"reserved_{key}"] + 1e-9 >= need for key, need in service["reserved"].items()
+    )
+
+
+def _describe_zone_fix(service: _Document) -> str:
+    """Swarm only follows a preference when it starts a task."""
+    again = f"run `docker service update --force {shlex.quote(service['name'])}` on a manager"
+    line = f"preferences: [{{spread: node.labels.{LABEL_ZONE}}}]"
+    return (
+        again
+        if service["piled"]["prefers_zones"]
+        else f"add `{line}` to its `deploy.placement`, deploy it, then {again}"
+    )

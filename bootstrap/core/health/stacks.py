@@ -1,0 +1,113 @@
+"""Checks and notes about the networks and stacks of the inventory: see `describe_stacks` in the agent."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from bootstrap.core.health import Facts, Note, Problem
+from bootstrap.model.resource import Change
+from bootstrap.swarm.view import View
+
+STUCK = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired"})  # only a person can solve these
+OF_SERVICES = STUCK | {"stack_starting", "stack_failing", "https_starting", "entry_down", "site_down"}
+UPDATING = "service_updating"
+
+
+def _ours(facts: Facts) -> list[Mapping[str, Any]]:
+    names = {stack.name for stack in facts.cluster.stacks}
+    return [one for one in facts.view.stacks if one["name"] in names] if isinstance(facts.view, View) else []
+
+
+def _list_tasks(facts: Facts, service: str) -> str:
+    manager = facts.view.agent.where if facts.leader == "NODE" and isinstance(facts.view, View) else facts.leader
+    return f"`{facts.command('ssh', manager, '--', 'docker', 'service', 'ps', '--no-trunc', service)}` lists its tasks"
+
+
+def drift(facts: Facts) -> Iterator[Problem]:
+    """Networks and stacks match the inventory."""
+    foreign = {one["name"] for one in _ours(facts) if one.get("ours") is False}
+    for change in (one for one in facts.drift.changes if one.resource.kind in {"network", "stack"}):
+        kind, name = change.resource.kind, change.resource.name
+        if kind == "stack" and name in foreign:
+            yield Problem("drift", None, f"stack {name} exists, but bootstrap did not deploy it", facts.command("plan"))
+        elif undone := _find_rollbacks(facts, change):
+            yield from (_rolled_back(facts, name, service, error) for service, error in undone.items())
+        else:
+            yield Problem(
+                "drift", None, f"{kind} {name} differs from the inventory (action: {change.action})", facts.up
+            )
+
+
+def _find_rollbacks(facts: Facts, change: Change) -> Mapping[str, str]:
+    """The services of a stack whose update to the inventory's present version was rolled back, with their errors."""
+    if change.resource.kind != "stack" or change.old is None or any(one.name == "hash" for one in change.fields):
+        return {}
+    return next((one.get("rolled_back") or {} for one in _ours(facts) if one["name"] == change.resource.name), {})
+
+
+def _rolled_back(facts: Facts, stack: str, service: str, error: str) -> Problem:
+    fix = f"correct the service in the files of stack {stack}, or restore the version that runs now"
+    message = f"swarm has rolled back the update of service {service}: {error}"
+    if not error:
+        message = f"service {service} was rolled back by hand, so it does not run the version in the inventory"
+    return Problem("stack_rolled_back", None, message, f"{fix}; {_list_tasks(facts, service)}")
+
+
+def repeated_versions(facts: Facts) -> Iterator[Note]:
+    """For a plan: the stacks that `up` deploys again in a version that was rolled back."""
+    for change in facts.drift.changes:
+        for service, error in _find_rollbacks(facts, change).items():
+            problem = _rolled_back(facts, change.resource.name, service, error)
+            message = f"{problem.message}; the files have not changed since, so this plan repeats that update"
+            yield Note(problem.code, None, message, problem.fix)
+
+
+def services(facts: Facts) -> Iterator[Problem]:
+    """Every service has as many tasks as it should."""
+    for stack in _ours(facts):
+        yield from (_waiting(facts, one) for one in stack.get("waiting") or () if not one.get("ended"))
+
+
+def _waiting(facts: Facts, service: Mapping[str, Any]) -> Problem:
+    name, error, look = service["name"], service["error"], _list_tasks(facts, service["name"])
+    message = f"service {name} runs {service['running']} of {service['desired']} tasks"
+    if not error:
+        return Problem("stack_starting", None, message, f"{facts.wait}; {look}")
+    fix = "correct the cause"
+    if service.get("rejected", "No such image" in error):  # older agents do not report the state
+        fix = f"check its image and mounts; if the registry requires a login, add it to `registries` in the inventory, then run `{facts.up}`"
+    if not service.get("paused"):
+        return Problem("stack_failing", None, f"{message}: {error}", f"{fix}; {look}")
+    message = (
+        f"swarm has paused the update of service {name}, which runs {service['running']} of {service['desired']} tasks"
+    )
+    resume = f"if the cause was outside the stack, `docker service update {name}` on a manager continues the update"
+    return Problem("stack_paused", None, f"{message}: {error}", f"{fix}; {resume}; {look}")
+
+
+def stack_notes(facts: Facts) -> Iterator[Note]:
+    """Services that others have scaled, that are being updated, or whose tasks have ended."""
+    for stack in _ours(facts):
+        scaled = stack.get("scaled") or {}
+        for name, (written, present) in scaled.items():
+            message = f"service {name} was scaled to {present} replica{'s' * (present != 1)}; its stack has {written}"
+            yield Note(
+                "service_scaled", None, message, "`up` sets `replicas` only after the number in the file changes"
+            )
+        for name in stack.get("updating") or ():
+            yield Note("service_updating", None, f"swarm is updating service {name}", _list_tasks(facts, name))
+        # An end is right for a migration, and for a job that a scheduler has started, but not for a server.
+        for one in (one for one in stack.get("waiting") or () if one.get("ended") and one["name"] not in scaled):
+            fix = f"if it should run all the time, set `condition: any` in its `restart_policy`, then run `{facts.up}`"
+            yield Note("service_ended", None, f"service {one['name']}: {one['error']}", fix)
+
+
+def missing_ipsec(facts: Facts) -> Iterator[Note]:
+    """Encrypted networks on a kernel without IPsec. Their tasks run, but cannot reach those on other nodes."""
+    if not isinstance(facts.view, View) or facts.agent.get("ipsec") is not False:
+        return
+    if len(facts.nodes) > 1 and (names := [one["name"] for one in facts.view.networks if one["encrypted"]]):
+        message = f"its kernel has no IPsec, so encrypted networks carry no packets between nodes: {', '.join(names)}"
+        fix = f"use a kernel with IPsec, or networks without `encrypted`; `{facts.command('doctor')}` checks all nodes"
+        yield Note("no_ipsec", facts.view.agent.where, message, fix)

@@ -1,0 +1,303 @@
+"""Build the status document (docs/cli.md) from what the provider, the store and a manager report."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from bootstrap.agent.guard import can_lose, majority
+from bootstrap.core.health import Facts, Problem, ProblemEntry, nodes, stacks, swarm
+from bootstrap.core.health.background import TargetSurvey
+from bootstrap.core.health.disks import DiskSurvey
+from bootstrap.core.health.notes import notes
+from bootstrap.errors import BootstrapError
+from bootstrap.model import naming
+from bootstrap.model.cluster import MANAGERS, Cluster, Pool, Role
+from bootstrap.model.resource import Outdated, Plan
+from bootstrap.providers.base import Instance
+from bootstrap.remote.agent import Agent
+from bootstrap.remote.background import ask_all
+from bootstrap.swarm.view import Silence, View, known_managers
+
+if TYPE_CHECKING:
+    from bootstrap.core.health.https import HttpsSurvey
+
+BOOT = 60.0  # seconds in which a machine that has just started can still join
+AGAIN = 30.0  # seconds for which an answer is reused, because a wait asks every second
+MANY = 8  # machines that are asked; if more are down, they have a common cause
+Cause = tuple[str, str]  # the reason that the agent gives, and what to do
+Answers = dict[str, tuple[float, Cause | None]]  # hostname -> when, and what was answered
+
+
+class Survey(NamedTuple):
+    """The status document, every machine, and the size of each pool. The provider may not list the machines of a zone: they
+    have the state `unknown`, or are missing if no manager responds.
+    """
+
+    document: dict[str, Any]
+    instances: Sequence[Instance]
+    sizes: Mapping[str, int]
+    view: View | Silence = Silence()
+    control: Mapping[str, Any] | None = None
+
+
+def status_document(
+    cluster: Cluster,
+    *,
+    instances: Sequence[Instance],
+    sizes: Mapping[str, int],
+    control: Mapping[str, Any] | None,
+    view: View | Silence,
+    outdated: Sequence[Outdated],
+    drift: Plan,
+    lacking: Callable[[], Mapping[str, str]] = dict,
+    reserve: Mapping[str, Mapping[str, int]] | None = None,
+    unlisted: Collection[str] = (),
+    disks: DiskSurvey | None = None,
+    https: HttpsSurvey | None = None,
+    targets: TargetSurvey | None = None,
+) -> dict[str, Any]:
+    """The whole document. If no manager responds, `nodes` is empty and `problems` has the reason."""
+    answered = view if isinstance(view, View) else None
+    nodes = _list_nodes(answered, instances)
+    late = [one for one in _without_node(instances, nodes) if answered or _may_be_booting(one, control)]
+    document: dict[str, Any] = {
+        "cluster": cluster.name,
+        "provider": cluster.provider,
+        **{key: (control or {}).get(key) for key in ("swarm_id", "epoch")},
+        "healthy": False, "problems": [], "notes": [],  # see _judge
+        "quorum": _quorum(nodes) if answered else _describe_quorum(len(known_managers(control)), 0),
+        "zones": _zones(cluster, nodes),
+        "pools": {pool.name: _describe_pool(pool, sizes) for pool in cluster.groups},
+        "nodes": nodes,
+        "services": None,  # see services.py
+        "unjoined": [_unjoined(one) for one in late if not _is_for_reserve(one, reserve or {})],
+        "reserve": dict(reserve or {}),
+        "disks": disks.document() if disks else [],
+        "outdated": [{"name": one.name, "why": one.why} for one in outdated],
+        "tokens": _tokens(control, answered),
+        "last_backup": ((control or {}).get("last_backup") or {}).get("created"),
+    }  # fmt: skip
+    known = dict(control) if control else None
+    facts = Facts(cluster, document, dict(sizes), known, view, drift, instances, lacking, unlisted)
+    return {**_judge(facts, disks, [one for one in (https, targets) if one]), "https": https and https.document()}
+
+
+def _list_nodes(view: View | None, instances: Sequence[Instance]) -> list[dict[str, Any]]:
+    nodes = [
+        {**node, "resources": None, "tasks": None} for node in describe_nodes(view.nodes if view else (), instances)
+    ]
+    return sorted(nodes, key=lambda node: (node["role"], node["hostname"], node["id"]))
+
+
+def _without_node(instances: Sequence[Instance], nodes: Sequence[Mapping[str, Any]]) -> list[Instance]:
+    joined = {node["instance"] for node in nodes}
+    return [one for one in instances if one.id not in joined]
+
+
+def _judge(facts: Facts, disks: DiskSurvey | None, others: Sequence[HttpsSurvey | TargetSurvey]) -> dict[str, Any]:
+    """The document with its problems and notes. Those of disks come first, since they cause others."""
+    disks = disks if facts.control else None
+    found = [one.as_json() for one in (*(disks.problems() if disks else ()), *problems(facts))]
+    noted = [one.as_json() for one in (*notes(facts), *(disks.notes() if disks else ()))]
+    for survey in others:
+        found += [one.as_json() for one in survey.problems(facts)]
+        noted += [one.as_json() for one in survey.notes(facts)]
+    return {**facts.document, "healthy": not found, "problems": found, "notes": noted}
+
+
+def unlisted_machines(view: View | Silence, listed: Iterable[Instance], zones: Collection[str]) -> list[Instance]:
+    """The machines in `zones` that the provider does not list, as the swarm's nodes describe them."""
+    known, found = {one.id for one in listed}, {}
+    for node in view.nodes if isinstance(view, View) and zones else ():
+        labels, instance = node["labels"], node["instance"]
+        if instance and instance not in known and labels.get(naming.LABEL_ZONE) in zones:
+            place = (labels.get(naming.LABEL_POOL, ""), labels[naming.LABEL_ZONE], node["address"])
+            found[instance] = Instance(instance, node["hostname"], Role(node["role"]), *place, "unknown", 0.0)
+    return list(found.values())
+
+
+def describe_nodes(raws: Sequence[Mapping[str, Any]], instances: Sequence[Instance]) -> list[dict[str, Any]]:
+    """Every node with its machine. If several nodes have the same machine, only one is real, because a wiped machine
+    joins again.
+    """
+    known = {one.id: one for one in instances}
+    owners: dict[str, Mapping[str, Any]] = {}
+    for raw in sorted(raws, key=lambda one: _rank(one, known.get(str(one.get("instance"))))):
+        owners.setdefault(str(raw.get("instance")), raw)
+    mine = {raw["id"]: known.get(instance) for instance, raw in owners.items()}
+    return [_node(raw, mine.get(raw["id"])) for raw in raws]
+
+
+def _rank(raw: Mapping[str, Any], machine: Instance | None) -> tuple[bool, bool, bool]:
+    """A sort key: the smallest value is most likely the node of the machine that is running now."""
+    elsewhere = machine is not None and raw["address"] != machine.address
+    return raw["state"] == "down", elsewhere, raw["state"] != "ready"
+
+
+def _node(raw: Mapping[str, Any], instance: Instance | None) -> dict[str, Any]:
+    """One node. Its name, pool and zone come from the provider's machine, not from the swarm."""
+    labels = dict(raw.get("labels") or {})
+    manager = raw["role"] == "manager"
+    return {
+        "id": raw["id"],
+        "hostname": instance.hostname if instance else raw["hostname"],
+        "role": raw["role"],
+        "pool": MANAGERS if manager else (instance.pool if instance else labels.get(naming.LABEL_POOL)),
+        "zone": instance.zone if instance else labels.get(naming.LABEL_ZONE),
+        "instance": instance.id if instance else None,
+        "address": raw["address"],
+        "state": raw["state"],
+        "availability": raw["availability"],
+        "leader": bool(raw["leader"]),
+        "reachability": raw["reachability"],
+        "engine": plain_version(raw["engine"]),
+        "arch": raw["arch"],
+        "labels": labels,
+        "hold": naming.LABEL_HOLD in labels,
+        "machine": describe_machine(instance) if instance else None,
+    }
+
+
+def describe_machine(one: Instance) -> str:
+    """The state of the machine. The swarm may notice a failure half a minute later."""
+    if one.state == "stopped":
+        return "off"
+    return one.fault.word if one.fault is not None else one.state
+
+
+def plain_version(version: str) -> str:
+    """`26.1.5+dfsg1` is Debian's build of 26.1.5, and scripts compare the plain version."""
+    return version.partition("+")[0]
+
+
+def _quorum(nodes: Sequence[Mapping[str, Any]]) -> dict[str, int]:
+    # After a recovery, former managers can still have the role, but no place in the quorum.
+    managers = [node for node in nodes if node["role"] == "manager" and node["reachability"] is not None]
+    return _describe_quorum(len(managers), sum(node["reachability"] == "reachable" for node in managers))
+
+
+def _describe_quorum(managers: int, reachable: int) -> dict[str, int]:
+    return {
+        "managers": managers,
+        "reachable": reachable,
+        "needed": majority(managers),
+        "can_lose": can_lose(managers, reachable),
+    }
+
+
+def _zones(cluster: Cluster, nodes: Sequence[Mapping[str, Any]]) -> dict[str, dict[str, int]]:
+    zones = {zone: {"managers": 0, "workers": 0} for zone in cluster.zones}
+    for node in nodes:
+        if node["zone"] in zones:
+            zones[node["zone"]]["managers" if node["role"] == "manager" else "workers"] += 1
+    return zones
+
+
+def _describe_pool(pool: Pool, sizes: Mapping[str, int]) -> dict[str, Any]:
+    size = sizes.get(pool.name, pool.size.desired)
+    return {"size": size, "min": pool.size.minimum, "max": pool.size.maximum, "follows_tasks": pool.follows_tasks}
+
+
+def _may_be_booting(one: Instance, control: Mapping[str, Any] | None) -> bool:
+    """Whether the machine may not have joined yet, as far as this is known without a manager.
+
+    A cloud's machine does not show its boot step. If there is a swarm, it may have joined.
+    """
+    unseen = not one.step and (control or {}).get("phase") == "FORMED"
+    return one.state == "pending" or (one.state == "running" and one.step != "joined" and not unseen)
+
+
+def _is_for_reserve(one: Instance, reserve: Mapping[str, Any]) -> bool:
+    """Whether the machine may be shutting down because it is prepared for the reserve of its pool."""
+    return one.pool in reserve and one.state == "terminating"
+
+
+def _unjoined(one: Instance) -> dict[str, Any]:
+    fields = {
+        "instance": one.id,
+        "hostname": one.hostname,
+        "pool": one.pool,
+        "zone": one.zone,
+        "state": one.state,
+        "age_s": round(one.age),
+    }
+    return {**fields, "machine": describe_machine(one)}
+
+
+def _tokens(control: Mapping[str, Any] | None, view: View | None) -> dict[str, Any]:
+    return {
+        "rotated_at": (control or {}).get("rotated_at"),
+        "published_is_live": view.document.get("published_is_live") if view else None,
+    }
+
+
+def problems(facts: Facts) -> list[Problem]:
+    """Every problem. If the cluster or its control object does not exist, this is the only problem."""
+    if facts.control is None:
+        return list(swarm.missing(facts))
+    if isinstance(facts.view, Silence) or facts.control.get("phase") != "FORMED":
+        machines = [*nodes.unlisted(facts), *nodes.machines(facts)]
+        return [*swarm.unresponsive(facts), *machines, *swarm.refused_machines(facts)]
+    return [problem for check in CHECKS for problem in check(facts)]
+
+
+CHECKS: tuple[Callable[[Facts], Iterator[Problem]], ...] = (
+    swarm.lost_quorum,
+    nodes.unlisted,
+    nodes.machines,
+    swarm.sizes,
+    nodes.readiness,
+    nodes.managers,
+    nodes.roles,
+    nodes.addresses,
+    nodes.availability,
+    nodes.labels,
+    swarm.spread,
+    swarm.tokens,
+    stacks.drift,
+    stacks.services,
+)
+
+
+def find_cause(agent: Agent, fix: str = "") -> Cause | None:
+    """Why the machine is not in the swarm, or None.
+
+    `fix` is the command for machines that cannot join by themselves.
+    """
+    try:
+        document = agent.status()
+    except BootstrapError:
+        return None  # the managers' message is used instead
+    if document.get("state") == "locked":
+        fix = ""  # the agent's own advice: to enter the unlock key
+    reason = next((one for one in document.get("problems") or () if one.get("code") == "not_joined"), None)
+    # The text before the colon is the name of the agent's next step.
+    return (str(reason["what"]).partition(": ")[2], fix or str(reason.get("fix") or "")) if reason else None
+
+
+def add_causes(
+    problems: Sequence[ProblemEntry],
+    machines: Iterable[Instance],
+    ask: Callable[[Instance], Cause | None],
+    now: float,
+    known: Answers,
+) -> list[ProblemEntry]:
+    """The problems, with the cause that the machine itself reports for nodes that are down. `known` caches answers."""
+    down = {one["node"] for one in problems if one["code"] == "node_not_ready"}
+    out = [one for one in machines if one.hostname in down and _should_be_in(one)][:MANY]
+    due = [one for one in out if one.hostname not in known or now - known[one.hostname][0] >= AGAIN]
+    if due:
+        known.update({one.hostname: (now, cause) for one, cause in zip(due, ask_all(ask, due), strict=True)})
+    causes = {one.hostname: known[one.hostname][1] for one in out}
+    return [_with(one, causes.get(one["node"])) if one["code"] == "node_not_ready" else one for one in problems]
+
+
+def _should_be_in(machine: Instance) -> bool:
+    return machine.state == "running" and machine.fault is None and machine.step != "joined" and machine.age >= BOOT
+
+
+def _with(problem: ProblemEntry, cause: Cause | None) -> ProblemEntry:
+    if cause is None or not cause[0]:
+        return problem
+    return {**problem, "message": f"it is not in the swarm: {cause[0]}", "fix": cause[1] or problem["fix"]}

@@ -1,0 +1,1 @@
+"""What commands do to a running cluster besides a plan: remove, replace, roll, back up, recover."""

@@ -1,0 +1,289 @@
+"""Back up the swarm's state through a manager, and restore it after all managers were lost."""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from bootstrap.core.events import Event, Note
+from bootstrap.core.operations.lost_quorum import find_loss, restore_quorum
+from bootstrap.core.plan.planning import diff
+from bootstrap.core.session import Session
+from bootstrap.core.wait.ready import POLL
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Role
+from bootstrap.model.resource import Action, Plan
+from bootstrap.model.secret import Secret
+from bootstrap.providers.base import Instance, Restoring
+from bootstrap.providers.control import describe_backup, read_node_key
+from bootstrap.remote.agent import Agent
+from bootstrap.remote.runner import CommandFailed
+from bootstrap.swarm.moves import report_interrupted, vacate
+from bootstrap.swarm.node import is_manager
+
+STABLE = 300.0  # seconds to wait until the other managers are stable
+UNKNOWN = 2  # exit code of an agent that does not know the command
+NEWEST = "newest"  # instead of the name of a backup
+INSTRUCTIONS = "https://docs.docker.com/engine/swarm/admin_guide/#restore-from-a-backup"
+GROUP = 180.0  # seconds in which a cloud's group creates a missing machine
+RESTORE = 600.0  # seconds for a step of a restoration on a busy machine
+RESTART = 360.0  # seconds that an engine with many containers may need to stop, start and rejoin
+
+
+@dataclass(frozen=True)
+class Place:
+    """The manager that makes a backup. Its `tasks` are moved first; with `downtime`, the swarm has no quorum meanwhile."""
+
+    manager: Instance
+    tasks: int
+    downtime: bool
+    node_id: str = ""
+
+    @property
+    def effect(self) -> str:
+        """What the backup interrupts, in a sentence."""
+        tasks = (
+            f"; it has {self.tasks} task{'s' * (self.tasks != 1)}, and those that cannot move first stop"
+            if self.tasks
+            else ""
+        )
+        quorum = "; until it is back, the swarm cannot change" if self.downtime else ""
+        return f"{self.manager.hostname}: the engine restarts to copy the swarm's state{tasks}{quorum}"
+
+
+def choose_manager(session: Session) -> Place:
+    """The manager on which a backup interrupts the least."""
+    try:
+        answer = session.ask().agent.call("backup", "--choose")
+    except CommandFailed as error:
+        if error.result.code != UNKNOWN:
+            raise
+        what, fix = "the agents are too old to make a backup", f"run `bootstrap up {session.cluster.file}`"
+        raise BootstrapError(what, where=session.cluster.name, fix=fix, code="old_agent") from error
+    chosen = next((node["instance"] for node in session.nodes() if node["id"] == answer["node"]), None)
+    manager = next((one for one in session.instances() if one.id == chosen), None)
+    if manager is None:
+        what = f"the machine of manager {answer['hostname']} is unknown"
+        raise BootstrapError(what, where=session.cluster.name, fix="see `bootstrap status`", code="no_node")
+    return Place(manager, int(answer["tasks"]), bool(answer["downtime"]), str(answer["node"]))
+
+
+def back_up(session: Session, place: Place, *, read: bool) -> tuple[Mapping[str, Any], bytes]:
+    """Make a backup and store it. Returns its description, and with `read` also its content.
+
+    Hosts of an inventory that names no folder for backups store nothing, so the content is passed on directly.
+    """
+    agent = Agent(session.runner(place.manager), place.manager.hostname)
+    if place.tasks:
+        moved = vacate(agent, place.node_id, session.cluster.managers.timeouts.drain)
+        report_interrupted(moved, agent.where, session.say)
+    stored = not session.cluster.by_hosts or bool(session.cluster.backup.folder)
+    options = (*(("--downtime",) if place.downtime else ()), *(() if stored else ("--give",)))
+    made = agent.call("backup", *options, "--timeout", f"{STABLE:g}", timeout=STABLE + RESTART)
+    content = b64decode(made.pop("content", ""))
+    return made, session.provider.read_backup(str(made["name"])) if read and stored else content
+
+
+def record_kept(session: Session, made: Mapping[str, Any], size: int) -> None:
+    """Publish the time of a backup that only this machine keeps, now that it is written."""
+    try:
+        session.ask().agent.call("backup", "--kept", document={**made, "size": size})
+    except CommandFailed as error:
+        if error.result.code != UNKNOWN:  # an older agent has already published it
+            raise
+
+
+@dataclass(frozen=True)
+class Backup:
+    """A backup of this cluster. `described` is explained in bootstrap/agent/recovery/backup.py."""
+
+    described: Mapping[str, Any]
+    content: bytes = field(repr=False)
+
+    @property
+    def node_key(self) -> str:
+        """The node key, which is encrypted if the swarm was autolocked."""
+        return read_node_key(self.content)
+
+
+def read_backup(session: Session, source: str, *, older: bool = False) -> Backup:
+    """Read a backup from a file, or by its name (or `newest`) from its place. BootstrapError if it is not suitable.
+
+    `older` allows one that is not the newest.
+    """
+    control: Mapping[str, Any] = session.control() or _lost_control(session)
+    file, every = Path(source), session.provider.backups()
+    known = [name for name in every if _is_ours(session, name, control)]
+    if source == NEWEST and known:
+        source, file = known[-1], Path()
+    if not file.is_file() and source not in every:
+        last = ", ".join(reversed(known[-5:])) or "none"
+        former = f"; {len(every)} are of earlier clusters of this name" if every and not known else ""
+        what, fix = f"there is no backup '{source}'", f"use a file, or a name; the newest ones are: {last}{former}"
+        raise BootstrapError(what, where=session.cluster.name, fix=fix, code="no_backup")
+    content = file.read_bytes() if file.is_file() else session.provider.read_backup(source)
+    described = describe_backup(content, source)
+    ours = {key: described[key] for key in ("cluster", "uid", "swarm_id")}
+    if ours != {**ours, **_identity(session, control)}:
+        raise _foreign_error(session, described, source, former=described["uid"] != control.get("uid"))
+    known = [name for name in known if _is_ours(session, name, described)]  # clusters can share a folder
+    newest = max([*known, str((control.get("last_backup") or {}).get("name") or "")])
+    if described["name"] < newest and not older and described["name"] != control.get("restoring"):
+        what = f"there is a newer backup, {newest}: what was changed after {described['created']} would be lost"
+        raise BootstrapError(what, where=source, fix="use that one, or add --older", code="old_backup")
+    return Backup(described, content)
+
+
+def _lost_control(session: Session) -> dict[str, str]:
+    """What is known of a cluster whose control object is lost with its managers."""
+    return {"uid": session.provider.former_uid()} if isinstance(session.provider, Restoring) else {}
+
+
+def _identity(session: Session, control: Mapping[str, Any]) -> dict[str, Any]:
+    """The fields that a backup of this cluster has. Hosts of the inventory may have lost all but its name."""
+    if isinstance(session.provider, Restoring):
+        known = {key: control[key] for key in ("uid", "swarm_id") if control.get(key)}
+        return {"cluster": session.cluster.name, **known}
+    return {key: control.get(key) for key in ("uid", "swarm_id")}
+
+
+def _foreign_error(session: Session, described: Mapping[str, Any], source: str, *, former: bool) -> BootstrapError:
+    """The error for a backup of another cluster. With `former`, it was deleted if it has the same name."""
+    what = f"the backup is of another cluster: {described['cluster']}, swarm {described['swarm_id']}"
+    fix = "use a backup of this cluster"
+    if former and described["cluster"] == session.cluster.name:
+        what = f"the backup is of an earlier cluster of this name, which was deleted (swarm {described['swarm_id']})"
+        fix = (
+            f"`bootstrap up {session.cluster.file}` creates the networks and stacks of the inventory; to get "
+            f"other services, configs and secrets back, restore `swarm.tar.gz` of the backup on a separate host: {INSTRUCTIONS}"
+        )
+    return BootstrapError(what, where=source, fix=fix, code="bad_backup")
+
+
+def _is_ours(session: Session, name: str, control: Mapping[str, Any]) -> bool:
+    """Whether the name ends with the cluster's UID, which may be lost on hosts of the inventory."""
+    uid = control.get("uid")
+    return name.endswith(f"-{str(uid)[:8]}") or (not uid and isinstance(session.provider, Restoring))
+
+
+@dataclass(frozen=True)
+class NewManagers:
+    """The managers that restore a backup: `first` gets its state.
+
+    `successor` continues the swarm if the address of `first` differs from that in the backup.
+    """
+
+    first: Agent
+    successor: Agent | None = None
+
+    @property
+    def last(self) -> Agent:
+        """The manager that continues the swarm."""
+        return self.successor or self.first
+
+
+def check_loss(session: Session, backup: Backup) -> None:
+    """BootstrapError if a manager still has the swarm's data."""
+    control = session.control() or {}
+    begun = control.get("phase") == "RECOVERING" and control.get("restoring")  # then this was already checked
+    # On hosts of the inventory, only the control object from before the swarm's creation may be left.
+    if not begun and (control.get("swarm_id") or not isinstance(session.provider, Restoring)):
+        _refuse_survivors(session, backup.described["created"])
+
+
+def prepare_hosts(session: Session, backup: Backup, *, parallel: int) -> Iterator[Event]:
+    """Install Docker and the agent on the new managers, if they are hosts of the inventory. Otherwise they boot with it."""
+    if not isinstance(session.provider, Restoring):
+        return
+    session.provider.begin_restoration(backup.described)
+    able = {one.hostname for one in session.instances() if one.fault is None}
+    wanted, found = (
+        [one for one in resources if one.kind == "host" and is_manager(one) and one.name in able]
+        for resources in (session.provider.desired(), session.provider.existing())
+    )
+    changes = (one for one in diff(session.cluster.name, wanted, found).changes if one.action is not Action.DELETE)
+    yield from session.apply(Plan(session.cluster.name, tuple(changes)), parallel=parallel)
+
+
+def find_new_managers(session: Session, backup: Backup) -> NewManagers:
+    """Choose the managers. BootstrapError if one still has the swarm's data, or if too few respond."""
+    check_loss(session, backup)
+    lost = backup.described["address"]
+    start = session.clock.now()
+    while True:
+        found = _ready_managers(session, lost)
+        if len(found) > 1 or (found and found[0].address == lost):
+            agents = [Agent(session.runner(one), one.hostname, sends=True) for one in found[:2]]
+            return NewManagers(agents[0], None if found[0].address == lost else agents[1])
+        if session.clock.now() >= start + _patience(session, found):
+            break
+        session.clock.sleep(POLL)
+    file = session.cluster.file
+    what = f"two new managers must respond, because none has the old address {lost}, but only {len(found)} did"
+    fix = f"run `bootstrap up {file}` to create new managers, then run the same command again"
+    if session.cluster.managers.size.desired == 1:
+        fix = f"write `managers: {{count: 3}}`, {fix}"
+    if session.cluster.by_hosts:
+        fix = f"make another manager of {file} reachable, or add one there, then run the same command again"
+    raise BootstrapError(what, where=session.cluster.name, fix=fix, code="unreachable")
+
+
+def _patience(session: Session, ready: Sequence[Instance]) -> float:
+    """For how many seconds it is worth waiting for more managers than the `ready` ones."""
+    if session.cluster.by_hosts:
+        return 0.0
+    managers = session.cluster.managers
+    waiting = {one.id for one in session.instances() if one.role is Role.MANAGER and one.step != "joined"}
+    if not waiting:
+        return 0.0
+    if waiting - {one.id for one in ready}:
+        return managers.timeouts.boot
+    return GROUP if managers.size.desired > 1 else 0.0
+
+
+def _ready_managers(session: Session, lost: str) -> list[Instance]:
+    """The managers whose agent responds and whose engine runs, the one with the address `lost` first."""
+    able = [one for one in session.instances() if one.role is Role.MANAGER and one.state == "running"]
+    found = []
+    for machine in sorted(able, key=lambda one: (one.address != lost, one.hostname)):
+        with suppress(BootstrapError):
+            if Agent(session.runner(machine), machine.hostname).call("status", "--local")["state"] != "error":
+                found.append(machine)
+    return found
+
+
+def _refuse_survivors(session: Session, created: str) -> None:
+    """Raise BootstrapError if a manager still has the swarm's data, or earlier data that is newer than the backup."""
+    try:
+        found = find_loss(session).survivors
+        names = ", ".join(one.name for one in found if not one.aside or one.seen["aside"]["written"] > created)
+    except BootstrapError as error:
+        if error.code != "swarm_lost":
+            raise
+        return
+    if names:  # there are none if a restoration was interrupted at its beginning
+        fix = f"run `bootstrap recover {session.cluster.file}` to continue from its data, which are newer"
+        what = f"not all managers are lost: {names} still has the swarm's data"
+        raise BootstrapError(what, where=session.cluster.name, fix=fix, code="quorum_possible")
+
+
+def restore(
+    session: Session, backup: Backup, managers: NewManagers, key: Secret | None = None, *, parallel: int
+) -> Iterator[Event]:
+    """Create the swarm again from a backup, and let all machines join it. `key`: see `check_unlock_key`."""
+    first, successor = managers.first, managers.successor
+    yield Note(f"{first.where}: creates the swarm from the backup {backup.described['name']}")
+    content = b64encode(backup.content).decode()
+    document = {"backup": content, "key": key.reveal() if key else ""}
+    made = first.call("restore", "create", document=document, timeout=RESTORE)
+    if successor is not None:
+        yield Note(f"{successor.where}: continues the swarm, because its managers must have new addresses")
+        if session.cluster.by_hosts:  # they have no store from which the successor could read the join token
+            made = {**made, "invitation": first.call("invite", "manager")}
+        successor.call("restore", "inherit", document=made, timeout=RESTORE)
+    loss = find_loss(session)  # this manager is now like one that survived
+    yield from restore_quorum(session, loss, loss.survivors[0], parallel=parallel)

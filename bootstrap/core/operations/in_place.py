@@ -1,0 +1,405 @@
+"""Upgrade the engines of running hosts, in the steps of `roll`.
+
+A script on the host, templates/userdata/upgrade.sh.j2, finds, downloads and installs the packages.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import ClassVar, NamedTuple, Self
+
+from bootstrap.agent.guard import is_pair
+from bootstrap.checkpoint import reach
+from bootstrap.core.events import Event, Note
+from bootstrap.core.operations.remove import apply_single, leads
+from bootstrap.core.operations.roll import OutdatedMember, Step
+from bootstrap.core.operations.targets import wait_for_targets
+from bootstrap.core.plan.engine_versions import Engine, refuse_version
+from bootstrap.core.session import Session
+from bootstrap.core.wait.progress import Clock
+from bootstrap.core.wait.ready import POLL, Node, responds
+from bootstrap.errors import BootstrapError, FailedTogether, LockedError
+from bootstrap.model.cluster import Cluster, Role
+from bootstrap.model.engines import engine_of, parsed
+from bootstrap.model.naming import is_suspended
+from bootstrap.model.resource import Action, Change, Disruption, FieldChange, Plan, Resource
+from bootstrap.providers.base import Instance
+from bootstrap.remote.agent import Agent, run_upgrade
+from bootstrap.remote.runner import CommandFailed, Result, Runner
+from bootstrap.swarm.moves import report_interrupted
+from bootstrap.userdata import render_upgrade
+
+LOOK, ANSWER = 600.0, 60.0  # seconds for the package sources of a busy host, and for an agent's answer
+PARALLEL = 8
+BUSY = 75  # exit code of `install` while another program installs packages
+ENGINES = ("docker.io", "docker-ce", "docker", "moby-engine")  # the packages that contain dockerd
+BOOT_ID = ("cat", "/proc/sys/kernel/random/boot_id")
+
+
+class HostEngine(NamedTuple):
+    """The engine of a host. `why` it should be upgraded, or "". `wanted` is its version afterwards.
+
+    `ours`: bootstrap installed it. `broken`: its installation was interrupted.
+    """
+
+    version: str
+    wanted: str
+    why: str
+    ours: bool
+    broken: bool = False
+
+
+def read_engine(printed: str, version: str | None, *, reboot: bool) -> HostEngine:
+    """The engine of a host from the output of `look`. `version` is the wanted one, or None for that of its packages."""
+    lines = printed.splitlines()
+    found = re.search(r"^Docker version (\d[\d.]*)", printed, re.MULTILINE)
+    have, changes = found[1].rstrip(".") if found else "", dict(_changes(lines))
+    wanted = version or next((plain for name in ENGINES if (plain := _plain(changes.get(name, "")))), have)
+    reasons = [
+        "an installation of packages was interrupted" if "interrupted" in lines else "",
+        "it has no working engine" if not have else "",
+        f"engine {wanted} is available" if have and wanted != have else "",
+        f"there are newer packages: {', '.join(sorted(changes))}" if changes and wanted == have else "",
+        "it has to be rebooted" if reboot and "reboot" in lines else "",
+    ]
+    broken = "interrupted" in lines or not have
+    return HostEngine(have, wanted, "; ".join(filter(None, reasons)), "ours" in lines, broken)
+
+
+def _changes(lines: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """(name, new version) of each package that an upgrade changes, as apt or dnf prints them."""
+    for line in lines:
+        if found := re.match(r"Inst (\S+) (?:\[.*?\] )?\((\S+)", line) or re.match(
+            r"([\w.-]+)\.\w+ +(\S+) +\S+$", line
+        ):
+            yield found[1], found[2]
+
+
+def _plain(version: str) -> str:
+    """`5:29.1.3-1~debian.13~trixie` and `26.1.5+dfsg1-9` without what belongs to the package."""
+    return ".".join(map(str, parsed(version.partition(":")[2] or version)))
+
+
+class InPlace:
+    """Upgrades running hosts. With `explicit`, also engines that bootstrap did not install; with `reboot`, it reboots
+    the hosts too.
+    """
+
+    doing = "upgrading"
+
+    def __init__(self, *, explicit: bool, reboot: bool) -> None:
+        self.command = " ".join(["roll", *(["--in-place"] if explicit else []), *(["--reboot"] if reboot else [])])
+        self._explicit, self._reboot = explicit, reboot
+        self._engines: dict[str, HostEngine] = {}  # by instance ID, as the hosts have reported them in this run
+        self._postponed: set[str] = set()  # node IDs of managers that were elected before their upgrade
+        self.upgraded: list[dict[str, str]] = []
+        self.kept: list[str] = []  # hosts whose engines stay, because bootstrap did not install them
+
+    def find(self, session: Session, pool: str | None) -> list[OutdatedMember]:
+        """See Way. Every host is asked once in a run, because it updates the indexes of its package sources."""
+        nodes = {node["instance"]: node for node in session.nodes()}
+        pools = {one.name for one in session.cluster.groups if pool in {None, one.name}}  # `up` removes other machines
+        there = [one for one in session.instances() if one.state == "running" and one.pool in pools]
+        machines = [one for one in there if one.id in nodes]
+        self._look(session, [one for one in machines if one.id not in self._engines])
+        members = [self._member(nodes[one.id], one) for one in machines]
+        wanted = [one for one in members if one.begun or one.why]
+        self.kept = [one.name for one in wanted if not one.begun and not self._may_upgrade(session, one)]
+        return [one for one in wanted if one.name not in self.kept]
+
+    def complete(self, session: Session, parallel: int) -> Iterator[Event]:
+        """Complete upgrades that an interrupted run has begun. Without that, `up` waits for engines that are down."""
+        # A host that is lost must not keep `up` from removing it.
+        machines = [one for one in session.instances() if one.state == "running" and not _is_silent(one)]
+        try:
+            nodes = session.nodes()
+        except BootstrapError as error:
+            if error.code != "no_quorum":
+                raise
+            if not (yield from self._repair(session, [one for one in machines if one.role is Role.MANAGER])):
+                return  # `up` starts engines that were stopped
+            nodes = session.nodes()
+        suspended = {node["instance"]: node for node in nodes if is_suspended(node["labels"])}
+        machines = [one for one in machines if one.id in suspended]
+        self._look(session, machines)
+        self._refuse_lone_reboot(session, [self._member(suspended[one.id], one) for one in machines])
+        for one in machines:
+            yield Note(f"{one.hostname}: completing its upgrade")
+            yield from self.renew(session, [self._member(suspended[one.id], one)], parallel, leader_stays=False)
+
+    def _repair(self, session: Session, managers: Sequence[Instance]) -> Generator[Event, None, bool]:
+        """Complete interrupted installations if the quorum is missing. Returns whether there were any."""
+        self._look(session, managers)
+        broken = [one for one in managers if self._engines[one.id].broken]
+        for one in broken:
+            yield Note(f"{one.hostname}: completing the installation of its engine")
+            host = HostPackages(session, one)
+            host.run("fetch", host.timeout)
+            host.install(session.clock, lambda: None)
+        return bool(broken)
+
+    def _member(self, node: Node, machine: Instance) -> OutdatedMember:
+        """A host with the reason for its upgrade, or "" if there is none."""
+        begun = is_suspended(node["labels"])
+        why = "its upgrade was interrupted" if begun else self._engines[machine.id].why
+        return OutdatedMember(node, machine, why=why, begun=begun)
+
+    def _may_upgrade(self, session: Session, one: OutdatedMember) -> bool:
+        """Whether the engine may be upgraded. One that was there before us belongs to the host's owner."""
+        pool = session.cluster.pool(one.pool)
+        named = pool is not None and pool.docker_of(one.name).version is not None
+        return self._explicit or named or self._engine(one).ours
+
+    def _engine(self, one: OutdatedMember) -> HostEngine:
+        return self._engines[one.instance.id if one.instance else ""]
+
+    def _look(self, session: Session, machines: Sequence[Instance]) -> None:
+        """Ask hosts for their engines. Raises all their errors together."""
+        errors: list[BootstrapError] = []
+
+        def ask(machine: Instance) -> None:
+            try:
+                host = HostPackages(session, machine)
+                result = host.run("look", LOOK)
+                if failing := result.stderr.strip():  # without them, newer packages may be missed
+                    session.say(f"{host.name}: these package sources fail: {failing}")
+                printed = result.stdout
+                found = read_engine(printed, host.version, reboot=self._reboot)
+                if host.pool.docker.version is None and parsed(found.version) > parsed(found.wanted):
+                    found = read_engine(printed, found.version, reboot=self._reboot)  # newer than the cluster's default
+                self._engines[machine.id] = found
+            except BootstrapError as error:
+                errors.append(error)
+
+        with ThreadPoolExecutor(PARALLEL, "look") as threads:
+            list(threads.map(ask, machines))
+        if errors:
+            raise FailedTogether(tuple(errors))
+
+    def check(self, session: Session, left: Sequence[OutdatedMember], pool: str | None) -> None:
+        """See Way."""
+        del pool
+        view = session.ask()
+        self._refuse_lone_reboot(session, left)
+        managers = [one for one in left if one.manager and one.works]
+        if managers and is_pair(sum(node["reachability"] is not None for node in view.nodes)):
+            file = session.cluster.file
+            fix = f"add a third manager to {file} and run `bootstrap up {file}`, then the same command again"
+            what = "cannot upgrade one of two managers: the other one has no quorum alone"
+            raise BootstrapError(what, where=managers[0].name, fix=fix, code="guard")
+        encrypted = {str(one["name"]) for one in view.networks if one["encrypted"]}
+        present = {str(node["engine"]) for node in view.nodes if node["engine"]}
+        for one in left:
+            engine = self._engine(one)
+            if engine.version:
+                old = Engine(one.name, one.pool, engine.version, outdated=True)
+                refuse_version(session.cluster, old, engine.wanted, present, encrypted)
+
+    def _refuse_lone_reboot(self, session: Session, members: Sequence[OutdatedMember]) -> None:
+        """Over SSH, the managers hold the lock of this run. A reboot of the only one would end it."""
+        managers = [one.name for one in members if one.manager]
+        if managers and self._reboot and session.cluster.by_hosts and session.cluster.managers.size.desired == 1:
+            file = session.cluster.file
+            fix = f"leave out --reboot, then run `bootstrap ssh {file} {managers[0]} -- systemctl reboot`"
+            what = "cannot reboot the only manager, because it holds the lock of this run"
+            raise BootstrapError(what, where=managers[0], fix=fix, code="guard")
+
+    def renew(self, session: Session, step: Step, parallel: int, *, leader_stays: bool) -> Generator[Event, None, Step]:
+        """See Way."""
+        yield from wait_for_targets(session, [one.instance for one in step if one.instance])
+        self._postponed.clear()
+        postponed = self._postponed if leader_stays else None
+        changes = tuple(
+            self._change(session, one.instance, one.node, postponed) for one in step if one.instance and one.node
+        )
+        yield from apply_single(session, Plan(session.cluster.name, changes), parallel)
+        for one in (one for one in step if one.node and one.node["id"] in self._postponed):
+            yield Note(f"{one.name} was elected as the leader meanwhile, so the other managers are upgraded first")
+        done = [one for one in step if one.node and one.node["id"] not in self._postponed]
+        for one in done:
+            if one.instance:
+                engine = self._engines[one.instance.id]
+                self.upgraded.append({"node": one.name, "from": engine.version, "to": engine.wanted})
+                self._engines[one.instance.id] = engine._replace(version=engine.wanted, why="")
+        return done
+
+    def _change(self, session: Session, machine: Instance, node: Node, postponed: set[str] | None) -> Change:
+        engine = self._engines[machine.id]
+        new = EngineUpgrade(
+            machine.hostname, engine.wanted, id=str(node["id"]), host=HostPackages(session, machine), session=session,
+            reboot=self._reboot, postponed=postponed,
+        )  # fmt: skip
+        fields = (FieldChange("engine", engine.version, engine.wanted),)
+        return Change(Action.UPDATE, new, replace(new, engine=engine.version), fields)
+
+
+def _is_silent(machine: Instance) -> bool:
+    return machine.fault is not None and machine.fault.silent
+
+
+class HostPackages:
+    """A running host, the script for it, and the wanted version of docker-ce; None for other packages."""
+
+    def __init__(self, session: Session, machine: Instance) -> None:
+        self.name = machine.hostname
+        found = session.cluster.pool(machine.pool) or session.cluster.managers
+        self.pool = replace(found, docker=found.docker_of(machine.hostname))
+        self.find: Callable[[], Runner] = lambda: session.runner(machine)
+        self._cluster = _with_engine(session.cluster, session.control())
+        self.version = self._cluster.engine_for(self.pool.docker)
+
+    def run(self, step: str, timeout: float, *arguments: str) -> Result:
+        """Run a step of the script and return its result. BootstrapError if it fails."""
+        script = render_upgrade(self._cluster, self.pool)
+        result = run_upgrade(self.find(), script, step, *arguments, timeout=timeout)
+        if result.code != 0:
+            raise CommandFailed(self.name, f"upgrade.sh {step}", result)
+        return result
+
+    @property
+    def timeout(self) -> float:
+        """Seconds for one step of the script."""
+        return float(self.pool.timeouts.boot)
+
+    def install(self, clock: Clock, again: Callable[[], None], *arguments: str) -> None:
+        """Install the packages. While another program installs some, `again` is called before each further attempt."""
+        until = clock.now() + self.timeout
+        while True:
+            try:
+                self.run("install", self.timeout, *arguments)
+            except CommandFailed as error:
+                if error.result.code != BUSY or clock.now() >= until:
+                    raise
+                clock.sleep(POLL)
+                again()
+            else:
+                return
+
+    def boot_id(self) -> str:
+        """The ID of the host's present boot."""
+        return self.find().run(BOOT_ID, timeout=10.0).stdout.strip()
+
+    def is_rebooted(self, before: str) -> bool:
+        """Whether the host responds in another boot than `before`."""
+        try:
+            return self.boot_id() != before
+        except LockedError:
+            raise
+        except BootstrapError:
+            return False
+
+
+def _with_engine(cluster: Cluster, control: Mapping[str, object] | None) -> Cluster:
+    return replace(cluster, engine=lambda: engine_of(control))
+
+
+@dataclass(frozen=True)
+class EngineUpgrade(Resource):
+    """The engine of a running host. While it is upgraded, the node has no tasks."""
+
+    kind: ClassVar[str] = "node"
+    disruptive: ClassVar[Mapping[str, Disruption]] = {"engine": Disruption.RESTART}
+
+    engine: str
+    id: str = field(compare=False, repr=False, kw_only=True)
+    host: HostPackages = field(compare=False, repr=False, kw_only=True)
+    session: Session = field(compare=False, repr=False, kw_only=True)
+    reboot: bool = field(compare=False, repr=False, kw_only=True)
+    # Gets the node ID if the manager was elected as the leader and is upgraded later. None: leaders are upgraded too.
+    postponed: set[str] | None = field(default=None, compare=False, repr=False, kw_only=True)
+
+    def create(self) -> None:
+        """Do nothing: a machine boots with its engine."""
+
+    def delete(self) -> None:
+        """Not possible: an engine exists as long as its node."""
+        raise AssertionError(self.name)
+
+    def update(self, old: Self) -> None:
+        """Upgrade the host, and return when the node is in service again. After a failure, another call continues."""
+        del old
+        timeouts = self.host.pool.timeouts
+        self.host.run("fetch", self.host.timeout)
+        reach("upgrade.fetched")
+        try:
+            self._suspend()
+            reach("upgrade.suspended")
+            if self.postponed is not None and leads(self.session, {"id": self.id}):  # both steps take minutes
+                self._ask("activate")
+                self.postponed.add(self.id)
+                return
+            # Until then the engine runs, and if this takes long, another manager may have failed.
+            self.host.install(self.session.clock, self._suspend, *(["reboot"] if self.reboot else []))
+            reach("upgrade.installed")
+            if self.reboot:
+                self._restart_host()
+                reach("upgrade.rebooted")
+            self._wait(lambda: not self._is_ready(), float(timeouts.healthy), "the node is not ready after its upgrade")
+            reach("upgrade.ready")
+            self._ask("activate")
+        except BootstrapError as error:
+            self._end(error)
+            raise
+
+    def _suspend(self) -> None:
+        """Drain the node. A manager also waits until all others are stable, for several of their time windows."""
+        timers = (self.session.control() or {}).get("timers") or {}
+        timeout = self.host.pool.timeouts.drain + ANSWER + 4 * float(timers.get("stable", 60))
+        self._ask("drain", "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)
+
+    def _ask(self, verb: str, *options: str, timeout: float = ANSWER) -> None:
+        try:
+            answer = self.session.ask().agent.call(verb, self.id, "--upgrade", *options, timeout=timeout)
+            report_interrupted(answer, self.name, self.session.say)
+        except CommandFailed as error:  # agents of earlier releases do not know the option
+            error.fix = f"run `bootstrap up {self.session.cluster.file}`, then the same command again"
+            raise
+
+    def _restart_host(self) -> None:
+        before = self.host.boot_id()
+        self._suspend()  # another manager may have failed meanwhile
+        try:
+            result = self.host.find().run(["systemctl", "reboot"])
+        except BootstrapError:  # the connection ended before the answer arrived
+            result = Result(0)
+        if result.code != 0:
+            raise CommandFailed(self.name, "systemctl reboot", result)
+        self._wait(
+            lambda: not self.host.is_rebooted(before), self.host.timeout, "the host has not returned from its reboot"
+        )
+
+    def _wait(self, unfinished: Callable[[], bool], timeout: float, what: str) -> None:
+        clock = self.session.clock
+        until = clock.now() + timeout
+        while unfinished():
+            if clock.now() >= until:
+                raise BootstrapError(f"{what} within {timeout:g} s", where=self.name, fix=self._look, code="not_ready")
+            clock.sleep(POLL)
+
+    @property
+    def _look(self) -> str:
+        return f"run `bootstrap logs {self.session.cluster.file} {self.name}` to see the cause"
+
+    def _is_ready(self) -> bool:
+        """Whether the engine is in the swarm, by its own answer, and the managers see it."""
+        try:
+            own = Agent(self.host.find(), self.name).call("status", "--local", timeout=ANSWER)
+            nodes = self.session.ask().nodes
+        except LockedError:  # waiting does not restore a lost lock
+            raise
+        except BootstrapError:
+            return False
+        return own["state"] == "active" and any(one["id"] == self.id and responds(one) for one in nodes)
+
+    def _end(self, error: BootstrapError) -> None:
+        """Return the node to service after a failure, if its engine runs and nothing changes it any more."""
+        stays = f"{self.name} stays drained until the same command succeeds"
+        with suppress(BootstrapError):
+            if error.code not in {"unreachable", "timeout"} and self._is_ready():
+                self._ask("activate")
+                stays = f"{self.name} is in service again"
+        error.fix = "; ".join(filter(None, [error.fix, stays]))

@@ -1,0 +1,465 @@
+"""Restore a lost quorum on a surviving manager.
+
+`find_loss` proves that the managers cannot get a quorum without it, `restore_quorum` does the rest.
+bootstrap/agent/recovery/recover.py explains why this never leads to two swarms.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field
+from dataclasses import replace as changed
+from functools import partial
+from typing import Any, NamedTuple, TypeVar
+
+from bootstrap.agent.guard import majority
+from bootstrap.checkpoint import reach
+from bootstrap.core.events import Event, Note
+from bootstrap.core.operations.replace import manager_changes
+from bootstrap.core.session import Session
+from bootstrap.core.wait.ready import ELECTION, POLL, grouped, wait_in_service
+from bootstrap.errors import BootstrapError, InterruptedRun, LockedError
+from bootstrap.model.cluster import MANAGERS, Role
+from bootstrap.model.resource import Action, Plan
+from bootstrap.model.secret import Secret
+from bootstrap.providers.base import Instance, Restoring
+from bootstrap.remote.agent import Agent
+from bootstrap.remote.background import ask_all
+from bootstrap.swarm.node import is_manager
+
+T = TypeVar("T")
+LOOK, STOP, FORCE = 90.0, 200.0, 400.0  # seconds for a step of the agent: an engine without a leader responds slowly
+NO_KEY = frozenset({"no_key", "unavailable", "unlock_key"})  # codes of errors that a key from a person solves
+ROTATE, LEADERLESS = 150.0, 180.0
+WATCHED = 5.0  # minimum number of seconds between two looks: a machine that reboots is off for a moment
+SETTLING = 60.0  # seconds for the effects of the new managers, such as tasks that move
+
+
+@dataclass(frozen=True)
+class FormerMember:
+    """A member of the swarm that lost its quorum.
+
+    `seen` is the answer of its agent, or {}. `returns`: it can vote, now or after its fault, which `fix` ends if it does
+    not end by itself. `given_up`: a person declared it lost. `aside`: only the data that it had before an earlier
+    recovery is left.
+    """
+
+    name: str
+    node_id: str
+    machine: Instance | None
+    seen: Mapping[str, Any]
+    state: str
+    returns: bool = False
+    fix: str = ""
+    given_up: bool = False
+    aside: bool = False
+
+    @property
+    def survives(self) -> bool:
+        """Whether the swarm can be continued from its raft log."""
+        return bool(self.seen.get("has_log") or self.aside) and not self.given_up
+
+    @property
+    def may_have_data(self) -> bool:
+        """Whether its disk may have a raft log that cannot be seen now."""
+        return self.machine is not None and not self.seen and not self.given_up
+
+    @property
+    def position(self) -> tuple[int, int]:
+        """Term and index of the end of its raft log. Raft itself elects by them."""
+        log = self.seen.get("log") or {}
+        return log.get("term", 0), log.get("index", 0)
+
+    def __str__(self) -> str:
+        if self.aside:
+            return f"{self.name}: {self.state}"
+        log, (term, index) = self.seen.get("log") or {}, self.position
+        end = f"; its raft log ends with entry {index} of term {term}" if self.survives and index else ""
+        led = f"; it had a leader until {log['led']}" if self.survives and log.get("led") else ""
+        written = f"; its raft log was last written at {log['written']}" if self.survives and log.get("written") else ""
+        return f"{self.name}: {self.state}{end or written}{led}"
+
+
+@dataclass(frozen=True)
+class Loss:
+    """A lost quorum.
+
+    `begun` is the node ID of the manager that an interrupted recovery has chosen, or "". `resumes`: that manager has
+    already created the new cluster. `earlier` are managers that kept the data from before an earlier recovery.
+    """
+
+    members: Sequence[FormerMember]
+    agents: Mapping[str, Agent] = field(repr=False)  # of all managers that respond, by hostname
+    begun: str = ""
+    resumes: bool = False
+    earlier: Sequence[FormerMember] = ()
+
+    @property
+    def survivors(self) -> list[FormerMember]:
+        """The managers from which the swarm can be continued: the one that was chosen first, then the newest raft log.
+
+        Earlier data counts only if no other is left.
+        """
+
+        def rank(one: FormerMember) -> tuple[bool, bool, int, int, str]:
+            term, index = one.position
+            continues = bool(one.seen["quorum"] and one.seen["recovery"])
+            return one.node_id != self.begun, not continues, -term, -index, one.name
+
+        return sorted([one for one in self.members if one.survives] or self.earlier, key=rank)
+
+    @property
+    def is_unclear(self) -> bool:
+        """Whether a person must choose the survivor: the newest data is unknown, or everything newer is lost."""
+        found = self.survivors
+        if found[0].aside:
+            return True
+        chosen = self.resumes or found[0].node_id == self.begun
+        return len(found) > 1 and not chosen and not all(one.position[1] for one in found)
+
+
+Answers = dict[str, Mapping[str, Any]]
+
+
+def find_loss(session: Session, given_up: Collection[str] = ()) -> Loss:
+    """Ask all managers, twice. BootstrapError if there is a quorum, or if there may be one without a recovery.
+
+    `given_up` are hostnames of managers that do not respond and that a person declares lost.
+    """
+    control = _formed_control(session)
+    if control["phase"] == "RECOVERING" and control.get("restoring"):
+        fix = f"run `bootstrap recover {session.cluster.file} --from {control['restoring']}` again"
+        raise _error(session, "a backup is being restored, and this has not finished", fix, code="restoring")
+    first = _look(session, {})
+    if unknown := set(given_up) - {one.hostname for one in first.machines}:
+        raise _error(session, f"there is no manager {', '.join(sorted(unknown))}", "see `bootstrap status`", "no_node")
+    # Longer than between two health reports, and than a machine is off while it reboots.
+    session.clock.sleep(max(WATCHED, float((control.get("timers") or {}).get("stable", 60)) / 4))
+    second = _look(session, first.agents)
+    loss = _describe_loss(session, control, second, given_up)
+    if any(one["quorum"] for one in second.answers.values()):
+        if any(one["quorum"] and one["recovery"] for one in second.answers.values()):
+            return changed(loss, resumes=True)
+        raise _error(session, "the managers have a quorum: there is nothing to recover", "see `bootstrap status`")
+    _refuse_distant_quorum(session, first.answers, second.answers)
+    _refuse_possible_quorum(session, loss, begun=control["phase"] == "RECOVERING")
+    _require_survivor(session, loss)
+    until = session.clock.now() + ELECTION
+    while (
+        len(loss.survivors) > 1 and not all(one.position[1] for one in loss.survivors) and session.clock.now() < until
+    ):
+        session.clock.sleep(WATCHED)
+        again = _describe_loss(session, control, _look(session, second.agents), given_up)
+        if len(again.survivors) >= len(loss.survivors):  # otherwise a missing answer would choose the survivor
+            loss = again
+    return loss
+
+
+class _Look(NamedTuple):
+    """All managers, and by hostname the agents of those that respond, with their answers."""
+
+    machines: Sequence[Instance]
+    agents: Mapping[str, Agent]
+    answers: Answers
+
+
+def _look(session: Session, known: Mapping[str, Agent]) -> _Look:
+    machines = [one for one in session.instances() if one.role is Role.MANAGER]
+    agents = {**known, **_connect(session, [one for one in machines if one.hostname not in known])}
+    answers = _ask(agents, "look", timeout=LOOK)
+    return _Look(machines, {name: agents[name] for name in answers}, answers)
+
+
+def _describe_loss(session: Session, control: Mapping[str, Any], look: _Look, given_up: Collection[str]) -> Loss:
+    machines = {one.id: one for one in look.machines}
+    members = [
+        _describe(session, node_id, machines.get(instance), look.answers, given_up)
+        for node_id, instance in _members(control).items()
+    ]
+    begun = str(control["managers"][0]["node_id"]) if control["phase"] == "RECOVERING" else ""
+    earlier = list(_find_earlier_data(look, control))
+    return Loss(sorted(members, key=lambda one: one.name), look.agents, begun, earlier=earlier)
+
+
+def _find_earlier_data(look: _Look, control: Mapping[str, Any]) -> Iterator[FormerMember]:
+    """The managers that kept the swarm's data when it was recovered without them."""
+    for machine in look.machines:
+        seen = look.answers.get(machine.hostname, {})
+        found = seen.get("aside") or {}
+        if found.get("swarm_id") == control["swarm_id"]:
+            what = f"it has only the data from before the recovery, last written at {found['written']}"
+            yield FormerMember(machine.hostname, found["node_id"], machine, seen, what, aside=True)
+
+
+def _formed_control(session: Session) -> Mapping[str, Any]:
+    control = session.control()
+    if control is None or control["phase"] not in {"FORMED", "RECOVERING"}:
+        raise _error(session, "there is no swarm to recover", f"run `bootstrap up {session.cluster.file}`")
+    return control
+
+
+def _members(control: Mapping[str, Any]) -> dict[str, str]:
+    """The instances of the last members by node ID. During a recovery, all others are already listed as removed.
+
+    A manager that has just joined is published without its instance, which its seat may have.
+    """
+    removed = set(control.get("removed") or ()) if control["phase"] == "FORMED" else set()
+    every = {seat["node_id"]: instance for instance, seat in control["seats"].items() if not seat.get("lost")}
+    for one in control["managers"]:
+        every[one["node_id"]] = one["instance"] or every.get(one["node_id"], "")
+    return {node_id: instance for node_id, instance in every.items() if node_id and node_id not in removed}
+
+
+def _connect(session: Session, machines: Sequence[Instance]) -> dict[str, Agent]:
+    """This version's agent for every manager that may respond, by hostname."""
+    able = [one for one in machines if one.state == "running" and not (one.fault and one.fault.silent)]
+
+    def start(machine: Instance) -> Agent | None:
+        with suppress(BootstrapError):
+            return Agent(session.runner(machine), machine.hostname, sends=True)
+        return None
+
+    return {one.where: one for one in ask_all(start, able) if one is not None}
+
+
+def _ask(agents: Mapping[str, Agent], step: str, timeout: float) -> Answers:
+    """The answers by hostname. Managers that do not respond are left out."""
+
+    def call(agent: Agent) -> Mapping[str, Any] | None:
+        with suppress(BootstrapError):
+            return agent.call("recover", step, document={}, timeout=timeout)
+        return None
+
+    found = dict(zip(agents, ask_all(call, agents.values()), strict=True))
+    return {name: answer for name, answer in found.items() if answer is not None}
+
+
+def _describe(
+    session: Session, node_id: str, machine: Instance | None, answers: Answers, given_up: Collection[str]
+) -> FormerMember:
+    """The state of one member, and whether it can vote again."""
+    if machine is None:
+        return FormerMember(node_id, node_id, None, {}, "its machine does not exist any more")
+    name, seen = machine.hostname, answers.get(machine.hostname, {})
+    if name in given_up:  # if it responds, it joins again
+        return FormerMember(name, node_id, machine, seen, "it is given up", given_up=True)
+    if machine.state == "stopped":
+        return FormerMember(name, node_id, machine, {}, "it is off")
+    if not seen:
+        what = (
+            machine.fault.what if machine.fault else "it boots" if machine.state == "pending" else "it does not respond"
+        )
+        return FormerMember(name, node_id, machine, {}, what, True, machine.fault.fix if machine.fault else "")
+    state, returns, fix = _judge(session, seen)
+    if machine.fault is not None and returns:
+        state, fix = machine.fault.what, machine.fault.fix
+    return FormerMember(name, node_id, machine, seen, state, returns, fix)
+
+
+def _judge(session: Session, seen: Mapping[str, Any]) -> tuple[str, bool, str]:
+    """(state in words, whether it can vote again, command that makes it vote) of a manager that responds."""
+    if not seen["has_log"]:
+        return "it has lost the swarm's data", False, ""
+    if seen.get("expired"):
+        return "it responds, but its swarm certificate has expired", False, ""
+    start = f"bootstrap exec {session.cluster.file} --role manager -- systemctl start docker"
+    known = {
+        "down": ("its engine does not run", True, start),
+        "locked": ("its engine is locked", True, f"bootstrap unlock {session.cluster.file}"),
+        "error": (f"its engine reports: {seen.get('error')}", True, start.replace(" start ", " restart ")),
+        "inactive": ("it responds", False, ""),  # an interrupted recovery has detached its data
+    }
+    return known.get(seen["state"], ("it responds", True, ""))
+
+
+def _refuse_distant_quorum(session: Session, before: Answers, after: Answers) -> None:
+    """Managers that this machine does not reach may still report to the store that they have a leader."""
+    old, new = (
+        {key: beat for one in answers.values() for key, beat in one["beats"].items()} for answers in (before, after)
+    )
+    names = {one.id: one.hostname for one in session.instances() if one.hostname not in after}
+    led = [key for key, beat in new.items() if beat.get("led") and beat.get("n") != old.get(key, beat).get("n")]
+    if where := ", ".join(sorted(names[key] for key in led if key in names)):
+        fix = "repair the network between the managers, then run `bootstrap status`"
+        raise _error(session, f"managers that cannot be reached from here report that they have a quorum: {where}", fix)
+
+
+def _refuse_possible_quorum(session: Session, loss: Loss, *, begun: bool) -> None:
+    """Raise BootstrapError if enough managers can vote again.
+
+    If an interrupted recovery has `begun`, it has proved this, and its next steps stop the managers that respond. But it
+    may not have deleted those that do not respond and were given up. And the manager that it chose may already continue
+    the swarm where it cannot be reached from here.
+    """
+    needed = majority(len(loss.members))
+    able = [one for one in loss.members if one.returns and not (begun and one.seen)]
+    if len(able) >= needed or any(one.node_id == loss.begun for one in able):
+        found = "; ".join(map(str, able))
+        fixes = [f"`{one}`" for one in dict.fromkeys(one.fix for one in able) if one]
+        lost = " ".join(f"--lost {one.name}" for one in able if not one.seen)
+        again = f"`bootstrap recover {session.cluster.file} {lost}`"
+        meaning = (
+            "switch them off for good first: they must never start again with their present disks"
+            if session.cluster.by_hosts
+            else "this deletes their machines"
+        )
+        rest = f"; if they are lost for good, run {again} ({meaning})" if lost else ""
+        first = f"run {'; '.join(fixes)}" if fixes else f"wait with `bootstrap status {session.cluster.file} --wait 5m`"
+        what = f"a quorum is still possible: {len(able)} of {len(loss.members)} managers can return: {found}"
+        raise _error(session, what, f"{first}{rest}")
+
+
+def _require_survivor(session: Session, loss: Loss) -> None:
+    """Raise BootstrapError if no manager with the swarm's data responds, with the code `swarm_lost` if none has them."""
+    if any(one.survives for one in loss.members):
+        return
+    if hidden := [one for one in loss.members if one.may_have_data]:
+        found = "; ".join(map(str, hidden))
+        fix = f"start one of them, for example with `bootstrap up {session.cluster.file}`, then run the same command again"
+        raise _error(session, f"no manager with the swarm's data responds: {found}", fix, code="unreachable")
+    if loss.earlier:
+        return
+    fix = f"restore a backup with `bootstrap recover {session.cluster.file} --from BACKUP`"
+    raise _error(session, "no manager has the swarm's data any more", fix, code="swarm_lost")
+
+
+def _error(session: Session, what: str, fix: str, code: str = "quorum_possible") -> BootstrapError:
+    return BootstrapError(what, where=session.cluster.name, fix=fix, code=code)
+
+
+def check_unlock_key(agent: Agent, key: Secret | None, **data: Any) -> None:
+    """Check that an autolocked swarm's data can be decrypted: with this key, or with a stored one if there is none.
+
+    `data` is {"node_key"} of a backup or {"aside"} of a survivor. BootstrapError with a code of NO_KEY if no key is right.
+    """
+    document = {**data, "key": key.reveal() if key else ""}
+    agent.call("recover", "check-key", document=document, timeout=LOOK)
+
+
+def restore_quorum(
+    session: Session, loss: Loss, chosen: FormerMember, key: Secret | None = None, *, parallel: int
+) -> Iterator[Event]:
+    """Continue the swarm from the chosen manager's raft log. After an interruption, a new run continues.
+
+    The other managers are fenced first, and join again as new nodes. Then missing managers are added, and the join tokens
+    are rotated. `key`: see `check_unlock_key`.
+    """
+    session = changed(session, again="recover")
+    agent, others = loss.agents[chosen.name], {name: one for name, one in loss.agents.items() if name != chosen.name}
+    if not loss.resumes:
+        yield Note(f"{chosen.name}: continues the swarm; the other managers are kept out of it")
+        agent.call("recover", "begin", document={"aside": chosen.aside}, timeout=STOP)
+        reach("quorum.begun")
+        _stop_engines(loss, others)
+        _delete_given_up(session, loss)
+        reach("quorum.fenced")
+    answer = session.control() or {}
+    if answer.get("phase") == "RECOVERING" or not loss.resumes or _is_alone(session):
+        given = {"gone": _gone(session, loss, chosen), "key": key.reveal() if key else ""}
+        answer = _force(agent, others, given)
+        reach("quorum.forced")
+        yield Note(f"{chosen.name}: the swarm has a quorum again; it has {answer['services']} services")
+    fenced = {key: answer[key] for key in ("epoch", "removed")}
+    for one in others.values():
+        _repeat(session, partial(one.call, "recover", "release", document=fenced, timeout=FORCE))
+    reach("quorum.released")
+    if isinstance(session.provider, Restoring) and (loss.begun or loss.resumes):
+        _repeat(session, session.provider.admit_workers)  # after a backup, also if `recover` completes its restoration
+    yield from _add_managers(session, loss, parallel)
+    _repeat(session, lambda: session.ask().agent.call("rotate", "--role", "all", timeout=ROTATE))
+    reach("quorum.rotated")
+    yield from _settle(session, agent)
+    agent.call("recover", "end", document={})
+
+
+def _repeat(session: Session, step: Callable[[], T]) -> T:
+    """Repeat a step that fails while the new cluster, or a manager that joins it, elects a leader."""
+    until = session.clock.now() + LEADERLESS
+    while True:
+        try:
+            return step()
+        except (InterruptedRun, LockedError):
+            raise
+        except BootstrapError:
+            if session.clock.now() >= until:
+                raise
+            session.clock.sleep(POLL)
+
+
+def _force(agent: Agent, others: Mapping[str, Agent], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Create the new cluster. If the managers have a quorum again, start the others that were stopped for it."""
+    try:
+        return agent.call("recover", "force", document=given, timeout=FORCE)
+    except BootstrapError as error:
+        if error.code == "quorum":
+            for one in others.values():
+                one.call("recover", "release", document={"epoch": 0, "removed": []}, timeout=FORCE)
+        raise
+
+
+def _is_alone(session: Session) -> bool:
+    """Whether the chosen manager is still the only one."""
+    return sum(node["reachability"] is not None for node in session.ask().nodes) == 1
+
+
+def _stop_engines(loss: Loss, others: Mapping[str, Agent]) -> None:
+    """Stop the engines of the other managers that have a raft log."""
+    members = {one.name for one in loss.members if one.seen.get("has_log")}
+    with ThreadPoolExecutor(max(1, len(others)), "stop") as threads:
+        stops = [threads.submit(one.call, "recover", "stop", document={}, timeout=STOP)
+                 for name, one in others.items() if name in members]  # fmt: skip
+        for one in stops:
+            one.result()
+
+
+def _delete_given_up(session: Session, loss: Loss) -> None:
+    """Delete the machines of given up managers, because they may still run. Hosts of the inventory stay off."""
+    silent = [one.machine for one in loss.members if one.given_up and not one.seen and not session.cluster.by_hosts]
+    for machine in filter(None, silent):
+        session.provider.leave(machine, shrink=False)
+        for one in session.provider.existing():
+            if one.kind == "host" and one.name == machine.hostname:
+                one.delete()
+
+
+def _gone(session: Session, loss: Loss, chosen: FormerMember) -> list[str]:
+    """The old node IDs that must not return. On hosts of the inventory, only those of managers that respond."""
+    others = (one for one in loss.members if one.name != chosen.name)
+    return [one.node_id for one in others if one.seen or not session.cluster.by_hosts]
+
+
+def _add_managers(session: Session, loss: Loss, parallel: int) -> Iterator[Event]:
+    """Create, start or invite managers until there are as many as the inventory wants, and wait for them."""
+    out = {one.name for one in loss.members if session.cluster.by_hosts and not one.seen}
+    plan = _repeat(session, lambda: manager_changes(session.plan_up()))
+    makes = (one for one in plan.changes if one.action in {Action.CREATE, Action.UPDATE})
+    joining = Plan(plan.cluster, tuple(one for one in makes if one.resource.name not in out))
+    yield from session.apply(joining, parallel=parallel)
+    reach("quorum.added")
+    names = {one.name for one in session.provider.desired() if one.kind == "host" and is_manager(one)} - out
+    wanted = (lambda _: names) if session.provider.places else grouped(MANAGERS, session.sizes()[MANAGERS], ())
+    managers = session.cluster.managers
+    patience = session.patience(float(managers.timeouts.boot + managers.timeouts.healthy))
+    yield from wait_in_service(session.status, session.instances, wanted, patience, session.recovery)
+    for name in sorted(out):
+        yield Note(
+            f"{name}: it does not respond; replace it in {session.cluster.file}, then run `bootstrap up {session.cluster.file}`"
+        )
+
+
+def _settle(session: Session, agent: Agent) -> Iterator[Event]:
+    """Wait for a moment until the cluster is healthy and all services have their tasks. Report those that do not."""
+    try:
+        yield from session.wait_healthy(SETTLING, start_stopped=False)
+    except InterruptedRun:
+        raise
+    except BootstrapError as error:
+        yield Note(str(error))
+    until = session.clock.now() + SETTLING
+    ask = partial(agent.call, "recover", "services", document={})
+    while (short := _repeat(session, ask)["services"]) and session.clock.now() < until:
+        session.clock.sleep(POLL)
+    for name, (running, wanted) in short.items():
+        yield Note(f"service {name}: {running} of {wanted} tasks run")

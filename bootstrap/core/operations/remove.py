@@ -1,0 +1,213 @@
+"""Remove one member for good: its node, its machine, and its place in the group if the group may shrink."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from bootstrap.checkpoint import reach
+from bootstrap.core.events import Event
+from bootstrap.core.operations.targets import wait_for_targets
+from bootstrap.core.session import Session
+from bootstrap.core.wait.ready import Node, responds
+from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun
+from bootstrap.model.cluster import MANAGERS
+from bootstrap.model.naming import LABEL_HOLD
+from bootstrap.model.resource import Action, Change, Plan
+from bootstrap.providers.base import Instance
+from bootstrap.swarm.node import read_timer, single_node
+
+
+@dataclass(frozen=True)
+class Member:
+    """`node` is None for a machine that never joined, `instance` for a node whose machine is gone or not ours.
+
+    Both are None for a machine that does not exist yet or any more. Then `place` is its hostname.
+    """
+
+    node: Node | None
+    instance: Instance | None
+    place: str = ""
+
+    @property
+    def name(self) -> str:
+        """The hostname."""
+        return str(self.instance.hostname if self.instance else (self.node or {}).get("hostname", self.place))
+
+    @property
+    def manager(self) -> bool:
+        """Whether it is a manager, according to its machine, else to its node."""
+        return str(self.instance.role if self.instance else (self.node or {}).get("role")) == "manager"
+
+    @property
+    def disk_fate(self) -> str:
+        """The end of the sentence "its machine is deleted"."""
+        data = self.instance.disk if self.instance else ""
+        return f"without its data disk {data}" if data else "with its disk"
+
+    @property
+    def works(self) -> bool:
+        """Whether the swarm currently relies on it."""
+        return (
+            self.node is not None
+            and responds(self.node)
+            and (self.instance is None or self.instance.state != "stopped")
+        )
+
+
+def leads(session: Session, node: Node | None) -> bool:
+    """Whether the node is the swarm's leader now. It can be elected at any time."""
+    return node is not None and any(one["id"] == node["id"] and one["leader"] for one in session.ask().nodes)
+
+
+def describe_removal(session: Session, member: Member) -> list[str]:
+    """What a person should know before the member leaves: the data on it, and how long a failed manager takes."""
+    if member.node is None:
+        return []
+    lines = session.describe_volumes([member.node])
+    if member.manager and member.instance is not None and not member.works:
+        dead = read_timer(session.control(), "dead")
+        lines.append(
+            f"{member.name}: it does not respond, so this waits until it has failed for {dead:g} s (`upkeep.dead`)"
+        )
+    return lines
+
+
+def remove(session: Session, member: Member, *, parallel: int) -> Iterator[Event]:
+    """Drain, demote and remove the node, then delete its machine.
+
+    Raises BootstrapError at the call if too few managers would remain. The rest is done while the events are read.
+    """
+    session.ask()
+    return _remove(session, member, may_shrink(session, member), parallel)
+
+
+def _remove(session: Session, member: Member, shrink: bool, parallel: int) -> Iterator[Event]:
+    def plan() -> Plan:
+        return only_deletions(plan_for(session.plan_up(), member.name))
+
+    if member.instance is not None:
+        yield from remove_machines(session, [member.instance], plan, shrink=shrink, parallel=parallel)
+    elif member.node is not None:
+        yield from remove_node(session, member, parallel)
+    else:  # an interrupted run has left the remains of its machine
+        yield from apply_single(session, plan(), parallel)
+
+
+def may_shrink(session: Session, member: Member) -> bool:
+    """Whether the size of the member's group is reduced by one. BootstrapError for a working manager that the inventory
+    needs.
+    """
+    machine = member.instance
+    if machine is None or machine.state == "terminating":
+        return False
+    pool, sizes = session.cluster.pool(machine.pool), session.provider.sizes()
+    if pool is not None and machine.disk in pool.disks:  # a smaller `count` removes the last disk's machine, no other
+        return False
+    there = sum(one.pool == machine.pool and one.state != "terminating" for one in session.instances())
+    floor = 0 if pool is None else sizes[MANAGERS] if pool.name == MANAGERS else pool.size.minimum
+    size = there if pool is None or pool.size.fixed else sizes[pool.name]
+    if size > floor:
+        return True
+    if member.works and machine.pool == MANAGERS:
+        raise _needed_error(session, machine, floor)
+    return False  # a worker can always be removed; if the inventory needs it, `up` creates another one
+
+
+def _needed_error(session: Session, machine: Instance, floor: int) -> BootstrapError:
+    file = session.cluster.file
+    fix = (
+        f"to replace its machine, run `bootstrap replace {file} {machine.hostname}`; "
+        f"to have fewer managers, reduce `count` by two in the inventory, then run `bootstrap up {file}`"
+    )
+    if session.cluster.by_hosts:
+        fix = f"replace the host in {file}, or remove two managers there, then run `bootstrap up {file}`"
+    return BootstrapError(
+        f"cannot remove this manager: the inventory needs {floor}, and {floor - 1} would remain",
+        where=machine.hostname,
+        fix=fix,
+        code="guard",
+    )
+
+
+def remove_node(session: Session, member: Member, parallel: int) -> Iterator[Event]:
+    """Remove a node that has no machine in this cluster, unless the leader has removed it meanwhile."""
+    view = session.ask()
+    raw = next((node for node in view.nodes if member.node is not None and node["id"] == member.node["id"]), None)
+    if raw is None:
+        return
+    entry = single_node(session.cluster, view, raw, session.say)
+    plan = Plan(session.cluster.name, (Change(Action.DELETE, entry, entry),))
+    yield from apply_single(session, plan, parallel)
+
+
+def remove_machines(
+    session: Session, machines: Sequence[Instance], plan: Callable[[], Plan], *, shrink: bool, parallel: int
+) -> Iterator[Event]:
+    """Mark the machines as leaving and apply the plan. After a failure, machines whose node stays lose the mark."""
+    marked = [machine for machine in machines if machine.state != "terminating"]
+    yield from wait_for_targets(session, marked)
+    drained = {node["instance"] for node in session.ask().nodes if node["availability"] == "drain"}
+    for machine in marked:
+        session.provider.leave(machine, shrink=shrink)
+        reach("remove.marked")
+    try:
+        yield from apply_single(session, plan(), parallel)
+    except InterruptedRun:
+        raise
+    except BootstrapError:
+        for machine in marked:
+            if (node := _find_node(session, machine)) is not None:
+                session.provider.stay(machine)
+                if machine.id not in drained:
+                    _end_drain(session, node)
+        raise
+
+
+def apply_single(session: Session, plan: Plan, parallel: int) -> Iterator[Event]:
+    """Apply the plan. If a single step fails, its own error is raised."""
+    try:
+        yield from session.apply(plan, parallel=parallel)
+    except FailedTogether as error:
+        raise (error.errors[0] if len(error.errors) == 1 else error) from error
+
+
+def plan_for(plan: Plan, *hostnames: str) -> Plan:
+    """The changes to these machines and their nodes. BootstrapError if no manager responds."""
+    require_known(plan, ", ".join(hostnames))
+    return Plan(plan.cluster, tuple(one for one in plan.changes if any(_concerns(one, name) for name in hostnames)))
+
+
+def require_known(plan: Plan, where: str) -> None:
+    """Raise BootstrapError for a plan that was made without a manager. It lacks changes and would look complete."""
+    if plan.unknown:
+        fix = "run the same command again when a manager responds"
+        raise BootstrapError("no manager responds with a quorum any more", where=where, fix=fix, code="no_quorum")
+
+
+def _concerns(change: Change, hostname: str) -> bool:
+    kind, name = change.resource.kind, change.resource.name
+    if kind == "node":  # a machine that joined twice has several nodes
+        return name == hostname or name.startswith(f"{hostname}.")
+    return kind == "host" and name == hostname
+
+
+def only_deletions(plan: Plan) -> Plan:
+    """The plan without creating anything: `up` does that."""
+    gone = (Change(Action.DELETE, one.old, one.old) for one in plan.changes if one.old is not None)
+    return Plan(plan.cluster, tuple(gone))
+
+
+def _find_node(session: Session, machine: Instance) -> Node | None:
+    """The machine's node. None if the swarm does not have it any more, or if this is unknown."""
+    with suppress(BootstrapError):
+        return next((node for node in session.ask().nodes if node["instance"] == machine.id), None)
+    return None
+
+
+def _end_drain(session: Session, node: Node) -> None:
+    """Return a drained node to service after a failed removal, since the leader would treat it as drained by hand."""
+    if node["availability"] == "drain" and LABEL_HOLD not in node["labels"]:
+        with suppress(BootstrapError):
+            session.activate(str(node["id"]))

@@ -1,0 +1,303 @@
+"""Replace a member with a new machine. A working manager, or a worker with tasks, leaves after another one has joined."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from bootstrap.agent.guard import is_pair
+from bootstrap.checkpoint import reach
+from bootstrap.core.events import Event, Note
+from bootstrap.core.operations.remove import (
+    Member,
+    apply_single,
+    leads,
+    only_deletions,
+    plan_for,
+    remove_machines,
+    remove_node,
+    require_known,
+)
+from bootstrap.core.operations.successors import (
+    end_enlargement,
+    enlarge,
+    needs_successors,
+    read_enlarged,
+    wait_for_machines,
+)
+from bootstrap.core.plan.disks import plan_disks
+from bootstrap.core.session import Session
+from bootstrap.core.wait.ready import ELECTION, POLL, Wanted, grouped
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import MANAGERS, Cluster
+from bootstrap.model.resource import Action, Plan
+from bootstrap.providers.base import Instance, Templating
+from bootstrap.swarm.node import Node, describe_replacement, is_manager
+
+Replacement = Mapping[str, Any]  # the manager that is being replaced: {"instance", "hostname", "zone", "since"}
+Replacing = Generator[Event, None, bool]  # returns whether the machines were replaced
+
+
+def replace(session: Session, member: Member, *, parallel: int, leader_stays: bool = False) -> Replacing:
+    """Remove the node, delete its machine, create a new one and wait for it. The next run completes an interrupted one.
+
+    With `leader_stays`, a manager that is elected as the leader while the additional one boots is not replaced. Raises
+    BootstrapError at the call if the member cannot be replaced now. The rest is done while the events are read.
+    """
+    control = session.provider.control() or {}
+    replacing = control.get("surge")
+    _check_allowed(session, member, control)
+    if replacing is None and member.manager and member.works and member.instance is not None:
+        if session.cluster.by_hosts:
+            fix = f"replace the host in {session.cluster.path}, then run `bootstrap up`, which adds the new host first"
+            raise BootstrapError(
+                "cannot replace a working manager: no other host can take over its role",
+                where=member.name,
+                fix=fix,
+                code="no_spare",
+            )
+        refuse_pair(session.cluster, member.name)
+        replacing = describe_replacement(member.instance)
+    if replacing is None and not member.manager:
+        return _replace_workers(session, [member], parallel)
+    if not session.provider.places:
+        return _replace_in_group(session, [member], replacing, parallel, leader_stays=leader_stays)
+    if replacing is None:
+        return _replace_machines(session, [member], None, parallel)
+    return _replace_manager(session, member, replacing, parallel, leader_stays=leader_stays)
+
+
+def refuse_pair(cluster: Cluster, where: str) -> None:
+    """Raise BootstrapError if the inventory wants two managers: the agents would refuse to go back from three to two."""
+    if is_pair(cluster.managers.size.desired):
+        file = cluster.file
+        fix = f"set `managers: {{count: 3}}` in {file}, run `bootstrap up {file}`, then the same command again"
+        what = "cannot replace one of two managers: a working manager is not removed if only two would remain"
+        raise BootstrapError(what, where=where, fix=fix, code="guard")
+
+
+def replace_workers(session: Session, members: Sequence[Member], *, parallel: int) -> Replacing:
+    """Replace several workers of one pool at the same time. Otherwise like `replace`."""
+    _check_allowed(session, members[0], session.provider.control() or {})
+    return _replace_workers(session, members, parallel)
+
+
+def _replace_workers(session: Session, members: Sequence[Member], parallel: int) -> Replacing:
+    machines, enlarged = [one.instance for one in members if one.instance], needs_successors(session, members)
+    if enlarged:
+        yield from enlarge(session, machines, parallel)
+    if session.provider.places:
+        yield from _replace_machines(session, members, None, parallel)
+    elif enlarged:
+        plan = partial(_plan_deletions, session, members, None)
+        yield from remove_machines(session, machines, plan, shrink=True, parallel=parallel)
+    elif not _are_succeeded(session, machines):
+        yield from end_enlargement(session, parallel)
+        yield from _replace_in_group(session, members, None, parallel)
+    yield from end_enlargement(session, parallel)
+    return True
+
+
+def _are_succeeded(session: Session, machines: Sequence[Instance]) -> bool:
+    """Whether an interrupted run has started the successors of these machines, and marked them for deletion."""
+    old = {key for record in read_enlarged(session).values() for key in record["machines"]}
+    return bool(machines) and all(one.id in old and one.state == "terminating" for one in machines)
+
+
+def _plan_deletions(session: Session, members: Sequence[Member], replacing: Replacement | None) -> Plan:
+    return only_deletions(plan_for(session.plan_replacing(replacing), *(one.name for one in members)))
+
+
+def _check_allowed(session: Session, member: Member, control: Replacement) -> None:
+    session.ask()
+    _check_disk(session, member, control)
+    file = session.cluster.file
+    other = (control.get("surge") or {}).get("hostname", member.name)
+    if other != member.name:
+        fix = f"run `bootstrap replace {file} {other}` or `bootstrap up {file}` to complete that first"
+        raise BootstrapError(
+            f"{other} is being replaced, and only one manager can be replaced at a time",
+            where=member.name,
+            fix=fix,
+            code="change_in_flight",
+        )
+    if not control.get("reconcile", True):
+        fix = f"run `bootstrap reconcile {file} on` first"
+        what = "automatic upkeep is paused, so a new machine would stay drained"
+        raise BootstrapError(what, where=member.name, fix=fix, code="upkeep_off")
+
+
+def _check_disk(session: Session, member: Member, control: Replacement) -> None:
+    """Raise BootstrapError if the new machine would not get the data disk that the inventory gives it."""
+    pool = session.cluster.pool(member.instance.pool) if member.instance else None
+    if member.instance is None or pool is None or not (pool.data or member.instance.disk):
+        return
+    disks = plan_disks(session.cluster, session.provider, control, session.instances())
+    places = (f"pools.{pool.name}", f"disk {member.instance.disk}", session.cluster.name)
+    for error in disks.refusals:
+        if error.where in places:
+            raise error
+
+
+def _replace_manager(
+    session: Session, member: Member, replacing: Replacement, parallel: int, *, leader_stays: bool
+) -> Replacing:
+    """Add a manager, replace the old one, then remove the additional one: there is a majority at every moment."""
+    yield from _add_manager(session, member, replacing, parallel)
+    others = [name for name in _wanted_managers(session, replacing) if name != member.name]
+    yield from wait_for_machines(session, lambda _: others)
+    reach("replace.covered")
+    if leader_stays and leads(session, member.node):
+        return (yield from _postpone(session, member, parallel))
+    if member.instance is None or member.instance.id == replacing["instance"]:
+        yield from _replace_machines(session, [member], replacing, parallel)
+    else:  # an interrupted run has already replaced it
+        yield from wait_for_machines(session, lambda _: [member.name])
+    reach("replace.renewed")
+    yield from _remove_additional(session, parallel)
+    return True
+
+
+def _postpone(session: Session, member: Member, parallel: int) -> Replacing:
+    """Keep the manager, and remove the additional one."""
+    yield Note(f"{member.name} was elected as the leader meanwhile, so the other managers are replaced first")
+    yield from _remove_additional(session, parallel)
+    return False
+
+
+def _remove_additional(session: Session, parallel: int) -> Iterator[Event]:
+    yield from apply_single(session, _plan_end(session, lambda: session.plan_replacing(None)), parallel)
+
+
+def _add_manager(session: Session, member: Member, replacing: Replacement, parallel: int) -> Iterator[Event]:
+    """Create an additional manager."""
+    yield Note(f"{member.name}: adding a manager in zone {replacing['zone']} while this one is replaced")
+    yield from apply_single(
+        session, _creations(manager_changes(session.plan_replacing(replacing)), besides=member.name), parallel
+    )
+    reach("replace.surged")
+
+
+def _replace_in_group(
+    session: Session,
+    members: Sequence[Member],
+    replacing: Replacement | None,
+    parallel: int,
+    *,
+    leader_stays: bool = False,
+) -> Replacing:
+    """Replace machines that a group creates and names.
+
+    The group of a working manager first grows by one, and shrinks when the old manager is removed. Otherwise the group
+    creates the new machines as soon as the old ones are deleted.
+    """
+    machines = [one.instance for one in members if one.instance is not None]
+    if not machines:  # the group has already created another machine
+        yield from remove_node(session, members[0], parallel)
+        if replacing is not None:
+            yield from _remove_additional(session, parallel)
+        return True
+    before = {one.id for one in session.instances()}
+    if replacing is not None:
+        if isinstance(session.provider, Templating):
+            session.provider.update_template(MANAGERS)
+        yield from _add_manager(session, members[0], replacing, parallel)
+        yield from wait_for_machines(session, grouped(MANAGERS, session.provider.sizes()[MANAGERS], {machines[0].id}))
+        if leader_stays and leads(session, members[0].node):
+            return (yield from _postpone(session, members[0], parallel))
+    plan = partial(_plan_deletions, session, members, replacing)
+    yield from remove_machines(session, machines, plan, shrink=bool(replacing), parallel=parallel)
+    if replacing is None:
+        yield from wait_for_machines(session, _successors(session, machines, before))
+    else:
+        yield from _remove_additional(session, parallel)
+    return True
+
+
+def _successors(session: Session, replaced: Sequence[Instance], before: Collection[str]) -> Wanted:
+    """Wait for the new machines of a pool. There are fewer if an autoscaler has reduced its size in the meantime.
+
+    `before` are the IDs of all machines before the replacement. A successor can have the ID of the replaced machine,
+    which is `terminating` until then.
+    """
+    pool, others = session.cluster.pool(replaced[0].pool), set(before) - {one.id for one in replaced}
+    if pool is None or pool.size.fixed:
+        return grouped(replaced[0].pool, len(replaced), others)
+
+    def wanted(machines: Sequence[Instance]) -> Collection[str]:
+        there = sum(one.pool == pool.name and one.id in others and one.state != "terminating" for one in machines)
+        return grouped(pool.name, min(len(replaced), session.sizes()[pool.name] - there), others)(machines)
+
+    return wanted
+
+
+def _replace_machines(
+    session: Session, members: Sequence[Member], replacing: Replacement | None, parallel: int
+) -> Replacing:
+    """Remove the nodes, delete their machines and create new ones with the same names."""
+    names = [one.name for one in members]
+
+    def plan() -> Plan:
+        found = plan_for(session.plan_replacing(replacing), *names)
+        if all(one.action is Action.DELETE for one in found.changes):
+            fix = f"run `bootstrap up {session.cluster.file}` to remove it"
+            what = "the inventory no longer needs this machine"
+            raise BootstrapError(what, where=", ".join(names), fix=fix, code="no_place")
+        return found
+
+    machines = [one.instance for one in members if one.instance is not None]
+    if machines:
+        yield from remove_machines(session, machines, plan, shrink=False, parallel=parallel)
+    else:
+        plan()
+        if members[0].node is not None:
+            yield from remove_node(session, members[0], parallel)
+        yield from apply_single(session, plan(), parallel)
+    yield from wait_for_machines(session, lambda _: names)
+    return True
+
+
+def _plan_end(session: Session, plan: Callable[[], Plan]) -> Plan:
+    """The plan that removes the additional manager, made again while only this manager responds.
+
+    No node removes itself, and right after the replacement the new manager can be slower to respond.
+    """
+    until = session.clock.now() + ELECTION
+    while True:
+        found = manager_changes(plan())
+        alone = any(isinstance(one.resource, Node) and one.resource.asks_itself for one in found.changes)
+        if not alone or session.clock.now() >= until:
+            return found
+        session.clock.sleep(POLL)
+
+
+def manager_changes(plan: Plan) -> Plan:
+    """The changes to managers: their number, groups and machines. BootstrapError if no manager responds."""
+    require_known(plan, MANAGERS)
+    chosen = (one for one in plan.changes if one.resource.kind == "control" or _is_managers(one.resource))
+    return Plan(plan.cluster, tuple(chosen))
+
+
+def _creations(plan: Plan, besides: str) -> Plan:
+    """The changes that create or start something, except for the machine `besides`."""
+    makes = (one for one in plan.changes if one.action in {Action.CREATE, Action.UPDATE})
+    return Plan(plan.cluster, tuple(one for one in makes if one.resource.name != besides))
+
+
+def _is_managers(resource: Any) -> bool:
+    return getattr(resource, "pool", "") == MANAGERS or is_manager(resource)
+
+
+def _wanted_managers(session: Session, replacing: Replacement) -> list[str]:
+    return [one.name for one in session.provider.desired(replacing) if one.kind == "host" and is_manager(one)]
+
+
+def end_replacement(session: Session, *, parallel: int) -> Iterator[Event]:
+    """If a replacement is recorded, wait until the new manager is in service, then remove the additional one."""
+    replacing = (session.control() or {}).get("surge")
+    if replacing is None:
+        return
+    yield Note(f"{replacing['hostname']}: completing its replacement")
+    yield from wait_for_machines(session, lambda _: _wanted_managers(session, replacing))
+    yield from apply_single(session, _plan_end(session, session.plan_up), parallel)

@@ -1,0 +1,290 @@
+"""Renew outdated machines in steps: one first, then the managers one at a time, then the workers in batches.
+
+They are replaced by new ones, or upgraded in place: see in_place.py. There is no record of the progress, because
+machines that were renewed are not outdated any more.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Protocol
+
+from bootstrap.checkpoint import reach
+from bootstrap.core.events import Event, Note
+from bootstrap.core.operations.remove import Member
+from bootstrap.core.operations.replace import refuse_pair, replace_workers
+from bootstrap.core.operations.replace import replace as replace_member
+from bootstrap.core.plan.engine_versions import Engine, refuse_upgrade
+from bootstrap.core.session import Session, no_cluster_error
+from bootstrap.core.wait.ready import Node, healthy_timeout
+from bootstrap.errors import BootstrapError
+from bootstrap.model.naming import LABEL_HOLD, is_suspended
+from bootstrap.providers.base import Instance
+
+RECOVERY = 60.0  # seconds for outdated machines that seem not to work; then they are replaced
+
+
+@dataclass(frozen=True)
+class OutdatedMember(Member):
+    """A machine that differs from new ones of its pool. `why` is the difference.
+
+    `begun`: an interrupted run has taken it out of service for its upgrade.
+    """
+
+    why: str = ""
+    begun: bool = False
+
+    @property
+    def pool(self) -> str:
+        """The name of its pool."""
+        return self.instance.pool if self.instance else ""
+
+    @property
+    def leads(self) -> bool:
+        """Whether it is the swarm's leader."""
+        return bool(self.node and self.node["leader"])
+
+    def __str__(self) -> str:
+        return f"{self.name} (leader)" if self.leads else self.name
+
+
+Step = list[OutdatedMember]  # the machines that are renewed at the same time
+
+
+class Way(Protocol):
+    """How `roll` renews outdated machines."""
+
+    command: str  # with its options, except for the pool
+    doing: str  # the verb of its notes
+
+    def find(self, session: Session, pool: str | None) -> list[OutdatedMember]:
+        """The outdated machines by name, of all pools or only one. BootstrapError if no manager responds."""
+        ...
+
+    def check(self, session: Session, left: Sequence[OutdatedMember], pool: str | None) -> None:
+        """Raise BootstrapError if these machines must not be renewed now, for example because of their engines."""
+        ...
+
+    def renew(self, session: Session, step: Step, parallel: int, *, leader_stays: bool) -> Generator[Event, None, Step]:
+        """Renew the machines of a step, and return them when they are in service.
+
+        With `leader_stays`, a manager that is elected as the leader meanwhile is left out.
+        """
+        ...
+
+
+def next_step(left: Sequence[OutdatedMember], batches: Mapping[str, int], *, first: bool) -> Step:
+    """The machines to renew next. `batches` has the number of workers to renew at the same time, by pool.
+
+    Machines that do not work come before all others, because renewing them interrupts nothing. The `first` step of a
+    run renews a single machine, a worker if there is one: if this fails, all others stay as they are.
+    """
+    managers = sorted((one for one in left if one.manager), key=lambda one: (one.leads, one.name))
+    workers = [one for one in left if not one.manager]
+    if broken := [one for one in (*managers, *workers) if one.begun or not one.works]:
+        return broken[:1]
+    if first and workers:
+        return workers[:1]
+    if managers:
+        return managers[:1]
+    return [one for one in workers if one.pool == workers[0].pool][: batches[workers[0].pool]]
+
+
+def all_steps(left: Sequence[OutdatedMember], batches: Mapping[str, int]) -> list[Step]:
+    """All steps in their order, as long as the leader stays the same."""
+    steps: list[Step] = []
+    while left:
+        steps.append(next_step(left, batches, first=not steps))
+        left = [one for one in left if one not in steps[-1]]
+    return steps
+
+
+def require_cluster(session: Session) -> None:
+    """Raise BootstrapError if the cluster does not exist yet."""
+    if session.control() is None:
+        raise no_cluster_error(session.cluster)
+
+
+class NewMachines:
+    """Replaces outdated machines by new ones."""
+
+    command, doing = "roll", "replacing"
+
+    def find(self, session: Session, pool: str | None) -> list[OutdatedMember]:
+        """See Way."""
+        return find_outdated(session, pool)
+
+    def check(self, session: Session, left: Sequence[OutdatedMember], pool: str | None) -> None:
+        """See Way."""
+        if managers := [one.name for one in left if one.manager and one.works]:
+            refuse_pair(session.cluster, managers[0])
+        _check_engines(session, pool)
+
+    def renew(self, session: Session, step: Step, parallel: int, *, leader_stays: bool) -> Generator[Event, None, Step]:
+        """See Way."""
+        keep_availability(session, step)
+        if len(step) == 1:
+            done = yield from replace_member(session, step[0], parallel=parallel, leader_stays=leader_stays)
+        else:
+            done = yield from replace_workers(session, step, parallel=parallel)
+        if not done:
+            forget_availability(session, step)
+        return step if done else []
+
+
+NEW_MACHINES = NewMachines()
+
+
+def plan_roll(session: Session, pool: str | None, way: Way = NEW_MACHINES) -> list[Step]:
+    """The steps that `roll` would take now, for all pools or only one."""
+    left = way.find(session, pool)
+    if not left:
+        return []
+    way.check(session, left, pool)
+    return all_steps(left, _batches(session))
+
+
+def _check_engines(session: Session, pool: str | None) -> None:
+    """Raise BootstrapError if the new engines do not work together with the present ones."""
+    view, machines = session.ask(), {one.id: one for one in session.instances()}
+    old = {one.name for one in session.provider.outdated()}
+    engines = [
+        Engine(machine.hostname, machine.pool, str(node["engine"]), machine.hostname in old)
+        for node in view.nodes
+        if node["engine"] and (machine := machines.get(node["instance"])) is not None
+    ]
+    encrypted = {str(one["name"]) for one in view.networks if one["encrypted"]}
+    refuse_upgrade(session.cluster, session.control(), engines, encrypted, pool)
+
+
+def find_outdated(session: Session, pool: str | None) -> list[OutdatedMember]:
+    """The outdated machines by name, of all pools or only one. BootstrapError if no manager responds."""
+    why = {one.name: one.why for one in session.provider.outdated()}
+    there = [one for one in session.instances() if one.state != "terminating" and pool in {None, one.pool}]
+    machines = [one for one in there if one.hostname in why]
+    if not machines:
+        return []
+    nodes = {node["instance"]: node for node in session.nodes()}
+    return [OutdatedMember(nodes.get(one.id), one, why=why[one.hostname]) for one in machines]
+
+
+def roll(session: Session, pool: str | None, *, parallel: int, way: Way = NEW_MACHINES) -> Iterator[Event]:
+    """Renew the outdated machines of all pools or one. Stops at the first failure; another run continues.
+
+    Before each step, the cluster must be healthy, except for outdated machines that do not work.
+    """
+    session = replace(session, again=f"{way.command} --pool {pool}" if pool else way.command)
+    seen, replaced = set[str](), set[str]()  # instance IDs of outdated machines, and the pools with replaced ones
+    postponed = set[str]()  # managers that were elected as the leader before their turn was over, each at most once
+    first, healthy, suspects = True, False, frozenset[str]()
+    while left := _left(session, pool, way, seen, replaced):
+        seen |= {one.instance.id for one in left if one.instance}
+        broken = frozenset(one.name for one in left if not one.works)
+        if not broken <= suspects or not (healthy or broken):
+            healthy, suspects = (yield from _wait_healthy(session, broken=bool(broken))), broken
+            continue  # the leader may be another one now, or another machine may have failed
+        way.check(session, left, pool)  # the first new machine shows which engine its image contains
+        step = next_step(left, _batches(session), first=first)
+        reach("roll.step")
+        yield Note(f"{way.doing} {', '.join(map(str, step))}; {len(left) - len(step)} left after that")
+        stays = (
+            step[0].name not in postponed and step[0].manager and any(one.manager for one in left if one not in step)
+        )
+        done = yield from way.renew(session, step, parallel, leader_stays=stays)
+        postponed |= {one.name for one in step if one not in done}
+        for one in done:
+            with session.noted("roll", one.name):
+                pass  # the trail names each machine that was renewed
+        reach("roll.replaced")
+        if isinstance(way, NewMachines):  # a machine that an autoscaler adds meanwhile is upgraded like all others
+            replaced |= {one.pool for one in done}
+            seen -= {one.instance.id for one in done if one.instance}  # its successor can have the same ID
+        first, healthy, suspects = False, False, frozenset()
+
+
+def _wait_healthy(session: Session, *, broken: bool) -> Generator[Event, None, bool]:
+    """Wait until the cluster is healthy. BootstrapError at the timeout, or false if outdated machines are `broken`."""
+    limit = RECOVERY if broken else healthy_timeout(session.cluster, session.status())
+    try:
+        yield from session.wait_healthy(limit)
+    except BootstrapError as error:
+        if error.code != "unhealthy" or not broken:
+            raise
+        return False
+    return True
+
+
+def find_successors(
+    steps: Sequence[Step], before: Sequence[Instance], nodes: Sequence[Node], machines: Sequence[Instance]
+) -> list[dict[str, Any]]:
+    """For each replaced machine: {"node", "id", "instance", "replaced"}, like the result of `replace`."""
+    known, ids = {one.id for one in before}, {node["instance"]: node["id"] for node in nodes}
+    renewed = {one.instance.id for step in steps for one in step if one.instance}  # a successor can have the same ID
+    new = [one for one in machines if one.id not in known or (one.id in renewed and one.state != "terminating")]
+    found: list[dict[str, Any]] = []
+    for old in (one.instance for step in steps for one in step if one.instance is not None):
+        made = min((one for one in new if one.pool == old.pool), key=partial(_difference, old), default=None)
+        if made is not None:
+            new.remove(made)
+            found.append({"node": old.hostname, "id": ids.get(made.id), "instance": made.id, "replaced": old.id})
+    return found
+
+
+def _difference(old: Instance, new: Instance) -> tuple[bool, bool, str]:
+    """A sort key: a group gives its new machines other hostnames, so then the zone counts."""
+    return new.hostname != old.hostname, new.zone != old.zone, new.hostname
+
+
+def _left(session: Session, pool: str | None, way: Way, seen: set[str], replaced: set[str]) -> list[OutdatedMember]:
+    """The machines that are still outdated. BootstrapError if one was created after others of its pool were replaced.
+
+    Before that, a cloud's group can create machines from its old template.
+    """
+    found = way.find(session, pool)
+    if again := [one for one in found if one.pool in replaced and one.instance and one.instance.id not in seen]:
+        raise BootstrapError(
+            f"the new machine is outdated too: {again[0].why}",
+            where=again[0].name,
+            fix=f"run `bootstrap up {session.cluster.file}`, so that new machines follow the inventory",
+            code="still_outdated",
+        )
+    return found
+
+
+def keep_availability(session: Session, members: Sequence[Member]) -> None:
+    """Let the leader give successors the availability that a person has set, even if this run is killed."""
+    held = {
+        one.instance.id: {
+            "place": one.name if session.provider.places else one.instance.pool,
+            "availability": availability,
+        }
+        for one in members
+        if one.instance and one.node and (availability := _set_by_hand(one.node))
+    }
+    if held:  # see agent/leader/duties.py
+        session.provider.change_control(lambda now: {**now, "held": {**(now.get("held") or {}), **held}})
+
+
+def forget_availability(session: Session, members: Sequence[Member]) -> None:
+    """Undo `keep_availability` for machines that stay. Otherwise, the next new manager could get it."""
+    stay = {one.instance.id for one in members if one.instance}
+    held = (session.control() or {}).get("held") or {}
+    if stay & set(held):
+        session.provider.change_control(
+            lambda now: {**now, "held": {key: one for key, one in (now.get("held") or {}).items() if key not in stay}}
+        )
+
+
+def _set_by_hand(node: Node) -> str:
+    """The availability that a person has set, or "". During an upgrade in place, it is in the label."""
+    if is_suspended(node["labels"]):
+        return str(node["labels"][LABEL_HOLD].partition(":")[2])
+    return str(node["availability"]) if node["hold"] else ""
+
+
+def _batches(session: Session) -> dict[str, int]:
+    """How many workers may be replaced at the same time, by pool."""
+    sizes = session.sizes()
+    return {pool.name: pool.batch(sizes[pool.name]) for pool in session.cluster.pools}

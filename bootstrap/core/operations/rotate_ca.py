@@ -1,0 +1,80 @@
+"""Rotate the swarm's root CA. The swarm waits until every node has a certificate of the new one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from bootstrap.core.events import Event, Note
+from bootstrap.core.health import shorten_list
+from bootstrap.core.session import Session
+from bootstrap.core.wait.ready import POLL
+from bootstrap.errors import BootstrapError
+from bootstrap.remote.agent import ANSWER
+
+DOWN = 60.0  # seconds in which a node that is down may respond again, for example after a reboot
+# Codes of the agent's errors while the managers elect a leader.
+ELECTING = frozenset({"engine_no_quorum", "engine_down", "engine_slow", "engine_not_manager"})
+SETTLE = 30.0  # seconds after the rotation in which the nodes learn that the old CA is not valid any more
+
+
+def rotate_ca(session: Session, document: dict[str, Any]) -> Iterator[Event]:
+    """Rotate the CA, or wait for a rotation that is in progress. At the end, `document` has the command's JSON.
+
+    BootstrapError names the nodes that delay the rotation, if they are down or it takes longer than `timeouts.healthy`.
+    """
+    state = _ask(session)
+    if not state["rotating"]:
+        _refuse_nodes_that_are_down(session)
+        state = _ask(session, "--begin")
+    clock, limit = session.clock, float(session.cluster.managers.timeouts.healthy)
+    begun = alive = clock.now()
+    ended: float | None = None
+    while state["rotating"] or (state["late"] and (ended is None or clock.now() - ended < SETTLE)):
+        late, now = state["late"], clock.now()
+        ended = now if ended is None and not state["rotating"] else ended
+        yield Note(f"{state['nodes'] - len(late)} of {state['nodes']} nodes use the new CA")
+        if not late or any(one["state"] != "down" for one in late):
+            alive = now
+        if state["rotating"] and (now - alive >= DOWN or now - begun >= limit):
+            raise _delayed_error(session, late)
+        clock.sleep(POLL)
+        state = _ask(session)
+    document |= {"rotated": ["ca"], "published_version": state["published_version"]}
+
+
+def _ask(session: Session, *options: str) -> dict[str, Any]:
+    """The state of the rotation from a manager: see bootstrap/agent/leader/swarm_settings.py. Asks again during an election."""
+    until = session.clock.now() + DOWN
+    while True:
+        try:
+            return session.ask().current_agent.call("rotate-ca", *options, timeout=ANSWER)
+        except BootstrapError as error:
+            if error.code not in ELECTING or session.clock.now() >= until:
+                raise
+        session.clock.sleep(POLL)
+
+
+def _refuse_nodes_that_are_down(session: Session) -> None:
+    """Raise BootstrapError before anything is changed, because the rotation could not end."""
+    down = [node for node in session.nodes() if node["state"] == "down" or node["machine"] == "off"]
+    if down:
+        what = f"the CA is not rotated, because these nodes are down: {_names(down)}; the swarm would wait for them"
+        raise BootstrapError(what, where=session.cluster.name, fix=_fix(session, down), code="nodes_down")
+
+
+def _delayed_error(session: Session, late: Sequence[Mapping[str, Any]]) -> BootstrapError:
+    ids = {one["id"] for one in late}
+    nodes = [node for node in session.nodes() if node["id"] in ids]
+    what = f"the rotation of the CA waits for these nodes: {_names(nodes)}; until it ends, the old CA stays valid"
+    return BootstrapError(what, where=session.cluster.name, fix=_fix(session, nodes), code="ca_delayed")
+
+
+def _names(nodes: Sequence[Mapping[str, Any]]) -> str:
+    return shorten_list(f"{node['hostname']} ({node['state']})" for node in nodes) or "none"
+
+
+def _fix(session: Session, nodes: Sequence[Mapping[str, Any]]) -> str:
+    file = session.cluster.file
+    name = nodes[0]["hostname"] if nodes else "NODE"
+    return f"start them, or remove them with `bootstrap remove {file} {name}`; then run `bootstrap rotate-ca {file}`"

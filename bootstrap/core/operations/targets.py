@@ -1,0 +1,88 @@
+"""Before machines behind a load balancer are taken out of service, wait until it uses the others."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Generator, Iterator, Sequence
+
+from bootstrap.core.events import Event, Note
+from bootstrap.core.health import shorten_list
+from bootstrap.core.health.background import survey_targets
+from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError
+from bootstrap.providers.background import Target
+from bootstrap.providers.base import Instance
+from bootstrap.providers.entry import INTERVAL, balanced_pool
+
+RECOVERY = 300.0  # seconds for a target that fails the user's checks; those of an ALB need 150 by default
+
+
+def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[Event]:
+    """Wait until the other machines of their pool get its traffic. The machines must belong to one pool.
+
+    BootstrapError if no other entry node is healthy after `timeouts.healthy`. Other pools only get a warning, since
+    their service may run on no other node.
+    """
+    cluster = session.cluster
+    pool = cluster.pool(leaving[0].pool) if leaving else None
+    if pool is None or not (pool.target_groups or pool.name == balanced_pool(cluster)):
+        return
+    entry = cluster.https is not None and cluster.https.pool == pool.name
+    patience = session.patience(pool.timeouts.healthy if entry else min(RECOVERY, pool.timeouts.healthy))
+    nodes = session.nodes()
+    names = {one["instance"]: one["hostname"] for one in nodes}
+    drained = {one["instance"] for one in nodes if one["availability"] != "active"}
+    progress = patience.start()
+    while others := (yield from _list_others(session, {one.id for one in leaving}, drained)):
+        late = find_late(others, entry=entry)
+        lines = {
+            names.get(one.instance, one.instance): f"{one.group} does not use it: {one.reason or one.state}"
+            for one in late
+        }
+        if not lines:
+            return
+        if patience.is_over(progress):
+            what = shorten_list((f"{name}: {line}" for name, line in lines.items()), "; ")
+            if entry and _find_unserved(others):
+                raise _last_target_error(session, leaving, what)
+            yield Note(f"warning: {what}")
+            return
+        yield from progress.explain([{"code": "late", "node": name, "message": line} for name, line in lines.items()])
+        session.clock.sleep(INTERVAL)
+        yield from patience.pause()
+
+
+def _list_others(
+    session: Session, leaving: Collection[str], drained: Collection[str]
+) -> Generator[Event, None, list[Target]]:
+    """The targets that stay in the groups in which a leaving machine gets traffic, also if they have not joined yet.
+
+    `leaving` and `drained` are instance IDs.
+    """
+    survey = survey_targets(session.provider)
+    if survey.error and not survey.error.code.endswith("_denied"):  # the policy of an earlier release may lack this
+        raise survey.error
+    if survey.error:
+        yield Note(f"warning: cannot wait for the load balancer: {survey.error.what}; {survey.error.fix}")
+    groups = {one.group for one in survey.targets if one.instance in leaving and one.state == "healthy"}
+    ignored = {*leaving, *drained}
+    return [one for one in survey.targets if one.group in groups and one.instance not in ignored]
+
+
+def find_late(others: Sequence[Target], *, entry: bool) -> list[Target]:
+    """The targets to wait for: new ones, failing entry nodes, and all of a group that has no healthy one."""
+    states, unserved = {"initial", "unhealthy"} if entry else {"initial"}, _find_unserved(others)
+    return [one for one in others if one.state in states or one.group in unserved]
+
+
+def _find_unserved(targets: Sequence[Target]) -> set[str]:
+    return {one.group for one in targets} - {one.group for one in targets if one.state == "healthy"}
+
+
+def _last_target_error(session: Session, leaving: Sequence[Instance], why: str) -> BootstrapError:
+    file, names = session.cluster.file, [one.hostname for one in leaving]
+    return BootstrapError(
+        f"the load balancer would have no healthy target left ({why})",
+        where=", ".join(names),
+        fix=f"run `bootstrap status {file}` for the cause; to accept an outage, run `bootstrap drain {file} {names[0]}` first",
+        code="unhealthy",
+    )

@@ -1,0 +1,102 @@
+"""Before planned work, name the services that it interrupts. Afterwards, wait for the tasks and spread them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from bootstrap.core.events import Event, Note
+from bootstrap.core.session import Session
+from bootstrap.core.wait.ready import grouped, wait_in_service
+from bootstrap.errors import BootstrapError
+from bootstrap.model.resource import Action, Plan
+from bootstrap.providers.base import Instance
+from bootstrap.swarm import moves
+from bootstrap.swarm.moves import Absence
+from bootstrap.swarm.settings import NodeSettings
+
+FIRST_BOOT = 300.0  # seconds for which the first stacks wait for machines
+
+
+def list_interruptions(session: Session, absences: Sequence[Absence]) -> list[str]:
+    """A line for each service that is interrupted."""
+    if not absences:
+        return []
+    view = session.ask()
+    lines = [f"{names}: {sentence}" for names, sentence in moves.describe_interruptions(view, absences)]
+    if moves.has_services(view) and not moves.moves_tasks(view):
+        lines.append(f"the agents are too old to move tasks first; `bootstrap up {session.cluster.file}` updates them")
+    return lines
+
+
+def wait_for_pools(session: Session) -> Iterator[Event]:
+    """Wait until the machines of a new cluster accept tasks. If some do not, the stacks are deployed all the same."""
+    sizes = session.sizes()
+
+    def wanted(machines: Sequence[Instance]) -> list[str]:
+        return [name for pool, size in sizes.items() for name in grouped(pool, size, ())(machines)]
+
+    limit = min(FIRST_BOOT, max(one.timeouts.boot for one in session.cluster.groups))
+    with suppress(BootstrapError):  # the wait for a healthy cluster reports the cause
+        yield from wait_in_service(session.status, session.instances, wanted, session.patience(limit), session.recovery)
+
+
+def wait_for_tasks(session: Session) -> Iterator[Event]:
+    """Wait until all services run their tasks. Those that fail get a warning; BootstrapError if one takes too long."""
+    timeout = float(max(one.timeouts.healthy for one in session.cluster.groups))
+    late = moves.await_tasks(session.ask(), timeout)
+    lines = {one["name"]: f"service {one['name']} runs {one['running']} of {one['desired']} tasks" for one in late}
+    yield from (Note(f"warning: {lines[one['name']]}: {one['error']}") for one in late if one["error"])
+    if slow := [lines[one["name"]] for one in late if not one["error"]]:
+        fix = f"run `bootstrap status {session.cluster.file} --services` to see the cause"
+        raise BootstrapError(f"after {timeout:g} s, {'; '.join(slow)}", fix=fix, code="tasks_lost")
+
+
+def spread_tasks(session: Session, wish: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Spread tasks once, within the longest `timeouts.drain`: see `moves.spread`."""
+    view = session.ask()
+    if not wish.get("dry_run") and not moves.moves_tasks(view):  # an older leader would not complete a move
+        what, fix = "the agents are too old to move tasks", f"run `bootstrap up {session.cluster.file}`"
+        raise BootstrapError(what, where=session.cluster.name, fix=fix, code="old_agent")
+    return moves.spread(view, wish, float(max(one.timeouts.drain for one in session.cluster.groups)))
+
+
+def describe_spread(service: Mapping[str, Any]) -> str:
+    """A result of `spread_tasks` in a line."""
+    before, after = (
+        ", ".join(f"{node} {count}" for node, count in service[key].items()) for key in ("before", "after")
+    )
+    change = before if before == after else f"{before} -> {after}"
+    return f"{service['name']}: {change}" + (f"; not spread: {service['why']}" if service["why"] else "")
+
+
+def spread_after(session: Session, work: str, *, pools: Collection[str]) -> Iterator[Event]:
+    """Wait for all tasks, then spread those that some work has left unevenly in these pools."""
+    if not pools or not moves.has_services(session.ask()):
+        return
+    yield from wait_for_tasks(session)
+    yield from _spread(session, work, pools=sorted(pools))
+
+
+def spread_new_stacks(session: Session, plan: Plan) -> Iterator[Event]:
+    """Spread the tasks of the stacks that a plan has created. They may have started before their machines joined."""
+    if (stacks := list_new_stacks(plan)) and moves.has_services(session.ask(), "replicated"):
+        yield from _spread(session, "its first deployment", stacks=stacks)
+
+
+def _spread(session: Session, work: str, **selection: Sequence[str]) -> Iterator[Event]:
+    wish = {**selection, "reason": f"to spread its tasks after {work}"}
+    if moves.moves_tasks(session.ask()):
+        yield from (Note(f"tasks of service {describe_spread(one)}") for one in spread_tasks(session, wish))
+
+
+def spread_after_plan(session: Session, plan: Plan) -> Iterator[Event]:
+    """Spread the tasks that a plan has moved off the nodes whose engines it restarted."""
+    pools = {one.resource.group for one in plan.changes if isinstance(one.resource, NodeSettings)}
+    yield from spread_after(session, "the restart of engines", pools=pools)
+
+
+def list_new_stacks(plan: Plan) -> list[str]:
+    """The names of the stacks that a plan creates."""
+    return [one.resource.name for one in plan.changes if (one.resource.kind, one.action) == ("stack", Action.CREATE)]

@@ -1,0 +1,1 @@
+"""Compare what is wanted with what exists, and apply the difference."""

@@ -1,0 +1,249 @@
+"""Apply a plan: the order of its steps, and their parallel execution. It yields events, and neither prints nor asks."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Generator, Iterator
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from dataclasses import dataclass
+from enum import StrEnum
+from graphlib import TopologicalSorter
+from typing import cast
+
+from bootstrap.checkpoint import reach
+from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, Event
+from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun, translate_os_error
+from bootstrap.model.resource import Action, Change, Plan, Resource
+
+
+class Part(StrEnum):
+    """A replacement has two steps, every other change has one."""
+
+    MAKE = "make"
+    DELETE = "delete"
+
+
+@dataclass(frozen=True, order=True)
+class Step:
+    """One call of one resource's method."""
+
+    key: str
+    part: Part
+
+
+Waits = dict[Step, set[Step]]  # step -> the steps that must succeed before it starts
+
+_MAKING = frozenset({Action.CREATE, Action.UPDATE, Action.REPLACE})
+_DELETING = frozenset({Action.DELETE, Action.REPLACE})
+
+
+def order(plan: Plan) -> Waits:
+    """What each step waits for. Steps that wait for nothing can run in parallel.
+
+    A creation or update runs after those of the resources it is `after`, and a replacement after its own deletion. A
+    deletion runs after the deletions of everything that is `after` it. If there is still a choice, a deletion also runs
+    after creations that it is `after` and after updates of resources that were `after` it, so that a resource is no
+    longer in use when it is deleted.
+    """
+    changes = {change.resource.key: change for change in plan.changes}
+    if len(changes) != len(plan.changes):
+        raise ValueError("a plan has two changes of one key")
+    waits: Waits = {step: set() for change in plan.changes for step in steps(change)}
+    for step, other in (pair for change in plan.changes for pair in _must(change)):
+        if step in waits and other in waits:
+            waits[step].add(other)
+    for step, other in sorted(pair for change in plan.changes for pair in _should(change, changes)):
+        if step in waits and other in waits and not _reaches(waits, other, step):
+            waits[step].add(other)
+    return waits
+
+
+def steps(change: Change) -> tuple[Step, ...]:
+    """The steps of one change, in their order."""
+    key = change.resource.key
+    if change.action is Action.REPLACE:
+        return Step(key, Part.DELETE), Step(key, Part.MAKE)
+    return (Step(key, Part.DELETE if change.action is Action.DELETE else Part.MAKE),)
+
+
+def _must(change: Change) -> Iterator[tuple[Step, Step]]:
+    """(step, step that it waits for): no other order works."""
+    key = change.resource.key
+    if change.action in _MAKING:
+        yield from ((Step(key, Part.MAKE), Step(name, Part.MAKE)) for name in change.resource.after)
+    if change.action is Action.REPLACE:
+        yield Step(key, Part.MAKE), Step(key, Part.DELETE)
+    if change.action in _DELETING and change.old is not None:
+        yield from ((Step(name, Part.DELETE), Step(key, Part.DELETE)) for name in change.old.after)
+
+
+def _should(change: Change, changes: dict[str, Change]) -> Iterator[tuple[Step, Step]]:
+    """(step, step that it waits for if possible)."""
+    key = change.resource.key
+    if change.action in _DELETING and change.old is not None:
+        yield from ((Step(key, Part.DELETE), Step(name, Part.MAKE)) for name in change.old.after)
+    if change.action is Action.UPDATE and change.old is not None:
+        yield from (
+            (Step(name, Part.DELETE), Step(key, Part.MAKE))
+            for name in change.old.after
+            if name in changes and changes[name].action is Action.DELETE
+        )
+
+
+def _reaches(waits: Waits, start: Step, goal: Step) -> bool:
+    """Whether `start` waits for `goal`, directly or indirectly."""
+    seen: set[Step] = set()
+    todo = [start]
+    while todo:
+        step = todo.pop()
+        if step == goal:
+            return True
+        todo += waits[step] - seen
+        seen.add(step)
+    return False
+
+
+Clock = Callable[[], float]
+
+
+def apply(
+    plan: Plan, *, parallel: int = 8, clock: Clock = time.monotonic, ended: Callable[[], None] = lambda: None
+) -> Generator[Event, None, None]:
+    """Apply every change, up to `parallel` at a time, and yield an event when each starts and ends.
+
+    After a failure or an interruption nothing new starts, and running steps are completed. The only exception are
+    failures of resources that are `alone`. The remaining changes are then reported as skipped, and FailedTogether (with
+    every failure) or InterruptedRun is raised. The next run makes a new plan and so continues.
+
+    `clock` returns seconds. `ended` is called after each step, before its event.
+    """
+    if parallel < 1:
+        raise ValueError("parallel is at least 1")
+    work = _Progress(plan, clock)
+    with ThreadPoolExecutor(max_workers=parallel, thread_name_prefix="apply") as pool:
+        yield from _run_steps(work, pool, parallel, ended)
+    yield from work.skipped()
+    work.raise_errors()
+
+
+def _run_steps(
+    work: _Progress, pool: ThreadPoolExecutor, parallel: int, on_step_end: Callable[[], None]
+) -> Iterator[Event]:
+    """Start steps that are ready and collect finished ones, until nothing runs and nothing may start."""
+    running: dict[Future[None], Step] = {}
+    while True:
+        try:
+            while len(running) < parallel and (step := work.next_step()) is not None:
+                running[pool.submit(work.do, step)] = step
+                yield from work.started(step)
+            if not running:
+                return
+            ended, _ = wait(running, return_when=FIRST_COMPLETED)
+            on_step_end()
+            for future in sorted(ended, key=lambda one: running[one]):
+                yield from work.ended(running.pop(future), future.exception())
+        except KeyboardInterrupt:
+            if work.interrupted:  # the second time, wait only as long as the thread pool does
+                raise
+            work.interrupted = True
+
+
+class _Progress:
+    """How far a plan was applied. Only `do` may be called in another thread."""
+
+    def __init__(self, plan: Plan, clock: Clock) -> None:
+        self.interrupted = False
+        self._clock = clock
+        self._changes = {change.resource.key: change for change in plan.changes}
+        self._errors: dict[str, BootstrapError] = {}
+        self._began: dict[str, float] = {}
+        self._done: set[str] = set()
+        self._ready: list[Step] = []
+        self._order = TopologicalSorter(order(plan))
+        self._order.prepare()
+
+    def next_step(self) -> Step | None:
+        """The next step to start, or None if none may start now."""
+        if self.interrupted or not self._may_continue():
+            return None
+        self._ready = sorted([*self._ready, *self._order.get_ready()])
+        return self._ready.pop(0) if self._ready else None
+
+    def _may_continue(self) -> bool:
+        """Whether all failures so far concern only their own resource."""
+        return all(self._changes[key].resource.alone for key in self._errors)
+
+    def do(self, step: Step) -> None:
+        """Call the method of the resource."""
+        change = self._changes[step.key]
+        verb = verb_of(change.action, step.part)
+        place = f"apply.{change.resource.kind}.{verb}"
+        reach(f"{place}.begin")
+        if verb == "delete":
+            (change.old or change.resource).delete()
+        elif verb == "update":
+            change.resource.update(cast("Resource", change.old))  # an update always has an old resource
+        else:
+            change.resource.create()
+        reach(f"{place}.end")
+
+    def started(self, step: Step) -> Iterator[Event]:
+        """Note that a step started. The second step of a replacement yields no event."""
+        if step.key not in self._began:
+            self._began[step.key] = self._clock()
+            yield ChangeStarted(self._changes[step.key])
+
+    def ended(self, step: Step, error: BaseException | None) -> Iterator[Event]:
+        """Note that a step ended."""
+        change = self._changes[step.key]
+        if error is not None:
+            self._errors[step.key] = _as_bootstrap_error(error, step.key)
+            yield ChangeFailed(change, self._errors[step.key])
+            return
+        self._order.done(step)
+        if step == steps(change)[-1]:
+            self._done.add(step.key)
+            yield ChangeDone(change, self._clock() - self._began[step.key])
+
+    def skipped(self) -> Iterator[Event]:
+        """An event for every change that was not completed."""
+        because = "interrupted" if self.interrupted else f"{', '.join(sorted(self._errors))} failed"
+        for key, change in self._changes.items():
+            if key not in self._done and key not in self._errors:
+                half = "deleted but not created again yet: " if key in self._began else ""
+                yield ChangeSkipped(change, half + because)
+
+    def raise_errors(self) -> None:
+        """Raise all failures, or InterruptedRun if there are none. An interruption must not hide a failure."""
+        again = "run the same command again to continue"
+        interruption = InterruptedRun("interrupted", fix=again, code="interrupted") if self.interrupted else None
+        if self._errors:
+            alone = not self.interrupted and self._may_continue()
+            raise FailedTogether(tuple(self._errors.values()), alone=alone, keys=self._errors) from interruption
+        if interruption is not None:
+            raise interruption
+
+
+def verb_of(action: Action, part: Part) -> str:
+    """The method of the resource for this part of a change: create, update or delete."""
+    if part is Part.DELETE:
+        return "delete"
+    return "update" if action is Action.UPDATE else "create"
+
+
+def _as_bootstrap_error(error: BaseException, where: str) -> BootstrapError:
+    """The error as a BootstrapError. Unexpected ones are reported as a bug."""
+    if isinstance(error, BootstrapError):
+        return error
+    if not isinstance(error, Exception):
+        raise error
+    if isinstance(error, OSError) and (known := translate_os_error(error, where)) is not None:
+        return known
+    bug = BootstrapError(
+        f"bug: {type(error).__name__}: {error}",
+        where=where,
+        fix="this is a bug in bootstrap; run the command again with -v to get the stack trace, and please report it",
+        code="bug",
+    )
+    bug.__cause__ = error
+    return bug

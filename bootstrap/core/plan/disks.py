@@ -1,0 +1,229 @@
+"""The data disks in the plan of `up`: which ones it creates or changes, and what it refuses so that no data is lost.
+
+The control object lists the disks of the cluster by name: {"id", "generation", "source", "blank"}. A node formats its
+disk only while it is `blank`, which ends before the node gets tasks. `creating` is the generation that a run creates.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, ClassVar, Self
+
+from bootstrap.core.health import Note, shorten_list
+from bootstrap.core.health.disks import note_successor
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster, Data, KeptDisks, Pool
+from bootstrap.model.resource import Resource
+from bootstrap.providers.base import Instance, Placing, Provider
+from bootstrap.providers.disks import KIND, Disk, Storing, current_disks, disk_zones
+
+Entry = Mapping[str, Any]  # a disk in the control object
+
+
+@dataclass(frozen=True)
+class DataDisk(Resource):
+    """The current disk with this name. `size` is in GiB."""
+
+    kind: ClassVar[str] = KIND
+    meanings: ClassVar[Mapping[str, str]] = {"used": "the cluster uses this disk and its data"}
+
+    pool: str
+    zone: str
+    size: int
+    type: str
+    source: str
+    used: bool
+    disk: Disk = field(compare=False, repr=False, kw_only=True)
+    cluster: str = field(compare=False, repr=False, kw_only=True)
+    provider: Storing = field(compare=False, repr=False, kw_only=True)
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        """The control object, which lists it."""
+        return (f"control/{self.cluster}",)
+
+    def create(self) -> None:
+        """Announce the disk, create it, and list it. Only the announcement proves later that it is blank."""
+        self._change_entry(lambda entry: {**entry, "creating": self.disk.generation})
+        disk = replace(self.disk, owner=self._uid)
+        disk = replace(disk, id=self.provider.create_disk(disk))
+        self._change_entry(lambda entry: _listed(entry, disk, ours=True))
+
+    def update(self, old: Self) -> None:
+        """Enlarge or take over the disk, or list one that an interrupted run has created."""
+        disk = replace(self.disk, owner=self._uid)
+        self._change_entry(lambda entry: _listed(entry, disk, ours=old.disk.owner == disk.owner))
+        if disk != old.disk:
+            self.provider.change_disk(old.disk, disk)
+
+    def delete(self) -> None:
+        """Never called: a plan of `up` does not contain the disks that the inventory lacks."""
+        raise AssertionError(self.name)
+
+    @property
+    def _uid(self) -> str:
+        return str((self.provider.control() or {})["uid"])
+
+    def _change_entry(self, how: Callable[[Entry], Entry]) -> None:
+        def change(control: dict[str, Any]) -> dict[str, Any]:
+            disks = control.get("disks") or {}
+            return {**control, "disks": {**disks, self.name: how(disks.get(self.name, {}))}}
+
+        self.provider.change_control(change)
+
+
+def _listed(entry: Entry, disk: Disk, *, ours: bool) -> Entry:
+    if entry.get("id") == disk.id:
+        return entry
+    blank = ours and entry.get("creating") == disk.generation and not disk.source
+    return {"id": disk.id, "generation": disk.generation, "source": disk.source, "blank": blank}
+
+
+@dataclass(frozen=True)
+class DiskPlan:
+    """The part of a plan that concerns data disks."""
+
+    desired: list[DataDisk] = field(default_factory=list)
+    existing: list[DataDisk] = field(default_factory=list)
+    refusals: list[BootstrapError] = field(default_factory=list)
+    notes: list[Note] = field(default_factory=list)
+
+
+def plan_disks(
+    cluster: Cluster, provider: Provider, control: Mapping[str, Any] | None, instances: Sequence[Instance]
+) -> DiskPlan:
+    """The disks of the inventory, and those that exist with their names. The provider is only asked if there are any."""
+    plan = DiskPlan()
+    if not isinstance(provider, Storing):
+        return plan
+    plan.refusals.extend(_refuse_changed_pools(cluster, instances))
+    if not any(pool.data for pool in cluster.pools):
+        return plan
+    placed = provider.placed() if isinstance(provider, Placing) else cluster
+    planner = _Planner(placed, provider, control or {}, provider.disks(), plan)
+    for pool in cluster.pools:
+        planner.add_pool(pool)
+    planner.refuse_kept()
+    return plan
+
+
+def _refuse_changed_pools(cluster: Cluster, instances: Sequence[Instance]) -> Iterator[BootstrapError]:
+    """A machine gets or loses its disk only by being replaced, and its services would then find empty volumes."""
+    for pool in cluster.pools:
+        machines = (one for one in instances if one.pool == pool.name and one.state != "terminating")
+        if names := [one.hostname for one in machines if bool(one.disk) != bool(pool.data)]:
+            what = f"cannot add `data`: a new disk would hide the volumes on {shorten_list(names)}"
+            if pool.data is None:
+                what = f"cannot remove `data`: the successors of {shorten_list(names)} would have empty volumes"
+            copy = (
+                f"bootstrap ssh {cluster.file} {names[0]} -- tar -C /var/lib/docker/volumes -c --numeric-owner VOLUME"
+            )
+            paste = f"bootstrap ssh {cluster.file} NEW_NODE -- tar -C /var/lib/docker/volumes -x"
+            fix = f"add a pool with another name, stop the service, and copy its volume with `{copy} | {paste}`"
+            yield BootstrapError(what, where=f"pools.{pool.name}", fix=fix, code="pool_has_machines")
+
+
+@dataclass
+class _Planner:
+    """Fills a plan. `kept` has the disks of an earlier cluster about which the user has not decided."""
+
+    cluster: Cluster
+    provider: Storing
+    control: Mapping[str, Any]
+    found: Sequence[Disk]
+    plan: DiskPlan
+    kept: list[Disk] = field(default_factory=list)
+
+    def add_pool(self, pool: Pool) -> None:
+        if pool.data is None or not pool.disks:
+            return
+        current, before = current_disks(self.found), len(self.plan.desired)
+        for name, zone in disk_zones(self.cluster, pool, self.found).items():
+            source, old = pool.data.sources.get(name, ""), current.get(name)
+            if self._needs_new(name, source, old):
+                self._add_new(pool.data, Disk(name, pool.name, zone, pool.data.size, "", 0, "", source), old)
+            elif old is not None:
+                self._add_existing(pool.data, old)
+        self._add_cost(pool, self.plan.desired[before:])
+
+    def _entry(self, name: str) -> Entry:
+        entry: Entry = (self.control.get("disks") or {}).get(name, {})
+        return entry
+
+    def _needs_new(self, name: str, source: str, old: Disk | None) -> bool:
+        """Whether to create a disk. An empty one never takes the place of one with data unless the user says so."""
+        entry, choice = self._entry(name), self.cluster.kept_disks
+        announced = old is not None and old.generation == entry.get("creating")
+        lost = "id" in entry and not announced and all(one.id != entry["id"] for one in self.found)
+        if not lost and (old is None or (source and source != old.source)):
+            return True
+        if lost and source and source != entry["source"]:
+            return True
+        foreign = old is not None and old.owner != self.control.get("uid") and entry.get("id") != old.id
+        if not (lost or foreign) or (choice is KeptDisks.USE and old is not None):
+            return False
+        if choice is not KeptDisks.NEW and lost:
+            self.plan.refusals.append(_lost_error(self.cluster, name, str(entry["id"])))
+        elif choice is not KeptDisks.NEW and old is not None:
+            self.kept.append(old)
+        return choice is KeptDisks.NEW
+
+    def _add_new(self, data: Data, new: Disk, old: Disk | None) -> None:
+        generation = 1 + max(old.generation if old else 0, self._entry(new.name).get("generation", 0))
+        new = replace(new, type=self._type(data, old), generation=generation)
+        self._check(None, new)
+        self.plan.desired.append(self._resource(new, used=True))
+        if old is not None:
+            self.plan.notes.append(note_successor(self.cluster, old))
+
+    def _add_existing(self, data: Data, old: Disk) -> None:
+        new = replace(old, size=data.size, type=self._type(data, old))
+        if new.size < old.size:
+            self._refuse(old, f"cannot shrink it from {old.size} to {new.size} GiB", f"write at least {old.size}GiB")
+        elif old.zone not in self.cluster.zones:
+            fix = "keep this zone in the inventory, or restore a snapshot of the disk with `from`"
+            self._refuse(old, f"it is in zone {old.zone}, which the inventory lacks, and cannot move", fix)
+        elif new != old:
+            self._check(old, new)
+        used = old.owner == self.control.get("uid") and self._entry(old.name).get("id") == old.id
+        self.plan.existing.append(self._resource(old, used=used))
+        self.plan.desired.append(self._resource(new, used=True))
+
+    def _type(self, data: Data, old: Disk | None) -> str:
+        """A disk keeps its type if the inventory sets none, and passes it to its successor."""
+        default = self.provider.disk_type
+        return default and (data.type or (old.type if old else default))
+
+    def _check(self, old: Disk | None, new: Disk) -> None:
+        if refusal := self.provider.refuse_disk(old, new):
+            self._refuse(new, *refusal)
+
+    def _refuse(self, disk: Disk, what: str, fix: str) -> None:
+        self.plan.refusals.append(BootstrapError(what, where=f"disk {disk.name}", fix=fix, code="disk_refused"))
+
+    def _resource(self, disk: Disk, *, used: bool) -> DataDisk:
+        shown = (disk.name, disk.pool, disk.zone, disk.size, disk.type, disk.source, used)
+        return DataDisk(*shown, disk=disk, cluster=self.cluster.name, provider=self.provider)
+
+    def _add_cost(self, pool: Pool, wanted: Sequence[DataDisk]) -> None:
+        """Only a plan that changes the pool's disks shows their cost."""
+        if any(one not in self.plan.existing for one in wanted):
+            size = sum(one.size for one in wanted)
+            what = f"disks of pool {pool.name}: {size} GiB, {self.provider.describe_disk_cost(wanted[0].type, size)}"
+            self.plan.notes.append(Note("cost", None, what, "`down` keeps them; only `down --purge` deletes them"))
+
+    def refuse_kept(self) -> None:
+        if self.kept:
+            names = ", ".join(f"{one.name} ({one.size} GiB)" for one in self.kept)
+            what = f"an earlier cluster with this name has left data disks: {names}"
+            use = f"run `bootstrap up {self.cluster.file} --use-disks` to continue with their data"
+            fix = f"{use}; --new-disks creates empty disks and keeps these"
+            self.plan.refusals.append(BootstrapError(what, where=self.cluster.name, fix=fix, code="kept_disks"))
+
+
+def _lost_error(cluster: Cluster, name: str, disk_id: str) -> BootstrapError:
+    """The error for a disk that the cluster has used, and that its provider does not list."""
+    again = f"bootstrap up {cluster.file} --new-disks"
+    fix = f"restore a snapshot with `from: {{{name}: SNAPSHOT}}`, or run `{again}` to get an empty disk"
+    return BootstrapError(f"{disk_id} does not exist any more", where=f"disk {name}", fix=fix, code="disk_lost")

@@ -1,0 +1,297 @@
+"""The plans of `up` and `eject`: the difference between the wanted and the existing resources."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from graphlib import TopologicalSorter
+from typing import Any
+
+from bootstrap.core.health import Facts, Note
+from bootstrap.core.health.logs import note_new_containers
+from bootstrap.core.health.notes import mixed_engines, newer_agent, with_notes
+from bootstrap.core.health.stacks import repeated_versions
+from bootstrap.core.health.status import describe_nodes
+from bootstrap.core.health.volumes import interruption_notes, volume_notes
+from bootstrap.core.plan.disks import plan_disks
+from bootstrap.core.plan.engine_versions import outdated_engines
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import MANAGERS, Cluster
+from bootstrap.model.resource import Action, Change, FieldChange, Outdated, Plan, Resource, shown_fields
+from bootstrap.providers.base import Ejecting, Instance, Provider
+from bootstrap.providers.logs import Logging
+from bootstrap.swarm.agents import outdated_agents
+from bootstrap.swarm.network import desired_networks, existing_networks
+from bootstrap.swarm.node import (
+    Leaving,
+    begin_replacement,
+    find_replaced_managers,
+    leaving_machines,
+    leaving_nodes,
+    mark_lost_members,
+)
+from bootstrap.swarm.refusals import find_refusals
+from bootstrap.swarm.settings import changed_options, changed_settings
+from bootstrap.swarm.stack import Login, desired_stacks, existing_stacks, read_logins
+from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
+
+
+def plan_up(
+    cluster: Cluster, provider: Provider, view: Callable[[], View | Silence], say: Callable[[str], None]
+) -> Plan:
+    """The plan of `up`.
+
+    If a replacement is in progress, the additional manager stays, and a note says that `up` removes it later.
+    """
+    control = provider.control() or {}
+    replacing = _needed_replacement(cluster, provider, control.get("surge"), view)
+    return with_notes(plan_replacing(cluster, provider, replacing, say), cluster, control)
+
+
+def _needed_replacement(
+    cluster: Cluster, provider: Provider, replacing: Mapping[str, Any] | None, view: Callable[[], View | Silence]
+) -> Mapping[str, Any] | None:
+    """The recorded replacement, or None if the old manager still works or the new one is ready.
+
+    Always None where groups create the machines, because a group replaces a manager by itself. Also for hosts of the
+    inventory, where the plan itself shows which host replaces another.
+    """
+    if replacing is None or cluster.by_hosts or not provider.places:
+        return None
+    swarm = view()
+    if isinstance(swarm, Silence):
+        return replacing
+    on = {one.id for one in provider.instances() if one.state == "running"}
+    ready = (node for node in swarm.nodes if node["state"] == "ready" and node["reachability"] == "reachable")
+    well = {node["instance"] for node in ready} & on
+    needed = replacing["instance"] not in well and len(well) <= provider.sizes()[MANAGERS]
+    return replacing if needed else None
+
+
+def plan_replacing(
+    cluster: Cluster, provider: Provider, replacing: Mapping[str, Any] | None, say: Callable[[str], None]
+) -> Plan:
+    """The plan while the manager in `replacing` is being replaced (see Provider.desired), or without a replacement.
+
+    If a host of the inventory replaces a manager, this is a replacement too: the new host joins before the old one
+    leaves.
+    """
+    control = provider.control()
+    refuse_unfinished_run(cluster, control)
+    with asked_early(provider, control) as early:
+        listed = _list_resources(cluster, provider, control, replacing)
+    view: View | Silence = Silence()
+    if listed.existing:
+        view = observe(provider, control, listed.instances, leaving=listed.leaving, early=early)
+    if isinstance(view, View):
+        listed = _with_swarm(cluster, provider, listed, view, say)
+    else:  # machines that may be members are not deleted until a manager responds
+        desired, existing = (_without_hosts(one, listed.leaving) for one in (listed.desired, listed.existing))
+        listed = replace(listed, desired=desired, existing=existing)
+    disks = plan_disks(cluster, provider, control, listed.instances)
+    logs = provider.plan_logs() if cluster.logs_in_cloud and isinstance(provider, Logging) else ((), ())
+    plan = diff(
+        cluster.name,
+        [*listed.desired, *disks.desired, *logs[0]],
+        [*listed.existing, *disks.existing, *logs[1]],
+        outdated=[one for one in _outdated(cluster, provider, view, listed) if one.name not in listed.leaving],
+        unknown=() if isinstance(view, View) else unknown_kinds(cluster, made=bool(listed.existing)),
+    )
+    refusals = (*disks.refusals, *find_refusals(cluster, control, view, plan.changes))
+    notes = (
+        *mixed_engines(cluster, control, view, listed.desired),
+        *newer_agent(view),
+        *(one.as_json() for one in (*disks.notes, *_consequences(cluster, view, plan, listed.instances))),
+    )
+    agents = diff(cluster.name, *outdated_agents(view, provider, listed.instances, listed.leaving))
+    return replace(plan, notes=notes, agents=agents.changes, refusals=refusals)
+
+
+def _consequences(cluster: Cluster, view: View | Silence, plan: Plan, instances: Sequence[Instance]) -> Iterator[Note]:
+    """Notes about updates that were rolled back before, and about the data and services of nodes that lose their tasks."""
+    if not isinstance(view, View) or not plan:
+        return
+    yield from repeated_versions(Facts(cluster, {"nodes": []}, {}, None, view, plan))
+    yield from note_new_containers(plan)
+    nodes = describe_nodes(view.nodes, instances)
+    yield from volume_notes(cluster, view, nodes, plan)
+    yield from interruption_notes(cluster, view, nodes, plan)
+
+
+@dataclass(frozen=True)
+class _Listed:
+    """The resources of a plan. `leaving` has the machines to delete by hostname, `coming` the managers that will join."""
+
+    desired: list[Resource]
+    existing: list[Resource]
+    instances: Sequence[Instance]
+    leaving: Mapping[str, Leaving]
+    coming: Sequence[Resource]
+
+
+def _outdated(cluster: Cluster, provider: Provider, view: View | Silence, listed: _Listed) -> list[Outdated]:
+    return [*provider.outdated(), *outdated_engines(cluster, view, listed.instances)]
+
+
+def _list_resources(
+    cluster: Cluster, provider: Provider, control: Mapping[str, Any] | None, replacing: Mapping[str, Any] | None
+) -> _Listed:
+    """What the provider lists: everything outside the swarm."""
+    existing = list(provider.existing())  # first, since a cloud lists it in parallel, and `desired` reuses the answers
+    desired = list(provider.desired(replacing))
+    instances = provider.instances()
+    leaving = leaving_machines(desired, existing, instances)
+    seated = _seated(control, instances) if cluster.by_hosts else None
+    coming, going = find_replaced_managers(desired, existing, leaving, seated)
+    if coming and going and not (replacing and cluster.by_hosts):
+        desired = list(provider.desired(begin_replacement(cluster, control, coming, going)))
+    return _Listed(desired, existing, instances, leaving, coming)
+
+
+def _with_swarm(
+    cluster: Cluster, provider: Provider, listed: _Listed, view: View, say: Callable[[str], None]
+) -> _Listed:
+    """The same with what is inside the swarm: nodes to remove, networks, stacks and engine settings."""
+    if cluster.by_hosts and listed.coming and view.agent.where in listed.leaving:
+        # Only this manager responds, so it must admit the new one. It is removed when `up` ends the replacement.
+        leaving = {name: one for name, one in listed.leaving.items() if name != view.agent.where}
+        listed = replace(listed, existing=_without_hosts(listed.existing, {view.agent.where}), leaving=leaving)
+    wanted, found = changed_settings(cluster, view, provider, listed.instances, listed.leaving, say=say)
+    behind = tuple(one.key for one in (*wanted, *listed.coming))
+    nodes = leaving_nodes(cluster, view, listed.leaving, say, behind)
+    members = mark_lost_members(listed.existing, view, listed.instances)
+    hosts = tuple(one.key for one in listed.desired if one.kind == "host")
+    leader = find_leader(provider, view, listed.instances)
+    options, present = changed_options(cluster, view, leader, hosts if cluster.by_hosts else ())
+    return replace(
+        listed,
+        desired=[*listed.desired, *options, *_inside_desired(cluster, view, read_logins(cluster, say), say), *wanted],
+        existing=[*members, *nodes, *present, *_inside_existing(cluster, view), *found],
+    )
+
+
+def _without_hosts(resources: Iterable[Resource], names: Collection[str]) -> list[Resource]:
+    return [one for one in resources if one.kind != "host" or one.name not in names]
+
+
+def _seated(control: Mapping[str, Any] | None, instances: Iterable[Instance]) -> set[str]:
+    """The hostnames of the managers that have joined."""
+    seats = (control or {}).get("seats") or {}
+    return {one.hostname for one in instances if (seats.get(one.id) or {}).get("node_id")}
+
+
+def drift_of(cluster: Cluster, view: View) -> Plan:
+    """Networks and stacks that differ from the inventory, except for registry logins, which need passwords."""
+    return diff(cluster.name, _inside_desired(cluster, view), _inside_existing(cluster, view))
+
+
+def _inside_desired(
+    cluster: Cluster, view: View, logins: Mapping[str, Login] | None = None, say: Callable[[str], None] = lambda _: None
+) -> list[Resource]:
+    return [*desired_networks(cluster, view), *desired_stacks(cluster, view, logins, say)]
+
+
+def _inside_existing(cluster: Cluster, view: View) -> list[Resource]:
+    return [*existing_networks(cluster, view), *existing_stacks(cluster, view)]
+
+
+def refuse_unfinished_run(cluster: Cluster, control: Mapping[str, Any] | None) -> None:
+    """Raise BootstrapError if a `down` or a `recover` started and did not finish."""
+    if (control or {}).get("phase") == "RECOVERING":
+        backup = (control or {}).get("restoring")
+        fix = f"run `bootstrap recover {cluster.file}{f' --from {backup}' if backup else ''}` again"
+        what = "a `recover` of this cluster started and did not finish"
+        raise BootstrapError(what, where=cluster.name, fix=fix, code="no_quorum")
+    if (control or {}).get("phase") == "DESTROYED":
+        raise BootstrapError(
+            "a `down` of this cluster started and did not finish",
+            where=cluster.name,
+            fix=f"run `bootstrap down {cluster.file}` again, then `bootstrap up`",
+            code="E112",
+        )
+
+
+def unknown_kinds(cluster: Cluster, *, made: bool) -> tuple[str, ...]:
+    """The kinds of resources that cannot be compared without a manager."""
+    kinds = (("node", made), ("network", cluster.networks), ("stack", cluster.stacks))
+    return ("swarm", *(kind for kind, wanted in kinds if wanted))
+
+
+def list_ejectable(provider: Provider, cluster: Cluster) -> Sequence[Resource]:
+    """What we installed on the machines. BootstrapError if groups create the machines, because nothing would delete
+    them.
+    """
+    if isinstance(provider, Ejecting):
+        return provider.ejected()
+    fix = f"`bootstrap down {cluster.file}` deletes the cluster; `bootstrap reconcile {cluster.file} off` pauses its upkeep"
+    what = "cannot eject: bootstrap manages its machine groups"
+    raise BootstrapError(what, where=cluster.name, fix=fix, code="not_here")
+
+
+def diff(
+    cluster: str,
+    desired: Iterable[Resource],
+    existing: Iterable[Resource],
+    outdated: Iterable[Outdated] = (),
+    unknown: Iterable[str] = (),
+) -> Plan:
+    """The changes that turn `existing` into `desired`, in a possible order: first creations and updates, then
+    deletions.
+
+    Kinds in `unknown` could not be read: they are named in the plan and never changed. The result does not depend on
+    the order of the arguments. ValueError for duplicate keys and for resources that are `after` each other.
+    """
+    blind = frozenset(unknown)
+    wanted = _by_key(one for one in desired if one.kind not in blind)
+    found = _by_key(one for one in existing if one.kind not in blind)
+    changes = [_change(wanted[key], found.get(key)) for key in _ordered(wanted)]
+    gone = [key for key in reversed(_ordered(found)) if key not in wanted]
+    return Plan(
+        cluster=cluster,
+        changes=(
+            *(change for change in changes if change is not None),
+            *(Change(Action.DELETE, found[key], found[key]) for key in gone),
+        ),
+        outdated=tuple(sorted(outdated, key=lambda one: (one.name, one.why))),
+        unknown=tuple(sorted(blind)),
+    )
+
+
+def _by_key(resources: Iterable[Resource]) -> dict[str, Resource]:
+    """The resources by key; ValueError for a duplicate."""
+    known: dict[str, Resource] = {}
+    for one in resources:
+        if one.key in known:
+            raise ValueError(f"two resources have the key {one.key}")
+        known[one.key] = one
+    return known
+
+
+def _ordered(resources: Mapping[str, Resource]) -> list[str]:
+    """The keys, each behind those that it is `after`, otherwise by name."""
+    sorter = TopologicalSorter(
+        {key: [name for name in one.after if name in resources] for key, one in resources.items()}
+    )
+    sorter.prepare()
+    keys: list[str] = []
+    while ready := sorted(sorter.get_ready()):
+        keys += ready
+        sorter.done(*ready)
+    return keys
+
+
+def _change(wanted: Resource, found: Resource | None) -> Change | None:
+    """The change from `found` to `wanted`, or None if they are equal."""
+    new = shown_fields(wanted)
+    old = {} if found is None else shown_fields(found)
+    fields = tuple(
+        FieldChange(name, old.get(name), new.get(name))
+        for name in {**new, **old}
+        if found is None or old.get(name) != new.get(name)
+    )
+    if found is None:
+        return Change(Action.CREATE, wanted, None, fields)
+    if not fields:
+        return None
+    replaced = any(field.name in wanted.immutable for field in fields)
+    return Change(Action.REPLACE if replaced else Action.UPDATE, wanted, found, (*fields, *wanted.details(found)))

@@ -1,0 +1,426 @@
+"""An opened cluster, with everything that commands do with it."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from dataclasses import asdict, dataclass, field, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from bootstrap import inventory
+from bootstrap.core.events import Event
+from bootstrap.core.health.background import survey_targets, with_setbacks
+from bootstrap.core.health.disks import survey_disks
+from bootstrap.core.health.logs import ask_nodes, log_notes
+from bootstrap.core.health.nodes import describe_unlisted
+from bootstrap.core.health.status import (
+    Answers,
+    Cause,
+    Survey,
+    add_causes,
+    describe_nodes,
+    find_cause,
+    status_document,
+    unlisted_machines,
+)
+from bootstrap.core.health.volumes import interruption_notes, volume_notes
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.engine_versions import outdated_engines
+from bootstrap.core.plan.planning import diff, drift_of, list_ejectable, plan_replacing, plan_up
+from bootstrap.core.trail import OURS, Step, begin, flush, noted, read_trail, recorded
+from bootstrap.core.wait.progress import Clock, SystemClock
+from bootstrap.core.wait.ready import ELECTION, POLL, Patience, Refusals, wait_formed, wait_healthy
+from bootstrap.core.wait.repair import EngineRepair, Recovery, plan_start
+from bootstrap.errors import BootstrapError, LockedError
+from bootstrap.model.cluster import Cluster, KeptDisks
+from bootstrap.model.engines import NEWEST
+from bootstrap.model.finding import Finding
+from bootstrap.model.resource import Plan
+from bootstrap.providers import open_provider
+from bootstrap.providers.base import (
+    Contacting,
+    Instance,
+    LockInfo,
+    Placing,
+    Provider,
+    Remembering,
+    Reserving,
+    SshWay,
+    Tolerating,
+)
+from bootstrap.providers.disks import Disk, Storing
+from bootstrap.remote.agent import ANSWER, Agent
+from bootstrap.remote.runner import Runner
+from bootstrap.swarm.moves import report_interrupted
+from bootstrap.swarm.settings import outdated_settings
+from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
+from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
+
+if TYPE_CHECKING:
+    from bootstrap.core.health.https import HttpsSurvey
+
+ENGINE_ANSWER = 5.0  # seconds to wait for the engine version that the cluster was created with
+
+
+def open_session(
+    path: Path, *, say: Callable[[str], None], foreign: str = "refuse", disks: str = "refuse", name: Path | None = None
+) -> Session:
+    """Read the inventory and open its provider. Nothing is contacted yet. `foreign` is explained at `Cluster`.
+
+    `disks` is a value of KeptDisks. `name` is the file that messages name, if `path` is a draft of it.
+    """
+    cluster = replace(inventory.load(path).taking(foreign), kept_disks=KeptDisks(disks))
+    if name is not None:
+        cluster = replace(cluster, path=name)
+    return Session(cluster, open_provider(cluster, say), say=say)
+
+
+@dataclass(frozen=True)
+class Session:
+    """One inventory with its provider. Every method reads the present state; nothing is cached."""
+
+    cluster: Cluster
+    provider: Provider
+    clock: Clock = field(default_factory=SystemClock)
+    say: Callable[[str], None] = field(default=print, compare=False, repr=False)
+    again: str = "up"  # the command that continues after a failure, with its options
+    _started: datetime = field(default_factory=lambda: datetime.now(UTC), compare=False, repr=False)
+    _reported: dict[str, str] = field(default_factory=dict, compare=False, repr=False)  # last step of each machine
+    # Why machines are not in the swarm, cached for a wait.
+    _causes: Answers = field(default_factory=dict, compare=False, repr=False)
+
+    def plan_up(self) -> Plan:
+        """What `up` would do. If no manager responds, the kinds inside the swarm are `unknown`."""
+        with self._one_pass():
+            return plan_up(self.cluster, self.provider, self._look, self.say)
+
+    def plan_replacing(self, replacing: Mapping[str, Any] | None) -> Plan:
+        """The same while that manager is being replaced (see Provider.desired), or without a replacement."""
+        with self._one_pass():
+            return plan_replacing(self.cluster, self.provider, replacing, self.say)
+
+    def plan_down(self, *, purge: bool = False) -> Plan:
+        """Delete everything that belongs to exactly this cluster. Backups and data disks stay unless `purge`."""
+        with self._one_pass():
+            return diff(self.cluster.name, [], self.provider.existing(purge=purge))
+
+    def disks(self) -> list[Disk]:
+        """The data disks that `down` keeps and `down --purge` deletes."""
+        found = self.provider.disks() if isinstance(self.provider, Storing) else ()
+        return sorted(found, key=lambda one: (one.name, one.generation))
+
+    def plan_eject(self) -> Plan:
+        """Delete our agents and labels. The swarm and its services stay."""
+        return diff(self.cluster.name, [], list_ejectable(self.provider, self.cluster))
+
+    def retire(self) -> None:
+        """Start the deletion. From now on no machine joins, and `up` refuses until `down` has finished."""
+        self.provider.retire()
+
+    def apply(self, plan: Plan, *, parallel: int = 8) -> Iterator[Event]:
+        """Apply the plan. Each step yields events; failures are raised at the end."""
+        if plan:
+            begin()
+        return apply(plan, parallel=parallel, ended=flush)
+
+    def patience(self, timeout: float) -> Patience:
+        """Settings for a wait of at most `timeout` seconds. Within one run, each step of a machine is reported once."""
+        again = f"bootstrap {self.again} {self.cluster.file}"
+        return Patience(timeout, self.clock, self.cluster.name, again, self._reported, self.cluster.file)
+
+    def wait_formed(self, timeout: float) -> Iterator[Event]:
+        """Wait until a manager responds with a quorum. The events show the boot steps of the machines."""
+        begin()  # a wait repairs engines
+        patience = self.patience(timeout)
+        refusals = Refusals(self.provider, self.clock, patience.again, self._started)
+        return wait_formed(self.provider, patience, self.recovery, refusals)
+
+    def wait_healthy(
+        self, timeout: float, seen: Callable[[dict[str, Any]], None] = lambda _: None, *, start_stopped: bool = True
+    ) -> Iterator[Event]:
+        """Wait until the status is healthy; `seen` gets each document. At the timeout, the last problems are raised.
+
+        With `start_stopped`, machines that stop meanwhile are started.
+        """
+        begin()
+        recovery, patience = self.recovery if start_stopped else None, self.patience(timeout)
+        refusals = Refusals(self.provider, self.clock, patience.again, self._started)
+
+        def on_status(document: dict[str, Any]) -> None:
+            seen(document)
+            refusals.check_health(document)
+
+        return wait_healthy(self.status, self.provider.instances, patience, recovery, on_status)
+
+    def status(self) -> dict[str, Any]:
+        """The status document for waits. It lacks failed snapshots and scaling, which must not block `up` or `roll`."""
+        with self._one_pass(), self._partial_lists() as unlisted:
+            return self._survey(unlisted).document
+
+    def with_log_notes(self, survey: Survey) -> Survey:
+        """The status with the notes about logs. They need a call to each node, so waits do without them."""
+        ready = {node["instance"] for node in survey.document["nodes"] if node["state"] == "ready"}
+        reports = ask_nodes([one for one in survey.instances if one.id in ready], self.runner)
+        notes = [*survey.document["notes"], *(one.as_json() for one in log_notes(self.cluster, reports))]
+        return survey._replace(document={**survey.document, "notes": notes})
+
+    def survey(self) -> Survey:
+        """The status document (docs/cli.md), with the machines and sizes from which it was made."""
+        with self._one_pass(), self._partial_lists() as unlisted:
+            found = self._survey(unlisted)
+            return found._replace(document=with_setbacks(self.provider, found.document)) if found.control else found
+
+    def _survey(self, unlisted: Collection[str]) -> Survey:
+        control = self.provider.control()
+        with asked_early(self.provider, control) as early:
+            instances = self.provider.instances()
+        view: View | Silence = observe(self.provider, control, instances, early=early) if control else Silence()
+        instances = [*instances, *unlisted_machines(view, instances, unlisted)]
+        drift, sizes = Plan(self.cluster.name), self.provider.sizes()
+        outdated = [*self.provider.outdated(), *outdated_engines(self.cluster, view, instances)]
+        if isinstance(view, View):
+            outdated += outdated_settings(self.cluster, view, instances)
+            drift = drift_of(self.cluster, view)
+        document = status_document(
+            self.placed,
+            instances=instances,
+            sizes=sizes,
+            control=control,
+            view=view,
+            outdated=outdated,
+            drift=drift,
+            lacking=self.provider.lacking,
+            reserve=self._reserve(),
+            unlisted=unlisted,
+            disks=replace(survey_disks(self.cluster, self.provider, control, instances), complete=not unlisted),
+            https=self._survey_https(view, instances) if control else None,
+            targets=survey_targets(self.provider) if isinstance(view, View) else None,
+        )
+        problems = add_causes(document["problems"], instances, self._cause, self.clock.now(), self._causes)
+        return Survey({**document, "problems": problems, "running": self.running()}, instances, sizes, view, control)
+
+    def _survey_https(self, view: View | Silence, instances: Sequence[Instance]) -> HttpsSurvey | None:
+        if self.cluster.https is None:
+            return None
+        from bootstrap.core.health.https import survey_https  # noqa: PLC0415 - not always needed
+
+        return survey_https(self.cluster, self.provider, view, instances)
+
+    def _reserve(self) -> Mapping[str, Mapping[str, int]]:
+        """The machines in reserve, see Reserving. The provider is only asked if the inventory wants some."""
+        wanted = any(pool.warm for pool in self.cluster.pools)
+        return self.provider.reserve() if wanted and isinstance(self.provider, Reserving) else {}
+
+    def _cause(self, machine: Instance) -> Cause | None:
+        up = f"bootstrap up {self.cluster.file}" if self.cluster.by_hosts else ""
+        return find_cause(Agent(self.provider.runner(machine), machine.hostname), up)
+
+    @property
+    def placed(self) -> Cluster:
+        """The cluster with its zones. If the inventory names none, the provider determines them."""
+        return self.provider.placed() if isinstance(self.provider, Placing) else self.cluster
+
+    def running(self) -> dict[str, str] | None:
+        """The run that holds the lock: {"who", "what", "since", "id"}. None if it is our own."""
+        holder = self.provider.holder()
+        return None if holder is None or holder.id in OURS else asdict(holder)
+
+    def ask(self) -> View:
+        """The state of the swarm from a manager. Waits for an election; BootstrapError if the quorum is lost, or if there
+        is no cluster.
+        """
+        until = self.clock.now() + ELECTION
+        while isinstance(view := self._look(), Silence) and view.electing and self.clock.now() < until:
+            self.clock.sleep(POLL)
+        if isinstance(view, View):
+            return view
+        raise no_cluster_error(self.cluster) if self.control() is None else no_quorum_error(self.cluster, view)
+
+    def ask_leader(self) -> Agent:
+        """The leader's agent, in this version. Waits for an election; BootstrapError if the quorum is lost."""
+        view = self.ask()
+        return find_leader(self.provider, view, self.instances()).up_to_date(view.document.get("agent"))
+
+    def managers_only(self) -> AbstractContextManager[None]:
+        """For commands that need only a manager: while the block runs, the other machines are not contacted."""
+        return self.provider.managers_only() if isinstance(self.provider, Contacting) else nullcontext()
+
+    def nodes(self) -> Sequence[Mapping[str, Any]]:
+        """The `nodes` of the status. Unlike there, they are never missing: see `ask`."""
+        return describe_nodes(self.ask().nodes, self.instances())
+
+    def describe_volumes(self, nodes: Sequence[Mapping[str, Any]], fate: Fate | None = None) -> list[str]:
+        """A line for each of these nodes on which services have data. By default, the nodes leave the cluster."""
+        found = describe_volumes(self.ask(), nodes, fate or fate_of_leaving(self.cluster)) if nodes else []
+        return [f"{name}: {sentence}" for name, sentence in found]
+
+    def describe_shrinking(self, pool: str, size: int, plan: Plan) -> list[str]:
+        """The same, and the interrupted services, for the nodes that a pool loses with this size and this `plan`."""
+        view = self._look()
+        if isinstance(view, Silence):
+            return []
+        nodes = [node for node in describe_nodes(view.nodes, self.instances()) if node["pool"] == pool]
+        given = (self.cluster, view, nodes, plan, {pool: size})
+        return [f"{one.node}: {one.message}" for one in (*volume_notes(*given), *interruption_notes(*given))]
+
+    def drain(self, node_id: str, timeout: float) -> None:
+        """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""
+        command = ("drain", node_id, "--hold", "--timeout", f"{timeout:g}")
+        report_interrupted(self.ask().agent.call(*command, timeout=timeout + ANSWER), node_id, self.say)
+
+    def activate(self, node_id: str) -> None:
+        """End a drain by hand. The leader then sets the availability of the node's pool."""
+        self.ask().agent.call("activate", node_id, timeout=ANSWER)
+
+    def upkeep(self, on: bool) -> None:
+        """Resume or pause the automatic upkeep by the leader."""
+        self.provider.change_control(lambda current: {**current, "reconcile": on})
+
+    def events(self, since: str = "") -> Sequence[Mapping[str, Any]]:
+        """The audit trail, oldest first, or its events from a time on. Runs that were killed are marked."""
+        return read_trail(self.provider, since)
+
+    def force_unlock(self, lock_id: str) -> LockInfo:
+        """Release the lock with this ID, whose holder has ended."""
+        return self.provider.force_unlock(lock_id)
+
+    def scripts(self) -> Mapping[str, str]:
+        """The user-data by pool name."""
+        return render_scripts(self.cluster, self.provider, self.say)
+
+    def instances(self) -> Sequence[Instance]:
+        """Every machine of the cluster."""
+        return self.provider.instances()
+
+    def known_instances(self) -> tuple[Sequence[Instance], Collection[str]]:
+        """Every machine, for commands that only connect to machines. `instances` raises if the provider misses a zone.
+
+        The machines of such a zone have the state `unknown`. Without a quorum, they are missing: the second value has the
+        zones that lack their machines.
+        """
+        if not isinstance(self.provider, Tolerating):
+            return self.instances(), ()
+        with self._one_pass(), self._partial_lists() as unlisted:
+            found = self.provider.instances()
+            if not unlisted:
+                return found, ()
+            self.say(f"warning: {describe_unlisted(unlisted)}")
+            view = self._look()
+            return [*found, *unlisted_machines(view, found, unlisted)], unlisted if isinstance(view, Silence) else ()
+
+    def examine(self) -> Iterator[Finding]:
+        """The results of `doctor`, for this machine and every node."""
+        from bootstrap.core.doctor.checks import examine  # noqa: PLC0415 - only two commands need it
+
+        return examine(self.cluster, self.provider, self.survey)
+
+    def control(self) -> Mapping[str, Any] | None:
+        """The control object as stored."""
+        return self.provider.control()
+
+    def sizes(self) -> Mapping[str, int]:
+        """How many machines each pool should have now."""
+        return self.provider.sizes()
+
+    def runner(self, instance: Instance) -> Runner:
+        """Executes commands on one machine."""
+        return self.provider.runner(instance)
+
+    def way(self, instance: Instance) -> SshWay:
+        """How the user's `ssh` reaches one machine."""
+        return self.provider.way(instance)
+
+    def shell(self, instance: Instance, argv: Sequence[str]) -> int:
+        """Open a shell or run a command in the user's terminal; returns its exit code."""
+        return self.provider.shell(instance, argv)
+
+    def set_size(self, pool: str, size: int) -> None:
+        """Set the size of an autoscaled pool. Its group stores it."""
+        self.provider.set_size(pool, size)
+
+    @contextmanager
+    def locked(
+        self, what: str, timeout: float, node: str | None = None, *, if_needed: bool = False
+    ) -> Iterator[LockInfo]:
+        """Hold the cluster's lock and record the run in the audit trail, with the `node` that it changes.
+
+        With `if_needed`, a run that succeeds without changing or awaiting anything is not recorded.
+        """
+        with self.lock(what, timeout) as lock, recorded(self.provider, lock, node, if_needed=if_needed):
+            yield lock
+
+    @contextmanager
+    def lock(self, what: str, timeout: float) -> Iterator[LockInfo]:
+        """Hold the cluster's lock. If another run has it, say so, and wait at most `timeout` seconds."""
+        with ExitStack() as held:
+            try:
+                lock = held.enter_context(self.provider.locked(what))
+            except LockedError as error:
+                if not timeout:
+                    raise
+                self.say(f"waiting for at most {timeout:.0f} s: {error}")
+                lock = held.enter_context(self.provider.locked(what, timeout=timeout))
+            yield lock
+
+    def noted(self, what: str, node: str | None = None) -> AbstractContextManager[Step]:
+        """Record a step that needs no lock, or is part of a run that has it. Only its end is recorded."""
+        return noted(self.provider, what, node)
+
+    def _one_pass(self) -> AbstractContextManager[None]:
+        """Read each of a cloud's lists once while the block runs."""
+        return self.provider.one_pass() if isinstance(self.provider, Remembering) else nullcontext()
+
+    @property
+    def recovery(self) -> Recovery:
+        """Restores machines during one wait."""
+        repair = EngineRepair(self.cluster, self.provider, self.clock)
+        return Recovery(self.clock, lambda names: plan_start(self.provider, names), self.apply, repair)
+
+    def _partial_lists(self) -> AbstractContextManager[Collection[str]]:
+        """Read what the provider can list. Yields the zones that are missing."""
+        return self.provider.partial_lists() if isinstance(self.provider, Tolerating) else nullcontext(())
+
+    def _look(self) -> View | Silence:
+        with self._one_pass():
+            control = self.provider.control()
+            with asked_early(self.provider, control) as early:
+                instances = self.provider.instances() if control else ()
+            return observe(self.provider, control, instances, early=early) if control else Silence()
+
+
+def no_quorum_error(cluster: Cluster, silence: Silence) -> BootstrapError:
+    """The error of a command that needs a manager, if none responds with a quorum."""
+    what, name = f"no manager responds with a quorum ({silence})", cluster.name
+    fix = f"run `bootstrap status {cluster.file}` for the cause and the commands that help"
+    return BootstrapError(what, where=name, fix=fix, code="no_quorum")
+
+
+def no_cluster_error(cluster: Cluster) -> BootstrapError:
+    """The error of a command that needs a cluster, before `up` has created it."""
+    what, fix = "the cluster does not exist yet", f"run `bootstrap up {cluster.file}` to create it"
+    return BootstrapError(what, where=cluster.name, fix=fix, code="no_cluster")
+
+
+def render_scripts(cluster: Cluster, provider: Provider, say: Callable[[str], None]) -> Mapping[str, str]:
+    """The user-data by pool name. If the cluster does not respond, it is that of a new cluster."""
+    scripts: dict[str, str] = {}
+    failed: list[str] = []
+
+    def ask() -> None:
+        try:
+            scripts.update(provider.scripts())
+        except BootstrapError as error:
+            failed.append(str(error))
+
+    thread = threading.Thread(target=ask, daemon=True)  # in a thread, because a cloud's library retries for minutes
+    thread.start()
+    thread.join(ENGINE_ANSWER)
+    if scripts:
+        return scripts
+    new = open_provider(cluster, say, engine=NEWEST).scripts()  # raises if the inventory is the reason
+    why = failed[0] if failed else f"no response within {ENGINE_ANSWER:g} s"
+    say(f"cannot find out the engine version of {cluster.name} ({why}): showing that of a new cluster, {NEWEST}")
+    return new

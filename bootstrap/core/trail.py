@@ -1,0 +1,176 @@
+"""The audit trail. A run that takes the lock records its start and its end, other steps only their end.
+
+An `up` that changes nothing records nothing, since a scheduled one would push all other events out of the trail.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from bootstrap.core.log_output import redact
+from bootstrap.errors import BootstrapError, InterruptedRun
+from bootstrap.providers.base import LockInfo, Provider
+
+BEGAN, DONE, FAILED, REFUSED = "began", "done", "failed", "refused"
+KILLED = "killed"  # shown instead of `began`; never written, because a killed run writes nothing
+NO_END = "the run ended without a result: it was killed, or its machine or disk failed"
+# Codes of errors that are raised before anything is changed.
+REFUSALS = frozenset({"guard", "declined", "protected", "change_in_flight"})
+LONGEST = 300  # characters of a detail
+
+
+class Trail:
+    """Writes the events of one run. Events that cannot be written yet are kept; a failure stops nothing."""
+
+    def __init__(self, provider: Provider, lock: LockInfo, node: str | None) -> None:
+        self._provider = provider
+        self._lock = lock
+        self._node = node
+        self._kept: list[dict[str, Any]] = []
+        self._epoch_of_swarm: int | None = None
+        self.begun = False
+
+    def begin(self) -> None:
+        """Write the start of the run, unless that was done."""
+        if not self.begun:
+            self.begun = True
+            self.record(BEGAN)
+
+    def record(self, outcome: str, detail: str = "") -> None:
+        """Write one event, after those that were kept: during a first `up` there is no store yet."""
+        self._kept.append(self._event(outcome, detail))
+        self.flush()
+
+    def flush(self) -> None:
+        """Write the kept events as soon as this is possible."""
+        try:
+            while self._kept and self._provider.record(self._kept[0]):
+                del self._kept[0]
+        except (BootstrapError, OSError):
+            return
+
+    def _event(self, outcome: str, detail: str) -> dict[str, Any]:
+        return {
+            "time": datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ"),
+            "who": self._lock.who,
+            "what": redact(self._lock.what),
+            "node": self._node,
+            "epoch": self.read_epoch(),
+            "outcome": outcome,
+            "detail": redact(detail)[:LONGEST],
+            "id": secrets.token_hex(8),
+            "run": self._lock.id,
+        }
+
+    def read_epoch(self) -> int:
+        """The cluster's epoch. It is read only once after the swarm was formed, because it does not change any more."""
+        if self._epoch_of_swarm is None:
+            try:
+                control = self._provider.control() or {}
+            except (BootstrapError, OSError):
+                return 0
+            epoch = int(control.get("epoch") or 0)
+            if control.get("phase") != "FORMED":
+                return epoch
+            self._epoch_of_swarm = epoch
+        return self._epoch_of_swarm
+
+
+OURS: dict[str, Trail] = {}  # the runs of this process, in any session, by the ID of their lock
+
+
+@contextmanager
+def recorded(provider: Provider, lock: LockInfo, node: str | None = None, *, if_needed: bool = False) -> Iterator[None]:
+    """Record that a run started, and how it ended.
+
+    With `if_needed`, the start is recorded only by `begin`. A run without it leaves an event only if it fails.
+    """
+    trail = OURS[lock.id] = Trail(provider, lock, node)
+    if not if_needed:
+        trail.begin()
+    try:
+        yield
+    except BaseException as error:
+        trail.record(*_end(error))
+        raise
+    else:
+        if trail.begun:
+            trail.record(DONE)
+    finally:
+        del OURS[lock.id]
+
+
+@dataclass
+class Step:
+    """A step without the lock. If it is `idle`, there was nothing to do and nothing is recorded."""
+
+    idle: bool = False
+
+
+@contextmanager
+def noted(provider: Provider, what: str, node: str | None = None) -> Iterator[Step]:
+    """Record only how a step ended: without a lock, it would be unknown whether a started one is still running."""
+    trail, step = Trail(provider, LockInfo.mine(what), node), Step()
+    trail.read_epoch()  # after the step, `ssh` would have to read the state of its hosts again
+    try:
+        yield step
+    except BaseException as error:
+        trail.record(*_end(error))
+        raise
+    if not step.idle:
+        trail.record(DONE)
+
+
+def read_trail(provider: Provider, since: str = "") -> Sequence[Mapping[str, Any]]:
+    """The events, oldest first, or only those from `since` on. A run without an end that no longer holds the lock is shown as killed.
+
+    A run records its end before it releases the lock. Therefore the events are read before and after the lock:
+    otherwise a run that starts or ends in between would be shown as killed.
+    """
+    events = provider.events(since)
+    if not (dead := _endless(events)):
+        return events
+    holder = provider.holder()
+    dead -= {*OURS, *([holder.id] if holder else ())}
+    events = provider.events(since)
+    dead &= _endless(events)
+    return [{**one, "outcome": KILLED, "detail": NO_END} if _is_of(one, dead) else one for one in events]
+
+
+def _endless(events: Sequence[Mapping[str, Any]]) -> set[str]:
+    """The runs that started and have no end."""
+    began, ended = (
+        {str(one["run"]) for one in events if one.get("run") and (one.get("outcome") == BEGAN) is begins}
+        for begins in (True, False)
+    )
+    return began - ended
+
+
+def _is_of(event: Mapping[str, Any], runs: set[str]) -> bool:
+    return event.get("run") in runs
+
+
+def begin() -> None:
+    """Record the start of all runs of this process, because they are about to change something."""
+    for trail in OURS.values():
+        trail.begin()
+
+
+def flush() -> None:
+    """Write the events that were kept, in all runs of this process."""
+    for trail in OURS.values():
+        trail.flush()
+
+
+def _end(error: BaseException) -> tuple[str, str]:
+    """The outcome and the reason of a run that failed."""
+    if isinstance(error, KeyboardInterrupt | InterruptedRun):
+        return FAILED, "interrupted"
+    if isinstance(error, BootstrapError):
+        return REFUSED if error.code in REFUSALS else FAILED, str(error)
+    return FAILED, type(error).__name__

@@ -1,0 +1,1 @@
+"""Wait until a cluster is ready, show the progress, and repair machines meanwhile."""

@@ -1,0 +1,145 @@
+"""The progress of a wait: the step of each machine, and the reasons for waiting. Only changes become events."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Protocol
+
+from bootstrap.core.events import NodeProgress, Note
+from bootstrap.core.health import ProblemEntry, shorten_list
+from bootstrap.providers.base import Instance
+
+PATIENCE = 15.0  # seconds: a first boot or an election takes this long and needs no message
+MOMENT = 3.0  # seconds in which the leader completes what it does immediately
+REMIND = 60.0  # seconds until the same reason is reported again
+BOOTING = ("boot", "engine", "joining")
+
+
+class Clock(Protocol):
+    """Monotonic seconds, and waiting."""
+
+    def now(self) -> float:
+        """Seconds that never decrease, from an arbitrary start."""
+        ...
+
+    def sleep(self, seconds: float) -> None:
+        """Wait."""
+        ...
+
+
+class SystemClock:
+    """The machine's own clock."""
+
+    def now(self) -> float:
+        """Seconds that never decrease."""
+        return time.monotonic()
+
+    def sleep(self, seconds: float) -> None:
+        """Wait."""
+        time.sleep(seconds)
+
+
+class WaitProgress:
+    """Remembers what was reported. `reported` is the last step of each machine, shared by all waits of one run."""
+
+    def __init__(self, clock: Clock, reported: dict[str, str] | None = None) -> None:
+        self._clock = clock
+        self._start = clock.now()
+        self._reported = {} if reported is None else reported
+        self._reasons: list[tuple[Any, Any]] = []
+        self._since = self._start
+        self._shown_reasons: list[tuple[Any, Any]] = []
+        self._shown_at = self._start
+        self._settled = self._start
+        self._lost: float | None = None
+
+    @property
+    def waited(self) -> float:
+        """Seconds since the wait started."""
+        return self._clock.now() - self._start
+
+    def settled(self, machines: Sequence[Instance]) -> float:
+        """Seconds since one of these machines was last seen booting, or since a partition separates one.
+
+        Must be called at each poll.
+        """
+        now = self._clock.now()
+        if any(_starts(one) for one in machines) or all(one.fault is None or one.fault.alone for one in machines):
+            self._settled = now
+        return now - self._settled
+
+    def lost(self, problems: Sequence[ProblemEntry]) -> float:
+        """Seconds for which no manager has responded with a quorum. Must be called at each poll."""
+        now = self._clock.now()
+        gone = any(one["code"] == "no_quorum" for one in problems)
+        self._lost = (now if self._lost is None else self._lost) if gone else None
+        return 0.0 if self._lost is None else now - self._lost
+
+    def explain(self, problems: Sequence[ProblemEntry], machines: Sequence[Instance] = ()) -> Iterator[Note]:
+        """Report the reasons for waiting, once the machines had time to boot. Unchanged reasons are repeated every
+        REMIND seconds.
+        """
+        now, reasons = self._clock.now(), [(one["code"], one["node"]) for one in problems]
+        if reasons != self._reasons:
+            self._reasons, self._since = reasons, now
+        booting = boots(machines) or any(one["code"] in {"no_quorum", "no_leader"} for one in problems)
+        patient = self.waited < PATIENCE and (booting or now - self._since < MOMENT)
+        if not problems or patient or (reasons == self._shown_reasons and now - self._shown_at < REMIND):
+            return
+        still = f"still waiting after {self.waited:.0f} s" if reasons == self._shown_reasons else "waiting"
+        self._shown_reasons, self._shown_at = reasons, now
+        yield Note(f"{still}: {in_words(problems)}")
+
+    def advance(self, steps: Mapping[str, str]) -> Iterator[NodeProgress | Note]:
+        """Report the machines whose step changed. `steps` has the step by hostname."""
+        for hostname, step in sorted(steps.items()):
+            before = self._reported.get(hostname, "")
+            if step in {"", before} or (step == "joined" and _serves(before)):
+                continue
+            if step in BOOTING and (_serves(before) or before in {"joined", *BOOTING[BOOTING.index(step) + 1 :]}):
+                yield Note(f"{hostname}: booting again")
+            self._reported[hostname] = step
+            yield NodeProgress(hostname, step, self.waited)
+
+
+def in_words(problems: Sequence[ProblemEntry]) -> str:
+    """`prod-web-1: its engine is down; prod-web-2: …; and 2 more`."""
+    return shorten_list([": ".join(filter(None, (one["node"], one["message"]))) for one in problems], "; ")
+
+
+def step(machine: Instance) -> str:
+    """The step of the machine's boot; if it is off or has a fault, that instead."""
+    if machine.state == "stopped":
+        return "off"
+    return machine.fault.word if machine.fault is not None else machine.step
+
+
+def steps(machines: Sequence[Instance], nodes: Sequence[Mapping[str, Any]]) -> dict[str, str]:
+    """The step of each machine. For nodes, it is their state in the swarm."""
+    reported = {one.hostname: step(one) for one in machines}
+    for node in nodes:
+        if node["instance"] and reported.get(node["hostname"]) in {"", "joined"}:
+            reported[node["hostname"]] = _in_swarm(node)
+    return reported
+
+
+def boots(machines: Sequence[Instance]) -> bool:
+    """Whether one of the machines is booting."""
+    return any(one.fault is None and (one.state == "pending" or one.step in BOOTING) for one in machines)
+
+
+def _starts(machine: Instance) -> bool:
+    """Whether the machine is booting and can reach the others. In a partition, it joins only after an election."""
+    boots_yet = machine.state == "pending" or machine.step in {"boot", "engine"}
+    return boots_yet and not (machine.fault is not None and machine.fault.alone)
+
+
+def _in_swarm(node: Mapping[str, Any]) -> str:
+    if node["state"] == "down":
+        return "down"
+    return str(node["availability"]) if node["state"] == "ready" and node["availability"] != "drain" else "joined"
+
+
+def _serves(step: str) -> bool:
+    return step in {"active", "pause", "drain"}

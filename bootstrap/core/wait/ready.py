@@ -1,0 +1,470 @@
+"""Wait for a quorum, for machines in service, or for a healthy cluster. A problem that needs a person ends the wait.
+
+The second half finds these problems: injected faults, paused upkeep, and machines that the provider refuses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+from bootstrap.agent.guard import majority
+from bootstrap.checkpoint import reach
+from bootstrap.core.events import Event, Waiting
+from bootstrap.core.health import ProblemEntry, shorten_list
+from bootstrap.core.health.background import STARTING
+from bootstrap.core.health.disks import UNUSABLE
+from bootstrap.core.health.stacks import OF_SERVICES, STUCK, UPDATING
+from bootstrap.core.health.swarm import PHASES, describe_refusals
+from bootstrap.core.wait.progress import Clock, WaitProgress, in_words, step, steps
+from bootstrap.core.wait.repair import Recovery
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import MANAGERS, Cluster, Role
+from bootstrap.model.naming import LABEL_POOL
+from bootstrap.providers.base import Instance, Provider, Refusing
+from bootstrap.swarm.view import Silence, View, known_managers, observe
+
+POLL = 1.0  # seconds; a poll costs a manager about 0.1 s of one core
+Node = Mapping[str, Any]  # an entry of the status document
+Wanted = Callable[[Sequence[Instance]], Collection[str]]  # from the present machines to the hostnames to wait for
+ELECTION = 30.0  # seconds in which managers that reach each other elect a leader
+LASTING = 30.0  # seconds of a refusal, because a machine that is being terminated still counts towards a quota
+BY_HAND = frozenset({"machine_fault", "disk_full"})  # codes of problems that a person caused and must end
+# Codes of problems that the leader repairs.
+UPKEEP = frozenset({"ghost", "availability", "token_stale", "manager_demoted"})
+FEWER = frozenset({"pool_short", "zones"})  # codes of problems that follow from a machine that does not join
+
+Document = Mapping[str, Any]  # the status document
+
+
+@dataclass(frozen=True)
+class Patience:
+    """The settings of a wait: its timeout (s), its clock, and the command that continues after a timeout.
+
+    `file` is the inventory in other commands.
+    """
+
+    timeout: float
+    clock: Clock
+    cluster: str = ""
+    again: str = "bootstrap up FILE"
+    reported: dict[str, str] = field(default_factory=dict)  # the last reported step of each machine
+    file: str = "FILE"
+
+    def start(self) -> WaitProgress:
+        """Start a wait."""
+        return WaitProgress(self.clock, self.reported)
+
+    def is_over(self, progress: WaitProgress) -> bool:
+        """Whether the timeout has passed."""
+        return progress.waited >= self.timeout
+
+    def pause(self) -> Iterator[Event]:
+        """Wait until the next poll. Otherwise a run could only be interrupted when there is something to show."""
+        self.clock.sleep(POLL)
+        yield Waiting()
+
+
+def wait_formed(
+    provider: Provider, patience: Patience, recovery: Recovery, refusals: Refusals | None = None
+) -> Iterator[Event]:
+    """Wait until a manager responds with a quorum.
+
+    BootstrapError at the timeout, or as soon as only a person can solve the problem. During a first boot, the events
+    report late machines; afterwards they say why no manager responds.
+    """
+    progress = patience.start()
+    was_formed = (provider.control() or {}).get("phase") == "FORMED"
+    while True:
+        reach("wait.quorum")
+        control, machines = provider.control(), provider.instances()
+        yield from progress.advance({one.hostname: step(one) for one in machines})
+        phase = (control or {}).get("phase")
+        view = observe(provider, control, machines) if phase == "FORMED" else Silence()
+        if isinstance(view, View):
+            return
+        managers = [one for one in machines if one.role is Role.MANAGER]
+        if managers and all(one.state == "running" and one.hostname in view.outside for one in managers):
+            raise _swarm_lost_error(patience)
+        if found := find_forming_blocker(control, managers, progress.settled(managers)):
+            raise found.error(patience.cluster, patience.again, "not_formed")
+        if refusals is not None:
+            refusals.check_forming(managers=bool(managers))
+        yield from recovery.restore(machines, view.down)
+        short = describe_refusals(provider.lacking())
+        missing = [{"code": "pool_short", "node": None, "message": one} for one in short]
+        yield from progress.explain(
+            [*missing, *(_no_quorum(view, patience) if was_formed else _late_machines(machines))], machines
+        )
+        if patience.is_over(progress):
+            state = "; ".join([PHASES.get(str(phase), "it does not exist"), str(view), *short])
+            raise _not_formed_error(
+                f"no manager responded within {patience.timeout:.0f} s ({state})", machines, patience
+            )
+        yield from patience.pause()
+
+
+def wait_healthy(
+    status: Callable[[], dict[str, Any]],
+    instances: Callable[[], Sequence[Instance]],
+    patience: Patience,
+    recovery: Recovery | None,
+    seen: Callable[[dict[str, Any]], None],
+) -> Iterator[Event]:
+    """Wait until the status is healthy. Until the timeout, also wait for updates and targets, which can still fail.
+
+    BootstrapError with its problems at the timeout, or as soon as only a person can solve them.
+    """
+    progress = patience.start()
+    while True:
+        reach("wait.health")
+        machines = instances()
+        document = status()
+        seen(document)
+        yield from progress.advance(steps(machines, document["nodes"]))
+        if is_settled(document) or (document["healthy"] and patience.is_over(progress)):
+            return
+        _require_disks(document, [one.hostname for one in machines])
+        if error := _stuck_error(document):
+            raise error
+        if found := find_health_blocker(document, machines, progress.lost(document["problems"])):
+            raise found.error(document["cluster"], patience.again, "unhealthy")
+        if recovery is not None:
+            yield from recovery.restore(
+                machines, [one["hostname"] for one in document["nodes"] if one["state"] != "ready"]
+            )
+        yield from progress.explain(document["problems"] or _updates(document), machines)
+        if patience.is_over(progress):
+            raise _unhealthy_error(document, patience)
+        yield from patience.pause()
+
+
+def is_settled(document: Document) -> bool:
+    """Whether the cluster is healthy, swarm updates no service of the inventory, and no target is starting."""
+    return bool(document["healthy"]) and not _updates(document)
+
+
+def _updates(document: Document) -> list[ProblemEntry]:
+    return [one for one in document.get("notes") or () if one["code"] in {UPDATING, STARTING}]
+
+
+def _stuck_error(document: Document) -> BootstrapError | None:
+    """The error for updates that swarm has given up, once nothing but services is left to wait for."""
+    stuck = [one for one in document["problems"] if one["code"] in STUCK]
+    if not stuck or any(one["code"] not in OF_SERVICES for one in document["problems"]):
+        return None
+    what, fix = ("; ".join(one[key] for one in stuck) for key in ("message", "fix"))
+    return BootstrapError(what, where=document["cluster"], fix=fix, code="unhealthy")
+
+
+def _require_disks(document: Document, awaited: Collection[str]) -> None:
+    """Raise BootstrapError if the engine of one of these machines waits until a person has repaired its data disk."""
+    for one in document["problems"]:
+        if one["code"] == UNUSABLE and one["node"] in awaited:
+            raise BootstrapError(one["message"], where=one["node"], fix=one["fix"], code="unhealthy")
+
+
+def healthy_timeout(cluster: Cluster, document: Document) -> float:
+    """How long (s) the cluster may need to become healthy, with the longest timeouts of all pools.
+
+    On a cloud, machines that have not joined yet first get their time to boot. Machines that leave get their time to
+    drain, and proxies behind a load balancer their time to stop.
+    """
+    limits = [pool.timeouts for pool in cluster.groups]
+    boot = max(one.boot for one in limits)
+    short = any(one["code"] == "pool_short" for one in document["problems"])  # perhaps they do not even exist yet
+    age = min((one["age_s"] for one in document["unjoined"]), default=0 if short else boot)
+    starting = max(0, boot - age) if cluster.managers.machines else 0
+    leaving = any(node["machine"] == "terminating" for node in document["nodes"])
+    https = cluster.https
+    proxies = https.time_to_update(sum(node["pool"] == https.pool for node in document["nodes"])) if https else 0
+    return float(
+        max(one.healthy for one in limits) + proxies + max(starting, max(one.drain for one in limits) * leaving)
+    )
+
+
+def _swarm_lost_error(patience: Patience) -> BootstrapError:
+    """The error if every present manager is new: the swarm's data is lost."""
+    down, restore = (patience.again.replace(" up ", f" {verb} ", 1) for verb in ("down", "recover"))
+    return BootstrapError(
+        "all managers of the swarm are gone, and new managers do not create a second swarm automatically",
+        where=patience.cluster,
+        fix=f"run `{restore} --from BACKUP`; without a backup, run `{down}`, then `{patience.again}` to create a new swarm",
+        code="swarm_lost",
+    )
+
+
+def _no_quorum(view: Silence, patience: Patience) -> list[ProblemEntry]:
+    recover = patience.again.replace(" up ", " recover ", 1)
+    message = f"no manager responds with a quorum ({view}); if most managers are lost permanently, run `{recover}`"
+    return [{"code": "no_quorum", "node": None, "message": message}]
+
+
+def _late_machines(machines: Sequence[Instance]) -> list[ProblemEntry]:
+    """One sentence for all machines that have not joined yet."""
+    late = [f"{one.hostname} ({step(one) or one.state})" for one in machines if step(one) != "joined"]
+    return [{"code": "late", "node": None, "message": f"not joined yet: {shorten_list(late)}"}] if late else []
+
+
+def _not_formed_error(what: str, machines: Sequence[Instance], patience: Patience) -> BootstrapError:
+    late = [one for one in machines if step(one) != "joined"]
+    slow = ", ".join(f"{one.hostname} ({step(one) or one.state})" for one in late)
+    return BootstrapError(
+        f"{what}; not joined yet: {slow or 'none'}",
+        fix=_look(patience, late[0].hostname if late else "", "--boot"),
+        code="not_formed",
+    )
+
+
+def _unhealthy_error(document: dict[str, Any], patience: Patience) -> BootstrapError:
+    problems = "; ".join(": ".join(filter(None, (one["node"], one["message"]))) for one in document["problems"])
+    stuck = any(one["code"] in STUCK for one in document["problems"])  # another run would repeat that update
+    again = "" if stuck else f", then `{patience.again}` to continue"
+    return BootstrapError(
+        f"not healthy within {patience.timeout:.0f} s: {problems}",
+        where=document["cluster"],
+        fix=f"run `bootstrap status {patience.file}` for the commands that help{again}",
+        code="unhealthy",
+    )
+
+
+def responds(node: Node) -> bool:
+    """Whether the node is ready and, if it is a manager, reachable."""
+    return node["state"] == "ready" and node["reachability"] in {None, "reachable"}
+
+
+def grouped(pool: str, count: int, besides: Collection[str]) -> Wanted:
+    """Wait for `count` machines of a pool whose names the group chooses, except the instances in `besides`.
+
+    `web 2` is the name of a machine that does not exist yet.
+    """
+
+    def wanted(machines: Sequence[Instance]) -> list[str]:
+        ours = (one for one in machines if one.pool == pool and one.id not in besides and one.state != "terminating")
+        found = [one.hostname for one in ours]
+        return [*found, *(f"{pool} {number}" for number in range(len(found) + 1, count + 1))]
+
+    return wanted
+
+
+def wait_in_service(
+    status: Callable[[], dict[str, Any]],
+    instances: Callable[[], Sequence[Instance]],
+    wanted: Wanted,
+    patience: Patience,
+    recovery: Recovery,
+) -> Iterator[Event]:
+    """Wait until the wanted machines are nodes in service.
+
+    BootstrapError at the timeout, or as soon as only a person can solve the problem. Of these machines, those that stop
+    meanwhile are started.
+    """
+    progress = patience.start()
+    while True:
+        reach("wait.service")
+        every = instances()
+        names = wanted(every)
+        machines = {one.hostname: one for one in every if one.hostname in names}
+        document = status()
+        nodes = {node["instance"]: node for node in document["nodes"] if responds(node)}
+        in_service = {name for name, one in machines.items() if serves(one, nodes.get(one.id))}
+        yield from progress.advance(
+            {name: "active" if name in in_service else step(one) for name, one in machines.items()}
+        )
+        late = sorted(set(names) - in_service)
+        if not late:
+            return
+        _require_disks(document, late)
+        found = [machines[name] for name in late if name in machines]
+        settled, lost = progress.settled(found), progress.lost(document["problems"])
+        blocker = find_quorum_blocker(document, every, lost)
+        if len(found) == len(late):
+            blocker = blocker or find_service_blocker(document, found, settled)
+        if blocker:
+            raise blocker.error(patience.cluster, patience.again, "unhealthy")
+        yield from recovery.restore(list(machines.values()))
+        yield from progress.explain(_waiting(document, late), list(machines.values()))
+        if patience.is_over(progress):
+            raise _timeout_error(late, found, patience)
+        yield from patience.pause()
+
+
+def _look(patience: Patience, name: str, *options: str) -> str:
+    """The commands that show the cause, and then continue. `name` is a machine, or "" if there is none."""
+    command = " ".join(["bootstrap", "logs" if name else "status", patience.file, *([name, *options] if name else [])])
+    return f"run `{command}` to see the cause, then `{patience.again}` to continue"
+
+
+def _timeout_error(late: Sequence[str], found: Sequence[Instance], patience: Patience) -> BootstrapError:
+    """The error for machines that are `late`. `found` are those that exist."""
+    return BootstrapError(
+        f"not in service within {patience.timeout:.0f} s",
+        where=", ".join(late),
+        fix=_look(patience, found[0].hostname if found else ""),
+        code="unhealthy",
+    )
+
+
+def _waiting(document: Node, late: Sequence[str]) -> list[Node]:
+    """The reasons for waiting: the problems of these machines in the status, or else that they are not in service."""
+    problems = [one for one in document["problems"] if one["node"] in late]
+    return problems or [{"code": "late", "node": name, "message": "it is not in service yet"} for name in late]
+
+
+def serves(machine: Instance, node: Node | None) -> bool:
+    """Whether the machine's node has the right role and is in service. New nodes stay drained until the leader labels
+    them.
+    """
+    return (
+        node is not None
+        and machine.state == "running"
+        and node["role"] == str(machine.role)
+        and (node["availability"] != "drain" or LABEL_POOL in node["labels"])
+    )
+
+
+@dataclass(frozen=True)
+class Blocker:
+    """The reason why waiting does not help, and the commands that end it."""
+
+    what: str
+    fixes: tuple[str, ...]
+
+    def error(self, where: str, again: str, code: str) -> BootstrapError:
+        """The error that ends the wait. `again` is the command that continues afterwards."""
+        first = "; ".join(f"`{one}`" for one in dict.fromkeys(self.fixes))
+        return BootstrapError(
+            f"waiting does not help: {self.what}", where=where, fix=f"run {first}; then `{again}`", code=code
+        )
+
+
+def find_health_blocker(document: Document, machines: Sequence[Instance], lost: float) -> Blocker | None:
+    """What prevents a healthy cluster until a person acts. None while something is in progress.
+
+    `lost` is how long the quorum has been lost (s).
+    """
+    hurt = {one.hostname for one in machines if one.fault is not None}
+    off = resume_upkeep(document)
+    by_hand = [one for one in document["problems"] if one["code"] in BY_HAND and one["node"] in hurt]
+    undone = [one for one in document["problems"] if off and one["code"] in UPKEEP and one not in by_hand]
+    if by_hand and lacks_managers(machines, document["quorum"]["needed"], lost):
+        return _blocker(by_hand, [], "")
+    rest = (one for one in document["problems"] if one not in by_hand and one not in undone)
+    if not (by_hand or undone) or not all(_follows(one, document, machines, hurt) for one in rest):
+        return None
+    return _blocker(by_hand, undone, off)
+
+
+def find_quorum_blocker(document: Document, machines: Sequence[Instance], lost: float) -> Blocker | None:
+    """What prevents a quorum that has been `lost` for this long (s). None if there is one or may be one soon."""
+    gone = any(one["code"] == "no_quorum" for one in document["problems"])
+    hurt = lacks_managers(machines, document["quorum"]["needed"], lost) if gone else []
+    return _blocker([_fault(one) for one in hurt], [], "") if hurt else None
+
+
+def find_forming_blocker(
+    control: Mapping[str, Any] | None, machines: Sequence[Instance], waited: float
+) -> Blocker | None:
+    """What prevents a first quorum. None if there may be one soon. `waited` is `WaitProgress.settled` (s)."""
+    needed = majority(len(known_managers(control)))
+    hurt = lacks_managers(machines, needed, waited)
+    return _blocker([_fault(one) for one in hurt], [], "") if hurt else None
+
+
+def find_service_blocker(document: Document, late: Sequence[Instance], waited: float) -> Blocker | None:
+    """What prevents all of these machines from being in service. None if at least one may still succeed.
+
+    While upkeep is paused, new nodes stay drained. `waited` is `WaitProgress.settled` (s).
+    """
+    upkeep = resume_upkeep(document)
+    by_hand = [_fault(one) for one in late if _is_blocked(one, waited)]
+    nodes = document["nodes"] if upkeep else ()
+    newcomers = {node["instance"] for node in nodes if node["state"] == "ready" and node["availability"] == "drain"}
+    drained = [one for one in late if one.fault is None and one.step == "joined" and one.id in newcomers]
+    waiting = [{"node": one.hostname, "message": "it joined, but stays drained"} for one in drained]
+    return _blocker(by_hand, waiting, upkeep) if late and len(by_hand) + len(waiting) == len(late) else None
+
+
+def resume_upkeep(document: Document) -> str:
+    """The command that resumes the automatic upkeep, or "" if it is not paused."""
+    return next((str(one["fix"]) for one in document.get("notes") or () if one["code"] == "reconcile_off"), "")
+
+
+def lacks_managers(machines: Sequence[Instance], needed: int, waited: float) -> list[Instance]:
+    """The managers with faults, if the others are fewer than `needed`; else none."""
+    managers = [one for one in machines if one.role is Role.MANAGER and one.state != "terminating"]
+    hurt = [one for one in managers if _is_blocked(one, waited)]
+    return hurt if len(managers) - len(hurt) < needed else []
+
+
+def _is_blocked(machine: Instance, waited: float) -> bool:
+    """Whether the fault keeps the machine out. Behind a partition, managers first have time for an election."""
+    return machine.fault is not None and (machine.fault.alone or waited >= ELECTION)
+
+
+def _follows(problem: ProblemEntry, document: Document, machines: Sequence[Instance], hurt: set[str]) -> bool:
+    """Whether the problem is only a consequence of those that a person must solve."""
+    if problem["code"] not in FEWER:
+        return problem["node"] in hurt
+    ids = {one["instance"] for one in document["unjoined"]}
+    out = [one for one in machines if one.id in ids]
+    return bool(out) and all(one.hostname in hurt or _has_no_seat(one, document) for one in out)
+
+
+def _has_no_seat(machine: Instance, document: Document) -> bool:
+    """Whether the new manager waits for the seat of a dead one, which only the upkeep removes."""
+    dead = any(node["role"] == "manager" and node["instance"] is None for node in document["nodes"])
+    off = bool(resume_upkeep(document))
+    return off and dead and machine.role is Role.MANAGER and machine.step == "joining"
+
+
+def _fault(machine: Instance) -> ProblemEntry:
+    fault = machine.fault
+    return {"node": machine.hostname, "message": fault.what, "fix": fault.fix} if fault else {}
+
+
+def _blocker(by_hand: Sequence[ProblemEntry], undone: Sequence[ProblemEntry], upkeep: str) -> Blocker:
+    """Only the first clause of each message is used: the second one says that the leader repairs it."""
+    first = [{**one, "message": one["message"].partition(";")[0]} for one in undone]
+    because = ["automatic upkeep is paused"] if undone else []
+    fixes = [*(one["fix"] for one in by_hand), *([upkeep] if undone else [])]
+    return Blocker("; ".join([in_words([*by_hand, *first]), *because]), tuple(fixes))
+
+
+@dataclass
+class Refusals:
+    """The machines that the provider refuses during one wait. `again` is the command that continues afterwards.
+
+    Refusals from before `started` do not count: a person may have solved them, and groups retry only every few minutes.
+    """
+
+    provider: Provider
+    clock: Clock
+    again: str
+    started: datetime
+    _since: float | None = field(default=None, init=False)
+
+    def check_forming(self, *, managers: bool) -> None:
+        """Raise BootstrapError if there are no `managers` and none can be started. One is enough for a swarm."""
+        self._check(only=MANAGERS, waits=managers)
+
+    def check_health(self, document: Mapping[str, Any]) -> None:
+        """Raise BootstrapError once only refused machines are missing. `document` is that of `status`."""
+        short = any(one["code"] == "pool_short" for one in document["problems"])
+        self._check(only="", waits=not short or bool(document["unjoined"]))
+
+    def _check(self, *, only: str, waits: bool) -> None:
+        found = {} if waits or not isinstance(self.provider, Refusing) else self.provider.refused()
+        lasting = {pool: one for pool, one in found.items() if only in {"", pool} and one.at >= self.started}
+        if not lasting:
+            self._since = None
+            return
+        self._since = self.clock.now() if self._since is None else self._since
+        if self.clock.now() - self._since >= LASTING:
+            what = "; ".join(f"pool {pool}: {one.what}" for pool, one in lasting.items())
+            fixes = "; ".join(dict.fromkeys(one.fix for one in lasting.values()))
+            raise BootstrapError(
+                f"waiting does not help: {what}", fix=f"{fixes}; then run `{self.again}` to continue", code="refused"
+            )

@@ -1,0 +1,139 @@
+"""Restore machines while a run waits for them: start those that stopped, and repair engines that do not start."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from bootstrap.core.events import Event, Note
+from bootstrap.core.health import shorten_list
+from bootstrap.core.plan.planning import diff
+from bootstrap.core.wait.progress import MOMENT, PATIENCE, Clock
+from bootstrap.errors import BootstrapError, InterruptedRun
+from bootstrap.model.cluster import Cluster
+from bootstrap.model.resource import Action, Plan
+from bootstrap.providers.base import Instance, Provider
+from bootstrap.remote.agent import ask_dockerd
+
+TIMES = 2  # starts of a machine in one wait: if it stops again, a boot does not solve the problem
+
+
+class Recovery:
+    """Restores machines during one wait. `plan` returns the changes that start the machines with these hostnames."""
+
+    def __init__(
+        self,
+        clock: Clock,
+        plan: Callable[[Collection[str]], Plan],
+        apply: Callable[[Plan], Iterator[Event]],
+        repair: EngineRepair | None = None,
+    ) -> None:
+        self._clock, self._plan, self._apply, self._repair = clock, plan, apply, repair
+        self._since: dict[str, float] = {}  # when each machine was first seen to be off
+        self._times = Counter[str]()
+
+    def restore(self, machines: Sequence[Instance], down: Collection[str] = ()) -> Iterator[Event]:
+        """Start machines that are off for longer than a reboot takes. Called at each poll.
+
+        `down` has hostnames of running machines whose engines do not respond: see EngineRepair.
+        """
+        if self._repair is not None:
+            yield from self._repair.look(machines, down)
+        off = {one.hostname for one in machines if one.state == "stopped"}
+        now = self._clock.now()
+        self._since = {name: self._since.get(name, now) for name in off}
+        due = sorted(name for name in off if now - self._since[name] >= MOMENT and self._times[name] < TIMES)
+        if due:
+            self._times.update(due)
+            self._since = {}
+            yield from self._start(due)
+
+    def _start(self, due: Collection[str]) -> Iterator[Event]:
+        """Start the machines. A failure is reported and does not end the wait, which may succeed without them."""
+        try:
+            if plan := self._plan(due):
+                on = shorten_list([one.resource.name for one in plan.changes])
+                yield Note(f"starting machines that stopped: {on}")
+                yield from self._apply(plan)
+        except BootstrapError as error:
+            if isinstance(error, InterruptedRun) or isinstance(error.__cause__, InterruptedRun):
+                raise
+            yield Note(f"cannot start the machines that stopped: {error}")
+
+
+def plan_start(provider: Provider, names: Collection[str]) -> Plan:
+    """The changes that start these machines. Empty where a group replaces stopped machines."""
+    replacing = (provider.control() or {}).get("surge")
+    wanted, found = (
+        [one for one in every if one.kind == "host" and one.name in names]
+        for every in (provider.desired(replacing), provider.existing())
+    )
+    plan = diff("", wanted, found)
+    return Plan(plan.cluster, tuple(one for one in plan.changes if one.action is Action.UPDATE))
+
+
+class EngineRepair:
+    """Repairs engines that do not start because of their configuration, each once in a wait."""
+
+    def __init__(self, cluster: Cluster, provider: Provider, clock: Clock) -> None:
+        self._cluster, self._provider, self._clock = cluster, provider, clock
+        self._since: dict[str, float] = {}
+        self._done: set[str] = set()
+
+    def look(self, machines: Sequence[Instance], down: Collection[str]) -> Iterator[Event]:
+        """Configure engines that refuse their settings with those of the inventory. Called at each poll.
+
+        BootstrapError if an engine refuses the settings of the inventory too.
+        """
+        now = self._clock.now()
+        suspects = [one for one in machines if _may_be_down(one, down)]
+        self._since = {one.hostname: self._since.get(one.hostname, now) for one in suspects}
+        due = [
+            one for one in suspects if now - self._since[one.hostname] >= PATIENCE and one.hostname not in self._done
+        ]
+        if not due:
+            return
+        self._done.update(one.hostname for one in due)
+        with ThreadPoolExecutor(8) as threads:
+            answers = list(threads.map(self._repaired, due))
+        for machine, answer in zip(due, answers, strict=True):
+            yield from _report(machine, answer)
+        self._refuse(due, answers)
+
+    def _repaired(self, machine: Instance) -> Mapping[str, Any]:
+        """Repair one engine. A machine that runs no command does not end the wait."""
+        pool = self._cluster.pool(machine.pool)
+        settings = pool.docker_of(machine.hostname).daemon if pool else {}
+        try:
+            return ask_dockerd(self._provider.runner(machine), "repair", settings)
+        except BootstrapError:
+            return {}
+
+    def _refuse(self, machines: Sequence[Instance], answers: Sequence[Mapping[str, Any]]) -> None:
+        refused = {
+            one.hostname: said["refused"] for one, said in zip(machines, answers, strict=True) if said.get("refused")
+        }
+        if refused:
+            raise BootstrapError(
+                f"the engine refuses these settings: {next(iter(refused.values()))}",
+                where=", ".join(refused),
+                fix="correct `docker.daemon` in the inventory, then run the same command again; until then the engine runs without them",
+                code="daemon_refused",
+            )
+
+
+def _may_be_down(machine: Instance, down: Collection[str]) -> bool:
+    """Whether the managers get no response, or the first boot does not get past the engine."""
+    able = machine.state == "running" and machine.fault is None
+    return able and (machine.hostname in down or machine.step == "engine")
+
+
+def _report(machine: Instance, answer: Mapping[str, Any]) -> Iterator[Event]:
+    if answer.get("why") and answer["state"] == "active":
+        yield Note(f"{machine.hostname}: the engine did not start ({answer['why']}); repaired, it is running again")
+    elif answer.get("why"):
+        yield Note(
+            f"{machine.hostname}: the engine does not start: {answer['why']}; correct /etc/docker/daemon.json on this machine"
+        )

@@ -1,0 +1,303 @@
+"""Keep the status of a cluster up to date while it is in demand, with few calls.
+
+One thread waits on a manager for the next change of services or nodes. The other one reads the whole status: after such
+a change, after a change of the machines, and at long intervals.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple
+
+from bootstrap.core.health.services import OLD_AGENT, ask_workload, call_if_known, read_workload, with_services
+from bootstrap.core.health.status import Survey
+from bootstrap.core.session import Session
+from bootstrap.core.watch.history import HOUR, Change, History, format_time
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster
+from bootstrap.providers.base import Contacting, Instance, Provider, Remembering, Starting
+from bootstrap.remote.agent import Agent
+from bootstrap.swarm.view import View
+
+IDLE = 90.0  # seconds without demand until nothing is read. Browsers let a hidden page ask only once a minute
+LATE = 15.0  # seconds by which an answer may be late before the data counts as old
+_TICK = 0.5
+_ASLEEP = 10.0  # seconds by which a tick is late if this machine was suspended
+_USAGE_DEADLINE = 20.0
+_FIRST = "none"  # a version that no report has
+_log = logging.getLogger(__name__)
+
+
+class Pace(NamedTuple):
+    """Seconds between calls."""
+
+    machines: float = 1.0  # the provider's list of machines
+    status: float = 60.0  # the status without a known change; a third of it while there are problems
+    retry: float = 2.0  # the status after an error, and while no manager reports changes
+    wait: float = 30.0  # one command that waits for a change
+    usage: float = 4.0  # the usage of a node
+    logs: float = 120.0  # the notes about logs, for which each node is asked
+
+
+def choose_pace(provider: Provider) -> Pace:
+    """The pace that suits the cost of the provider's calls."""
+    if isinstance(provider, Starting):  # each command is stored
+        return Pace(machines=5.0, status=120.0, retry=15.0, wait=60.0, usage=15.0, logs=900.0)
+    if isinstance(provider, Contacting):  # a list of machines is a command on each one
+        return Pace(machines=math.inf, retry=5.0)
+    return Pace(machines=5.0, retry=5.0) if isinstance(provider, Remembering) else Pace()
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """What is known of a cluster. Times are seconds since 1970.
+
+    `document` is the status with its services, or None if it could never be read. `error` is why it could not be read
+    again. `read_at` is the last contact. `services_at` is only set while the services are older than the rest,
+    `services_error` while a manager responds, but has never reported them.
+    """
+
+    cluster: Cluster
+    document: Mapping[str, Any] | None = None
+    machines: Sequence[Instance] = ()
+    changes: Sequence[Change] = ()
+    error: BootstrapError | None = None
+    read_at: float = 0.0
+    services_at: float | None = None
+    services_error: BootstrapError | None = None
+
+
+def read_events(session: Session, now: float) -> Sequence[Mapping[str, Any]] | None:
+    """The audit trail of the last hour, or None if it cannot be read."""
+    with suppress(BootstrapError):  # the status has the cause
+        return session.events(format_time(now - HOUR).removesuffix("Z"))
+    return None
+
+
+def take_snapshot(session: Session, survey: Survey, now: float) -> Snapshot:
+    """Complete a survey once, with the services and the changes of the last hour."""
+    survey = session.with_log_notes(survey) if session.cluster.logs else survey
+    workload, history = read_workload(session.cluster, survey), History()
+    document, error = _complete(session.cluster, survey, workload)
+    history.update(document, now)
+    changes = history.changes(read_events(session, now) or ())
+    return Snapshot(session.cluster, document, survey.instances, changes, read_at=now, services_error=error)
+
+
+def _complete(
+    cluster: Cluster, survey: Survey, workload: Mapping[str, Any] | BootstrapError | None
+) -> tuple[Mapping[str, Any], BootstrapError | None]:
+    """The status with its services if they are known, and the reason if a manager has not reported them."""
+    if isinstance(workload, Mapping):
+        return with_services(cluster, survey, workload), None
+    return survey.document, workload if survey.document["nodes"] else None
+
+
+def _with_states(survey: Survey, workload: Mapping[str, Any] | BootstrapError | None) -> Survey:
+    """The survey with the nodes' states in a newer report, so that the page need not wait for the next survey."""
+    states = workload.get("states", {}) if isinstance(workload, Mapping) else {}
+    nodes = [
+        {**node, **dict(zip(("state", "availability"), states.get(node["id"], ()), strict=False))}
+        for node in survey.document["nodes"]
+    ]
+    return survey._replace(document={**survey.document, "nodes": nodes})
+
+
+class Follower:
+    """Follows one cluster. `publish` gets each new snapshot. `reopen` returns the session of the present inventory.
+
+    The clock is the time of day, because a monotonic one stops while a laptop is asleep.
+    """
+
+    def __init__(
+        self, session: Session, reopen: Callable[[Session], Session], publish: Callable[[Snapshot], None],
+        now: Callable[[], float] = time.time,
+    ) -> None:  # fmt: skip
+        self._session, self._reopen, self._publish, self._now = session, reopen, publish, now
+        self.pace, self.snapshot = choose_pace(session.provider), Snapshot(session.cluster)
+        self._lock, self._wake, self._closed = threading.RLock(), threading.Event(), threading.Event()
+        self._history = History()
+        self._survey: Survey | None = None
+        self._survey_at = 0.0  # when it began
+        self._events: Sequence[Mapping[str, Any]] = ()
+        self._workload: Mapping[str, Any] | BootstrapError | None = None
+        self._workload_at, self._follows = 0.0, False  # its time, and whether a manager reports its changes
+        self._manager: Agent | None = None  # the one that waits for changes
+        self._usage: dict[str, tuple[float, Mapping[str, Any]]] = {}
+        self._log_notes: list[Mapping[str, Any]] = []
+        self._logs_due = 0.0
+        self._machines: object = None
+        self._wanted_at, self._due, self._earliest, self._machines_due = now(), 0.0, 0.0, 0.0
+
+    def start(self) -> None:
+        """Follow the cluster in the background. The threads are daemons, since a frozen host can block them."""
+        for loop in (self._follow_status, self._follow_workload):
+            threading.Thread(target=loop, daemon=True).start()
+
+    def close(self) -> None:
+        """Stop following, and end the command that waits on a manager."""
+        self._closed.set()
+        self._choose_manager(None)
+
+    def want(self) -> None:
+        """Record that a page shows this cluster."""
+        if not self.is_wanted:
+            self.restart()
+        self._wanted_at = self._now()
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether a page has asked recently."""
+        return self._now() - self._wanted_at < IDLE
+
+    def restart(self) -> None:
+        """Read everything again after a pause, in which connections may have been lost."""
+        self._due = self._earliest = 0.0
+        self._choose_manager(None)
+
+    def check_status(self) -> None:
+        """Read what is due of the machines, the status and the notes about logs. An error becomes part of the snapshot."""
+        try:
+            if self._now() >= self._machines_due and self.snapshot.error is None:
+                self._check_machines()
+            if self._now() >= max(self._due, self._earliest):
+                self._read_status()
+            elif self._now() >= self._logs_due and self.snapshot.error is None:
+                self._read_log_notes()
+        except Exception as error:  # noqa: BLE001 - the page shows it, and the next attempt may succeed
+            self._due = self._earliest = self._now() + self.pace.retry
+            self._choose_manager(None)
+            self._update(error=_translate(error))
+
+    def check_workload(self) -> bool:
+        """Wait on a manager for the next change. Returns False at once if there is no manager to ask."""
+        manager, known = self._manager, self._workload if isinstance(self._workload, Mapping) else {}
+        if manager is None:
+            return False
+        after = known["version"] if self._follows else _FIRST
+        try:
+            answer = ask_workload(manager, self._session.cluster.file, after, self.pace.wait)
+        except Exception as error:  # noqa: BLE001 - likewise
+            self._lose_manager(manager, _translate(error))
+            return True
+        with self._lock:
+            if manager is self._manager:
+                self._workload = workload = answer if "services" in answer else known
+                self._workload_at, self._follows = self._now(), True
+                if workload["health"] != known.get("health"):
+                    self._due = 0.0
+                    self._wake.set()
+                self._update(read_at=self._now())
+        return True
+
+    def measure_usage(self, instance: str) -> Mapping[str, Any]:
+        """What a machine uses now: see `measure` in the agent's commands/usage.py. Raises BootstrapError."""
+        machine = next((one for one in self.snapshot.machines if one.id == instance), None)
+        if machine is None or machine.state == "stopped" or (machine.fault and machine.fault.silent):
+            raise BootstrapError("its machine does not respond", code="unreachable")
+        at, usage = self._usage.get(instance, (-math.inf, {}))
+        if self._now() - at >= self.pace.usage:
+            agent = Agent(self._session.runner(machine), machine.hostname)
+            usage = call_if_known(agent, self._session.cluster.file, "this", "usage", timeout=_USAGE_DEADLINE)
+            self._usage[instance] = (self._now(), usage)
+        return usage
+
+    def _follow_status(self) -> None:
+        while not self._closed.is_set():
+            if self.is_wanted:
+                self.check_status()
+            before = self._now()
+            self._wake.wait(_TICK)
+            self._wake.clear()
+            if not 0 <= self._now() - before < _ASLEEP:
+                self.restart()
+
+    def _follow_workload(self) -> None:
+        while not self._closed.is_set():
+            before = time.monotonic()
+            waited = self.is_wanted and self.check_workload()
+            # While a cluster changes all the time, its reports are limited to one per second.
+            self._closed.wait(max(0.0, before + 1.0 - time.monotonic()) if waited else _TICK)
+
+    def _check_machines(self) -> None:
+        self._machines_due = self._now() + self.pace.machines
+        if math.isinf(self.pace.machines):
+            return
+        machines = [replace(one, age=0.0) for one in self._session.known_instances()[0]]
+        found = (machines, self._session.running())
+        if found != self._machines:
+            self._machines, self._due = found, 0.0
+
+    def _read_status(self) -> None:
+        began, self._due = self._now(), math.inf  # a change during the survey makes the next one due
+        self._session = session = self._reopen(self._session)
+        survey = session.survey()
+        now, view = self._now(), survey.view
+        events = read_events(session, now) if survey.control else ()
+        machine = next(
+            (one for one in survey.instances if isinstance(view, View) and one.hostname == view.agent.where), None
+        )
+        if machine is None or self._manager is None or self._manager.where != machine.hostname:
+            self._choose_manager(Agent(session.runner(machine), machine.hostname) if machine else None)
+        with self._lock:
+            calm = self.pace.status / (1 if survey.document["healthy"] else 3)
+            self._due = min(self._due, now + (calm if self._manager else self.pace.retry))
+            self._earliest = now + min(now - began, self.pace.retry)  # a slow survey does not run without a pause
+            self._survey, self._survey_at = survey, began
+            self._events = self._events if events is None else events
+            self._workload = self._workload if survey.control else None
+            self._update(cluster=session.cluster, machines=survey.instances, error=None, read_at=now)
+
+    def _read_log_notes(self) -> None:
+        survey, notes = self._survey, []
+        if survey is not None and self._session.cluster.logs:
+            notes = self._session.with_log_notes(survey).document["notes"][len(survey.document["notes"]) :]
+        self._logs_due = self._now() + self.pace.logs
+        if notes != self._log_notes:
+            self._log_notes = notes
+            self._update()
+
+    def _choose_manager(self, new: Agent | None) -> None:
+        with self._lock:
+            old, self._manager, self._follows = self._manager, new, False
+        if old is not None:
+            with suppress(BootstrapError):
+                old.stop()
+
+    def _lose_manager(self, manager: Agent, error: BootstrapError) -> None:
+        """The next survey chooses a manager again: at once if this one has worked until now."""
+        with self._lock:
+            if manager is not self._manager:
+                return
+            self._due = min(self._due, self._now() + (0.0 if self._follows else self.pace.retry))
+            self._manager, self._follows = None, False
+            if error.code == OLD_AGENT or not isinstance(self._workload, Mapping):
+                self._workload = error
+            self._update()
+
+    def _update(self, **changed: Any) -> None:
+        with self._lock:
+            snapshot = replace(self.snapshot, **changed)
+            if self._survey is not None:
+                newer = self._workload if self._workload_at > self._survey_at else None
+                document, error = _complete(snapshot.cluster, _with_states(self._survey, newer), self._workload)
+                document = {**document, "notes": [*document["notes"], *self._log_notes]}
+                self._history.update(document, self._now())
+                old = self._workload_at if document["services"] is not None and self._manager is None else None
+                changes = self._history.changes(self._events)
+                snapshot = replace(snapshot, document=document, changes=changes, services_at=old, services_error=error)
+            self.snapshot = snapshot
+            self._publish(snapshot)
+
+
+def _translate(error: Exception) -> BootstrapError:
+    if isinstance(error, BootstrapError):
+        return error
+    _log.debug("the cluster could not be read", exc_info=error)
+    return BootstrapError(f"{type(error).__name__}: {error}", fix="run the command with -v to see the stack trace")

@@ -1,0 +1,134 @@
+"""What has changed in the last hour, from the audit trail, the services, and the differences between status documents."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+from bootstrap.core.trail import BEGAN, DONE
+
+HOUR = 3600.0
+MOST = 100  # changes that are listed
+_SAME = 10.0  # seconds: swarm starts an update a moment after the service was changed, and then reports that time
+_OF_AGENTS = {"claim": "create the swarm on", "rotate": "rotate keys"}  # other actions need no explanation
+_ROUTINE = "publish"  # follows other events, and adds nothing to them
+_USUAL = {"active": "ready", "pause": "paused", "drain": "drained"}  # conditions of a working node, by availability
+_Document = Mapping[str, Any]
+Change = dict[str, Any]  # {"time", "what", "who", "detail", "failed"}
+
+
+def format_time(seconds: float) -> str:
+    """Seconds since 1970 as `2026-01-01T00:00:00Z`."""
+    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+class History:
+    """Collects changes. Swarm keeps only the last change of a service and none of a node, so these are remembered."""
+
+    def __init__(self) -> None:
+        self._changes: list[Change] = []
+        self._failures: dict[tuple[str, str], set[tuple[str, str]]] = {}  # times and nodes, by service and error
+        self._lost: bool | None = None  # whether there is no quorum
+        self._nodes: dict[str, tuple[str, str]] | None = None  # hostname and condition, by ID
+        self._services: dict[str, tuple[str, str]] | None = None  # time and text of the last change, by name
+
+    def update(self, document: _Document, now: float) -> None:
+        """Record what differs from the previous status document. Parts that it lacks count as unchanged."""
+        if document["nodes"]:
+            self._changes += self._compare_nodes(document["nodes"], format_time(now))
+        else:
+            self._changes += self._find_stopped(document["problems"], format_time(now))
+        self._changes += self._compare_quorum(document, format_time(now))
+        if document["services"] is not None:
+            self._changes += self._compare_services(document["services"], format_time(now))
+        for service in document["services"] or ():
+            for one in service["failures"]:
+                self._failures.setdefault((service["name"], one["error"]), set()).add((one["time"], one["node"] or ""))
+        oldest = format_time(now - HOUR)
+        self._changes = [one for one in self._changes if one["time"] >= oldest]
+        recent = ((key, {one for one in found if one[0] >= oldest}) for key, found in self._failures.items())
+        self._failures = {key: found for key, found in recent if found}
+
+    def changes(self, events: Sequence[_Document]) -> list[Change]:
+        """The newest changes first, with these events of the audit trail."""
+        failures = (_describe_failures(*key, found) for key, found in self._failures.items())
+        every = [*_describe_events(events), *self._changes, *failures]
+        return sorted(every, key=lambda one: str(one["time"]))[::-1][:MOST]
+
+    def _compare_nodes(self, nodes: Sequence[_Document], time: str) -> Iterator[Change]:
+        before, self._nodes = self._nodes, {node["id"]: (node["hostname"], _condition(node)) for node in nodes}
+        for key, (name, condition) in self._nodes.items() if before is not None else ():
+            if key not in (before or {}):
+                yield _change(time, f"{name} has joined")
+            elif not condition and before:  # a new leader does not know the state yet
+                self._nodes[key] = before[key]
+            elif before and before[key][1] not in {condition, ""}:
+                yield _change(time, f"{name} is {condition}", failed=condition not in _USUAL.values())
+        yield from (
+            _change(time, f"{one[0]} has left") for key, one in (before or {}).items() if key not in self._nodes
+        )
+
+    def _find_stopped(self, problems: Sequence[_Document], time: str) -> Iterator[Change]:
+        """Without a quorum, only the problems name the machines that are off."""
+        stopped, known = {one["node"] for one in problems if one["code"] == "machine_stopped"}, self._nodes or {}
+        for key, (name, condition) in known.items():
+            if name in stopped and condition != "off":
+                known[key] = (name, "off")
+                yield _change(time, f"{name} is off", failed=True)
+
+    def _compare_quorum(self, document: _Document, time: str) -> Iterator[Change]:
+        before, self._lost = self._lost, any(one["code"] == "no_quorum" for one in document["problems"])
+        if before is False and self._lost:
+            yield _change(time, "no manager responds with a quorum", failed=True)
+        elif before and not self._lost and document["nodes"]:
+            yield _change(time, "the managers have a quorum again")
+
+    def _compare_services(self, services: Sequence[_Document], time: str) -> Iterator[Change]:
+        before = self._services or {}
+        self._services = {one["name"]: (one["changed_at"], one["change"]) for one in services if one["changed_at"]}
+        for name, (at, text) in self._services.items():
+            old = before.get(name)
+            if text != "unchanged" and (old is None or old[1] != text or _seconds_between(old[0], at) > _SAME):
+                yield _change(at, f"service {name}: {text}", failed=text.startswith("rolled back"))
+        yield from (_change(time, f"service {name}: removed") for name in before if name not in self._services)
+
+
+def _condition(node: _Document) -> str:
+    """The node's state in a word that follows "is"; "" if it is unknown."""
+    if node["machine"] not in {None, "running", "pending", "terminating", "unknown"}:
+        return {"disk full": "out of disk space", "paused": "frozen"}.get(node["machine"], str(node["machine"]))
+    if node["state"] != "ready":
+        return "" if node["state"] == "unknown" else str(node["state"])
+    return "unreachable" if node["reachability"] == "unreachable" else _USUAL.get(node["availability"], "ready")
+
+
+def _seconds_between(first: str, second: str) -> float:
+    return (datetime.fromisoformat(second) - datetime.fromisoformat(first)).total_seconds()
+
+
+def _change(time: str, what: str, who: str = "", detail: str = "", *, failed: bool = False) -> Change:
+    return {"time": time, "what": what, "who": who, "detail": detail, "failed": failed}
+
+
+def _describe_failures(service: str, error: str, found: set[tuple[str, str]]) -> Change:
+    time, node = max(found)
+    tasks = f"{len(found)} tasks have" if len(found) > 1 else f"a task on {node} has" if node else "a task has"
+    return _change(time, f"service {service}: {tasks} failed", detail=error, failed=True)
+
+
+def _describe_events(events: Sequence[_Document]) -> Iterator[Change]:
+    """One change for each run: its end replaces its start."""
+    ended = {one.get("run") or one.get("what") for one in events if one.get("outcome") != BEGAN}
+    for one in events:
+        outcome, who = str(one.get("outcome")), str(one.get("who") or "")
+        if one.get("what") == _ROUTINE or (outcome == BEGAN and (one.get("run") or one.get("what")) in ended):
+            continue
+        what, node = str(one.get("what") or ""), str(one.get("node") or "")
+        by_agent = who.startswith("agent:")
+        what = _OF_AGENTS.get(what, what) if by_agent else f"bootstrap {what}"
+        what += f" {node}" if node and node not in what else ""
+        what += {DONE: "", BEGAN: ": running"}.get(outcome, f": {outcome}")
+        who = "automatic" if by_agent else who
+        time = f"{str(one.get('time'))[:19]}Z"
+        yield _change(time, what, who, str(one.get("detail") or ""), failed=outcome not in {DONE, BEGAN})

@@ -1,0 +1,196 @@
+"""Read the logs of a service in the order of time: from the cloud, from a server's volume, or from the nodes."""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, Protocol
+
+from bootstrap.core.health import shorten_list
+from bootstrap.core.session import Session, no_cluster_error
+from bootstrap.errors import BootstrapError
+from bootstrap.model.logs import Line, Query, format_time
+from bootstrap.providers.base import Instance
+from bootstrap.providers.logs import Logging
+from bootstrap.remote.agent import Agent
+from bootstrap.remote.background import ask_all
+
+ANSWER = 60.0  # seconds
+HELD = 500_000  # lines that are sorted together, and whose IDs are remembered
+_NEVER = "9999"  # a time after all lines
+LATE = timedelta(seconds=60)  # while following a cloud's store, lines that arrive later than this are missed
+
+
+class Reader(Protocol):
+    """A source of lines. `name` is for the JSON document; `pause` is the seconds between two reads while following."""
+
+    name: str
+    pause: float
+
+    def read(self) -> Iterator[Sequence[Line]]:
+        """Groups of lines that are new since the last call, the oldest group first. Lines may be repeated."""
+        ...
+
+
+def open_reader(session: Session, query: Query, warn: Callable[[str], None]) -> Reader:
+    """The reader for the cluster's store. If there is none that can be read, it says so and reads the nodes."""
+    logs = session.cluster.logs
+    if logs and logs.volume:
+        return VolumeReader(session, query)
+    if session.cluster.logs_in_cloud and isinstance(session.provider, Logging):
+        return CloudReader(session.provider, query)
+    why = f"bootstrap cannot read from {logs.to}" if logs else "the inventory has no `logs`"
+    warn(f"{why}, so these are only the lines of containers that still exist on the nodes")
+    return NodeReader(session, query, warn)
+
+
+class Timeline:
+    """Sorts a reader's lines, and removes those that a node has sent twice."""
+
+    def __init__(self, reader: Reader, grep: str) -> None:
+        self._reader, self._grep = reader, re.compile(grep)
+        self._seen: set[str] = set()
+        self._order: deque[str] = deque()
+
+    def read(self) -> Iterator[list[Line]]:
+        """The lines that are new since the last call."""
+        for group in self._reader.read():
+            if new := [one for one in sorted(group) if self._grep.search(one.message) and self._is_new(one.id)]:
+                yield new
+
+    def _is_new(self, key: str) -> bool:
+        if key in self._seen:
+            return False
+        self._seen.add(key)
+        self._order.append(key)
+        if len(self._order) > HELD:
+            self._seen.remove(self._order.popleft())
+        return True
+
+
+class CloudReader:
+    """Reads the provider's store."""
+
+    name, pause = "store", 5.0  # clouds limit the calls of all readers together
+
+    def __init__(self, provider: Logging, query: Query) -> None:
+        self._provider, self._query = provider, query
+
+    def read(self) -> Iterator[Sequence[Line]]:
+        """See Reader. The last millisecond of a page is held back, because the next page can continue it."""
+        begun, held = datetime.now(UTC), list[Line]()
+        for page in self._provider.read_logs(self._query):
+            lines = [*held, *(one for one in page if one.time >= self._query.since)]
+            last = max((one.time[:23] for one in lines), default="")
+            held = [one for one in lines if one.time >= last]
+            yield [one for one in lines if one.time < last]
+            if last > format_time(begun + LATE):  # a service can write faster than its lines are read
+                break
+        yield held
+        self._query = self._query._replace(since=max(self._query.since, format_time(begun - LATE)))
+
+
+class VolumeReader:
+    """Reads the files of a server in the swarm, through the agent of its node."""
+
+    name, pause = "store", 1.0
+
+    def __init__(self, session: Session, query: Query) -> None:
+        self._session, self._query, self._logs = session, query, session.cluster.logs
+        self._offsets: dict[str, int] = {}
+        self._machine: Instance | None = None
+
+    def read(self) -> Iterator[Sequence[Line]]:
+        """See Reader. A group has the lines of one hour. A file is read only up to its first size, since it can keep growing."""
+        machine, self._machine = self._machine or self._find_machine(), None  # after an error, it is looked up again
+        offsets, lines, hour = dict(self._offsets), list[Line](), ""
+        sizes, after = dict[str, int](), ""
+        while True:
+            page = self._ask(machine, self._query, offsets, after)
+            if page["file"] != hour or len(lines) > HELD:
+                yield lines
+                lines, hour, self._offsets = [], page["file"], dict(offsets)
+            if not hour:
+                break
+            lines += _parse_lines(page["lines"])
+            offsets[hour] = page["offset"]
+            after = hour if page["offset"] >= sizes.setdefault(hour, page["size"]) else after
+        self._machine = machine
+
+    def _ask(self, machine: Instance, query: Query, offsets: Mapping[str, int], after: str = "") -> Mapping[str, Any]:
+        wish = {**query._asdict(), "volume": self._logs and self._logs.volume, "offsets": offsets, "after": after}
+        return _ask_node(self._session, machine, wish)
+
+    def _find_machine(self) -> Instance:
+        """The machine with the volume: the one that `to` names, or else the first one that has it."""
+        assert self._logs is not None  # noqa: S101 - see open_reader
+        host, machines = str(self._logs.to).partition("://")[2].rpartition(":")[0], _list_machines(self._session)
+        named = [one for one in machines if host in {one.hostname, one.address}]
+        why = ""
+        for machine in named or machines:
+            try:
+                if machine.state == "running" and self._ask(machine, Query(self._query.service, _NEVER), {})["found"]:
+                    return machine
+            except BootstrapError as error:
+                why = f" ({error})"
+        what = f"no running machine has the volume {self._logs.volume} with the logs{why}"
+        fix = "run `bootstrap status` to check the log server and its node, and check `logs.volume` in the inventory"
+        raise BootstrapError(what, where=host, fix=fix, code="no_log_store")
+
+
+class NodeReader:
+    """Asks the engine of each node."""
+
+    name, pause = "nodes", 2.0
+
+    def __init__(self, session: Session, query: Query, warn: Callable[[str], None]) -> None:
+        self._session, self._query, self._warn = session, query, warn
+        self._since: dict[str, str] = {}  # by instance
+        self._said: set[str] = set()
+
+    def read(self) -> Iterator[Sequence[Line]]:
+        """See Reader. BootstrapError if no node responds."""
+        machines = [one for one in _list_machines(self._session) if one.state != "pending"]
+        answers = dict(zip(machines, ask_all(self._ask, machines), strict=True))
+        silent = [machine.hostname for machine, answer in answers.items() if answer is None]
+        if len(silent) == len(machines):
+            what, fix = "no node responds", "run `bootstrap status` for the cause"
+            raise BootstrapError(what, where=self._session.cluster.name, fix=fix, code="unreachable")
+        if silent:
+            self._say(f"the lines of these nodes are missing, because they do not respond: {shorten_list(silent)}")
+        if any(one["cut"] for one in answers.values() if one):
+            self._say("only the last 20,000 lines of each task are read")
+        yield [line for one in answers.values() if one for line in _parse_lines(one["lines"])]
+
+    def _ask(self, machine: Instance) -> Mapping[str, Any] | None:
+        if machine.state == "stopped" or (machine.fault and machine.fault.silent):
+            return None
+        query = self._query._replace(since=self._since.get(machine.id, self._query.since))
+        try:
+            answer = _ask_node(self._session, machine, query._asdict())
+        except BootstrapError:
+            return None
+        self._since[machine.id] = answer["since"]
+        return answer
+
+    def _say(self, text: str) -> None:
+        if text not in self._said:
+            self._said.add(text)
+            self._warn(text)
+
+
+def _list_machines(session: Session) -> Sequence[Instance]:
+    machines, _ = session.known_instances()
+    if not machines:
+        raise no_cluster_error(session.cluster)
+    return machines
+
+
+def _ask_node(session: Session, machine: Instance, wish: Mapping[str, Any]) -> Mapping[str, Any]:
+    return Agent(session.runner(machine), machine.hostname).call_or_send("read-logs", document=wish, timeout=ANSWER)
+
+
+def _parse_lines(lines: Iterable[Mapping[str, str]]) -> list[Line]:
+    return [Line(*(one[key] for key in Line._fields)) for one in lines]

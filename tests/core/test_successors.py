@@ -1,0 +1,110 @@
+"""A worker with tasks is replaced while its pool has another machine."""
+
+from __future__ import annotations
+
+from dataclasses import replace as changed
+
+import pytest
+
+from bootstrap.cli.nodes import find_member_or_place
+from bootstrap.core.operations.replace import replace
+from bootstrap.core.operations.roll import roll
+from bootstrap.core.operations.successors import end_enlargement
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Size
+from tests.core.formed import actions, formed
+from tests.core.test_replace import GroupProvider, KilledError, watched
+
+SIZES = pytest.mark.parametrize("size", [Size.of(2), Size(1, 2, 2), Size(1, 5, 2)], ids=["count", "at max", "range"])
+STEPS = ("replace.enlarging", "replace.enlarged", "remove.marked", "apply.host.delete.end", "replace.shrinking")
+
+
+def busy(size):
+    session, world = formed(1, web=size)
+    world.tasks = {"prod-web-1": 2, "prod-web-2": 1}
+    return session, world
+
+
+def replace_node(session, word="prod-web-1"):
+    list(replace(session, find_member_or_place(session, word), parallel=8))
+
+
+def workers(world):
+    return sorted(name for name in world.nodes if "web" in name)
+
+
+def notes(session):
+    return [one["code"] for one in session.status()["notes"]]
+
+
+@SIZES
+def test_the_pool_never_has_fewer_nodes_and_has_its_size_afterwards(size):
+    session, world = busy(size)
+    old, seen = world.machines["prod-web-1"].id, set()
+
+    with watched(lambda _: seen.add(len(workers(world)))):
+        replace_node(session)
+
+    assert (seen, workers(world)) == ({2, 3}, ["prod-web-1", "prod-web-2"])
+    assert world.machines["prod-web-1"].id != old
+    assert (actions(session), notes(session)) == ([], [])
+
+
+def test_in_a_group_the_additional_machine_is_the_successor():
+    session, world = busy(Size(1, 5, 2))
+    created = world.created
+    replace_node(changed(session, provider=GroupProvider(session.cluster, world, session.provider.recorded)))
+    assert (workers(world), world.created - created) == (["prod-web-2", "prod-web-3"], 1)
+
+
+def test_roll_adds_a_machine_for_each_step():
+    session, world = busy(Size.of(2))
+    world.script, seen = "2", set()
+    with watched(lambda _: seen.add(len(workers(world)))):
+        list(roll(session, "web", parallel=8))
+    assert (seen, actions(session)) == ({2, 3}, [])
+
+
+@pytest.mark.parametrize("reason", ["no tasks", "held"])
+def test_no_machine_is_added_in_vain(reason):
+    session, world = busy(Size.of(2))
+    if reason == "held":
+        world.mark("n-prod-web-1", "pause", {"bootstrap.hold": "true"})
+    else:
+        del world.tasks["prod-web-1"]
+    created = world.created
+    replace_node(session)
+    assert world.created == created + 1
+
+
+def test_the_old_machine_stays_if_the_additional_one_cannot_start():
+    session, world = busy(Size.of(2))
+    world.no_boot, before = {"prod-web-3"}, dict(world.machines)
+
+    with pytest.raises(BootstrapError) as caught:
+        replace_node(session)
+
+    assert "bootstrap drain" in caught.value.fix
+    assert (world.machines, actions(session), notes(session)) == (before, [], [])
+
+
+@SIZES
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("then", ["replace", "up"])
+def test_the_next_run_ends_an_interrupted_replacement(size, step, then):
+    session, world = busy(size)
+
+    def kill(name):
+        if name == step:
+            raise KilledError
+
+    with watched(kill), pytest.raises(KilledError):
+        replace_node(session)
+    assert "enlarged" in notes(session)
+    seen = set()
+
+    with watched(lambda _: seen.add(len(workers(world)))):
+        replace_node(session) if then == "replace" else list(end_enlargement(session, 8))
+
+    assert min(seen) >= 2
+    assert (workers(world), actions(session), notes(session)) == (["prod-web-1", "prod-web-2"], [], [])

@@ -1,0 +1,201 @@
+"""A fake AWS region on loopback without real hosts, for tests that run the command line as a process.
+
+with hostless() as region:
+    subprocess.run(["bootstrap", "up", file], env={**os.environ, **region.env})
+    region.cloud.faults.add(Fault("throttle", share=0.2))
+"""
+
+from __future__ import annotations
+
+import base64
+import gzip
+import json
+import re
+import shlex
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from moto.autoscaling.models import autoscaling_backends
+from moto.core.models import DEFAULT_ACCOUNT_ID as ACCOUNT
+from moto.ec2.models import ec2_backends
+from moto.moto_api._internal.models import moto_api_backend
+from moto.s3.exceptions import MissingBucket
+from moto.s3.models import s3_backends
+
+from bootstrap.agent.store import control
+from bootstrap.model.cluster import Role
+from bootstrap.model.naming import LABEL_POOL
+from bootstrap.providers.aws.context import CLUSTER, POOL, ROLE, STORE, UID
+from bootstrap.providers.base import Instance
+from tests.fakes.provider import FakeRunner, World, node
+from tests.simulators.aws.cloud import Call, Cloud, Imagined
+from tests.simulators.aws.groups import WAITING, finish
+from tests.simulators.aws.overlay import ONE_AT_A_TIME, raised
+from tests.simulators.aws.reserve import ARRIVING, kept, proceed
+from tests.simulators.aws.server import Server
+from tests.simulators.aws.sketch import REGION
+
+HANDED = re.compile(r" handed (\S+) >")
+COMMAND = re.compile(r"^timeout -k \S+ \S+ (.+) <\"", re.MULTILINE)
+SPEED = 20  # factor by which AWS's delays are shortened
+LOOK = 0.2  # seconds between the machines' attempts to join
+OWNER = {"AWS_ACCESS_KEY_ID": "testing", "AWS_SECRET_ACCESS_KEY": "testing"}
+
+
+class Members(Imagined):
+    """`worlds` has the swarm of each cluster by UID. A machine joins as soon as it runs."""
+
+    def __init__(self, region: str) -> None:
+        super().__init__()
+        self.answer = self._answered
+        self.worlds: dict[str, World] = {}
+        self._members: set[str] = set()  # instances that have joined, since each joins once
+        self._region = region
+
+    def live(self) -> None:
+        """Let new machines join and terminating ones leave. Must be called repeatedly, by one thread."""
+        for state in autoscaling_backends[ACCOUNT][self._region].describe_auto_scaling_instances([]):
+            if state.lifecycle_state == WAITING:  # the leader has drained it
+                finish(state)
+            elif state.lifecycle_state in ARRIVING:
+                proceed(state)
+        for tags, found in self._clusters():
+            world = self.worlds.setdefault(tags[UID], World())
+            world.machines = {one.id: one for one in found}
+            world.nodes = {name: one for name, one in world.nodes.items() if name in world.machines}
+            now = self._control(tags, found)
+            new = [one for one in found if one.id not in self._members and one.pool in now.get("pools", ())]
+            if now["phase"] == control.FORMED:
+                world.nodes |= {one.id: _joined(one, now["pools"]) for one in new}
+                self._members |= {one.id for one in new}
+
+    def _clusters(self) -> Iterator[tuple[dict[str, str], list[Instance]]]:
+        """The tags and running machines of each cluster."""
+        clusters: dict[str, tuple[dict[str, str], list[Instance]]] = {}
+        for one in ec2_backends[ACCOUNT][self._region].all_instances():
+            tags = {tag["key"]: tag["value"] for tag in one.get_tags()}
+            group = getattr(one, "autoscaling_group", None)
+            in_reserve = group is not None and any(state.instance is one for state in kept(group))
+            if one.state == "running" and UID in tags and not in_reserve:
+                clusters.setdefault(tags[UID], (tags, []))[1].append(_instance(one, tags))
+        yield from clusters.values()
+
+    def _control(self, tags: dict[str, str], found: list[Instance]) -> dict[str, Any]:
+        """The current control object. The first manager creates a swarm if the object allows it."""
+        bucket, key = s3_backends[ACCOUNT]["aws"], f"{tags[CLUSTER]}/control/cluster.json"
+        try:
+            stored = bucket.get_object(tags[STORE], key)
+        except MissingBucket:
+            stored = None
+        now: dict[str, Any] = json.loads(stored.value) if stored else {"phase": control.DESTROYED}
+        first = next((one for one in found if one.role is Role.MANAGER), None)
+        if now["phase"] == control.EMPTY and first is not None:
+            member = {"instance": first.id, "node_id": f"n-{first.id}", "address": first.address}
+            swarm = {"swarm_id": f"swarm-{tags[UID]}", "ca_digest": "sha256:0", "secrets": {}}
+            claimed = control.claim(now, first.id, "boot")
+            now = control.publish(claimed, member, swarm, claimed["epoch"])
+            bucket.put_object(tags[STORE], key, json.dumps(now).encode())
+        return now
+
+    def _answered(self, instance: str, script: str) -> tuple[int, str, str]:
+        """The output of SsmRunner's script: the compressed reply of that machine's agent."""
+        handed, command = HANDED.search(script), COMMAND.search(script)
+        uid, world = next((uid, one) for uid, one in self.worlds.items() if instance in one.machines)
+        assert command is not None, script
+        stdin = self._handed(instance, handed[1]) if handed else ""
+        result = FakeRunner(world, instance).run(shlex.split(command[1]), stdin=stdin)
+        text = result.stdout.replace('"id": "s1"', f'"id": "swarm-{uid}"')
+        pages = [base64.b64encode(gzip.compress(one.encode())).decode() for one in (text, result.stderr)]
+        return 0, f"{result.code} /run/none {len(pages[0])} {len(pages[1])}\n{''.join(pages)}", ""
+
+    def _handed(self, instance: str, name: str) -> str:
+        """The input that the command line stored in the bucket."""
+        tags = next(tags for tags, found in self._clusters() if instance in {one.id for one in found})
+        stored = s3_backends[ACCOUNT]["aws"].get_object(tags[STORE], f"{tags[CLUSTER]}/handed/{name}")
+        assert stored is not None, name
+        return str(stored.value.decode())
+
+
+def _joined(one: Instance, pools: dict[str, Any]) -> dict[str, Any]:
+    """A node that the leader has activated."""
+    wish = pools[one.pool]
+    return node(one, availability=wish["availability"], labels={LABEL_POOL: one.pool, **wish["labels"]})
+
+
+def _instance(one: Any, tags: dict[str, str]) -> Instance:
+    zone = str(one.placement.zone)[-1]
+    return Instance(one.id, one.id, Role(tags[ROLE]), tags[POOL], zone, one.private_ip, "running", 1.0)
+
+
+class Heard(list[Call]):
+    """A list of all calls. `on_call` is called with each one before the caller gets the answer."""
+
+    on_call: Callable[[Call], None] | None = None
+
+    def append(self, call: Call) -> None:
+        super().append(call)
+        if self.on_call is not None:
+            self.on_call(call)
+
+
+@dataclass(frozen=True)
+class Region:
+    """`cloud` answers at `url`. Requests from loopback have the permissions of the account's owner."""
+
+    cloud: Cloud
+    members: Members
+    calls: Heard
+    url: str
+    name: str = REGION
+    _clients: dict[str, Any] = field(default_factory=dict, repr=False)
+
+    @property
+    def env(self) -> dict[str, str]:
+        """The environment variables for programs that use it."""
+        return {**OWNER, "AWS_ENDPOINT_URL": self.url, "AWS_EC2_METADATA_DISABLED": "true"}
+
+    def client(self, service: str) -> Any:
+        import boto3
+
+        if service not in self._clients:
+            keys = {name.lower(): value for name, value in OWNER.items()}
+            self._clients[service] = boto3.client(service, region_name=self.name, endpoint_url=self.url, **keys)
+        return self._clients[service]
+
+    def reset(self) -> None:
+        """Empty the account and remove all faults."""
+        with ONE_AT_A_TIME:
+            self.cloud.faults.clear()
+            self.members.worlds.clear()
+            moto_api_backend.reset()
+
+
+@contextmanager
+def hostless() -> Iterator[Region]:
+    """An empty account, which is deleted at the end."""
+    members, calls, ended = Members(REGION), Heard(), threading.Event()
+    cloud = Cloud(now=lambda: SPEED * time.monotonic(), machines=members, calls=calls)
+
+    def live() -> None:
+        while not ended.wait(LOOK):
+            with ONE_AT_A_TIME:
+                members.live()
+
+    with raised(cloud), Server(("127.0.0.1", 0), control=lambda *_: None) as server:
+        region = Region(cloud, members, calls, f"http://127.0.0.1:{server.server_address[1]}")
+        region.reset()
+        threads = [threading.Thread(target=one, daemon=True) for one in (server.serve_forever, live)]
+        for one in threads:
+            one.start()
+        try:
+            yield region
+        finally:
+            ended.set()
+            server.shutdown()
+            for one in threads:
+                one.join()
+            region.reset()
