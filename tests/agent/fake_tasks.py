@@ -16,7 +16,7 @@ START, STOP, RESTART, MONITOR = 6.0, 3.0, 5.0, 5.0  # seconds
 ENDED = ("shutdown", "failed", "rejected")
 
 
-def spec(name, replicas, *, order="stop-first", action="pause", memory=0, labels=None, **template):
+def spec(name, replicas, *, order="stop-first", action="pause", parallelism=1, memory=0, labels=None, **template):
     """A service's spec. `memory` is reserved, in MiB of a node's 1024. Managers run no tasks."""
     template = {
         "ContainerSpec": {"Image": "app:1"}, "Placement": {"Constraints": ["node.role == worker"]},
@@ -24,7 +24,7 @@ def spec(name, replicas, *, order="stop-first", action="pause", memory=0, labels
     }  # fmt: skip
     return {
         "Name": name, "Labels": labels or {}, "TaskTemplate": template, "Mode": {"Replicated": {"Replicas": replicas}},
-        "UpdateConfig": {"Parallelism": 1, "Order": order, "FailureAction": action},
+        "UpdateConfig": {"Parallelism": parallelism, "Order": order, "FailureAction": action},
     }  # fmt: skip
 
 
@@ -135,9 +135,10 @@ class Orchestrator:
         return dict(sorted(slots.items()))
 
     def _reconcile(self, service):
-        if self._specs.get(service["ID"]) == service["Spec"] and service["ID"] in self._updates:
+        wanted = [service["Spec"], service.get("Login", "")]
+        if self._specs.get(service["ID"]) == wanted and service["ID"] in self._updates:
             return
-        self._specs[service["ID"]], self._updates[service["ID"]] = copy_of(service["Spec"]), None
+        self._specs[service["ID"]], self._updates[service["ID"]] = copy_of(wanted), None
         slots, replicas = self._slots(service), service["Spec"]["Mode"]["Replicated"]["Replicas"]
         for slot in [one for one in range(1, 2 * replicas + 2) if one not in slots][: max(0, replicas - len(slots))]:
             self._add(service, slot, "running")
@@ -159,7 +160,7 @@ class Orchestrator:
         return not (only_placement and self._matches(wanted, task["NodeID"]))
 
     def _update(self, service):
-        """One slot at a time. `_updates` has the slots that are left, and the tasks that the update has created."""
+        """`_updates` has the slots that are left, and the tasks that the update has created."""
         status = (service.get("UpdateStatus") or {}).get("State", "")
         slots, update = self._slots(service), self._updates[service["ID"]]
         if status.endswith("paused") or update == "ended":
@@ -169,12 +170,16 @@ class Orchestrator:
             update = self._updates[service["ID"]] = {"left": dirty, "new": [], "end": None if dirty else 0}
             if dirty and not status:
                 self._set_status(service, "updating")
-        if self._has_failed(service, update) or self._is_replacing(service, update, slots):
-            return
-        if update["left"]:
-            self._replace(service, update, slots.get(update["left"].pop(0)))
-        else:
+        if not self._has_failed(service, update):
+            self._continue(service, update, slots, status)
+
+    def _continue(self, service, update, slots, status):
+        """Replace as many slots at a time as `Parallelism` allows; 0 means all."""
+        busy, left = sum(self._is_replacing(new, slots) for new in update["new"]), update["left"]
+        if not busy and not left:
             self._complete(service, update, status)
+        for _ in range(min(len(left), (service["Spec"]["UpdateConfig"]["Parallelism"] or busy + len(left)) - busy)):
+            self._replace(service, update, slots.get(left.pop(0)))
 
     def _complete(self, service, update, status):
         if update["end"] is None:
@@ -196,12 +201,11 @@ class Orchestrator:
         self._set_status(service, "paused" if action == "pause" else "rollback_started")
         return True
 
-    def _is_replacing(self, service, update, slots):
-        new = update["new"][-1] if update["new"] else None
-        if new and state(new) == "running":
+    def _is_replacing(self, new, slots):
+        if is_wanted(new) and state(new) == "running":
             for old in (one for one in slots.get(new["Slot"], ()) if one is not new):
                 self._stop(old)
-        return bool(new) and is_wanted(new) and state(new) not in ("running", *ENDED)
+        return is_wanted(new) and state(new) not in ("running", *ENDED)
 
     def _replace(self, service, update, slot):
         clean = [one for one in slot or () if not self._is_dirty(service, one)]

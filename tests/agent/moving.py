@@ -13,6 +13,7 @@ from tests.agent.fake_tasks import Orchestrator, spec
 from tests.agent.fakes import formed_cluster
 
 A, B, C = "i-04", "i-05", "i-06"  # the workers
+VOLUME = {"ContainerSpec": {"Image": "db:1", "Mounts": [{"Type": "volume", "Source": "data"}]}}
 
 
 class Moving:
@@ -127,6 +128,25 @@ def a_person_sets_the_number_that_the_move_has_set(world):
     world.once(lambda: world.swarm.started["web"], lambda: world.write("web", scale(3)))
     world.run(60)
     assert world.spec("web") == spec("web", 3, order="start-first"), "the number was changed"
+
+
+def a_failed_drain_is_repeated(world):
+    world.swarm.create(spec("web", 3), A, A, A)
+    world.swarm.fails = lambda task: "failed"
+    for _ in range(3):
+        with suppress(AgentError):
+            world.drain(A)
+    assert min(world.swarm.seen["web"]) == 2, "tasks were lost"
+    assert world.availability(A) == "active"
+
+
+def a_service_with_data_has_a_new_login_before_a_drain(world):
+    world.swarm.create(spec("db", 2, **VOLUME), B, A)
+    world.write("db", login="new")
+    (staying,) = (task for task in world.swarm.running("db") if task["NodeID"] == world.swarm.node(B))
+    world.drain(A)
+    world.run(30)
+    assert staying in world.swarm.running("db"), "a task has left its data"
 
 
 def an_update_is_paused_before_a_drain(world):

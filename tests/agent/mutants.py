@@ -249,6 +249,16 @@ def own_number_wins(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(moved, "_is_scaled", lambda service: False)
 
 
+def moves_incomplete_services(patch: pytest.MonkeyPatch) -> None:
+    """A move stops a task while another one is missing."""
+    patch.setattr(emptying, "describe_late", lambda *_: None)
+
+
+def moves_services_with_data(patch: pytest.MonkeyPatch) -> None:
+    """A move changes the constraints of a service that has data on other nodes."""
+    patch.setattr(layout, "keeps_data", lambda template: False)
+
+
 def moves_during_updates(patch: pytest.MonkeyPatch) -> None:
     """A service is moved whatever the state of its update."""
     patch.setattr(layout, "describe_update", lambda service: "")

@@ -15,9 +15,9 @@ from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, log
-from bootstrap.agent.stacks.moved import EMPTY, Move, read_move, replicas_of, update_state
+from bootstrap.agent.stacks.moved import EMPTY, Move, read_move, replicas_of, starts_first, update_state
 from bootstrap.agent.stacks.record import Service
-from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, state_of
+from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, describe_late, state_of
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import EMPTYING, Node
 
@@ -26,10 +26,11 @@ from .layout import describe_update, read_layout
 
 ABANDONED = 45.0  # seconds without a renewal of a node's label, after which the leader returns the node to service
 _RENEWAL = 10.0
-_UPDATE = 60.0  # seconds to wait for the end of an update, after which its service can be moved
+_UPDATE = 60.0  # seconds to wait for the end of an update, or for a task that starts, before a service is moved
 _STOP = 60.0  # seconds of a drain's time that are kept for the tasks that were not moved; at most a quarter
 _RETURN = 45.0  # seconds to wait for the moves off a node that returns to service
 _RETRY = 30.0  # seconds until the leader repeats a move that has failed
+_RECHECK = 5.0  # seconds until a service that lacks tasks is looked at again
 
 
 class Emptying:
@@ -122,6 +123,8 @@ class Emptying:
                 self._after[key] = math.inf
                 self.interrupted.update({name: why} if describe_update(service) else {})
                 continue
+            if self._postpone(service, paused):
+                continue
             until = self._context.clock.wall() + self._end - self._context.clock.now()
             move = Move(EMPTY, {}, until, tuple(sorted(paused & layout.counts[key].keys() | {self._id})))
             if moves.begin(self._context, service, move, pulls=layout.needs_pull(key)):
@@ -129,11 +132,26 @@ class Emptying:
                 self._context.record(f"move {name}", node=node.hostname, detail=self._reason)
 
     def _is_ready(self, service: Service) -> bool:
-        """After a failed move, the next one must not stop a second task while the first one is missing."""
+        updating = update_state(service) in UPDATING and self._context.clock.now() < self._patience
+        return not updating and not read_move(service["Spec"])
+
+    def _postpone(self, service: Service, paused: set[str]) -> bool:
+        """Whether a move must not stop a task now, because another one is missing. If that one fails, so does the move."""
+        spec, engine, clock = service["Spec"], self._context.engine, self._context.clock
         running = int((service.get("ServiceStatus") or {}).get("RunningTasks") or 0)
-        if read_move(service["Spec"]) or (service["ID"] in self._after and running < replicas_of(service["Spec"])):
+        if starts_first(spec) or not 0 < running < replicas_of(spec):
             return False
-        return update_state(service) not in UPDATING or self._context.clock.now() >= self._patience
+        tasks = moves.read_tasks(engine, service)
+        late = describe_late(engine, service, tasks)
+        if late is None or late["ended"]:
+            return False
+        waits = not late["error"] and clock.now() < self._patience
+        error = late["error"] or moves.read_last_failure(service)
+        if not waits and not (error and moves.is_working(service, tasks, paused, clock.wall())):
+            return False
+        self._after[service["ID"]] = clock.now() + _RECHECK
+        self.failed.update({} if waits or self._retries else {spec["Name"]: error})
+        return True
 
 
 def _list_services(engine: Engine, node_id: str) -> set[str]:

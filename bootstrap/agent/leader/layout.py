@@ -12,7 +12,16 @@ from itertools import islice
 from typing import Any, Callable, NamedTuple
 
 from bootstrap.agent.engine.api import Engine
-from bootstrap.agent.stacks.moved import UNFINISHED, as_deployed, read_move, replicas_of, starts_first, update_state
+from bootstrap.agent.stacks.mounts import keeps_data
+from bootstrap.agent.stacks.moved import (
+    UNFINISHED,
+    as_deployed,
+    read_move,
+    replicas_of,
+    starts_first,
+    stops_together,
+    update_state,
+)
 from bootstrap.agent.stacks.record import Service
 from bootstrap.agent.stacks.tasks import WANTED, Task, state_of
 from bootstrap.agent.swarm.nodes import POOL
@@ -24,6 +33,8 @@ SPREAD = "bootstrap.spread"  # label of a service; "false" keeps its tasks where
 _SLOT = re.compile(r"\{\{[^}]*\.Task\.Slot")
 _UPDATES = {"updating": "it is being updated", "rollback_started": "it is being rolled back"}
 _ROOMLESS = "no other node has room for its tasks"
+_DATA = "it has data on this node"
+_TOGETHER = "an update could also stop its tasks on all other nodes"
 _TARGETS = 10  # nodes that count as the possible places of a new task
 Branch = tuple[str, ...]  # a node's values of the labels that a service prefers to spread over
 
@@ -48,7 +59,7 @@ def refuse_spreading(spec: Mapping[str, Any]) -> str:
     """Why a service's tasks are never spread, or ""."""
     if str((spec.get("Labels") or {}).get(SPREAD)).lower() == "false":
         return f'it has the label {SPREAD}: "false"'
-    if workload.keeps_data(spec["TaskTemplate"]):
+    if keeps_data(spec["TaskTemplate"]):
         return "it has data on its nodes"
     once = (spec["TaskTemplate"].get("RestartPolicy") or {}).get("Condition") == "none"
     return "its tasks run only once (`restart_policy`)" if once else ""
@@ -201,10 +212,21 @@ class Layout:
         service = self.services[key]
         if not replicas_of(service["Spec"]):
             return "it is a job"
-        if restart and workload.keeps_data(service["Spec"]["TaskTemplate"]):
-            return "it has data on this node"
+        if restart and keeps_data(service["Spec"]["TaskTemplate"]):
+            return _DATA
         others = (node for node in self._list_fitting(self.need_of(key)) if node not in nodes)
-        return describe_update(service) or ("" if any(others) else _ROOMLESS)
+        return describe_update(service) or (self._find_risk(key, nodes) if any(others) else _ROOMLESS)
+
+    def _find_risk(self, key: str, nodes: Collection[str]) -> str:
+        """Why a drain does less harm than a move, or "". A move can make swarm update the tasks on other nodes too, and
+        a later login those that were moved: see `logins.may_update_tasks`.
+        """
+        spec, counts = self.services[key]["Spec"], self.counts[key]
+        elsewhere = any(count for node, count in counts.items() if node not in nodes)
+        together = stops_together(spec, sum(counts.values()))
+        if keeps_data(spec["TaskTemplate"]) and (elsewhere or together):
+            return _DATA
+        return _TOGETHER if elsewhere and together else ""
 
     def find_interruptions(self, nodes: Collection[str], *, restart: bool, successors: bool) -> dict[str, str]:
         """The services that lose tasks while these nodes are out of service, by name, each with the reason.
@@ -219,25 +241,25 @@ class Layout:
             if here := sum(counts.get(node, 0) for node in nodes):
                 why = self._foresee(key, here, nodes, restart=restart, alone=not new)
                 if why is None:
-                    why = self._foresee_move(key, here, _place(rooms, self.need_of(key), here, taken))
+                    why = self._foresee_move(key, here, nodes, _place(rooms, self.need_of(key), here, taken))
                 found[str(self.services[key]["Spec"]["Name"])] = why
         for room, need, count in taken:
             room.take(need, -count)
         return {name: why for name, why in sorted(found.items()) if why}
 
     def _foresee(self, key: str, here: int, nodes: Collection[str], *, restart: bool, alone: bool) -> str | None:
-        """The reason for tasks that are not moved, "" if that does no harm, or None if they are moved."""
+        """The reason for tasks that are not moved, "" if that does no harm, or None if they need room elsewhere."""
         if "Global" in self.services[key]["Spec"]["Mode"]:
             return "it is global, and runs on no other node" if alone and here == sum(self.counts[key].values()) else ""
         why = self.refuse_emptying(key, nodes, restart=restart)
-        return None if why in ("", _ROOMLESS) else why
+        return None if why in ("", _ROOMLESS) or (why in (_DATA, _TOGETHER) and not restart) else why
 
-    def _foresee_move(self, key: str, here: int, left: int) -> str:
-        spec = self.services[key]["Spec"]
+    def _foresee_move(self, key: str, here: int, nodes: Collection[str], left: int) -> str:
         if left:
             return _ROOMLESS if left == here else f"other nodes have no room for {left} of its tasks"
-        at_once = (spec.get("UpdateConfig") or {"Parallelism": 1}).get("Parallelism") or here
-        if starts_first(spec) or min(here, at_once) < sum(self.counts[key].values()):
+        if self._find_risk(key, nodes) == _DATA:
+            return _DATA
+        if here < sum(self.counts[key].values()) or not stops_together(self.services[key]["Spec"], here):
             return ""
         return f"its {'only task stops' if here == 1 else 'tasks stop together'} first (`update_config`)"
 

@@ -11,7 +11,7 @@ manager can take the next step, and the leader completes the moves of commands t
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime, timezone
 from typing import Any, NamedTuple
@@ -86,7 +86,7 @@ def next_step(service: Service, move: Move, progress: Progress, now: float) -> M
         return _end(move)
     if move.applied:
         return (
-            _continue_spreading(move, progress, now)
+            _continue_spreading(service["Spec"], move, progress, now)
             if move.kind == SPREAD
             else _continue_update(move, progress, state, now)
         )
@@ -123,7 +123,7 @@ def _describe_failure(progress: Progress) -> str:
     return error_of(find_newest_failure(progress.failed))
 
 
-def _continue_spreading(move: Move, progress: Progress, now: float) -> Move | None:
+def _continue_spreading(spec: moved.Spec, move: Move, progress: Progress, now: float) -> Move | None:
     if move.extra < 0:
         stopped = len(progress.running) + len(progress.starting) + len(progress.stopping) < move.replicas
         return move._replace(extra=0) if stopped or now >= move.until else None
@@ -135,7 +135,8 @@ def _continue_spreading(move: Move, progress: Progress, now: float) -> Move | No
     # With fewer replicas, swarm would keep a task that fails on an empty node, and stop one that runs.
     used = {one["NodeID"] for one in progress.running}
     unfit = {one["NodeID"] for one in progress.failed if one.get("NodeID")} - used - {*move.nodes}
-    return move._replace(nodes=(*move.nodes, *sorted(unfit))) if unfit else None
+    excludes = unfit and logins.may_update_tasks(spec, len(progress.running))
+    return move._replace(nodes=(*move.nodes, *sorted(unfit))) if excludes else None
 
 
 def _end(move: Move, outcome: str = "", error: str = "") -> Move:
@@ -158,9 +159,10 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     Either can make swarm update tasks, which must not happen while the move has stopped another one.
     """
     spec, tasks, now = service["Spec"], read_tasks(context.engine, service), context.clock.wall()
-    last, working = read_move(service.get("PreviousSpec")), _is_working(spec, tasks, move, now)
+    last, working = read_move(service.get("PreviousSpec")), is_working(service, tasks, move.nodes, now)
     renewed = last.login if last else 0.0
-    login = _find_login(context, service) if pulls and now >= renewed + _LOGIN else ""
+    renews = pulls and now >= renewed + _LOGIN and _may_renew(spec, _list_running(tasks), move)
+    login = _find_login(context, service) if renews else ""
     action = (spec.get("UpdateConfig") or {}).get("FailureAction", "")
     complete = move._replace(
         kept=_keep(moved.as_deployed(service)), began=now, until=move.until if working else min(move.until, now + _FAILING),
@@ -174,11 +176,33 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     return begun
 
 
-def _is_working(spec: moved.Spec, tasks: list[Task], move: Move, now: float) -> bool:
-    """Whether the service has something to lose: all its tasks run, or one that has to move has run for a while."""
-    running = [one for one in tasks if state_of(one) == "running" and one.get("DesiredState") in WANTED]
-    complete = len(running) >= moved.replicas_of(spec) and not is_looping(tasks, now)
-    return complete or any(one["NodeID"] in move.nodes and _age(one, now) >= _FAILING for one in running)
+def _list_running(tasks: list[Task]) -> list[Task]:
+    return [task for task in tasks if state_of(task) == "running" and task.get("DesiredState") in WANTED]
+
+
+def is_working(service: Service, tasks: list[Task], node_ids: Collection[str], now: float) -> bool:
+    """Whether the service has something to lose: all its tasks run, or one on these nodes has run for a while.
+
+    A service whose last move has failed counts as it did before that move.
+    """
+    running = _list_running(tasks)
+    complete = len(running) >= moved.replicas_of(service["Spec"]) and not is_looping(tasks, now)
+    proven = (task for task in running if _age(task, now) >= _FAILING or read_last_failure(service))
+    return complete or any(task["NodeID"] in node_ids for task in proven)
+
+
+def read_last_failure(service: Service) -> str:
+    """The error of a task if the service's last change was a move that failed although the service worked, else ""."""
+    last = read_move(service.get("PreviousSpec"))
+    return last.error if last and last.outcome == FAILED and last.working else ""
+
+
+def _may_renew(spec: moved.Spec, running: list[Task], move: Move) -> bool:
+    """With a new login, swarm also updates the tasks that stay, if the move or an earlier one changes their placement."""
+    placement = spec["TaskTemplate"].get("Placement")
+    staying = (task for task in running if task["NodeID"] not in move.nodes)
+    updated = any(move.nodes or task["Spec"].get("Placement") != placement for task in staying)
+    return not updated or logins.may_update_tasks(spec, len(running))
 
 
 def _find_login(context: Context, service: Service) -> str:

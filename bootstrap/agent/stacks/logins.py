@@ -10,7 +10,8 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import log
 
 from . import record, registries
-from .moved import read_move, starts_first, update_state
+from .mounts import keeps_data
+from .moved import read_move, stops_together, update_state
 from .tasks import UPDATING, WANTED, read_tasks, state_of, waiting
 
 _RENEWED = 600.0  # seconds until a service whose tasks are still rejected gets another login
@@ -61,16 +62,25 @@ def _find_renewable(context: Context, service: dict[str, Any], logins: Mapping[s
     return registry if allowed and registries.has_own(context, registry) else ""
 
 
+def may_update_tasks(spec: Mapping[str, Any], running: int) -> bool:
+    """Whether swarm may replace the running tasks of a service: they have no data on their nodes, and one keeps running.
+
+    Swarm ignores another login of a task, or another placement, but replaces a task that has both. A move changes the
+    placement, and its new tasks keep that. The Engine API does not show logins, so any task may have another one.
+    """
+    return not keeps_data(spec["TaskTemplate"]) and not stops_together(spec, running)
+
+
 def _is_settled(engine: Engine, service: dict[str, Any]) -> bool:
     """Whether a new login restarts only failed tasks. A service with an unfinished update would continue it.
 
-    Swarm also updates tasks that were moved, since their placement differs. That must not stop the only one that runs.
+    Swarm also updates tasks that were moved, since their placement differs: see `may_update_tasks`.
     """
     if update_state(service) in UPDATING or read_move(service["Spec"]):
         return False
     tasks = (one for one in read_tasks(engine, service["Spec"]["Name"]) if one.get("DesiredState") in WANTED)
     running = [one.get("Spec") or {} for one in tasks if state_of(one) == "running"]
-    spared = len(running) > 1 or starts_first(service["Spec"])
+    spared = may_update_tasks(service["Spec"], len(running))
     ignored = ("Runtime", "Placement") if spared else ("Runtime",)  # only services name their runtime
     current, *specs = (
         {key: value for key, value in one.items() if key not in ignored}

@@ -122,6 +122,12 @@ def starts_first(spec: Mapping[str, Any]) -> bool:
     return (spec.get("UpdateConfig") or {}).get("Order") == "start-first"
 
 
+def stops_together(spec: Mapping[str, Any], running: int) -> bool:
+    """Whether an update of this many running tasks stops all of them before a new one runs."""
+    parallelism = (spec.get("UpdateConfig") or {"Parallelism": 1}).get("Parallelism") or 0
+    return not starts_first(spec) and not 0 < parallelism < running
+
+
 def hash_template(spec: Mapping[str, Any]) -> str:
     """A hash of the parts of a spec whose change replaces tasks."""
     return digest(json.dumps([spec.get("TaskTemplate"), spec.get("EndpointSpec")], sort_keys=True).encode())[:16]

@@ -12,16 +12,16 @@ from bootstrap.agent.commands import moves as commands
 from bootstrap.agent.commands import status, upgrade
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader import removal, spreading, workload
+from bootstrap.agent.leader.layout import read_layout
 from bootstrap.agent.stacks import logins, record
 from bootstrap.agent.stacks.report import BY_HAND, find_rollbacks
-from tests.agent import moving, mutants
+from tests.agent import fake_tasks, moving, mutants
 from tests.agent.fake_swarm import copy_of
 from tests.agent.fake_tasks import spec
 from tests.agent.interruption import KilledError
-from tests.agent.moving import A, B, C, Moving, scale, set_image
+from tests.agent.moving import VOLUME, A, B, C, Moving, scale, set_image
 
 ORDERS = pytest.mark.parametrize(("order", "allowed"), [("start-first", {3, 4}), ("stop-first", {2, 3})])
-VOLUME = {"ContainerSpec": {"Image": "db:1", "Mounts": [{"Type": "volume", "Source": "data"}]}}
 STEPS = ("move.paused", "move.begin", "move.begun", "move.stepped", "move.end", "move.ended", "move.emptied")
 CAUGHT = {
     "no_pause": (moving.the_node_is_written_during_its_drain, "tasks were lost"),
@@ -29,6 +29,8 @@ CAUGHT = {
     "no_exclusion": (moving.a_new_task_fails_on_an_empty_node, "has not ended"),
     "own_number_wins": (moving.a_person_sets_the_number_that_the_move_has_set, "number was changed"),
     "moves_during_updates": (moving.an_update_is_paused_before_a_drain, "service was changed"),
+    "moves_incomplete_services": (moving.a_failed_drain_is_repeated, "tasks were lost"),
+    "moves_services_with_data": (moving.a_service_with_data_has_a_new_login_before_a_drain, "left its data"),
 }
 
 
@@ -40,6 +42,18 @@ def world(tmp_path):
 
 def spread(world, **wish):
     return {one.pop("name"): one for one in commands.spread(world.context, {"reason": "test", **wish}, 900)["services"]}
+
+
+@pytest.fixture
+def renewing(world, monkeypatch):
+    """A move can get a new registry login."""
+    monkeypatch.setattr(logins, "find_login", lambda *_: "new")
+    vars(world.cluster.leader.metadata)["registries"] = ".*"
+
+
+def mark_as_moved(world, name):
+    for task in world.swarm.running(name):
+        task["Spec"]["Placement"]["Constraints"].append("node.id!=gone")
 
 
 def kill_at(step):
@@ -202,11 +216,10 @@ def test_a_spot_worker_leaves_when_the_leader_has_moved_its_tasks(world):
     assert world.cluster.clock.now() - began < 60
 
 
-def test_a_move_renews_a_login_that_has_expired(world, monkeypatch):
+@pytest.mark.usefixtures("renewing")
+def test_a_move_renews_a_login_that_has_expired(world):
     world.swarm.create(spec("web", 2, order="start-first"), A, A)
     world.swarm.fails = lambda task: "" if task["Login"] else "rejected"
-    monkeypatch.setattr(logins, "find_login", lambda *_: "new")
-    vars(world.cluster.leader.metadata)["registries"] = ".*"
     world.drain(A)
     assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (2, {B: 1, C: 1})
 
@@ -223,6 +236,96 @@ def test_a_new_login_does_not_stop_a_moved_task_while_another_one_is_missing(wor
     spread(world)
 
     assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (1, {B: 1, C: 1})
+
+
+@pytest.mark.usefixtures("renewing")
+@pytest.mark.parametrize("moved_before", [False, True])
+@pytest.mark.parametrize("settings", [VOLUME, {"parallelism": 0}, {"parallelism": 2}], ids=["data", "all", "both"])
+def test_a_drain_keeps_the_tasks_on_other_nodes_that_must_not_be_updated(world, settings, moved_before):
+    world.swarm.create(spec("web", 2, **settings), B, A)
+    if moved_before:
+        mark_as_moved(world, "web")
+    world.drain(A)
+    world.run(20)
+    assert (world.swarm.started["web"], world.swarm.shares("web")) == (1, {B: 1, C: 1})
+
+
+@pytest.mark.parametrize(("order", "replicas"), [("start-first", 1), ("stop-first", 2)])
+def test_a_service_with_data_is_moved_if_a_drain_would_stop_all_its_tasks(world, order, replicas):
+    world.swarm.create(spec("db", replicas, order=order, **VOLUME), *[A] * replicas)
+    world.drain(A)
+    assert min(world.swarm.seen["db"]) == 1
+
+
+def test_a_new_login_after_a_drain_does_not_take_a_database_from_its_new_data(world):
+    world.swarm.create(spec("db", 1, **VOLUME), A)
+    world.drain(A)
+    world.run(15)
+    world.write("db", login="new")
+    world.run(15)
+    assert world.swarm.started["db"] == 1
+
+
+@pytest.mark.parametrize(("restart", "names"), [(False, ["db"]), (True, ["db", "web"])])
+def test_the_confirmation_names_the_services_that_lose_more_than_in_a_move(world, restart, names):
+    world.swarm.create(spec("db", 2, order="start-first", **VOLUME), A, B)
+    world.swarm.create(spec("web", 2, parallelism=0), A, B)
+    named = read_layout(world.context.engine).find_interruptions(
+        [world.swarm.node(A)], restart=restart, successors=False
+    )
+    assert (list(named), named["db"]) == (names, "it has data on this node")
+
+
+@pytest.mark.usefixtures("renewing")
+@pytest.mark.parametrize("parallelism", [0, 3, 4])
+def test_spreading_does_not_stop_all_tasks_for_a_new_login(world, parallelism):
+    world.swarm.create(spec("web", 3, parallelism=parallelism), A, A, B)
+    mark_as_moved(world, "web")
+    spread(world)
+    assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (2, {A: 1, B: 1, C: 1})
+
+
+@pytest.mark.usefixtures("renewing")
+def test_spreading_does_not_stop_the_last_task_to_avoid_a_node(world):
+    world.swarm.create(spec("web", 2), A, A)
+    world.swarm.fails = lambda task: "failed" if world.swarm.started["web"] == 1 else ""
+    spread(world)
+    assert min(world.swarm.seen["web"]) == 1
+
+
+def test_a_drain_stops_at_once_if_a_stop_first_service_already_loses_its_new_tasks(world):
+    world.swarm.fails = lambda task: "failed"
+    world.swarm.create(spec("web", 2), A)
+    world.swarm.running("web")[0]["CreatedAt"] = "2026-01-01T00:00:00Z"
+    with pytest.raises(AgentError, match="web: it does not start"):
+        world.drain(A)
+    assert (world.swarm.shares("web"), world.moves()) == ({A: 1}, [])
+
+
+def test_a_drain_waits_for_a_task_that_starts_before_it_stops_another_one(world, monkeypatch):
+    monkeypatch.setattr(fake_tasks, "START", 20.0)
+    world.swarm.create(spec("web", 2), A)
+    world.drain(A)
+    assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (1, {B: 1, C: 1})
+
+
+def test_a_failed_drain_succeeds_after_its_cause_was_corrected(world):
+    moving.a_failed_drain_is_repeated(world)
+    world.swarm.fails = lambda task: ""
+    world.run(15)
+    world.drain(A)
+    assert (min(world.swarm.seen["web"]), world.availability(A)) == (2, "drain")
+
+
+def test_the_next_leader_does_not_stop_another_task_after_a_failed_move(world):
+    world.swarm.create(spec("web", 3), A, A, A)
+    world.swarm.fails = lambda task: "failed"
+    world.spread_pool(spread=False, drain=600)
+    world.cluster.take(A)
+    world.run(40)
+    world.cluster.terminate(world.cluster.leader.instance)
+    world.run(70)
+    assert world.swarm.shares("web") == {A: 2}
 
 
 def test_the_leader_repeats_a_failed_move_before_it_drains(world):

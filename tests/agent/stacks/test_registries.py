@@ -109,6 +109,30 @@ def test_an_unfinished_update_is_not_continued(state: str, image: str, renewed: 
     assert bool(engine.logins["app"]) is renewed
 
 
+@pytest.mark.parametrize(
+    ("update", "mounts", "renewed"),
+    [
+        ({"Parallelism": 1}, [], True),
+        ({"Parallelism": 2}, [], False),
+        ({"Parallelism": 0}, [], False),
+        ({"Parallelism": 0, "Order": "start-first"}, [], True),
+        ({"Parallelism": 1, "Order": "start-first"}, [{"Type": "volume", "Source": "data"}], False),
+    ],
+)
+@pytest.mark.parametrize("moved", [True, False])
+def test_moved_tasks_do_not_stop_together_or_leave_their_data(
+    update: Any, mounts: Any, renewed: bool, moved: bool
+) -> None:
+    engine = Services(app=f"{CLOUD}/app")
+    spec = engine.found[0]["Spec"]
+    spec["UpdateConfig"], spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = update, mounts
+    template = {**spec["TaskTemplate"], **({"Placement": {"Constraints": ["node.id!=a"]}} if moved else {})}
+    engine.others["app"] = [{"DesiredState": "running", "Status": {"State": "running"}, "Spec": template}] * 2
+
+    renew_logins(machine(engine), {})
+    assert bool(engine.logins["app"]) is (renewed or not moved)
+
+
 def test_one_service_does_not_block_the_others() -> None:
     engine = Services(a=f"{CLOUD}/a", b=f"{CLOUD}/b")
     node, renewed = machine(engine), dict[str, float]()

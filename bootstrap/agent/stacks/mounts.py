@@ -1,0 +1,29 @@
+"""Which mounts of a task have data on its node."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+_SHARED = ("nfs", "nfs4", "cifs")  # types of volumes that are on another machine
+_TEMPORARY = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")  # folders of a node without data, but with sockets
+
+
+def keeps_data(spec: Mapping[str, Any]) -> bool:
+    """Whether a task has data on its node. On another node, it would start without them."""
+    return any(_is_on_node(one) for one in (spec.get("ContainerSpec") or {}).get("Mounts") or ())
+
+
+def _is_on_node(mount: Mapping[str, Any]) -> bool:
+    """Whether it is a named volume on the node's disk, or a folder of the node that the task can change.
+
+    A CSI volume counts too, because only swarm knows which other nodes can use it.
+    """
+    source = str(mount.get("Source") or "")
+    if mount.get("Type") == "cluster":
+        return True
+    if mount.get("Type") == "volume":
+        driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
+        kind = (driver.get("Options") or {}).get("type")
+        return bool(source) and driver.get("Name") in (None, "", "local") and kind not in _SHARED
+    return mount.get("Type") == "bind" and not mount.get("ReadOnly") and not source.startswith(_TEMPORARY)
