@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.gcp.metadata import DISK
+from bootstrap.agent.gcp.metadata import DISK, is_in_reserve
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, spread
 from bootstrap.model.naming import fit, manager_group, pool_group
@@ -19,7 +19,7 @@ from bootstrap.providers.fleet import reserve_of, template_name
 from bootstrap.providers.gcp.context import GcpContext, last_part
 from bootstrap.providers.gcp.identity import tag_key
 from bootstrap.providers.gcp.machines.backends import backends_by_group, set_backends
-from bootstrap.providers.gcp.machines.members import list_members
+from bootstrap.providers.gcp.machines.members import change_members, list_members, list_starting
 from bootstrap.providers.gcp.machines.redistribution import autoscaler_mode, end_redistribution, set_autoscaler_mode
 from bootstrap.providers.gcp.machines.reserve import (
     preparation_time,
@@ -158,7 +158,7 @@ class InstanceGroup(Resource):
         )
         self.context.gcp.change(self._path, "patch", {**self._policies, **shape, **kept, **repair})
         if (self.managers and self.maximum > old.maximum) or (not self.managers and self.fixed):
-            self.context.gcp.change(self._path, "resize", size=self.maximum)
+            _resize(self.context, self._path, self.maximum)
         if not self.fixed and not self.leader:
             self._set_autoscaler()
         if not self.fixed and not self._autoscaled:
@@ -172,7 +172,7 @@ class InstanceGroup(Resource):
         size = int(self.context.gcp.get(self._path).get("targetSize") or 0)
         allowed = min(max(size, self.minimum), self.maximum)
         if size != allowed:
-            self.context.gcp.change(self._path, "resize", size=allowed)
+            _resize(self.context, self._path, allowed)
 
     def delete(self) -> None:
         """Delete it with its machines. The leader drains them first, except during `down`."""
@@ -398,10 +398,19 @@ def set_size(context: GcpContext, pool: str, size: int, *, by_load: bool) -> Non
         _warn_of_autoscaler(context, pool, size)
     group, mode = _stop_autoscaler(context, pool)
     try:
-        context.gcp.change(group.path, "resize", size=size)
+        _resize(context, group.path, size)
     finally:
         if mode == "ON" or (mode and by_load):
             set_autoscaler_mode(context, group.name, "ON")
+
+
+def _resize(context: GcpContext, path: str, size: int) -> None:
+    """A group that shrinks may delete a working machine, and keep one that it cannot create. So those are deleted first."""
+    surplus = int(context.gcp.get(path).get("targetSize") or 0) - size
+    starting = list_starting(context, path) if surplus > 0 else []
+    if urls := [member["instance"] for member in starting if not is_in_reserve(member)][:surplus]:
+        change_members(context, path, "delete_instances", urls, no_graceful_shutdown=True)
+    context.gcp.change(path, "resize", size=size)
 
 
 def _warn_of_autoscaler(context: GcpContext, pool: str, size: int) -> None:

@@ -9,6 +9,7 @@ from bootstrap.clouds import or_none
 from bootstrap.clouds.gcp.errors import GcpError
 from bootstrap.providers.gcp.context import GcpContext, last_part
 
+ADDING = ("CREATING", "STARTING")  # the second is for a machine from the reserve
 LEAVING = ("DELETING", "ABANDONING")
 
 
@@ -22,6 +23,12 @@ def list_members(context: GcpContext, group: str) -> list[dict[str, Any]]:
 def list_staying(context: GcpContext, group: str) -> set[str]:
     """The names of the members that the group is not deleting."""
     return {one["name"] for one in list_members(context, group) if one.get("currentAction") not in LEAVING}
+
+
+def list_starting(context: GcpContext, group: str) -> list[dict[str, Any]]:
+    """The members that the group is adding, and that do not run yet."""
+    added = (member for member in list_members(context, group) if member.get("currentAction") in ADDING)
+    return [member for member in added if member.get("instanceStatus") != "RUNNING"]
 
 
 def change_members(context: GcpContext, group: str, method: str, machines: Sequence[str], **more: Any) -> None:
