@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import ast
 import json
+import socket
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -322,7 +323,7 @@ class Node:
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
         if not (given := json.loads(argv[-1])):  # why dockerd does not start
             return Result(0, "{}")
-        task = {"id": self.name, "name": f"web.{self.name}", "service": "web", "network": "n1", "addresses": "10.0.0.2"}
+        task = {"id": self.name, "name": f"web.{self.name}", "service": "web", "network": "n1", "address": "10.0.0.2"}
         found = answer(self.name, tasks=[] if self.ends and "tasks" in given else [task], ipsec=self.name != NAMES[3])
         self.slow -= 1
         found["missing"] = [one for one in given.get("look_up", ()) if one["node"] in self.lacks]
@@ -358,6 +359,31 @@ def test_a_node_that_lacks_names_is_named_unless_their_tasks_have_ended() -> Non
     assert [name for name in NAMES if found["names", name].result is Outcome.FAIL] == [NAMES[3]]
     assert found["names", NAMES[3]].what.endswith(f": web on {NAMES[1]}")
     assert f"{NAMES[3]} -- systemctl restart docker" in found["names", NAMES[3]].fix
+
+
+@pytest.mark.parametrize("lost", ["front", "back"])
+def test_a_name_that_is_lost_in_one_of_two_shared_networks_is_missing(
+    lost: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    addresses = {"front": "10.0.1.2", "back": "10.0.2.2"}
+    links = {name: {"NetworkID": f"id-{name}", "IPAddress": address} for name, address in addresses.items()}
+    container = {"Id": "c", "Names": ["/web.1.x"], "Labels": {probe.SERVICE: "web"}, "Created": 0}
+    networks = [{"Id": f"id-{name}", "Name": name} for name in addresses]
+    lists = {"/networks": networks, "/containers/json": [{**container, "NetworkSettings": {"Networks": links}}]}
+    (kept,) = addresses.keys() - {lost}
+    known = {name + domain for name in ("web", "web.1.x") for domain in ("", f".{kept}")}
+
+    def look_up(name: str, address: bytes) -> bool:
+        return name in known and address in socket.inet_aton(addresses[kept])
+
+    monkeypatch.setattr(probe, "listed", lambda path, **_: lists[path])
+    monkeypatch.setattr(probe, "ask", lambda _: {"State": {"Pid": "self"}})
+    monkeypatch.setattr(probe, "ctypes", SimpleNamespace(CDLL=lambda _: SimpleNamespace(setns=lambda *_: 0)))
+    monkeypatch.setattr(probe, "look_up", look_up)
+
+    missing = probe.find_missing([{**task, "inside": "c"} for task in probe.tasks()])
+
+    assert [task["network"] for task in missing or ()] == [f"id-{lost}"]
 
 
 def test_a_kernel_without_ipsec_is_named() -> None:

@@ -247,17 +247,16 @@ def overlays() -> list[dict[str, Any]]:
 
 
 def tasks() -> list[dict[str, str]]:
-    """[{"id", "name", "service", "network", "addresses"}]: a ready task of each service in each network.
+    """[{"id", "name", "service", "network", "domain", "address"}]: a ready task of each service in each network.
 
-    `addresses` are those in all its networks, separated by spaces: a resolver answers for only one that both share.
+    `network` is the ID of the network, and `domain` its name.
     """
-    networks, found = {one["Id"] for one in overlays()}, {}
+    networks, found = {network["Id"]: network["Name"] for network in overlays()}, {}
     for one in listed("/containers/json", label=[SERVICE], health=["healthy", "none"], status=["running"]):
         named = {"id": one["Id"], "name": one["Names"][0].lstrip("/"), "service": one["Labels"][SERVICE]}
         every = one["NetworkSettings"]["Networks"].values() if time.time() - one["Created"] >= SETTLED else ()
-        links = [link for link in every if link["NetworkID"] in networks and link["IPAddress"]]
-        for link in links:
-            place = {"network": link["NetworkID"], "addresses": " ".join(each["IPAddress"] for each in links)}
+        for link in (link for link in every if link["NetworkID"] in networks and link["IPAddress"]):
+            place = {"network": link["NetworkID"], "domain": networks[link["NetworkID"]], "address": link["IPAddress"]}
             found[named["service"], link["NetworkID"]] = {**named, **place}
     return [found[key] for key in sorted(found)][:TASKS]
 
@@ -278,12 +277,13 @@ def resolves(task: dict[str, str]) -> bool:
         if ctypes.CDLL(None).setns(namespace.fileno(), CLONE_NEWNET):
             raise PermissionError
     # Only the task's address proves that the answer is the engine's: it forwards unknown names to other servers.
-    addresses = [socket.inet_aton(one) for one in task["addresses"].split()]
-    return look_up(task["name"], addresses) and look_up(task["service"], [b""])
+    # Without the network's name, it answers from any network that both containers share.
+    name, service = (f"{task[key]}.{task['domain']}" for key in ("name", "service"))
+    return look_up(name, socket.inet_aton(task["address"])) and look_up(service, b"")
 
 
-def look_up(name: str, addresses: list[bytes]) -> bool:
-    """Whether the engine's resolver answers a question for this name, with one of these addresses."""
+def look_up(name: str, address: bytes) -> bool:
+    """Whether the engine's resolver answers a question for this name, with this address; b"" means any."""
     labels = b"".join(bytes([len(one)]) + one for one in name.encode().split(b"."))
     question = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!BHH", 0, 1, 1)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as peer:
@@ -293,7 +293,7 @@ def look_up(name: str, addresses: list[bytes]) -> bool:
                 peer.sendto(question, DNS)
                 answer = peer.recv(4096)
                 has_records = answer[6:8] != b"\0\0"
-                return has_records and any(one in answer[len(question) :] for one in addresses)
+                return has_records and address in answer[len(question) :]
     return False
 
 
