@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from dataclasses import replace as changed
+from pathlib import Path
 
 import pytest
 
 from bootstrap.cli.nodes import find_member_or_place
+from bootstrap.core.operations.remove import plan_for
 from bootstrap.core.operations.replace import replace
-from bootstrap.core.operations.roll import roll
-from bootstrap.core.operations.successors import end_enlargement
+from bootstrap.core.operations.roll import OutdatedMember, find_successors, roll
+from bootstrap.core.operations.successors import end_enlargement, read_enlarged
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from tests.core.formed import actions, formed
 from tests.core.test_replace import GroupProvider, KilledError, watched
+from tests.fakes.cluster import pool
 
+EXAMPLES = Path(__file__).parents[2] / "inventories"
 SIZES = pytest.mark.parametrize("size", [Size.of(2), Size(1, 2, 2), Size(1, 5, 2)], ids=["count", "at max", "range"])
 STEPS = ("replace.enlarging", "replace.enlarged", "remove.marked", "apply.host.delete.end", "replace.shrinking")
 
@@ -88,18 +94,81 @@ def test_the_old_machine_stays_if_the_additional_one_cannot_start():
     assert (world.machines, actions(session), notes(session)) == (before, [], [])
 
 
-@SIZES
-@pytest.mark.parametrize("step", STEPS)
-@pytest.mark.parametrize("then", ["replace", "up"])
-def test_the_next_run_ends_an_interrupted_replacement(size, step, then):
-    session, world = busy(size)
-
+def interrupt(session, step, word="prod-web-1"):
     def kill(name):
         if name == step:
             raise KilledError
 
     with watched(kill), pytest.raises(KilledError):
-        replace_node(session)
+        replace_node(session, word)
+
+
+def with_pools(session, *pools):
+    cluster = changed(session.cluster, pools=pools)
+    return changed(session, cluster=cluster, provider=changed(session.provider, cluster=cluster))
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("word", ["prod-web-1", "prod-web-2"])
+def test_replace_does_not_apply_what_has_changed_since_its_interruption(step, word):
+    session, world = busy(Size.of(2))
+    interrupt(session, step)
+    smaller, before = with_pools(session, pool("web", 1)), dict(world.machines)
+
+    with pytest.raises(BootstrapError, match="has changed") as caught:
+        replace(smaller, find_member_or_place(smaller, word), parallel=8)
+
+    assert (world.machines, "bootstrap up" in caught.value.fix) == (before, True)
+    list(end_enlargement(smaller, 8))
+    assert (workers(world), notes(smaller)) == (["prod-web-1"], [])
+
+
+@pytest.mark.process
+@pytest.mark.parametrize("example", ["aws-prod.yml", "gcp-prod.yml"])
+def test_each_run_finds_the_same_digest_of_a_pools_settings(example):
+    program = (
+        "from bootstrap.core.operations.successors import _digest_settings; from bootstrap.inventory import load; "
+        f"cluster = load({str(EXAMPLES / example)!r}); "
+        "print(_digest_settings(cluster, cluster.pools[0].name))"
+    )
+    assert len({subprocess.check_output([sys.executable, "-c", program]) for _ in range(2)}) == 1
+
+
+def test_replace_leaves_the_enlargement_of_another_pool_alone():
+    session, world = busy(Size.of(2))
+    interrupt(session, "replace.enlarged")
+    session = with_pools(session, *session.cluster.pools, pool("db", 1))
+    list(session.apply(plan_for(session.plan_up(), "prod-db-1"), parallel=8))
+    world.tasks["prod-db-1"] = 1
+
+    replace_node(session, "prod-db-1")
+
+    assert (len(workers(world)), list(read_enlarged(session))) == (3, ["web"])
+    replace_node(session)
+    assert (len(workers(world)), session.control().get("enlarged")) == (2, None)
+
+
+def test_roll_names_the_successors_of_a_group_in_the_order_of_its_steps():
+    _, world = busy(Size.of(2))
+
+    def machine(name, zone, age=900.0):
+        return changed(world.machines["prod-web-1"], id=name, hostname=name, zone=zone, age=age)
+
+    old = [machine("w", "a"), machine("x", "b"), machine("y", "a"), machine("z", "c")]
+    new = [machine("k", "a", 99), machine("l", "b", 98), machine("m", "c", 300), changed(old[3], id="n", age=400)]
+    steps = [[OutdatedMember(None, member) for member in step] for step in (old[:1], old[1:3], old[3:])]
+
+    pairs = {pair["replaced"]: pair["instance"] for pair in find_successors(steps, old, [], new)}
+
+    assert pairs == {"w": "m", "x": "l", "y": "k", "z": "n"}
+
+
+@SIZES
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("then", ["replace", "up"])
+def test_the_next_run_ends_an_interrupted_replacement(size, step, then):
+    session, world = busy(size)
+    interrupt(session, step)
     assert "enlarged" in notes(session)
     seen = set()
 

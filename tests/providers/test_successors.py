@@ -7,6 +7,7 @@ from dataclasses import replace as changed
 import pytest
 
 from bootstrap.cli.nodes import find_member_or_place
+from bootstrap.core.operations.remove import plan_for
 from bootstrap.core.operations.replace import replace
 from bootstrap.core.operations.successors import end_enlargement
 from bootstrap.core.session import Session
@@ -64,6 +65,15 @@ class Pool:
         with watched(kill), pytest.raises(KilledError):
             self.replace()
 
+    def lose_old_machine(self):
+        """Its group replaces it with a machine of another name, and the leader removes its node."""
+        size = self.provider.sizes()["web"]
+        self.provider.leave(self.old, shrink=True)
+        deletion = plan_for(plan(self.provider), self.old.hostname)
+        list(self.session.apply(deletion, parallel=1))
+        self.provider.set_size("web", size)
+        del self.world.nodes[self.old.hostname]
+
     def assert_replaced(self, size):
         now = ids(self.provider, "web")
         assert (self.before - now, len(now), self.provider.control().get("enlarged")) == ({self.old.id}, size, None)
@@ -88,6 +98,23 @@ def test_up_deletes_only_the_additional_machine(web):
     one.interrupt("replace.enlarged")
     list(end_enlargement(one.session, 8))
     assert (ids(one.provider, "web"), plan(one.provider).changes) == (one.before, ())
+
+
+@pytest.mark.parametrize("then", ["replace", "up"])
+def test_the_pool_has_its_size_if_the_cloud_replaces_the_old_machine_meanwhile(web, then):
+    one = web(Size(1, 9, 2))
+    one.interrupt("replace.enlarged")
+    one.lose_old_machine()
+    one.replace() if then == "replace" else list(end_enlargement(one.session, 8))
+    one.assert_replaced(2)
+    assert one.provider.sizes()["web"] == 2
+
+
+def test_a_replacement_continues_if_the_cloud_replaces_the_old_machine_while_its_successor_boots(web):
+    one = web(Size(1, 9, 2))
+    with watched(lambda step: one.lose_old_machine() if step == "replace.enlarged" else None):
+        one.replace()
+    one.assert_replaced(2)
 
 
 @pytest.mark.sweep

@@ -22,8 +22,10 @@ from bootstrap.core.operations.remove import (
 from bootstrap.core.operations.successors import (
     end_enlargement,
     enlarge,
+    find_enlarged_pool,
     needs_successors,
     read_enlarged,
+    refuse_changed_pool,
     wait_for_machines,
 )
 from bootstrap.core.plan.disks import plan_disks
@@ -87,15 +89,18 @@ def _replace_workers(session: Session, members: Sequence[Member], parallel: int)
     machines, enlarged = [one.instance for one in members if one.instance], needs_successors(session, members)
     if enlarged:
         yield from enlarge(session, machines, parallel)
+    pool = find_enlarged_pool(session, members[0])
     if session.provider.places:
         yield from _replace_machines(session, members, None, parallel)
     elif enlarged:
+        old = {machine.id for machine in machines}  # their group may have replaced some meanwhile
+        machines = [machine for machine in session.instances() if machine.id in old]
         plan = partial(_plan_deletions, session, members, None)
         yield from remove_machines(session, machines, plan, shrink=True, parallel=parallel)
     elif not _are_succeeded(session, machines):
-        yield from end_enlargement(session, parallel)
+        yield from end_enlargement(session, parallel, pool)
         yield from _replace_in_group(session, members, None, parallel)
-    yield from end_enlargement(session, parallel)
+    yield from end_enlargement(session, parallel, pool)
     return True
 
 
@@ -112,6 +117,7 @@ def _plan_deletions(session: Session, members: Sequence[Member], replacing: Repl
 def _check_allowed(session: Session, member: Member, control: Replacement) -> None:
     session.ask()
     _check_disk(session, member, control)
+    refuse_changed_pool(session, member)
     file = session.cluster.file
     other = (control.get("surge") or {}).get("hostname", member.name)
     if other != member.name:

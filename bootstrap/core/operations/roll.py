@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Any, Protocol
 
 from bootstrap.checkpoint import reach
@@ -20,6 +19,7 @@ from bootstrap.core.plan.engine_versions import Engine, refuse_upgrade
 from bootstrap.core.session import Session, no_cluster_error
 from bootstrap.core.wait.ready import Node, healthy_timeout
 from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import MANAGERS
 from bootstrap.model.naming import LABEL_HOLD, is_suspended
 from bootstrap.providers.base import Instance
 
@@ -223,18 +223,33 @@ def find_successors(
     known, ids = {one.id for one in before}, {node["instance"]: node["id"] for node in nodes}
     renewed = {one.instance.id for step in steps for one in step if one.instance}  # a successor can have the same ID
     new = [one for one in machines if one.id not in known or (one.id in renewed and one.state != "terminating")]
-    found: list[dict[str, Any]] = []
-    for old in (one.instance for step in steps for one in step if one.instance is not None):
-        made = min((one for one in new if one.pool == old.pool), key=partial(_difference, old), default=None)
-        if made is not None:
-            new.remove(made)
-            found.append({"node": old.hostname, "id": ids.get(made.id), "instance": made.id, "replaced": old.id})
-    return found
+    old_steps = [[member.instance for member in step if member.instance] for step in steps]
+    return [
+        {"node": old.hostname, "id": ids.get(made.id), "instance": made.id, "replaced": old.id}
+        for old, made in _pair(old_steps, new)
+    ]
 
 
-def _difference(old: Instance, new: Instance) -> tuple[bool, bool, str]:
-    """A sort key: a group gives its new machines other hostnames, so then the zone counts."""
-    return new.hostname != old.hostname, new.zone != old.zone, new.hostname
+def _pair(steps: Sequence[Sequence[Instance]], new: Sequence[Instance]) -> Iterator[tuple[Instance, Instance]]:
+    """The old machines with their successors. If a group gives these other names, each step gets the oldest ones.
+
+    Within a step the zone counts, and also for managers, whose order changes with the leader.
+    """
+    names = {old.hostname for step in steps for old in step}
+    namesakes = {made.hostname: made for made in new if made.hostname in names}
+    left = sorted((made for made in new if made.hostname not in names), key=lambda made: -made.age)
+    for step in steps:
+        renamed = sum(old.hostname not in namesakes for old in step)
+        for old in step:
+            if old.hostname in namesakes:
+                yield old, namesakes[old.hostname]
+            elif candidates := [made for made in left if made.pool == old.pool][
+                : None if old.pool == MANAGERS else renamed
+            ]:
+                successor = next((made for made in candidates if made.zone == old.zone), candidates[0])
+                left.remove(successor)
+                renamed -= 1
+                yield old, successor
 
 
 def _left(session: Session, pool: str | None, way: Way, seen: set[str], replaced: set[str]) -> list[OutdatedMember]:

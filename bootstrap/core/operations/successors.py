@@ -2,12 +2,14 @@
 
 In a cloud's group, the additional machines are the successors. Where a successor gets the name of the old machine, they
 are only there in between. The control object records it under `enlarged`, so that the next run can continue or undo it:
-{pool: {"size", "machines", "known"}}. These are the pool's earlier size, the hostnames of the old machines by instance ID,
-and the IDs of all machines that the pool had.
+{pool: {"size", "machines", "known", "settings"}}. These are the pool's size without the additional machines, the hostnames
+of the old machines by instance ID, the IDs of all machines that the pool had, and a digest of its settings in the
+inventory, which the records of older versions lack.
 """
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
@@ -20,8 +22,10 @@ from bootstrap.core.plan.planning import diff
 from bootstrap.core.session import Session
 from bootstrap.core.wait.ready import Wanted, grouped, wait_in_service
 from bootstrap.errors import BootstrapError, InterruptedRun
+from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Action, Plan
 from bootstrap.providers.base import Enlarging, Instance, Refusing
+from bootstrap.providers.entry import balanced_pool
 from bootstrap.swarm.moves import Absence, ask_interruptions
 
 
@@ -61,6 +65,30 @@ def has_changes(session: Session, pool: str) -> bool:
     return any(not one.resource.kind.endswith("template") for one in changes)
 
 
+def find_enlarged_pool(session: Session, member: Member) -> str:
+    """The member's pool if it is enlarged, else "". The record also knows an old machine that is gone."""
+    for pool, record in read_enlarged(session).items():
+        names = {*record["machines"], *record["machines"].values()}
+        if member.instance.pool == pool if member.instance else member.name in names:
+            return pool
+    return ""
+
+
+def refuse_changed_pool(session: Session, member: Member) -> None:
+    """Raise BootstrapError if the end of an enlargement would apply changes of the inventory to the member's pool."""
+    pool = find_enlarged_pool(session, member)
+    if pool and read_enlarged(session)[pool].get("settings") not in {None, _digest_settings(session.cluster, pool)}:
+        what = "the inventory has changed since an interrupted replacement enlarged this pool"
+        fix = f"undo the change, or run `bootstrap up {session.cluster.file}` first, which also deletes the additional machines"
+        raise BootstrapError(what, where=f"pool {pool}", fix=fix, code="change_in_flight")
+
+
+def _digest_settings(cluster: Cluster, pool: str) -> str:
+    """A digest of the parts of the inventory that decide the plan for a pool."""
+    settings = cluster.pool(pool), cluster.zones, cluster.settings, balanced_pool(cluster) == pool
+    return hashlib.sha256(repr(settings).encode()).hexdigest()[:16]
+
+
 def read_enlarged(session: Session) -> Mapping[str, Mapping[str, Any]]:
     """The pools that are enlarged now."""
     return (session.control() or {}).get("enlarged") or {}
@@ -72,12 +100,18 @@ def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> It
     if not isinstance(provider, Enlarging):
         raise TypeError(provider)
     if read_enlarged(session).get(pool, {}).get("machines", old) != old:
-        yield from end_enlargement(session, parallel)
+        yield from end_enlargement(session, parallel, pool)
     present, known = session.sizes()[pool], [one.id for one in session.instances() if one.pool == pool]
-    record = read_enlarged(session).get(pool) or {"size": present, "machines": old, "known": known}
+    settings = _digest_settings(session.cluster, pool)
+    record = read_enlarged(session).get(pool) or {
+        "size": present,
+        "machines": old,
+        "known": known,
+        "settings": settings,
+    }
     more = "another machine" if len(old) == 1 else f"{len(old)} more machines"
     yield Note(f"{', '.join(old.values())}: starting {more} in pool {pool} for the tasks")
-    provider.change_control(lambda now: {**now, "enlarged": {**(now.get("enlarged") or {}), pool: record}})
+    _write_record(session, pool, record)
     reach("replace.enlarging")
     try:
         hosts = provider.enlarge(pool, max(present, record["size"] + len(old)))  # an autoscaler may have added more
@@ -87,12 +121,24 @@ def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> It
         raise
     except BootstrapError as error:
         if error.code != "unhealthy":  # else the new machine stays, so that its logs can be read
-            yield from end_enlargement(session, parallel)
+            yield from end_enlargement(session, parallel, pool)
         first = f"run `bootstrap drain {session.cluster.file} {machines[0].hostname}` first"
         error.fix = "; ".join(filter(None, [error.fix, f"to replace it without an additional machine, {first}"]))
         raise
+    if (grown := session.sizes()[pool] - len(old)) > record["size"]:
+        _write_record(session, pool, {**record, "size": grown})
     reach("replace.enlarged")
     yield from wait_for_tasks(session)  # such as the proxy of a new entry node
+
+
+def _write_record(session: Session, pool: str, record: Mapping[str, Any] | None) -> None:
+    """Store the record of a pool, or delete it with None."""
+
+    def edit(control: Mapping[str, Any]) -> dict[str, Any]:
+        records = {name: kept for name, kept in {**(control.get("enlarged") or {}), pool: record}.items() if kept}
+        return {key: value for key, value in {**control, "enlarged": records}.items() if key != "enlarged" or records}
+
+    session.provider.change_control(edit)
 
 
 def _find_additional(session: Session, pool: str, record: Mapping[str, Any]) -> Wanted:
@@ -116,16 +162,17 @@ def _list_additional(machines: Sequence[Instance], pool: str, record: Mapping[st
     ]
 
 
-def end_enlargement(session: Session, parallel: int) -> Iterator[Event]:
-    """Give the enlarged pools their earlier size and settings again."""
+def end_enlargement(session: Session, parallel: int, only: str | None = None) -> Iterator[Event]:
+    """Give all enlarged pools, or `only` this one, their earlier size and the settings of the inventory."""
     for pool, record in read_enlarged(session).items():
+        if only not in {None, pool}:
+            continue
         if session.cluster.pool(pool) is not None:  # else `up` deletes all its machines
             shrink = _end_places if session.provider.places else _end_group
             yield from shrink(session, pool, record, parallel)
             reach("replace.shrinking")
             yield from apply_single(session, _plan_pool(session, pool), parallel)
-    if read_enlarged(session):
-        session.provider.change_control(lambda now: {key: value for key, value in now.items() if key != "enlarged"})
+        _write_record(session, pool, None)
 
 
 def _end_places(session: Session, pool: str, record: Mapping[str, Any], parallel: int) -> Iterator[Event]:
@@ -142,15 +189,20 @@ def _end_places(session: Session, pool: str, record: Mapping[str, Any], parallel
 
 
 def _end_group(session: Session, pool: str, record: Mapping[str, Any], parallel: int) -> Iterator[Event]:
-    """If old machines stay, delete as many additional ones. A group that is only made smaller would choose by itself."""
+    """Delete the additional machines beyond the pool's size: the old ones stay, or their group has replaced them.
+
+    A group that is only made smaller would choose by itself.
+    """
     there = [one for one in session.instances() if one.pool == pool and one.state != "terminating"]
-    stay, additional = sum(one.id in record["machines"] for one in there), _list_additional(there, pool, record)
-    for machine in additional[: max(0, min(stay, len(there) - record["size"]))]:
+    additional = sorted(_list_additional(there, pool, record), key=lambda machine: machine.age)
+    leaving = additional[: max(0, min(len(record["machines"]), len(there) - record["size"]))]
+    for machine in leaving:
         session.provider.leave(machine, shrink=True)
     plan = _plan_pool(session, pool)
     yield from apply_single(session, plan_for(plan, *(one.resource.name for one in plan.changes)), parallel)
-    if stay > len(additional):  # the group is still trying to start machines
-        session.set_size(pool, record["size"])
+    size = session.sizes()[pool]
+    if (missing := min(len(record["machines"]) - len(leaving), size - record["size"])) > 0:
+        session.set_size(pool, size - missing)  # the group is still trying to start them
 
 
 def _plan_pool(session: Session, pool: str) -> Plan:
