@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.moved import SPREAD, read_move
 from bootstrap.agent.stacks.tasks import ENDED
 
@@ -18,8 +19,6 @@ CPU, MEMORY = "CPUs", "memory"  # in billionths of a CPU, and in bytes; other re
 _CONSTRAINT = re.compile(r"\s*(node\.labels\.|engine\.labels\.|)(.+?)\s*(==|!=)\s*(.*?)\s*", re.IGNORECASE)
 _KEYS = ("node.id", "node.hostname", "node.ip", "node.role", "node.platform.os", "node.platform.arch")
 _LEARNED = ("engine.labels.", "node.platform.arch")  # what is only known when a machine of the pool has joined
-_SHARED = ("nfs", "nfs4", "cifs")  # types of volumes that are on another machine
-_TEMPORARY = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")  # folders of a node without data, but with sockets
 _BUILT_IN = (  # drivers for volumes and logs that every engine has
     "", "none", "local", "awslogs", "fluentd", "gcplogs", "gelf", "journald", "json-file", "splunk", "syslog",
 )  # fmt: skip
@@ -214,26 +213,6 @@ def _can_restart(service: Mapping[str, Any], spec: Mapping[str, Any]) -> bool:
     policy = spec.get("RestartPolicy") or {}
     limited = policy.get("MaxAttempts") and not policy.get("Window")
     return "Replicated" in (service.get("Mode") or {}) and policy.get("Condition") != "none" and not limited
-
-
-def keeps_data(spec: Mapping[str, Any]) -> bool:
-    """Whether a task has data on its node. On another node, it would start without them."""
-    return any(_is_on_node(one) for one in (spec.get("ContainerSpec") or {}).get("Mounts") or ())
-
-
-def _is_on_node(mount: Mapping[str, Any]) -> bool:
-    """Whether it is a named volume on the node's disk, or a folder of the node that the task can change.
-
-    A CSI volume counts too, because only swarm knows which other nodes can use it.
-    """
-    source = str(mount.get("Source") or "")
-    if mount.get("Type") == "cluster":
-        return True
-    if mount.get("Type") == "volume":
-        driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
-        kind = (driver.get("Options") or {}).get("type")
-        return bool(source) and driver.get("Name") in (None, "", "local") and kind not in _SHARED
-    return mount.get("Type") == "bind" and not mount.get("ReadOnly") and not source.startswith(_TEMPORARY)
 
 
 def _is_global(service: Mapping[str, Any]) -> bool:

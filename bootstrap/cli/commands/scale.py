@@ -28,11 +28,10 @@ from bootstrap.cli.stages import (
     confirm_plan,
     make_plan,
     report_status,
-    undo_enlargement,
     wait_until_healthy,
 )
 from bootstrap.core.operations.remove import require_known
-from bootstrap.core.operations.successors import read_enlarged
+from bootstrap.core.operations.successors import end_enlargement, read_enlarged
 from bootstrap.core.session import Session
 from bootstrap.encoding import detect_encoding
 from bootstrap.errors import BootstrapError, UsageError
@@ -74,9 +73,10 @@ def scale_group(run: Run, session: Session, pool: Pool, size: int, *, wait: bool
     """The sequence for a pool with `min` and `max`, whose group stores the size."""
     _check_bounds(pool, size)
     with session.locked(f"scale {pool.name}={size}", run.lock_timeout):
-        plan = _require_manager(session, session.plan_up())  # a plan that is refused must not leave a changed size
+        _require_manager(session, session.plan_up())  # a plan that is refused must not leave a changed size
         if pool.name in read_enlarged(session):  # else the next `up` would reduce the new size
-            undo_enlargement(run, session, plan, Progress(run))
+            with Progress(run) as progress:
+                progress.follow(end_enlargement(session, run.parallel, pool.name), finish=True)
         reach("scale.planned")
         session.set_size(pool.name, size)
         reach("scale.sized")
