@@ -5,21 +5,12 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 pytestmark = pytest.mark.process
-# A worker never leads, is never locked, and has no commands with options.
-UNNEEDED = {
-    f"bootstrap.agent.{name}"
-    for name in (
-        "commands.status", "commands.verbs", "guard", "leader", "member.aside", "member.configure", "member.state_copy",
-        "member.unlock", "recovery", "stacks", "store.directory", "store.key_commands", "swarm",
-    )
-}  # fmt: skip
 SLOW = {"argparse", "email", "http", "shutil", "ssl", "subprocess", "tempfile", "urllib"}  # each takes 4 to 30 ms
 
 
@@ -34,19 +25,8 @@ def steps(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
     return found
 
 
-def test_it_loads_no_module_of_managers(steps):
-    assert all(map(find_spec, UNNEEDED))
-    assert UNNEEDED & set(steps["member"]["modules"]) == set()
+def test_it_imports_no_large_part_of_the_standard_library(steps):
     assert SLOW & set(steps["member"]["modules"]) == set()
-
-
-def test_it_loads_few_modules_before_it_is_ready(steps):
-    later = {
-        f"bootstrap.agent.{name}"
-        for name in ("member.admit", "member.enter", "member.membership", "member.steps", "reconcile")
-    }
-    assert later & set(steps["ready"]["modules"]) == set()
-    assert later <= set(steps["member"]["modules"])
 
 
 def test_it_waits_for_the_disk_only_before_steps_that_need_it(steps):

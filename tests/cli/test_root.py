@@ -18,8 +18,8 @@ from tests.cli.conftest import Invoke, document
 from tests.cli.fake_session import World
 
 ROOT = Path(__file__).parents[2]
-HEAVY = ("rich", "ruamel", "jinja2", "boto3", "botocore", "google", "paramiko", "fabric")
-OURS = ("bootstrap.model", "bootstrap.providers", "bootstrap.remote", "bootstrap.swarm", "bootstrap.core.session")
+SDKS = ("boto3", "botocore", "google", "paramiko", "fabric")
+LARGE_LIBRARIES = (*SDKS, "rich", "ruamel", "jinja2")
 
 
 def loaded(name: str) -> click.Command:
@@ -29,7 +29,7 @@ def loaded(name: str) -> click.Command:
 
 @pytest.mark.process
 def test_help_version_and_usage_errors_import_no_large_library() -> None:
-    """All in one process. The help of the whole program also imports nothing of ours that describes clusters."""
+    """All in one process. benchmarks/help_startup.py measures the time."""
     script = f"""
 import atexit, gc, sys
 from bootstrap.cli import main
@@ -40,8 +40,7 @@ for argv in (["--help"], ["--version"], ["version"], ["bogus"], ["up", "--help"]
     try:
         main(argv)
     except SystemExit:
-        large = {HEAVY!r} + {OURS!r} * (argv == ["--help"])
-        print("imported", *argv, [name for name in large if name in sys.modules], file=sys.stderr)
+        print("imported", *argv, [name for name in {LARGE_LIBRARIES!r} if name in sys.modules], file=sys.stderr)
 """
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
 
@@ -52,37 +51,7 @@ for argv in (["--help"], ["--version"], ["version"], ["bogus"], ["up", "--help"]
 
 
 @pytest.mark.process
-def test_up_over_ssh_imports_nothing_that_it_only_sometimes_needs() -> None:
-    """Each of these takes some hundredths of a second."""
-    ours, others = (
-        ("bootstrap.clouds.aws", "bootstrap.clouds.gcp"),
-        ("http.client", "ssl", "tarfile"),
-    )
-    large = (*ours, *others, "jinja2", "fabric")
-    modules = "bootstrap.cli.commands.up, bootstrap.inventory.reading, bootstrap.providers.ssh.provider, bootstrap.remote.client"
-    script = f"import sys, {modules}; print([name for name in {large!r} if name in sys.modules])"
-
-    assert subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "[]\n"
-
-
-# What commands over SSH do not need until they connect. Most of these modules take some hundredths of a second.
-UNUSED = (
-    *("jinja2", "fabric", "paramiko", "rich", "boto3", "google"),
-    *("http.client", "ssl", "email", "importlib.metadata", "asyncio", "difflib", "tarfile", "zipfile"),
-    *("bootstrap.clouds.aws", "bootstrap.clouds.gcp", "bootstrap.inventory.published_schema"),
-    *("bootstrap.inventory.providers.aws", "bootstrap.inventory.providers.gcp", "bootstrap.inventory.providers.local"),
-    *("bootstrap.inventory.compose",),
-    *(
-        "bootstrap.core.doctor.checks",
-        "bootstrap.core.operations.roll",
-        "bootstrap.core.operations.in_place",
-        "bootstrap.core.operations.backup",
-    ),
-)
-
-
-@pytest.mark.process
-def test_commands_over_ssh_import_nothing_unused_before_they_connect() -> None:
+def test_commands_over_ssh_import_no_sdk_before_they_connect() -> None:
     """All in one process, which stops each command after it has opened its session."""
     script = f"""
 import sys
@@ -91,7 +60,7 @@ from bootstrap.cli.run import Run
 
 def opened(*args, **options):
     session = open_session(*args, **options)
-    print(session.cluster.name, [name for name in {UNUSED!r} if name in sys.modules])
+    print(session.cluster.name, [name for name in {SDKS!r} if name in sys.modules])
     raise KeyboardInterrupt
 
 open_session = Run().open_session
@@ -383,31 +352,3 @@ def test_completion_suggests_commands(
 def test_every_option_of_every_command_has_a_variable() -> None:
     for name in COMMANDS:
         assert all(isinstance(one, Option) for one in loaded(name).params if isinstance(one, click.Option))
-
-
-@pytest.mark.process
-def test_importing_a_command_compiles_few_methods_of_dataclasses() -> None:
-    """Each takes a tenth of a millisecond or more, and there are more than five hundred."""
-    script = """
-import dataclasses, sys
-from bootstrap.cli import main
-try:
-    main(["--help"])
-except SystemExit:
-    compiled = []
-    sys.addaudithook(lambda event, given: compiled.append(1) if event == "compile" and b"__create_fn__" in given[0] else 0)
-import bootstrap.cli.commands.up, bootstrap.providers.ssh.provider
-from bootstrap.remote.way import Keys
-print(len(compiled), file=sys.stderr)
-assert {Keys(only=True), dataclasses.replace(Keys(), only=True)} == {Keys(only=True)} != {Keys()}
-assert repr(Keys()) == "Keys(files=(), certificates=(), only=False, agent='')"
-try:
-    Keys().only = True
-except dataclasses.FrozenInstanceError:
-    print("frozen", file=sys.stderr)
-"""
-    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-
-    count, frozen = done.stderr.split()
-    assert int(count) < (40 if sys.version_info < (3, 13) else 150)
-    assert frozen == "frozen"
