@@ -5,8 +5,8 @@ The zipapp imports this file before all others, so it needs little.
 
 from __future__ import annotations
 
-import _socket  # importing `socket` takes as long as the rest of a command
 import io
+import socket
 import sys
 
 SOCKET = "/run/bootstrap/agent.sock"
@@ -20,14 +20,14 @@ def ask(version: str, argv: list[str], path: str = SOCKET) -> int | None:
     That is so if no resident agent takes the command, and if it ends before its answer is complete, for example for an
     upgrade: all these commands can be repeated.
     """
-    peer = _socket.socket(_socket.AF_UNIX)
+    peer = socket.socket(socket.AF_UNIX)
     try:
         taken = _offer(peer, path, "\0".join([version, *argv]))
         if taken not in (TAKEN, WITH_INPUT):
             return None
         if taken == WITH_INPUT:
             peer.sendall(_keep_input())
-        peer.shutdown(_socket.SHUT_WR)
+        peer.shutdown(socket.SHUT_WR)
         answer = b"".join(iter(lambda: peer.recv(65536), b""))
     except OSError:
         return None
@@ -42,7 +42,7 @@ def ask(version: str, argv: list[str], path: str = SOCKET) -> int | None:
 
 def takes_commands(version: str, path: str = SOCKET) -> bool:
     """Whether a resident agent of this version takes commands."""
-    peer = _socket.socket(_socket.AF_UNIX)
+    peer = socket.socket(socket.AF_UNIX)
     try:
         return _offer(peer, path, f"{version}\0status\0--local") == TAKEN
     except OSError:
@@ -51,7 +51,7 @@ def takes_commands(version: str, path: str = SOCKET) -> bool:
         peer.close()
 
 
-def _offer(peer: _socket.socket, path: str, command: str) -> bytes:
+def _offer(peer: socket.socket, path: str, command: str) -> bytes:
     peer.settimeout(_PATIENCE)
     peer.connect(path)
     peer.sendall(command.encode() + b"\n")

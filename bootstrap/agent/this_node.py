@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import hashlib
 import json
 import os
 import re
@@ -14,11 +15,6 @@ from .context import Context, save_docker_root
 from .engine.api import classify
 from .files import read_file, replace_file
 from .store import Control
-
-try:
-    from _sha2 import sha256  # type: ignore[import-not-found] # hashlib also loads OpenSSL, which takes 7 ms
-except ImportError:  # before Python 3.12
-    from hashlib import sha256
 
 BOOT, ENGINE, JOINING, JOINED = "boot", "engine", "joining", "joined"  # the contents of the progress file
 _PEM = re.compile(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)
@@ -188,7 +184,7 @@ def remembers(control: Control, local: Local) -> bool:
 
 def digest(data: bytes) -> str:
     """The SHA-256 in hexadecimal digits."""
-    return str(sha256(data).hexdigest())
+    return hashlib.sha256(data).hexdigest()
 
 
 def fingerprint(secret: str) -> str:

@@ -20,10 +20,7 @@ def main(argv: Sequence[str] | None = None) -> NoReturn:
     # Otherwise Python collects all of them when the process ends, which takes a tenth of a second.
     atexit.register(gc.freeze)
     try:
-        # The imports are inside `try`, so that Ctrl-C during them prints no traceback.
-        from bootstrap.cli.fast_dataclasses import defer_methods  # noqa: PLC0415
-
-        defer_methods()
+        # The import is inside `try`, so that Ctrl-C during it prints no traceback.
         from bootstrap.cli.root import execute  # noqa: PLC0415
 
         code = execute(sys.argv[1:] if argv is None else list(argv))

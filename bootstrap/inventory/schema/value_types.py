@@ -24,24 +24,16 @@ RESERVED_LABELS = ("bootstrap.", "com.docker.", "io.docker.", "org.dockerproject
 
 
 class TextPattern:
-    """A rule that a string matches `pattern` completely. `what` is the kind of value that messages name.
+    """A rule that a string matches `pattern` completely. `what` is the kind of value that messages name."""
 
-    `usual` matches a part of the valid values. It is tried first if `pattern` takes long to compile.
-    """
-
-    def __init__(
-        self, code: str, pattern: str, what: str, hint: str, limit: int = MAX_LINE, *, usual: str = ""
-    ) -> None:
+    def __init__(self, code: str, pattern: str, what: str, hint: str, limit: int = MAX_LINE) -> None:
         self.code, self.pattern, self.what, self.hint, self.limit = code, pattern, what, hint, limit
-        self.usual = usual
         self.schema = {"pattern": f"^(?:{pattern})$", "maxLength": limit}
 
     def __call__(self, value: str) -> str:
         """Return the string, or raise the error `code`."""
         if len(value) > self.limit:
             raise InvalidValue(self.code, f"{quoted(value)} is longer than {self.limit} characters", self.hint)
-        if self.usual and re.fullmatch(self.usual, value):
-            return value
         if not re.fullmatch(self.pattern, value, re.ASCII):
             raise InvalidValue(self.code, f"{quoted(value)} is not a valid {self.what}", self.hint)
         return value
@@ -138,7 +130,6 @@ UserName = Annotated[
         "user name",
         "use letters, digits and . _ - + @, or DOMAIN\\name",
         256,
-        usual="[a-z][a-z0-9_-]*",  # compiling the full pattern takes a hundredth of a second
     ),
 ]
 RegistryName = Annotated[
