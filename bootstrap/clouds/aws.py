@@ -9,7 +9,7 @@ import re
 import shlex
 import sys
 import threading
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -23,16 +23,6 @@ READS = ("describe_", "filter_", "get_", "head_", "list_", "simulate_")  # prefi
 COMMANDS = frozenset({"send_command", "cancel_command", "get_command_invocation"})  # they concern only one machine
 TRIES = 10  # attempts per call by botocore: about two minutes if AWS throttles
 EXTRAS = frozenset({"service-quotas"})  # optional services: give up soon if a firewall blocks them
-# What is read of an instance, and of a member of a group. botocore needs a second for all fields of a thousand instances.
-INSTANCE_FIELDS = {
-    "IamInstanceProfile", "InstanceId", "InstanceLifecycle", "InstanceType", "LaunchTime", "Monitoring", "Placement",
-    "PrivateIpAddress", "PublicIpAddress", "State", "SubnetId", "Tags",
-}  # fmt: skip
-MEMBER_FIELDS = {"InstanceId", "LifecycleState"}
-FIELDS = {  # operation, the lists in its answer, and the used fields of their items, by service
-    "autoscaling": ("DescribeAutoScalingGroups", ("AutoScalingGroups", "Instances"), MEMBER_FIELDS),
-    "ec2": ("DescribeInstances", ("Reservations", "Instances"), INSTANCE_FIELDS),
-}
 AGAIN = "run the same command again to continue"
 _GONE = re.compile(r"NotFound|NoSuch|NotExist|^404$|InvalidParameterValue\.Missing")
 _THROTTLED = re.compile(r"Throttl|RequestLimitExceeded|TooManyRequests|SlowDown|PriorRequestNotComplete")
@@ -160,13 +150,9 @@ class Aws:
                 self._session = boto3.Session(
                     botocore_session=core, profile_name=self.profile, region_name=self.region or None
                 )
-                _find_models_quickly(core.get_component("data_loader"))
-                roles = core.get_component("credential_provider").get_provider("assume-role")
-                roles.cache, roles._prompter = _ROLES, _ask_for_code  # noqa: SLF001 - botocore has no public setting
+                _share_roles(core)
             client = self._session.client(service, config=config)
         client.meta.events.register_first("needs-retry", _give_up)
-        if service in FIELDS:
-            _skip_unused_fields(client, *FIELDS[service])
         return client
 
 
@@ -186,6 +172,28 @@ class _Roles(dict[Any, Any]):
 _ROLES = _Roles()
 
 
+def _share_roles(session: Any) -> None:
+    """Give a session of botocore a provider for roles that uses `_ROLES` and `_ask_for_code`.
+
+    Only the provider's constructor accepts a function that asks for MFA codes.
+    """
+    from botocore import credentials  # noqa: PLC0415 - installed with boto3
+
+    chain = session.get_component("credential_provider")
+    sources = [credentials.EnvProvider(), chain.get_provider("container-role"), chain.get_provider("iam-role")]
+    roles = credentials.AssumeRoleProvider(
+        load_config=lambda: session.full_config,
+        client_creator=session.create_client,
+        cache=_ROLES,
+        profile_name=session.get_config_variable("profile") or "default",
+        prompter=_ask_for_code,
+        credential_sourcer=credentials.CanonicalNameCredentialSourcer(sources),
+        profile_provider_builder=credentials.ProfileProviderBuilder(session, cache={}),
+    )
+    chain.insert_after("assume-role", roles)
+    chain.remove("assume-role")  # removes the first one, which is botocore's
+
+
 def _ask_for_code(question: str) -> str:
     """Ask for an MFA code, but only on a terminal. botocore would always ask on /dev/tty."""
     from botocore.exceptions import CredentialRetrievalError  # noqa: PLC0415 - installed with boto3
@@ -194,22 +202,6 @@ def _ask_for_code(question: str) -> str:
         return getpass.getpass(question)
     what = "the profile needs an MFA code, and there is no terminal to ask for it, or --no-input is set"
     raise CredentialRetrievalError(provider="assume-role", error_msg=what)
-
-
-def _find_models_quickly(loader: Any) -> None:
-    """Let botocore list the folders of its services once, and without searching each of the 400."""
-    folders = [Path(path) for path in loader.search_paths]
-    names = sorted(one.name for folder in folders if folder.is_dir() for one in folder.iterdir())
-    loader.list_available_services = lambda type_name: names  # noqa: ARG005 - botocore passes it
-
-
-def _skip_unused_fields(client: Any, operation: str, lists: Iterable[str], used: Collection[str]) -> None:
-    """Let botocore ignore the fields of the innermost items that are not `used`."""
-    shape = client.meta.service_model.operation_model(operation).output_shape
-    for name in lists:
-        shape = shape.members[name].member
-    for name in shape.members.keys() - used:
-        del shape.members[name]
 
 
 def _give_up(response: Any, operation: Any, attempts: int, **_: Any) -> None:

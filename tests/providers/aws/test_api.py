@@ -23,7 +23,7 @@ from moto import mock_aws
 
 from bootstrap import clouds
 from bootstrap.agent.store.objects import ObjectStore
-from bootstrap.clouds.aws import INSTANCE_FIELDS, SDK, Aws, AwsError, translate_errors
+from bootstrap.clouds.aws import SDK, Aws, AwsError, translate_errors
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.aws.state.store import cluster_bucket
 from bootstrap.providers.control import read
@@ -97,19 +97,6 @@ def test_reading_the_control_object_has_the_same_fix() -> None:
 
         assert caught.value.code == "E120"
         assert "renew your credentials" in caught.value.fix
-
-
-def test_only_some_fields_of_instances_are_read() -> None:
-    with install():
-        aws = Aws("eu-central-1")
-        aws.call("ec2", "run_instances", ImageId="ami-1", MinCount=1, MaxCount=1)
-        (found,) = aws.call("ec2", "describe_instances")["Reservations"]
-
-    assert (
-        {"InstanceId", "InstanceType", "LaunchTime", "Placement", "State"}
-        <= found["Instances"][0].keys()
-        <= INSTANCE_FIELDS
-    )
 
 
 @pytest.mark.parametrize(
@@ -195,6 +182,20 @@ def test_an_mfa_code_is_asked_for_once(tmp_path: Path, monkeypatch: pytest.Monke
 
     assert len(questions) == 1
     assert [file.name for file in tmp_path.rglob("*") if file.is_file()] == ["config"]
+
+
+@pytest.mark.parametrize("source", ["credential_source = Environment", "source_profile = between"])
+def test_a_role_can_be_assumed_with_variables_or_with_another_role(
+    role: dict[str, str], tmp_path: Path, source: str
+) -> None:
+    with (tmp_path / ".aws/config").open("a") as config:
+        config.write(f"[profile between]\nsource_profile = keys\nrole_arn = {role['RoleArn']}-between\n")
+        config.write(f"[profile last]\n{source}\nrole_arn = {role['RoleArn']}-last\n")
+
+    with mock_aws():  # sets the variables
+        identity = Aws("eu-central-1", "last").call("sts", "get_caller_identity")
+
+    assert f":assumed-role/{tmp_path.name}-last/" in identity["Arn"]
 
 
 @pytest.mark.parametrize(
