@@ -1,8 +1,8 @@
-"""API calls to Google Cloud, with errors that say what to do. The only module that imports Google's SDK.
+"""API calls to Google Cloud, with errors that say what to do.
 
-google-cloud-compute makes the changes of Compute Engine. Everything else is read and changed over REST, since importing
-that SDK takes a second and 100 MB, and since it cannot limit the fields of a list. Its own waiting for operations ignores
-a custom endpoint.
+google-cloud-compute makes the changes of Compute Engine, with the calls in compute.py. Everything else is read and changed
+over REST, since that SDK is slow to import, and since it cannot limit the fields of a list. Its own waiting for operations
+ignores a custom endpoint.
 """
 
 from __future__ import annotations
@@ -12,17 +12,13 @@ import json
 import logging
 import os
 import random
-import re
-import sys
 import threading
 import time
 import uuid
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from importlib import import_module
-from inspect import signature
-from typing import Any, get_args
+from typing import Any
 
 from bootstrap.agent.gcp.metadata import silent_scopes
 from bootstrap.clouds import install_command
@@ -74,7 +70,7 @@ class Gcp:
         self._missing: set[str] | None = None  # see `partial_lists`; None if lists must be complete
         self._sleep = sleep
         self._lock = threading.RLock()
-        self._clients: dict[str, Any] = {}  # also the session and the credentials; copies of this object share them
+        self._clients: dict[object, Any] = {}  # also the session and the credentials; copies of this object share them
 
     @property
     def without_lock(self) -> Gcp:
@@ -149,23 +145,31 @@ class Gcp:
     def change(self, path: str, method: str, body: Mapping[str, Any] | None = None, **more: Any) -> dict[str, Any]:
         """Change a resource of Compute Engine: `change("global/networks", "insert", {"name": "prod"})`.
 
-        `body` has the names of Google's API. The change is complete when this returns. Raises GcpError.
+        `method` must be listed in `compute.CALLS`. `body` has the names of Google's API, `more` those of the SDK's
+        request. The change is complete when this returns. Raises GcpError.
         """
-        client, where = self._client(path)
-        call = getattr(client, f"{method}_unary")
-        given = {"project": self.project, **where, **more}
-        has_id = "request_id" in get_args(signature(call).parameters["request"].annotation)[0].meta.fields
+        with _require_sdk():
+            from bootstrap.clouds.gcp.compute import CALLS, CLIENTS  # noqa: PLC0415 - slow, so only changes import it
+
+        collection, fields, name = _split_path(self._full_path(path))
+        client_class, name_field = CLIENTS[collection]
+        client, call, where = self._client(client_class), CALLS[f"{collection}:{method}"], f"{path}:{method}"
+        if name:
+            fields[name_field] = name
         if body is not None:
-            name, kind = _body_of(call)
-            given[name] = _as_message(kind, body)
+            fields[call.body_field] = _as_message(call.body_type, body)
+
+        def start(request: Mapping[str, Any]) -> Any:
+            with _translate_call_errors(where, self.project):
+                return call.method(client, request=request, timeout=TIMEOUT, retry=None)
 
         def send() -> dict[str, Any]:
             self.before_change()
-            request = {**given, **({"request_id": str(uuid.uuid4())} if has_id else {})}
-            operation = self._attempt(f"{path}:{method}", lambda: call(request=request, timeout=TIMEOUT, retry=None))
+            request = {**fields, **more, **({"request_id": str(uuid.uuid4())} if call.has_id else {})}
+            operation = self._attempt(where, lambda: start(request))
             return dict(json.loads(type(operation).to_json(operation)))
 
-        return self._complete(f"{path}:{method}", send)
+        return self._complete(where, send)
 
     def patch(self, path: str, fields: Mapping[str, Any]) -> None:
         """Change fields of a resource of Compute Engine. The SDK would leave out empty lists. Raises GcpError."""
@@ -262,7 +266,7 @@ class Gcp:
         pause = 1.0
         for left in reversed(range(TRIES)):
             try:
-                with translate_errors(where, self.project):
+                with translate_errors(where):
                     return send()
             except GcpError as error:
                 if not left or not busy(error) or error.code == "E120":
@@ -271,36 +275,20 @@ class Gcp:
             pause = min(2 * pause, SLOWEST)
         raise AssertionError(where)
 
-    def _client(self, path: str) -> tuple[Any, dict[str, str]]:
-        """The SDK's client for a path, and the path as arguments of its methods.
-
-        Some collections have a client of their own for regions, such as RegionInstanceGroupManagersClient.
-        """
-        parts = self._full_path(path).split("/")[1:]
-        where = {"project": parts.pop(0)}
-        scope = parts.pop(0)
-        if scope != "global":
-            where[scope.removesuffix("s")] = parts.pop(0)
-        kind = parts[0][0].upper() + parts[0][1:]
-        if len(parts) > 1:
-            plural = re.sub("[A-Z]", lambda letter: f"_{letter[0].lower()}", parts[0])
-            where[re.sub("(?<=ss)es$|s$", "", re.sub("ies$", "y", plural))] = parts[1]
+    def _client(self, client_class: Any) -> Any:
         with self._lock:
-            sdk = _import_sdk("google.cloud.compute_v1")  # takes more than a second, so only changes use it
-            name = (
-                f"Region{kind}Client" if scope == "regions" and hasattr(sdk, f"Region{kind}Client") else f"{kind}Client"
-            )
-            if name not in self._clients:
-                address = endpoint("compute").removesuffix("/compute/v1/")
-                options = {"api_endpoint": address}
-                self._clients[name] = getattr(sdk, name)(credentials=self._credentials(), client_options=options)
-            return self._clients[name], where
+            if client_class not in self._clients:
+                options = {"api_endpoint": endpoint("compute").removesuffix("/compute/v1/")}
+                self._clients[client_class] = client_class(credentials=self._credentials(), client_options=options)
+            return self._clients[client_class]
 
     def _authorized(self) -> Any:
         with self._lock:
             if "session" not in self._clients:
-                requests = _import_sdk("google.auth.transport.requests")
-                self._clients["session"] = requests.AuthorizedSession(self._credentials())
+                with _require_sdk():
+                    from google.auth.transport.requests import AuthorizedSession  # noqa: PLC0415 - an optional extra
+
+                self._clients["session"] = AuthorizedSession(self._credentials())  # type: ignore[no-untyped-call]
             return self._clients["session"]
 
     def _credentials(self) -> Any:
@@ -319,7 +307,7 @@ def _read_credentials(project: str) -> Any:
     if os.environ.get("CLOUDSDK_AUTH_DISABLE_CREDENTIALS", "").lower() in {"1", "true"}:
         return AnonymousCredentials()  # type: ignore[no-untyped-call]
     logging.getLogger("google.auth").setLevel(logging.ERROR)  # it warns if gcloud has no default project
-    with translate_errors("credentials", project):
+    with translate_errors("credentials"):
         return google.auth.default(scopes=[SCOPE], quota_project_id=project)[0]
 
 
@@ -335,17 +323,13 @@ def endpoint(service: str) -> str:
 
 
 @contextmanager
-def translate_errors(where: str, project: str) -> Iterator[None]:
-    """Translate errors of Google's libraries into GcpError."""
+def translate_errors(where: str) -> Iterator[None]:
+    """Translate errors of the network and of the credentials into GcpError."""
     from google.auth.exceptions import GoogleAuthError, TransportError  # noqa: PLC0415 - installed with the SDK
     from requests import RequestException  # noqa: PLC0415 - likewise
 
     try:
         yield
-    except _call_error() as error:
-        details = next((one for one in error.errors if isinstance(one, Mapping)), {})
-        reason = str(error.reason or details.get("reason") or "")
-        raise explain_error(str(error.message), where, int(error.code or 0), reason, project) from error
     except (TransportError, RequestException) as error:
         fix = f"check your network connection, then {AGAIN}"
         raise GcpError(_first_line(error), where=where, fix=fix, code="gcp_unreachable") from error
@@ -353,9 +337,17 @@ def translate_errors(where: str, project: str) -> Iterator[None]:
         raise GcpError(_first_line(error), where=where, fix=LOGIN, code="E120", status=401) from error
 
 
-def _call_error() -> Any:
-    """The SDK's class of errors, or () if the SDK was not used. Its module imports gRPC, which reads do not need."""
-    return getattr(sys.modules.get("google.api_core.exceptions"), "GoogleAPICallError", ())
+@contextmanager
+def _translate_call_errors(where: str, project: str) -> Iterator[None]:
+    """Translate the SDK's errors into GcpError. Their module imports gRPC, which reads do not need."""
+    from google.api_core.exceptions import GoogleAPICallError  # noqa: PLC0415 - installed with the SDK
+
+    try:
+        yield
+    except GoogleAPICallError as error:
+        details = next((detail for detail in error.errors if isinstance(detail, Mapping)), {})
+        reason = str(error.reason or details.get("reason") or "")
+        raise explain_error(str(error.message), where, int(error.code or 0), reason, project) from error
 
 
 def _rest_error(status: int, body: bytes, where: str, project: str) -> GcpError:
@@ -369,10 +361,20 @@ def _rest_error(status: int, body: bytes, where: str, project: str) -> GcpError:
         return explain_error(body[:200].decode(errors="replace"), where, status, "", project)
 
 
-def _import_sdk(module: str) -> Any:
-    """A module of google-cloud-compute or of a library that it installs. BootstrapError if it is not installed."""
+def _split_path(path: str) -> tuple[str, dict[str, Any], str]:
+    """The collection of a full path, such as `zones/disks`, its place as fields of a request, and the name or ""."""
+    _, project, scope, *rest = path.split("/")
+    fields = {"project": project}
+    if scope != "global":
+        fields["zone" if scope == "zones" else "region"] = rest.pop(0)
+    return f"{scope}/{rest[0]}", fields, rest[1] if rest[1:] else ""
+
+
+@contextmanager
+def _require_sdk() -> Iterator[None]:
+    """Raise BootstrapError if the block cannot import google-cloud-compute, or a library that it installs."""
     try:
-        return import_module(module)
+        yield
     except ImportError as error:
         raise _sdk_error("google-cloud-compute is not installed") from error
 
@@ -390,12 +392,6 @@ def _as_message(kind: Any, body: Mapping[str, Any]) -> Any:
 def _sdk_error(what: str) -> BootstrapError:
     fix = f"run `{install_command(SDK)}`, then {AGAIN}"
     return BootstrapError(what, where="provider gcp", fix=fix, code="tool_missing")
-
-
-def _body_of(call: Any) -> tuple[str, Any]:
-    """The name and the type of a method's body, which are different for each method of the SDK."""
-    name = next(name for name in signature(call).parameters if name.endswith("_resource"))
-    return name, get_args(signature(call).parameters[name].annotation)[0]
 
 
 def _first_line(error: Exception) -> str:
