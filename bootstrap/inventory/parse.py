@@ -27,7 +27,11 @@ _BRACES = "quote ${VAR} inside braces and brackets"
 
 
 class _Scanner(Scanner):
-    """Accepts tabs after a value, before a comment and within text, as Docker's client does. ruamel refuses them."""
+    """Accepts tabs after a value, before a comment and within text, as Docker's client does. ruamel refuses them.
+
+    It has no setting for this, so two of its undocumented methods are extended. Replacing the tabs beforehand would
+    change quoted text and scripts. tests/inventory/test_source.py checks both against the installed version.
+    """
 
     def scan_to_next_token(self) -> Any:
         found = super().scan_to_next_token()

@@ -9,8 +9,11 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from ruamel.yaml import YAML
+from ruamel.yaml.error import YAMLError
 
 from bootstrap import inventory
+from bootstrap.inventory.parse import yaml_reader
 from bootstrap.inventory.source import read_inventory
 
 Save = Callable[[str], bytes]
@@ -152,6 +155,17 @@ def test_tabs_are_allowed_except_for_the_indentation(write: Write):
     assert inventory.load(path).managers.os.sysctl == {"net.ipv4.tcp_rmem": "4096\t131072 6291456", "a.b": "1"}
     assert inventory.load(path).managers.size.desired == 3
     assert _only(write("version: 1\nmanagers:\n\tcount: 3\n")).startswith(":3:1: error[E005]: file: invalid YAML: ")
+
+
+@pytest.mark.parametrize("kind", ["safe", "rt"])
+@pytest.mark.parametrize(
+    ("text", "value"), [("a:\tb\n", "b"), ("a: b\t# c\n", "b"), ('a: "b"\t\n', "b"), ("a: b\tc\n", "b\tc")]
+)
+def test_ruamel_still_needs_our_scanner_for_tabs(kind: str, text: str, value: str):
+    """The scanner extends undocumented methods. Delete it once ruamel accepts these by itself."""
+    assert yaml_reader(kind).load(text) == {"a": value}
+    with pytest.raises(YAMLError):
+        YAML(typ=kind, pure=True).load(text)
 
 
 def test_hooks_that_exceed_the_limit_of_user_data_are_an_error(write: Write, tmp_path: Path):
