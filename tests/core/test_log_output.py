@@ -6,6 +6,7 @@ import logging
 from collections.abc import Iterator
 
 import pytest
+from urllib3 import HTTPConnectionPool
 
 from bootstrap.core.log_output import REDACTED, redact, set_up_logging
 
@@ -130,6 +131,19 @@ def test_an_expired_login_shows_no_traceback() -> None:
         set_up_logging(verbose=verbose, stream=stream)
         logging.getLogger("botocore.credentials").warning("Refreshing temporary credentials failed")
         assert ("Refreshing" in stream.getvalue()) is shown
+
+
+@pytest.mark.parametrize(("verbose", "shown"), [(0, False), (1, False), (2, True)])
+def test_a_full_pool_of_connections_is_only_reported_with_the_logs_of_libraries(verbose: int, shown: bool) -> None:
+    """After parallel calls, urllib3 closes the connections for which its pool has no room. That does no harm."""
+    stream = io.StringIO()
+    set_up_logging(verbose=verbose, stream=stream)
+
+    with HTTPConnectionPool("127.0.0.1", maxsize=1) as pool:
+        for connection in [pool._get_conn(), pool._get_conn()]:  # they connect only for a request
+            pool._put_conn(connection)
+
+    assert ("Connection pool is full" in stream.getvalue()) is shown
 
 
 def test_setting_up_logging_twice_does_not_repeat_lines() -> None:
