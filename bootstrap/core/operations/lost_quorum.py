@@ -442,11 +442,26 @@ def _add_managers(session: Session, loss: Loss, parallel: int) -> Iterator[Event
     wanted = (lambda _: names) if session.provider.places else grouped(MANAGERS, session.sizes()[MANAGERS], ())
     managers = session.cluster.managers
     patience = session.patience(float(managers.timeouts.boot + managers.timeouts.healthy))
-    yield from wait_in_service(session.status, session.instances, wanted, patience, session.recovery)
+    machines = partial(_unmark_successors, session, loss)
+    yield from wait_in_service(session.status, machines, wanted, patience, session.recovery)
     for name in sorted(out):
         yield Note(
             f"{name}: it does not respond; replace it in {session.cluster.file}, then run `bootstrap up {session.cluster.file}`"
         )
+
+
+def _unmark_successors(session: Session, loss: Loss) -> Sequence[Instance]:
+    """List all machines, and remove the mark for deletion that the successor of a given up manager has inherited.
+
+    A group can recreate a machine with its labels, and `_delete_given_up` does not wait for that. The successor has the
+    same name, and is younger. The old machine must keep its mark, or it would join shortly before it is deleted.
+    """
+    ages = {member.name: member.machine.age for member in loss.members if member.given_up and member.machine}
+    machines = session.instances()
+    for machine in machines:
+        if machine.state == "terminating" and machine.age < ages.get(machine.hostname, 0.0):
+            _repeat(session, partial(session.provider.stay, machine))
+    return machines
 
 
 def _settle(session: Session, agent: Agent) -> Iterator[Event]:

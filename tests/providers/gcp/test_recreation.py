@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from bootstrap.agent.gcp.metadata import GcpMetadata
+from bootstrap.core.operations import lost_quorum
+from bootstrap.core.operations.lost_quorum import FormerMember, Loss
+from bootstrap.core.session import Session
 from bootstrap.model.cluster import Cluster
+from bootstrap.model.resource import Plan
 from bootstrap.providers.base import Instance
 from bootstrap.providers.gcp.machines import instances, templates
 from bootstrap.providers.gcp.machines.instances import GcpHost
+from tests.fakes.provider import node
 from tests.providers.gcp.machine import google_of
 from tests.providers.gcp.runs import Project, gcp_cluster
 
@@ -120,3 +126,33 @@ def test_recover_does_not_wait_for_a_machine_in_a_failed_zone(prod: Project, mon
         remove(prod, old, shrink=False)
         assert sum("has not recreated" in one for one in prod.said) == warnings
     provider.stay(old)
+
+
+@pytest.mark.parametrize("kept", ["", "kept-id", "kept-marks"])
+def test_recover_gets_a_successor_for_a_manager_that_was_given_up(
+    prod: Project, monkeypatch: pytest.MonkeyPatch, kept: str
+) -> None:
+    """The old machine keeps its mark until it has ended. The swarm is a fake, which every unmarked machine joins."""
+    provider, clock = prod.open(PROD), prod.gcp.clock
+    session = Session(PROD, provider, SimpleNamespace(now=clock.time, sleep=clock.sleep), say=lambda _: None)
+    clock.sleep(3600)
+    old = next(one for one in provider.instances() if one.pool == "managers")
+    serial = prod.gcp.instances.serials[path_of(old)]
+    loss = Loss([FormerMember(old.hostname, "n1", old, {}, "it is given up", given_up=True)], {})
+
+    def status(_: Session) -> dict[str, Any]:
+        running = [one for one in provider.instances() if one.state == "running"]
+        if prod.gcp.instances.serials.get(path_of(old)) == serial:
+            assert old.hostname not in {one.hostname for one in running}
+        return {"nodes": [node(one) for one in running], "problems": []}
+
+    monkeypatch.setattr(Session, "status", status)
+    monkeypatch.setattr(Session, "plan_up", lambda _: Plan(PROD.name, ()))
+    monkeypatch.setattr(type(provider), "_is_recovering", lambda _: True)
+    prod.gcp.fault(kept)
+
+    lost_quorum._delete_given_up(session, loss)
+    list(lost_quorum._add_managers(session, loss, parallel=1))
+
+    assert prod.gcp.instances.serials[path_of(old)] > serial
+    assert prod.up(PROD) == []
