@@ -123,6 +123,23 @@ def test_an_overdue_snapshot_is_reported(prod: Project) -> None:
     prod.gcp.run_schedules()
 
 
+def test_a_shorter_interval_counts_from_its_change(prod: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The last snapshot is as old as the former interval allows."""
+    monkeypatch.setattr("bootstrap.providers.gcp.machines.snapshots.time", prod.gcp.clock)
+    data = {"size": "10GiB", "snapshots": {"keep": 7, "every": "1h"}}
+    hourly = replace(gcp_cluster(pools={**POOLS, "db": {**POOLS["db"], "data": data}}), https=PROD.https)
+    prod.gcp.run_schedules()
+    prod.gcp.clock.sleep(15 * 3600)
+
+    prod.up(hourly)
+    assert (setbacks(prod), prod.up(hourly)) == ([], [])
+
+    prod.gcp.run_schedules()
+    prod.gcp.clock.sleep(4 * 3600)
+    assert ["overdue" in what for _, _, what in setbacks(prod)] == [True]
+    prod.up(PROD)
+
+
 def test_up_replaces_an_invalid_schedule(prod: Project) -> None:
     prod.gcp.resources[f"{REGION}/resourcePolicies/prod-pool-db"]["status"] = "INVALID"
     assert setbacks(prod) == [("snapshot", "db-1", "Google reports the snapshot schedule of disk db-1 as INVALID")]

@@ -16,7 +16,14 @@ from bootstrap.providers.gcp.machines.disks import FoundDisk, find_disks
 from bootstrap.providers.gcp.machines.groups import find_groups
 from bootstrap.providers.gcp.machines.instances import find_failure
 from bootstrap.providers.gcp.machines.members import list_members
-from bootstrap.providers.gcp.machines.snapshots import BROKEN, find_snapshots, last_time, read_hours, snapshots_of
+from bootstrap.providers.gcp.machines.snapshots import (
+    BROKEN,
+    find_snapshots,
+    last_time,
+    read_hours,
+    read_interval_start,
+    snapshots_of,
+)
 
 QUOTA = "request a higher quota in the Google Cloud console (IAM & Admin, Quotas)"
 _ATTACHING = {  # patterns of a group's errors, with the fix
@@ -49,7 +56,7 @@ def check_snapshots(cluster: Cluster, context: GcpContext) -> Iterator[Setback]:
             yield Setback("snapshot", name, what, fix)
         else:
             disk = replace(found.disk, snapshot=last_time(snapshots_of(found, every)))
-            since = datetime.fromisoformat(policy["creationTimestamp"])
+            since = read_interval_start(policy)
             yield from find_late_snapshot(disk, 3600 * read_hours(policy), since, "Google has not completed it", fix)
 
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any, ClassVar, Self
 
@@ -20,6 +21,9 @@ from bootstrap.providers.gcp.machines.disks import FoundDisk, find_current, find
 START = "00:00"  # UTC
 DAY = 24  # hours
 BROKEN = ("INVALID", "EXPIRED")  # states of a schedule that makes no snapshots
+INTERVAL_NOTE = (
+    "; interval changed at "  # in a schedule's description, since Google does not record when it was changed
+)
 
 
 @dataclass(frozen=True)
@@ -60,9 +64,11 @@ class SnapshotSchedule(Resource):
         """Change its times and its disks. Existing snapshots keep their time to expire."""
         if (old.hours, old.days) != (self.hours, self.days):
             changed = {key: self._policy[key] for key in ("schedule", "retentionPolicy")}
-            self.context.gcp.patch(
-                _path(self.context, self.name), {"name": self.name, "snapshotSchedulePolicy": changed}
-            )
+            fields = {"name": self.name, "snapshotSchedulePolicy": changed}
+            if old.hours != self.hours:
+                now = format_disk_time(datetime.fromtimestamp(time.time(), UTC))
+                fields["description"] = f"{self.context.mark}{INTERVAL_NOTE}{now}"
+            self.context.gcp.patch(_path(self.context, self.name), fields)
         self._apply_to(self._find_disk_ids())
 
     def delete(self) -> None:
@@ -151,6 +157,14 @@ def existing_schedules(context: GcpContext, *, purge: bool) -> list[SnapshotSche
 def read_hours(raw: Mapping[str, Any]) -> int:
     """The hours between the snapshots of a schedule, from Google's description."""
     return int((raw["snapshotSchedulePolicy"]["schedule"].get("hourlySchedule") or {}).get("hoursInCycle") or DAY)
+
+
+def read_interval_start(raw: Mapping[str, Any]) -> datetime:
+    """Since when a schedule has its present interval, from Google's description."""
+    try:
+        return datetime.strptime(raw.get("description", "").partition(INTERVAL_NOTE)[2], "%Y-%m-%dT%H:%M:%S%z")
+    except ValueError:
+        return datetime.fromisoformat(raw["creationTimestamp"])
 
 
 def _existing(context: GcpContext, raw: Mapping[str, Any]) -> SnapshotSchedule:
