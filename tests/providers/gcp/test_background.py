@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -183,3 +183,23 @@ def test_a_cluster_without_these_features_causes_no_call(project: Project) -> No
     provider, before = project.open(gcp_cluster("plain")), len(project.gcp.calls)
 
     assert (provider.targets(), provider.setbacks(), len(project.gcp.calls)) == ([], [], before)
+
+
+def test_a_new_machine_gets_time_for_the_checks_of_the_users_service(
+    prod: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only if the service is healthy on another machine: `up` must not wait for one that is not deployed yet."""
+    shop = gcp_cluster("shop", {"web": {"count": 2, "target_groups": ["prod-https"]}})
+    prod.up(shop)
+    prod.gcp.settle(60)
+    old, new = (one for key, one in prod.gcp.resources.items() if "/instances/shop-pool-web" in key)
+
+    def read_states(age: float, *failing: Any) -> list[str]:
+        new["lastStartTimestamp"] = (datetime.now(UTC) - timedelta(seconds=age)).isoformat()
+        monkeypatch.setattr(prod.gcp.health, "failing", {machine["name"] for machine in failing})
+        by_id = {target.instance: target.state for target in prod.open(shop).targets()}
+        return [by_id[old["id"]], by_id[new["id"]]]
+
+    assert read_states(120, new) == ["healthy", "initial"]
+    assert read_states(120, old, new) == ["unhealthy", "unhealthy"]
+    assert read_states(shop.pools[0].timeouts.boot, new) == ["healthy", "unhealthy"]

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from bootstrap.model.cluster import Cluster
@@ -20,9 +21,26 @@ def find_targets(cluster: Cluster, context: GcpContext) -> Iterator[Target]:
     running = [one for one in find_machines(context) if one.instance.state == "running"]
     for pool in cluster.groups:
         machines = [one for one in running if one.instance.pool == pool.name]
+        young = {machine.instance.id for machine in machines if machine.instance.age < pool.timeouts.boot}
         for service in backends_of(cluster, pool):
+            targets = []
             for group in sorted({one.group for one in machines}):
-                yield from _read_group(context, service, [one for one in machines if one.group == group])
+                targets += _read_group(context, service, [one for one in machines if one.group == group])
+            yield from _mark_starting(targets, young) if service in pool.target_groups else targets
+
+
+def _mark_starting(targets: Sequence[Target], young: Collection[str]) -> Sequence[Target]:
+    """The targets of one of the user's services, with `young` instances as `initial` while they fail its checks.
+
+    Google reports a booting machine like a broken one. If none is healthy, the service may not be deployed yet, and `up`
+    must not wait for it.
+    """
+    if not any(target.state == "healthy" for target in targets):
+        return targets
+    return [
+        replace(target, state="initial") if target.state == "unhealthy" and target.instance in young else target
+        for target in targets
+    ]
 
 
 def _read_group(context: GcpContext, name: str, machines: Sequence[Machine]) -> list[Target]:
