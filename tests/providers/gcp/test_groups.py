@@ -227,7 +227,8 @@ def test_a_pool_gets_the_balancing_mode_of_its_load_balancer(prod: Project, scop
     set_backends(context, context.region, "prod-pool-web", ["kind"], ())
 
     assert [one["balancingMode"] for one in prod.gcp.request("GET", f"{path}/kind")[1]["backends"]] == [mode]
-    context.delete(f"{scope}/backendServices/kind")
+    assert prod.gcp.request("DELETE", f"{path}/kind")[0] == 200
+    prod.gcp.settle(30)
 
 
 def test_the_manual_names_all_sources_of_health_checks() -> None:
