@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from functools import cache
 from importlib.resources import files
 from importlib.resources.abc import Traversable
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class Shell(str):
-    """Text that is safe in a script: a quoted word, or the output of a macro."""
+    """Text that is safe in a script, such as a quoted word."""
 
     __slots__ = ()
 
@@ -65,19 +65,11 @@ def environment() -> Environment:
     """The Jinja environment. Undefined variables and unquoted values are errors."""
     from jinja2 import Environment, FunctionLoader, StrictUndefined  # noqa: PLC0415 - often not needed
 
-    class ShellEnvironment(Environment):
-        """Marks the output of macros and blocks as safe, because all their values are quoted."""
-
-        @staticmethod
-        def concat(parts: Iterable[str]) -> Shell:
-            """Join the parts of a template, a macro or a block."""
-            return Shell("".join(parts))
-
-    made = ShellEnvironment(
+    made = Environment(
         loader=FunctionLoader(source),
         undefined=StrictUndefined,
         finalize=only_quoted,
-        autoescape=False,
+        autoescape=False,  # noqa: S701 - scripts, not HTML
         keep_trailing_newline=True,
         trim_blocks=True,
         lstrip_blocks=True,

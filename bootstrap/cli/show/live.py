@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Self
 
 from rich.console import Console, Group, RenderableType
-from rich.live import Live as Screen
+from rich.live import Live as Display
 from rich.spinner import Spinner
 from rich.table import Table
 from rich.text import Text
@@ -22,6 +23,7 @@ from bootstrap.model.resource import Change
 STEPS = ("boot", "engine", "joining", "joined")
 LAST = frozenset({"active", "pause", "drain"})  # availability of a node that is in service
 ROWS = 16  # rows of each part; the others are counted
+REFRESH_INTERVAL = 0.125  # seconds
 MARKS = {ChangeDone: ("  ok ", "green"), ChangeFailed: ("  !! ", "red"), ChangeSkipped: ("  -- ", "yellow")}
 
 
@@ -37,17 +39,46 @@ class Machine:
         return bool(LAST & self.steps.keys())
 
 
-class _Screen(Screen):
-    """A live display with lines printed above it."""
+class _Screen:
+    """A live display with lines printed above it.
+
+    Drawing and printing share a lock. Otherwise the display could be drawn between measuring and erasing the old one, and
+    finished lines would be erased. rich's own thread has no public lock, so this class has another thread.
+    """
+
+    def __init__(self, console: Console, picture: Callable[[], RenderableType]) -> None:
+        self._display = Display(
+            console=console,
+            get_renderable=picture,
+            auto_refresh=False,
+            transient=True,
+            redirect_stdout=False,  # stdout is for results
+            redirect_stderr=False,
+        )
+        self._lock = threading.RLock()
+        self._stopped = threading.Event()
+
+    def start(self) -> None:
+        """Show the display, and draw it until `stop`."""
+        self._display.start()
+        threading.Thread(target=self._draw, daemon=True).start()
+
+    def stop(self) -> None:
+        """Erase the display."""
+        with self._lock:
+            self._stopped.set()
+            self._display.stop()
 
     def above(self, line: RenderableType) -> None:
-        """Print the line above the display and draw the display again.
-
-        This holds the lock of the drawing thread. Without it, the thread could draw between measuring and erasing the
-        old display, and finished lines would be erased.
-        """
+        """Print the line above the display and draw the display again."""
         with self._lock:
-            self.console.print(line)
+            self._display.console.print(line)
+
+    def _draw(self) -> None:
+        while not self._stopped.wait(REFRESH_INTERVAL):
+            with self._lock:
+                if not self._stopped.is_set():
+                    self._display.refresh()
 
 
 class Live:
@@ -67,14 +98,7 @@ class Live:
 
     def _new_screen(self) -> _Screen:
         """A new display for each time it is entered. A used one would first erase its last lines again."""
-        return _Screen(
-            console=self._console,
-            get_renderable=self._picture,
-            refresh_per_second=8,
-            transient=True,
-            redirect_stdout=False,
-            redirect_stderr=False,
-        )  # fmt: skip - stdout is for results, which must not be redirected
+        return _Screen(self._console, self._picture)
 
     def __enter__(self) -> Self:
         self._screen = self._new_screen()
