@@ -20,7 +20,7 @@ ROOT = Path(__file__).parent.parent
 sys.path.insert(0, str(ROOT))
 from bootstrap.core.session import Session, open_session  # noqa: E402 - of this checkout
 from bootstrap.providers.base import SshWay  # noqa: E402
-from bootstrap.providers.ssh.control import Control  # noqa: E402
+from bootstrap.providers.ssh.control import SshControl  # noqa: E402
 from bootstrap.providers.ssh.host import WantedHost  # noqa: E402
 from bootstrap.remote.runner import Result  # noqa: E402
 from tests.providers.ssh.answers import Answers, seen  # noqa: E402
@@ -70,7 +70,7 @@ def open_cluster(folder: Path, size: int) -> Session:
     fleet: Any = session.provider.fleet  # type: ignore[attr-defined] # only ssh has it
     fleet.runner = hosts.runner
     hosts.states = {address(n): state(n) for n in range(size)}
-    control = next(one for one in session.provider.desired() if isinstance(one, Control))
+    control = next(one for one in session.provider.desired() if isinstance(one, SshControl))
     formed = {**control.first("u1"), "phase": "FORMED", "epoch": 1, "swarm_id": "s1", "founder": f"{0:032x}"}
     copy = json.dumps({"index": 9, "control": formed})
     hosts.states = {address(n): state(n, copy=copy) if n < 3 else state(n) for n in range(size)}

@@ -17,4 +17,5 @@ aws/, gcp/           each cloud's store and metadata service
 metadata, store/     their interfaces, the other stores, and the control object
 engine/              Docker's API and unit
 guard, log_entry     the rules of the quorum; the messages of containers
+protocol/            what the agent and the command line exchange
 """

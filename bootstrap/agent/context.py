@@ -11,6 +11,8 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TextIO
 
+from bootstrap.agent.protocol.config import AgentConfig
+
 from .engine.api import SOCKET, Engine
 from .engine.service import Service, SystemdService
 from .errors import RETRYABLE, AgentError, explain, log
@@ -41,7 +43,7 @@ class Clock:
 class Context(NamedTuple):
     """The agent of one node. `config` is the content of agent.json."""
 
-    config: dict[str, Any]
+    config: AgentConfig
     paths: Paths
     engine: Engine
     store: Store
@@ -64,7 +66,7 @@ class Context(NamedTuple):
     @property
     def role(self) -> str:
         """Manager or worker, in lower case."""
-        return str(self.config["role"])
+        return self.config["role"]
 
     @property
     def docker_root(self) -> str:
@@ -99,11 +101,7 @@ def open_context(root: str = "/", *, engine_is_off: bool = False, agent: str = "
 
 
 def open_store(config: Mapping[str, Any], engine: Any = None) -> Store:
-    """The store for the `store` section of agent.json.
-
-    {"kind": "directory", "path"}, or {"kind": "swarm", "path"} for the swarm of `engine`, on managers also with
-    "unlock_key". For one of CLOUDS, {"kind", "cluster"} and the keys of its `open_doors`.
-    """
+    """The store for the `store` section of agent.json."""
     if config.get("kind") == "directory":
         from .store.directory import DirectoryStore
 
@@ -120,12 +118,7 @@ def open_store(config: Mapping[str, Any], engine: Any = None) -> Store:
 
 
 def open_metadata(config: Mapping[str, Any], store: Store | None = None) -> Metadata:
-    """The metadata service for the `metadata` section of agent.json.
-
-    {"kind": "local", "url"}, or {"kind": "inventory", "path"} on ssh: there, this machine is described in a file, and
-    all machines in the control object of `store`. For one of CLOUDS, the keys of its `open_metadata`, which can also be
-    in the section `store`.
-    """
+    """The metadata service for the `metadata` section of agent.json. On ssh, it lists the machines in `store`."""
     if config.get("kind") == "local":
         return LocalMetadata(config["url"])
     if config.get("kind") in CLOUDS:

@@ -7,6 +7,8 @@ import os
 import threading
 from typing import Any, NamedTuple
 
+from bootstrap.agent.protocol.names import AGENT_CONFIG, HOOKS_FOLDER
+
 
 class Paths(NamedTuple):
     """The agent's files on the node. Tests use another `root`."""
@@ -20,12 +22,12 @@ class Paths(NamedTuple):
     @property
     def config(self) -> str:
         """The agent's configuration."""
-        return self.at("/etc/bootstrap/agent.json")
+        return self.at(AGENT_CONFIG)
 
     @property
     def hooks(self) -> str:
         """The user's scripts: one folder per moment."""
-        return self.at("/etc/bootstrap/hooks")
+        return self.at(HOOKS_FOLDER)
 
     @property
     def run(self) -> str:

@@ -8,6 +8,8 @@ import time
 from collections.abc import Iterable
 from typing import Any, Callable, NamedTuple
 
+from bootstrap.agent.protocol.names import OPERATOR_LOCK_TTL
+
 from .engine import unix_http
 from .errors import Unavailable
 from .files import read_file
@@ -16,7 +18,6 @@ from .store import Store
 GONE = ("terminated", "terminating")
 RESERVE = "reserve"
 _LOCK_HOLDER = "/run/bootstrap/operator.pid"  # on ssh: the process that holds the operator lock on a manager
-UNLOCKED = 60.0  # seconds after which the operator lock is free: its holder renews it every 15 seconds
 SPOT = "spot"
 NOWHERE = "nowhere"  # an address that equals no other
 LASTING = 120.0  # seconds for which an instance must be missing, in at least two lists, until it counts as gone
@@ -177,7 +178,7 @@ def is_held(now: str | None, written: str | None) -> bool:
     def parse_time(text: str) -> datetime:
         return datetime.fromisoformat(text[:19] + "+00:00") if text[:1].isdigit() else parsedate_to_datetime(text)
 
-    return not now or not written or (parse_time(now) - parse_time(written)).total_seconds() <= UNLOCKED
+    return not now or not written or (parse_time(now) - parse_time(written)).total_seconds() <= OPERATOR_LOCK_TTL
 
 
 def parse(raw: Any) -> Machine:
@@ -298,8 +299,8 @@ class InventoryMetadata(Metadata):
     def machines(self, known: Iterable[str] = ()) -> dict[str, Machine]:
         """See Metadata. This list is complete."""
         del known
-        found = self._store.read()[0].get("machines")
-        if not isinstance(found, dict):
+        found = self._store.read()[0]["machines"]
+        if not found:
             raise MetadataUnavailable("the control object has no machines", where="swarm")
         return {instance: parse({**one, "instance": instance}) for instance, one in found.items()}
 

@@ -6,6 +6,8 @@ import threading
 from functools import partial
 from typing import TYPE_CHECKING
 
+from bootstrap.agent.protocol.control import timer
+
 from . import this_node
 from .checkpoint import reach
 from .context import Context
@@ -16,7 +18,6 @@ from .member.membership import Membership, Observation
 from .member.recent_state import RecentState
 from .member.steps import DONE
 from .metadata import RESERVE, Machine
-from .store import control as rules
 
 if TYPE_CHECKING:
     from .leader.departures import OwnDeparture
@@ -85,7 +86,7 @@ class Reconciler:
             self._arrival.report(observed.me)
 
     def _maintain(self, observed: Observation) -> float:
-        period = min(_PERIOD, rules.timer(observed.control, "stable") / 2)
+        period = min(_PERIOD, timer(observed.control, "stable") / 2)
         if not observed.local.control_available:
             if self._context.role != "manager":
                 self.upkeep = None  # an operator has demoted it again

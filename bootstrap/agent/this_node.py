@@ -11,10 +11,11 @@ import re
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from bootstrap.agent.protocol.control import Control
+
 from .context import Context, save_docker_root
 from .engine.api import classify
 from .files import read_file, replace_file
-from .store import Control
 
 BOOT, ENGINE, JOINING, JOINED = "boot", "engine", "joining", "joined"  # the contents of the progress file
 _PEM = re.compile(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.core.operations.remove import Member
 from bootstrap.core.operations.successors import read_enlarged
 from bootstrap.core.session import Session, no_cluster_error
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.model.cluster import Cluster, Pool
+from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 
 
@@ -44,7 +45,7 @@ def refuse_unknown(session: Session, word: str) -> None:
     try:
         find_member_or_place(session, word)
     except BootstrapError as error:
-        if error.code != "no_node" or (session.control() or {}).get("phase") != "FORMED":
+        if error.code != "no_node" or (session.control() or NO_CONTROL)["phase"] != FORMED:
             raise
         session.ask()  # only a manager knows the node IDs, and during an election none responds
         find_member_or_place(session, word)
@@ -70,7 +71,7 @@ def find_member(session: Session, word: str) -> Member:
     raise error
 
 
-def find_node(session: Session, word: str) -> Mapping[str, Any]:
+def find_node(session: Session, word: str) -> NodeStatus:
     """The node that `word` names. BootstrapError if the machine is not in the swarm."""
     member = find_member(session, word)
     if member.node is None:
@@ -89,13 +90,13 @@ def find_member_or_place(session: Session, word: str) -> Member:
     try:
         return find_member(session, word)
     except BootstrapError:
-        replacing = (session.control() or {}).get("surge") or {}
-        if word == replacing.get("instance") != replacing.get("hostname"):
-            return find_member_or_place(session, str(replacing["hostname"]))  # the new machine can have the same name
+        replacing = (session.control() or NO_CONTROL)["surge"]
+        if replacing and word == replacing["instance"] != replacing["hostname"]:
+            return find_member_or_place(session, replacing["hostname"])  # the new machine can have the same name
         places = {one.resource.name for one in session.plan_up().changes if one.resource.kind == "host"}
         old = (one for record in read_enlarged(session).values() for one in record["machines"].items())
         places |= {name for pair in old for name in pair}
-        if word not in {*places, replacing.get("hostname")}:
+        if word not in {*places, replacing and replacing["hostname"]}:
             raise
     return Member(None, None, word)
 
@@ -109,15 +110,13 @@ def find_member_to_change(session: Session, word: str) -> Member:
     return member
 
 
-def _current(nodes: Sequence[Mapping[str, Any]], instance: str) -> Mapping[str, Any] | None:
+def _current(nodes: Sequence[NodeStatus], instance: str) -> NodeStatus | None:
     """The present node of a machine: if it has several, the one that is ready."""
     mine = [node for node in nodes if node["instance"] == instance]
     return next((node for node in mine if node["state"] == "ready"), mine[0] if mine else None)
 
 
-def _machine(
-    node: Mapping[str, Any], nodes: Sequence[Mapping[str, Any]], machines: Sequence[Instance]
-) -> Instance | None:
+def _machine(node: NodeStatus, nodes: Sequence[NodeStatus], machines: Sequence[Instance]) -> Instance | None:
     """The machine whose present node this is."""
     if _current(nodes, str(node["instance"])) is not node:
         return None
@@ -149,5 +148,5 @@ def _ambiguous_node(session: Session, word: str, found: Sequence[Instance | Memb
 
 def _describe(one: Instance | Member) -> str:
     if isinstance(one, Member):
-        return f"{one.name} ({(one.node or {}).get('id', 'no node')})"
+        return f"{one.name} ({one.node['id'] if one.node else 'no node'})"
     return one.hostname

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any
 
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
+from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.checkpoint import reach
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
@@ -22,8 +23,8 @@ from bootstrap.core.session import Session
 from bootstrap.core.wait.progress import in_words
 from bootstrap.core.wait.ready import POLL, Wanted, grouped, healthy_timeout, is_settled, resume_upkeep, wait_in_service
 from bootstrap.errors import BootstrapError, FailedTogether
-from bootstrap.model.naming import LABEL_POOL
 from bootstrap.model.resource import Action, Plan
+from bootstrap.model.status import NodeStatus, Status
 from bootstrap.providers.base import Instance
 
 SETTLING = 15.0  # seconds for the effects of new nodes, such as more tasks of a stack
@@ -94,10 +95,10 @@ def _can_form_swarm(session: Session, plan: Plan, failure: FailedTogether) -> bo
     """
     if {one.resource.key for one in plan.changes if one.resource.alone} <= failure.keys:
         return False
-    control = session.control() or {}
-    founder = control.get("machines", {}).get(control.get("founder"), {}).get("hostname")
+    control = session.control() or NO_CONTROL
+    founder = control["machines"].get(control["founder"] or "", {}).get("hostname")
     lost = {one.code for one in failure.errors} & {"unreachable", "timeout"}
-    return control.get("phase") == "FORMED" or f"host/{founder}" not in failure.keys or bool(lost)
+    return control["phase"] == FORMED or f"host/{founder}" not in failure.keys or bool(lost)
 
 
 def update_agents(run: Run, session: Session, plan: Plan, progress: Progress) -> None:
@@ -122,7 +123,7 @@ def wait_for_swarm(session: Session, progress: Progress, *, wait: bool) -> Plan:
     if not wait and session.cluster.managers.machines:
         return session.plan_up()
     with progress:
-        if (session.control() or {}).get("phase") != "FORMED":  # else the next plan asks the managers anyway
+        if (session.control() or NO_CONTROL)["phase"] != FORMED:  # else the next plan asks the managers anyway
             progress.follow(session.wait_formed(_boot_timeout(session)))
         reach("up.formed")
     return _plan_with_manager(session, progress)
@@ -229,7 +230,7 @@ class ScaledPool:
     name: str
     plan: Plan
 
-    def awaited(self, nodes: Sequence[Mapping[str, Any]], size: Callable[[], int]) -> Wanted:
+    def awaited(self, nodes: Sequence[NodeStatus], size: Callable[[], int]) -> Wanted:
         """The machines to wait for.
 
         These are the machines that this run created or started, those of the pool that never were in service, and those
@@ -249,7 +250,7 @@ class ScaledPool:
 
 def wait_until_healthy(
     run: Run, session: Session, progress: Progress, *, wait: bool, scaled: ScaledPool | None = None
-) -> dict[str, Any]:
+) -> Status:
     """Wait until the cluster is healthy, or until the `scaled` pool is in service, and return the last status.
 
     If that fails, the status is printed before the error, except with `-o json`. Without `wait`, return it at once.
@@ -271,7 +272,7 @@ def wait_until_healthy(
     return looks[-1]  # the status that ended the wait: a new one may already differ
 
 
-def _recheck(run: Run, session: Session, error: BootstrapError) -> dict[str, Any]:
+def _recheck(run: Run, session: Session, error: BootstrapError) -> Status:
     """After a wait has failed, return the status if it is healthy by now. Otherwise print it, and raise the error."""
     with suppress(BootstrapError):
         document = session.status()
@@ -282,9 +283,7 @@ def _recheck(run: Run, session: Session, error: BootstrapError) -> dict[str, Any
     raise error
 
 
-def _wait_for_pool(
-    run: Run, session: Session, progress: Progress, looks: list[dict[str, Any]], scaled: ScaledPool
-) -> None:
+def _wait_for_pool(run: Run, session: Session, progress: Progress, looks: list[Status], scaled: ScaledPool) -> None:
     """Wait for the pool's machines. Other problems of the cluster are printed as a warning."""
     patience = session.patience(healthy_timeout(session.cluster, looks[0]))
     begun = patience.start()
@@ -310,12 +309,12 @@ def _wait_for_pool(
         run.say(others, level="warning")
 
 
-def _count(document: Mapping[str, Any], pool: str) -> int:
+def _count(document: Status, pool: str) -> int:
     """How many nodes of the pool have a machine."""
     return sum(node["pool"] == pool and bool(node["instance"]) for node in document["nodes"])
 
 
-def report_status(run: Run, document: dict[str, Any]) -> None:
+def report_status(run: Run, document: Status) -> None:
     """Print the status on stdout."""
     run.emit(document, lambda: status.text(document, width()))
 

@@ -8,13 +8,14 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from bootstrap import inventory
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.control import Control, Replacement
 from bootstrap.core.events import Event
-from bootstrap.core.health.background import survey_targets, with_setbacks
-from bootstrap.core.health.disks import survey_disks
-from bootstrap.core.health.logs import ask_nodes, log_notes
+from bootstrap.core.health import Facts
+from bootstrap.core.health.features import When, add_features
 from bootstrap.core.health.nodes import describe_unlisted
 from bootstrap.core.health.status import (
     Answers,
@@ -39,6 +40,7 @@ from bootstrap.model.cluster import Cluster, KeptDisks
 from bootstrap.model.engines import NEWEST
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Plan
+from bootstrap.model.status import NodeStatus, Status
 from bootstrap.providers import open_provider
 from bootstrap.providers.base import (
     Contacting,
@@ -58,9 +60,6 @@ from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
 from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
 from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
-
-if TYPE_CHECKING:
-    from bootstrap.core.health.https import HttpsSurvey
 
 ENGINE_ANSWER = 5.0  # seconds to wait for the engine version that the cluster was created with
 
@@ -97,7 +96,7 @@ class Session:
         with self._one_pass():
             return plan_up(self.cluster, self.provider, self._look, self.say)
 
-    def plan_replacing(self, replacing: Mapping[str, Any] | None) -> Plan:
+    def plan_replacing(self, replacing: Replacement | None) -> Plan:
         """The same while that manager is being replaced (see Provider.desired), or without a replacement."""
         with self._one_pass():
             return plan_replacing(self.cluster, self.provider, replacing, self.say)
@@ -139,7 +138,7 @@ class Session:
         return wait_formed(self.provider, patience, self.recovery, refusals)
 
     def wait_healthy(
-        self, timeout: float, seen: Callable[[dict[str, Any]], None] = lambda _: None, *, start_stopped: bool = True
+        self, timeout: float, seen: Callable[[Status], None] = lambda _: None, *, start_stopped: bool = True
     ) -> Iterator[Event]:
         """Wait until the status is healthy; `seen` gets each document. At the timeout, the last problems are raised.
 
@@ -149,29 +148,25 @@ class Session:
         recovery, patience = self.recovery if start_stopped else None, self.patience(timeout)
         refusals = Refusals(self.provider, self.clock, patience.again, self._started)
 
-        def on_status(document: dict[str, Any]) -> None:
+        def on_status(document: Status) -> None:
             seen(document)
             refusals.check_health(document)
 
         return wait_healthy(self.status, self.provider.instances, patience, recovery, on_status)
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> Status:
         """The status document for waits. It lacks failed snapshots and scaling, which must not block `up` or `roll`."""
         with self._one_pass(), self._partial_lists() as unlisted:
             return self._survey(unlisted).document
 
     def with_log_notes(self, survey: Survey) -> Survey:
         """The status with the notes about logs. They need a call to each node, so waits do without them."""
-        ready = {node["instance"] for node in survey.document["nodes"] if node["state"] == "ready"}
-        reports = ask_nodes([one for one in survey.instances if one.id in ready], self.runner)
-        notes = [*survey.document["notes"], *(one.as_json() for one in log_notes(self.cluster, reports))]
-        return survey._replace(document={**survey.document, "notes": notes})
+        return self._add_features(survey, When.REQUEST)
 
     def survey(self) -> Survey:
         """The status document (docs/cli.md), with the machines and sizes from which it was made."""
         with self._one_pass(), self._partial_lists() as unlisted:
-            found = self._survey(unlisted)
-            return found._replace(document=with_setbacks(self.provider, found.document)) if found.control else found
+            return self._add_features(self._survey(unlisted), When.REPORT)
 
     def _survey(self, unlisted: Collection[str]) -> Survey:
         control = self.provider.control()
@@ -195,19 +190,17 @@ class Session:
             lacking=self.provider.lacking,
             reserve=self._reserve(),
             unlisted=unlisted,
-            disks=replace(survey_disks(self.cluster, self.provider, control, instances), complete=not unlisted),
-            https=self._survey_https(view, instances) if control else None,
-            targets=survey_targets(self.provider) if isinstance(view, View) else None,
         )
-        problems = add_causes(document["problems"], instances, self._cause, self.clock.now(), self._causes)
-        return Survey({**document, "problems": problems, "running": self.running()}, instances, sizes, view, control)
+        survey = self._add_features(Survey(document, instances, sizes, view, control, unlisted), When.ALWAYS)
+        problems = add_causes(survey.document["problems"], instances, self._cause, self.clock.now(), self._causes)
+        return survey._replace(document={**survey.document, "problems": problems, "running": self.running()})
 
-    def _survey_https(self, view: View | Silence, instances: Sequence[Instance]) -> HttpsSurvey | None:
-        if self.cluster.https is None:
-            return None
-        from bootstrap.core.health.https import survey_https  # noqa: PLC0415 - not always needed
-
-        return survey_https(self.cluster, self.provider, view, instances)
+    def _add_features(self, survey: Survey, when: When) -> Survey:
+        document, instances, sizes, view, control, unlisted = survey
+        facts = Facts(
+            self.cluster, document, dict(sizes), control, view, Plan(self.cluster.name), instances, unlisted=unlisted
+        )
+        return survey._replace(document=add_features(facts, self.provider, when))
 
     def _reserve(self) -> Mapping[str, Mapping[str, int]]:
         """The machines in reserve, see Reserving. The provider is only asked if the inventory wants some."""
@@ -242,17 +235,17 @@ class Session:
     def ask_leader(self) -> Agent:
         """The leader's agent, in this version. Waits for an election; BootstrapError if the quorum is lost."""
         view = self.ask()
-        return find_leader(self.provider, view, self.instances()).up_to_date(view.document.get("agent"))
+        return find_leader(self.provider, view, self.instances()).up_to_date(view.document["agent"])
 
     def managers_only(self) -> AbstractContextManager[None]:
         """For commands that need only a manager: while the block runs, the other machines are not contacted."""
         return self.provider.managers_only() if isinstance(self.provider, Contacting) else nullcontext()
 
-    def nodes(self) -> Sequence[Mapping[str, Any]]:
+    def nodes(self) -> Sequence[NodeStatus]:
         """The `nodes` of the status. Unlike there, they are never missing: see `ask`."""
         return describe_nodes(self.ask().nodes, self.instances())
 
-    def describe_volumes(self, nodes: Sequence[Mapping[str, Any]], fate: Fate | None = None) -> list[str]:
+    def describe_volumes(self, nodes: Sequence[NodeStatus], fate: Fate | None = None) -> list[str]:
         """A line for each of these nodes on which services have data. By default, the nodes leave the cluster."""
         found = describe_volumes(self.ask(), nodes, fate or fate_of_leaving(self.cluster)) if nodes else []
         return [f"{name}: {sentence}" for name, sentence in found]
@@ -268,12 +261,12 @@ class Session:
 
     def drain(self, node_id: str, timeout: float) -> None:
         """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""
-        command = ("drain", node_id, "--hold", "--timeout", f"{timeout:g}")
-        report_interrupted(self.ask().agent.call(*command, timeout=timeout + ANSWER), node_id, self.say)
+        arguments = (node_id, "--hold", "--timeout", f"{timeout:g}")
+        report_interrupted(self.ask().agent.call(verbs.DRAIN, *arguments, timeout=timeout + ANSWER), node_id, self.say)
 
     def activate(self, node_id: str) -> None:
         """End a drain by hand. The leader then sets the availability of the node's pool."""
-        self.ask().agent.call("activate", node_id, timeout=ANSWER)
+        self.ask().agent.call(verbs.ACTIVATE, node_id, timeout=ANSWER)
 
     def upkeep(self, on: bool) -> None:
         """Resume or pause the automatic upkeep by the leader."""
@@ -317,7 +310,7 @@ class Session:
 
         return examine(self.cluster, self.provider, self.survey)
 
-    def control(self) -> Mapping[str, Any] | None:
+    def control(self) -> Control | None:
         """The control object as stored."""
         return self.provider.control()
 

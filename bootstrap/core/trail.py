@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.core.log_output import redact
 from bootstrap.errors import BootstrapError, InterruptedRun
 from bootstrap.providers.base import LockInfo, Provider
@@ -71,11 +72,11 @@ class Trail:
         """The cluster's epoch. It is read only once after the swarm was formed, because it does not change any more."""
         if self._epoch_of_swarm is None:
             try:
-                control = self._provider.control() or {}
+                control = self._provider.control() or NO_CONTROL
             except (BootstrapError, OSError):
                 return 0
-            epoch = int(control.get("epoch") or 0)
-            if control.get("phase") != "FORMED":
+            epoch = int(control["epoch"] or 0)
+            if control["phase"] != FORMED:
                 return epoch
             self._epoch_of_swarm = epoch
         return self._epoch_of_swarm

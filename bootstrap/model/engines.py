@@ -8,8 +8,9 @@ so `validate` and `doctor` report `firewall-backend: nftables`.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable
+
+from bootstrap.agent.protocol.control import Control
 
 # The newest release in December 2026, without a known vulnerability or swarm regression. Docker's repository has it for
 #   Ubuntu 26.04, 24.04, 22.04 and Debian 13, 12: `apt-cache madison docker-ce`
@@ -47,12 +48,12 @@ _OLDEST_API: tuple[tuple[Version, str], ...] = (((29, 3, 0), "1.40"), ((29, 0, 0
 _OF_DEBIAN = {"debian-12": "20.10.24", "debian-13": "26.1.5"}
 
 
-def engine_of(control: Mapping[str, Any] | None) -> str:
+def engine_of(control: Control | None) -> str:
     """The default version of docker-ce for a cluster. `control` is its control object, or None for a new cluster.
 
     A cluster keeps the version that it was created with, so that an upgrade of bootstrap does not change machines.
     """
-    return NEWEST if control is None else str(control.get("engine") or FIRST)
+    return NEWEST if control is None else str(control["engine"] or FIRST)
 
 
 def parsed(version: str) -> Version:

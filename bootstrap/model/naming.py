@@ -1,20 +1,8 @@
-"""Names of groups, and the keys of node labels."""
+"""Names of groups and disks."""
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
-
-LABEL_POOL = "bootstrap.pool"
-LABEL_ZONE = "bootstrap.zone"
-LABEL_INSTANCE = "bootstrap.instance"
-LABEL_HOLD = "bootstrap.hold"
-LABEL_DISK = "bootstrap.disk"
-
-
-def is_suspended(labels: Mapping[str, str]) -> bool:
-    """Whether a node is drained for an upgrade of its engine, according to its labels: see agent/commands/upgrade.py."""
-    return labels.get(LABEL_HOLD, "").partition(":")[0] == "upgrade"
 
 
 def fit(name: str, limit: int) -> str:

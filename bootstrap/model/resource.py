@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import Any, ClassVar, Protocol, Self, runtime_checkable
 
 from bootstrap.errors import BootstrapError
+from bootstrap.model.status import ProblemEntry
 
 
 class Action(StrEnum):
@@ -129,7 +130,7 @@ class Plan:
     changes: tuple[Change, ...] = ()
     outdated: tuple[Outdated, ...] = ()
     unknown: tuple[str, ...] = ()
-    notes: tuple[Mapping[str, str | None], ...] = ()  # in the format of the notes of `status`
+    notes: tuple[ProblemEntry, ...] = ()  # in the format of the notes of `status`
     agents: tuple[Change, ...] = ()  # nodes that get the agent of this version
     refusals: tuple[BootstrapError, ...] = ()  # why `up` does not apply it
 

@@ -6,12 +6,14 @@ import getpass
 import os
 import secrets
 import socket
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Protocol, Self, runtime_checkable
 
+from bootstrap.agent.protocol import answers
+from bootstrap.agent.protocol.control import Change, Control, Replacement
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Outdated, Resource
@@ -104,7 +106,7 @@ class Restoring(Protocol):
         """The UID of the cluster to which the remaining machines belong, or "" if there are none."""
         ...
 
-    def begin_restoration(self, described: Mapping[str, Any]) -> None:
+    def begin_restoration(self, described: answers.Backup) -> None:
         """Record on the new managers that they restore this backup. BootstrapError if they belong to another cluster."""
         ...
 
@@ -243,7 +245,7 @@ class Provider(Protocol):
         """The user-data by pool name, exactly as a machine of that pool receives it."""
         ...
 
-    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
         """The resources that should exist. Changes nothing. A machine has the kind `host`.
 
         `replacing` describes a manager that is being replaced: {"instance", "hostname", "zone", "since"}. Until the
@@ -290,7 +292,7 @@ class Provider(Protocol):
         """Undo `leave`, including the change of the group's size."""
         ...
 
-    def control(self) -> Mapping[str, Any] | None:
+    def control(self) -> Control | None:
         """The control object, or None if the cluster was never created."""
         ...
 
@@ -298,7 +300,7 @@ class Provider(Protocol):
         """Set the cluster's phase to DESTROYED. From then on no machine joins, and `up` is refused."""
         ...
 
-    def change_control(self, how: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
+    def change_control(self, how: Change) -> None:
         """Replace the control object by `how(object)`. BootstrapError if there is no cluster."""
         ...
 

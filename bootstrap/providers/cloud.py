@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Generic, Protocol, TypeVar
 
+from bootstrap.agent.protocol.control import Change, Control, exists
 from bootstrap.agent.store.objects import ObjectStore
 from bootstrap.clouds.reads import Reads, read_all
 from bootstrap.model.cluster import Cluster
@@ -144,7 +145,7 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         """Remove the mark."""
         self._mark(instance, "")
 
-    def control(self) -> Mapping[str, Any] | None:
+    def control(self) -> Control | None:
         """The control object in the bucket, or None."""
         return object_store.read_control(self._bucket, self.cluster.name)
 
@@ -152,7 +153,7 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         """Set the phase to DESTROYED."""
         control.retire(self._objects, self.cluster.name)
 
-    def change_control(self, how: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
+    def change_control(self, how: Change) -> None:
         """Change the control object in the bucket."""
         control.change_existing(self._objects, self.cluster.name, how)
 
@@ -160,7 +161,7 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         """Write the event to the bucket. Works without the lock too."""
         store = ObjectStore(self._bucket.without_lock, self.cluster.name)
         with control.translate_store_errors(self.cluster.name, "the audit trail"):
-            if not store.read()[0]:
+            if not exists(store.read()[0]):
                 return False
             store.record(dict(event))
         return True

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from typing import Any, ClassVar, Self
 
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.protocol import answers
+from bootstrap.agent.protocol.control import DESTROYED, Change, Control, Replacement, exists, parse_control
 from bootstrap.agent.store import ControlStore
-from bootstrap.agent.store.control import DESTROYED, new, swap
+from bootstrap.agent.store.control import new, swap
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Backup, Cluster, Pool
 from bootstrap.model.engines import NEWEST
@@ -22,7 +24,7 @@ ADVICE = f"{AGAIN}; if the error persists, `bootstrap status FILE` shows the cau
 
 
 @dataclass(frozen=True)
-class Control(Resource):
+class ControlResource(Resource):
     """What the inventory sets and the nodes must know: number of managers, each pool's labels and availability."""
 
     kind: ClassVar[str] = "control"
@@ -33,7 +35,7 @@ class Control(Resource):
     timers: Mapping[str, int]
     rotate_every: int | None = None  # seconds between two rotations of the join tokens; None: never
     backup: Mapping[str, Any] | None = None  # see bootstrap.agent.recovery.backup.settings; None: the defaults
-    surge: Mapping[str, Any] | None = None  # the manager that is being replaced; the name is part of the format
+    surge: Replacement | None = None  # the manager that is being replaced; the name is part of the format
     registry_account: str | None = None  # on gcp: the service account whose tokens are the logins to its registries
     registry_fallback: bool | None = None  # on gcp: whether a login may be the managers' own token instead
     engine: str = field(default=NEWEST, compare=False, repr=False, kw_only=True)  # docker-ce of a new cluster
@@ -46,13 +48,13 @@ class Control(Resource):
     def update(self, old: Self) -> None:
         """Write the new targets. The nodes write to the object too, so a swap that loses the race is repeated."""
         del old
-        change(self.store, self.name, lambda current: {**current, **self.wanted()}, self.advice)
+        change(self.store, self.name, lambda current: parse_control({**current, **self.wanted()}), self.advice)
 
-    def first(self, uid: str) -> dict[str, Any]:
+    def first(self, uid: str) -> Control:
         """The object of a new cluster. Its `engine` never changes, see bootstrap.model.engines.engine_of."""
         empty = new(uid, self.name, managers_target=self.managers_target, pools={}, timers={})
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-        return {**empty, **self.wanted(), "engine": self.engine, "updated_by": "cli", "updated_at": now}
+        return parse_control({**empty, **self.wanted(), "engine": self.engine, "updated_by": "cli", "updated_at": now})
 
     def wanted(self) -> dict[str, Any]:
         """The part of the object that comes from the inventory."""
@@ -68,7 +70,7 @@ class Control(Resource):
         }
 
 
-def wanted_fields(cluster: Cluster, replacing: Mapping[str, Any] | None) -> dict[str, Any]:
+def wanted_fields(cluster: Cluster, replacing: Replacement | None) -> dict[str, Any]:
     """The fields that the inventory decides. A replacement adds a seat for one more manager. `drain` is in seconds."""
     pools = {
         pool.name: {
@@ -113,15 +115,14 @@ def existing_fields(current: Mapping[str, Any]) -> dict[str, Any]:
     return {**known, **{key: current.get(key) for key in optional}}
 
 
-def read(store: ControlStore, cluster: str, advice: str = ADVICE) -> dict[str, Any] | None:
+def read(store: ControlStore, cluster: str, advice: str = ADVICE) -> Control | None:
     """The current control object, or None."""
     with translate_store_errors(cluster, advice=advice):
-        return store.read()[0] or None
+        control, _ = store.read()
+    return control if exists(control) else None
 
 
-def change(
-    store: ControlStore, cluster: str, how: Callable[[dict[str, Any]], dict[str, Any]], advice: str = ADVICE
-) -> None:
+def change(store: ControlStore, cluster: str, how: Change, advice: str = ADVICE) -> None:
     """Replace the control object by `how(object)`. A swap that loses the race is repeated."""
     with translate_store_errors(cluster, advice=advice):
         swap(store, how, by="cli")
@@ -134,9 +135,7 @@ def retire(store: ControlStore, cluster: str, advice: str = ADVICE) -> None:
             change(store, cluster, lambda current: {**current, "phase": DESTROYED}, advice)
 
 
-def change_existing(
-    store: ControlStore, cluster: str, how: Callable[[dict[str, Any]], dict[str, Any]], advice: str = ADVICE
-) -> None:
+def change_existing(store: ControlStore, cluster: str, how: Change, advice: str = ADVICE) -> None:
     """The same for a cluster that may not exist yet, which is an error."""
     if read(store, cluster, advice) is None:
         what, fix = "the cluster does not exist yet", "run `bootstrap up` to create it"
@@ -144,7 +143,7 @@ def change_existing(
     change(store, cluster, how, advice)
 
 
-def describe_backup(content: bytes, where: str) -> Mapping[str, Any]:
+def describe_backup(content: bytes, where: str) -> answers.Backup:
     """The description of a backup (bootstrap/agent/recovery/backup.py). BootstrapError if it is damaged."""
     from bootstrap.agent.recovery.backup import unpack  # noqa: PLC0415 - rarely needed
 

@@ -5,13 +5,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, ClassVar, Protocol, runtime_checkable
+from typing import ClassVar, Protocol, runtime_checkable
 from zlib import crc32
 
+from bootstrap.agent.protocol.control import Change, Control
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers.base import Instance
@@ -77,8 +78,8 @@ class Storing(Protocol):
         """What `size` GiB of this type cost, such as `about 4 USD per month at list prices`."""
         ...
 
-    def control(self) -> Mapping[str, Any] | None: ...  # noqa: D102 - see Provider
-    def change_control(self, how: Callable[[dict[str, Any]], dict[str, Any]]) -> None: ...  # noqa: D102 - likewise
+    def control(self) -> Control | None: ...  # noqa: D102 - see Provider
+    def change_control(self, how: Change) -> None: ...  # noqa: D102 - likewise
 
 
 def disk_key(name: str) -> str:

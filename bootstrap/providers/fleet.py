@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, ClassVar, NamedTuple, Self
 
+from bootstrap.agent.protocol.control import Replacement
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool
 from bootstrap.model.naming import pool_group
@@ -87,7 +88,7 @@ def machines_to_delete(found: Iterable[Machine], managers: Mapping[str, int]) ->
     return chosen
 
 
-def additional_manager(hosts: Iterable[GroupHost], replacing: Mapping[str, Any] | None) -> list[GroupHost]:
+def additional_manager(hosts: Iterable[GroupHost], replacing: Replacement | None) -> list[GroupHost]:
     """The additional manager of a replacement, from the machines to delete. It is kept until the replacement is finished."""
     return [one for one in hosts if one.zone == replacing["zone"] and not one.mark][:1] if replacing else []
 

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from bootstrap.agent.errors import AgentError
-from bootstrap.agent.metadata import UNLOCKED
+from bootstrap.agent.protocol.names import OPERATOR_LOCK_TTL
 from bootstrap.agent.store import StaleWrite
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.providers.base import LockInfo
@@ -30,10 +30,10 @@ from bootstrap.providers.control import translate_store_errors
 from bootstrap.providers.locking import UNKNOWN_HOLDER, alive, awake, check_id, held, not_locked, started
 
 BEAT = 15.0  # seconds between two renewals
-FRESH = 40.0  # seconds until a run checks its lock: well below UNLOCKED, since its next call takes time
+FRESH = 40.0  # seconds until a run checks its lock: well below OPERATOR_LOCK_TTL, since its next call takes time
 POLL = 2.0  # seconds between two attempts while another run holds it
 PARTING = 15.0  # seconds to wait for the cloud at the end of a run
-FREES = f"the lock of a killed run expires after {UNLOCKED:.0f} s"
+FREES = f"the lock of a killed run expires after {OPERATOR_LOCK_TTL:.0f} s"
 BOOT, SPACE = "/proc/sys/kernel/random/boot_id", "/proc/self/ns/pid"
 
 
@@ -220,7 +220,7 @@ def read_lock(file: LockFile) -> FoundLock | None:
         ended = _process_ended(content["process"])
     except (ValueError, TypeError, KeyError):  # not readable, or damaged; its age still counts
         info, ended = UNKNOWN_HOLDER, False
-    return FoundLock(info, stored.tag, stored.age <= UNLOCKED and not ended)
+    return FoundLock(info, stored.tag, stored.age <= OPERATOR_LOCK_TTL and not ended)
 
 
 def lock_text(info: LockInfo, beat: int) -> bytes:

@@ -1,7 +1,7 @@
 """What a cluster on a cloud keeps in its bucket: the control object, the audit trail, and the agent that machines fetch.
 
 The control object contains the UID that marks all of the cluster's resources. `down` keeps backups. If there are any,
-the control object stays too, marked as ENDED.
+the control object stays too, marked as `ended`.
 """
 
 from __future__ import annotations
@@ -15,18 +15,17 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from bootstrap.agent.member.enter import TOKEN, UNLOCK_KEY
-from bootstrap.agent.store import StaleWrite, StoreUnavailable
-from bootstrap.agent.store.control import DESTROYED
+from bootstrap.agent.protocol.control import DESTROYED, Control
+from bootstrap.agent.protocol.names import JOIN_TOKEN, UNLOCK_KEY
+from bootstrap.agent.store import NO_GENERATION, StaleWrite, StoreUnavailable
 from bootstrap.agent.store.objects import Doors, ObjectStore
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers import control
-from bootstrap.providers.control import AGAIN, Control, translate_store_errors
+from bootstrap.providers.control import AGAIN, ControlResource, translate_store_errors
 from bootstrap.userdata.agent_zip import agent_zipapp
 
-SECRETS = {Role.WORKER: (TOKEN,), Role.MANAGER: (TOKEN, UNLOCK_KEY)}  # names of the secrets by role
-ENDED = "ended"  # key in the object of a deleted cluster of which only backups are left
+SECRETS = {Role.WORKER: (JOIN_TOKEN,), Role.MANAGER: (JOIN_TOKEN, UNLOCK_KEY)}  # names of the secrets by role
 READERS = 32  # objects read in parallel
 
 
@@ -88,7 +87,7 @@ class BucketDoors(Doors):
 
 
 @dataclass(frozen=True)
-class ObjectControl(Control):
+class ObjectControl(ControlResource):
     """Created before everything except the bucket, and deleted after it, since it contains the cluster's UID.
 
     `refuse_machines` raises BootstrapError if machines of this name exist: they would join the new cluster.
@@ -114,7 +113,7 @@ class ObjectControl(Control):
         self.refuse_machines()
         with translate_store_errors(self.name):
             current, generation = self.store.read()
-            if current and not current.get(ENDED):
+            if generation != NO_GENERATION and not current["ended"]:
                 what = "another run has just created this cluster"
                 raise BootstrapError(what, where=self.name, fix=AGAIN, code="stale_write")
             self.store.swap(self.first(self.uid), generation)
@@ -125,7 +124,7 @@ class ObjectControl(Control):
         kept = () if self.purge or not has_backups(self.bucket, self.name) else (f"{folder}backup/", f"{folder}audit/")
         self.bucket.delete_all(folder, but=(f"{folder}lock/", f"{folder}control/cluster.json", *kept))
         if kept:
-            control.change(self.store, self.name, lambda now: {**now, "phase": DESTROYED, ENDED: True})
+            control.change(self.store, self.name, lambda now: {**now, "phase": DESTROYED, "ended": True})
         else:
             self.bucket.delete_all(f"{folder}control/")
 
@@ -137,15 +136,15 @@ def existing_control(cluster: str, uid: str, bucket: Bucket, *, purge: bool = Fa
         current = control.read(ObjectStore(bucket, cluster), cluster)
     except BootstrapError:
         return [ObjectControl(cluster, 0, {}, {}, **handles)]
-    if current is None or current.get("uid") != uid or (current.get(ENDED) and not purge):
+    if current is None or current["uid"] != uid or (current["ended"] and not purge):
         return []
     return [ObjectControl(cluster, **control.existing_fields(current), **handles)]
 
 
-def read_control(bucket: Bucket, cluster: str) -> dict[str, Any] | None:
+def read_control(bucket: Bucket, cluster: str) -> Control | None:
     """The current control object, or None. None as well if only backups of a deleted cluster are left."""
     current = control.read(ObjectStore(bucket, cluster), cluster)
-    return None if current is None or current.get(ENDED) else current
+    return None if current is None or current["ended"] else current
 
 
 def find_uid(bucket: Bucket, cluster: str, *, kept: bool = False) -> str | None:
@@ -161,7 +160,7 @@ def find_uid(bucket: Bucket, cluster: str, *, kept: bool = False) -> str | None:
         return uid
     if current is None:
         return _marked_uid(bucket, cluster)
-    return str(current["uid"]) if kept or not current.get(ENDED) else None
+    return str(current["uid"]) if kept or not current["ended"] else None
 
 
 def _marked_uid(bucket: Bucket, cluster: str) -> str | None:

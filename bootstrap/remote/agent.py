@@ -12,14 +12,18 @@ from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from importlib import resources
-from typing import Any
+from typing import Any, cast
 
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.names import AGENT_PROGRAM
+from bootstrap.agent.protocol.report import Report, parse_report
+from bootstrap.agent.protocol.verbs import Answer, Request, Verb
 from bootstrap.errors import EXIT_USAGE, BootstrapError
 from bootstrap.remote.runner import CommandFailed, Early, Result, Runner, Stoppable
 from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
 
-COMMAND = ("python3", "-IS", "/usr/local/lib/bootstrap/agent.pyz")
-STATUS = (*COMMAND, "status", "--json")
+COMMAND = ("python3", "-IS", AGENT_PROGRAM)
+STATUS = (*COMMAND, verbs.STATUS, "--json")
 _PYTHON = ("python3", "-I", "-c")
 STATUS_DEADLINE = 40.0  # seconds: an engine without a quorum needs up to 25 to answer
 ANSWER = 150.0  # seconds that an agent may need in addition to its timeout, such as for an election
@@ -63,16 +67,18 @@ class Agent:
         """Return an agent that has this version, on a node with the `installed` one. None counts as this version."""
         return self if installed in {None, agent_version()} else replace(self, sends=True)
 
-    def status(self) -> dict[str, Any]:
+    def status(self, *options: str, timeout: float = STATUS_DEADLINE) -> Report:
         """Return the node's state, the control object and, on a manager with a quorum, the state of the swarm."""
-        return self.call("status", timeout=STATUS_DEADLINE)
+        return parse_report(self.call(verbs.STATUS, *options, timeout=timeout))
 
     def stop(self) -> None:
         """End a running call from another thread if the runner can do this; the call then returns or raises."""
         if isinstance(self.runner, Stoppable):
             self.runner.stop()
 
-    def call(self, *argv: str, document: Mapping[str, Any] | None = None, timeout: float = 60.0) -> dict[str, Any]:
+    def call(
+        self, verb: Verb[Request, Answer], *argv: str, document: Request | None = None, timeout: float = 60.0
+    ) -> Answer:
         """Run a command of the agent and return its answer; `document` is passed on stdin as JSON.
 
         The agent's own errors are raised as BootstrapError.
@@ -84,32 +90,34 @@ class Agent:
                 (*_PYTHON, _RUN_SENT),
                 json.dumps({"agent": b64encode(agent_zipapp()).decode(), "stdin": stdin}),
             )
-        return self.read(argv[0], self.runner.run([*command, *argv, "--json"], stdin=stdin, timeout=timeout))
+        return self.read(
+            verb, self.runner.run([*command, *verb.split(), *argv, "--json"], stdin=stdin, timeout=timeout)
+        )
 
-    def call_or_send(self, *argv: str, document: Mapping[str, Any], timeout: float) -> dict[str, Any]:
+    def call_or_send(self, verb: Verb[Request, Answer], document: Request, timeout: float) -> Answer:
         """Do the same as `call` on a node with an unknown version. If its agent lacks the command, this one is sent."""
         try:
-            return self.call(*argv, document=document, timeout=timeout)
+            return self.call(verb, document=document, timeout=timeout)
         except CommandFailed as error:
             if error.result.code != EXIT_USAGE:
                 raise
-        return replace(self, sends=True).call(*argv, document=document, timeout=timeout)
+        return replace(self, sends=True).call(verb, document=document, timeout=timeout)
 
-    def call_early(self, verb: str, make: Callable[[], Mapping[str, Any]], timeout: float = 60.0) -> dict[str, Any]:
+    def call_early(self, verb: Verb[Request, Answer], make: Callable[[], Request], timeout: float = 60.0) -> Answer:
         """Do the same as `call`, but start the command before `make` returns the document, if the runner can do this."""
         if self.sends or not isinstance(self.runner, Early):
             return self.call(verb, document=make(), timeout=timeout)
-        argv = [*COMMAND, verb, "--json"]
+        argv = [*COMMAND, *verb.split(), "--json"]
         return self.read(verb, self.runner.run_early(argv, lambda: json.dumps(make()), timeout=timeout))
 
-    def read(self, verb: str, result: Result) -> dict[str, Any]:
+    def read(self, verb: Verb[Any, Answer], result: Result) -> Answer:
         """Return the answer in the result of a command, or raise the agent's error."""
         answer = parse_answer(result)
         if result.code == 0 and answer is not None:
-            return answer
+            return cast("Answer", answer)
         error = (answer or {}).get("error")
         if not isinstance(error, dict):
-            raise CommandFailed(self.where, f"agent {verb}", result)
+            raise CommandFailed(self.where, f"agent {verb.split()[0]}", result)
         raise BootstrapError(
             str(error.get("what", "the agent failed")),
             where=str(error.get("where") or self.where),

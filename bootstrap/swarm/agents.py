@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from typing import Any, ClassVar, Self
+from typing import ClassVar, Self
 
 from bootstrap.agent.commands.install import release
-from bootstrap.agent.swarm.nodes import recorded_versions
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.requests import Install
 from bootstrap.model.resource import Resource
 from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import Agent
@@ -46,8 +47,8 @@ class NodeAgent(Resource):
         """Install this version's agent."""
         del old
         agent = Agent(self.runner, self.name, sends=True)
-        answer = agent.call("install", document={"units": dict(self.units())}, timeout=PATIENCE)
-        self.manager.call("record-agent", answer["agent"], self.id, timeout=PATIENCE)
+        answer = agent.call(verbs.INSTALL, document=Install(units=dict(self.units())), timeout=PATIENCE)
+        self.manager.call(verbs.RECORD_AGENT, answer["agent"], self.id, timeout=PATIENCE)
 
     def delete(self) -> None:
         """Not possible: an agent exists as long as its node."""
@@ -58,13 +59,13 @@ def outdated_agents(
     view: View | Silence, provider: Provider, instances: Sequence[Instance], leaving: Collection[str]
 ) -> tuple[list[NodeAgent], list[NodeAgent]]:
     """Return (wanted, existing) for nodes with an older agent. Nodes that are off or not ready are left for a later `up`."""
-    if not isinstance(view, View) or view.document.get("agent") is None or is_superseded(view):
+    if not isinstance(view, View) or is_superseded(view):
         return [], []
     scripts, machines = cache(provider.scripts), {one.id: one for one in instances if one.state == "running"}
     found: list[NodeAgent] = []
     for node in view.nodes:
-        machine, present = machines.get(node["instance"]), next(iter(_versions(node)), None)
-        known = machine is not None and machine.hostname not in leaving and not node.get("described_as")
+        machine, present = machines.get(node["instance"] or ""), next(iter(node["agents"]), None)
+        known = machine is not None and machine.hostname not in leaving and not node["described_as"]
         if machine is None or not known or node["state"] != "ready" or present == agent_version():
             continue
         units = partial(_units, scripts, machine.pool)
@@ -83,15 +84,9 @@ def is_superseded(view: View) -> bool:
     So two versions of bootstrap never replace each other's agents in turn.
     """
     mine = agent_version()
-    every = [_versions(node) for node in view.nodes]
+    every = [node["agents"] for node in view.nodes]
     newer = any(release(one) > release(mine) for versions in every for one in versions)
     return newer or any(mine in versions[1:] for versions in every)
-
-
-def _versions(node: Mapping[str, Any]) -> list[str]:
-    """The versions of a node's agent, the present one first. Managers of the first release only know the node's labels."""
-    known: list[str] | None = node.get("agents")
-    return recorded_versions(node.get("labels") or {}) if known is None else known
 
 
 def _units(scripts: Callable[[], Mapping[str, str]], pool: str) -> Mapping[str, str]:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import HttpsState
 from bootstrap.errors import BootstrapError
 from bootstrap.model.https import CERTS, MANAGERS_SITE, STACK
 from bootstrap.swarm.view import View
@@ -30,11 +31,11 @@ def create_link() -> dict[str, str]:
     return {"certificate": certificate.public_bytes(pem).decode(), "key": private.decode()}
 
 
-def read_report(view: View) -> dict[str, Any]:
-    """See `describe_https` in the agent; {"error"} if the manager does not answer, {} if the stack is not deployed."""
+def read_report(view: View) -> HttpsState:
+    """The state of the sites; {} if the stack is not deployed."""
     if not any(one["name"] == STACK and one["ours"] for one in view.stacks):
         return {}
     try:
-        return view.current_agent.call("https", timeout=_DEADLINE)
+        return view.current_agent.call(verbs.HTTPS, timeout=_DEADLINE)
     except BootstrapError as error:
         return {"error": error.what}

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
 
+from bootstrap.agent.protocol import requests, verbs
+from bootstrap.agent.protocol.answers import Emptied, Interruption, SpreadService
+from bootstrap.agent.protocol.report import LateService, NodeName
+from bootstrap.agent.protocol.requests import Spread
 from bootstrap.errors import EXIT_USAGE, BootstrapError
 from bootstrap.remote.agent import ANSWER, Agent
 from bootstrap.remote.runner import CommandFailed
@@ -17,28 +21,31 @@ class Absence(NamedTuple):
     With `restart`, only their engines restart. With `successors`, machines like them join first.
     """
 
-    nodes: Sequence[Mapping[str, Any]]
+    nodes: Sequence[NodeName]
     restart: bool = False
     successors: bool = False
 
 
 def has_services(view: View, kind: str = "services") -> bool:
     """Whether the swarm may have services, or `replicated` ones with several tasks. Older agents do not count them."""
-    counts = view.document["swarm"].get("counts")
+    counts = view.swarm["counts"]
     return view.current_agent.sends if counts is None else bool(counts[kind])
 
 
 def moves_tasks(view: View) -> bool:
     """Whether the installed agent moves tasks before it drains a node."""
-    return "counts" in view.document["swarm"]
+    return view.swarm["counts"] is not None
 
 
-def ask_interruptions(view: View, absences: Sequence[Absence]) -> list[Mapping[str, Any]]:
-    """For each absence: {"services": {name: why it is interrupted}, "tasks": how many run on its nodes}."""
+def ask_interruptions(view: View, absences: Sequence[Absence]) -> list[Interruption]:
+    """The effect of each absence."""
     if not absences or not has_services(view):
         return [{"services": {}, "tasks": 0} for _ in absences]
-    steps = [{**one._asdict(), "nodes": [node["id"] for node in one.nodes]} for one in absences]
-    return list(view.current_agent.call("interruptions", document={"steps": steps})["steps"])
+    steps = [
+        requests.Absence(nodes=[node["id"] for node in nodes], restart=restart, successors=successors)
+        for nodes, restart, successors in absences
+    ]
+    return list(view.current_agent.call(verbs.INTERRUPTIONS, document=requests.Absences(steps=steps))["steps"])
 
 
 def describe_interruptions(view: View, absences: Sequence[Absence]) -> Iterator[tuple[str, str]]:
@@ -59,30 +66,32 @@ def describe_interruptions(view: View, absences: Sequence[Absence]) -> Iterator[
         )
 
 
-def report_interrupted(answer: Mapping[str, Any], node: str, say: Callable[[str], None]) -> None:
+def report_interrupted(answer: Emptied, node: str, say: Callable[[str], None]) -> None:
     """Warn of the services whose tasks the agent could not move off a node after all."""
     for service, why in (answer.get("interrupted") or {}).items():
         say(f"warning: {node}: service {service} was interrupted: {why}")
 
 
-def vacate(agent: Agent, node_id: str, timeout: float) -> Mapping[str, Any]:
+def vacate(agent: Agent, node_id: str, timeout: float) -> Emptied:
     """Let a manager move the tasks off a node whose engine will restart. An older agent moves none."""
     try:
-        return agent.call("vacate", node_id, "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)
+        return agent.call(verbs.VACATE, node_id, "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)
     except CommandFailed as error:
         if error.result.code != EXIT_USAGE:
             raise
     return {}
 
 
-def await_tasks(view: View, timeout: float) -> list[Mapping[str, Any]]:
-    """Wait until all services run their tasks. Returns those that do not: see `waiting` in agent/stacks/tasks.py."""
+def await_tasks(view: View, timeout: float) -> list[LateService]:
+    """Wait until all services run their tasks. Returns those that do not."""
     if not has_services(view):
         return []
-    return list(view.current_agent.call("await-tasks", "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)["late"])
+    return list(
+        view.current_agent.call(verbs.AWAIT_TASKS, "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)["late"]
+    )
 
 
-def spread(view: View, wish: Mapping[str, Any], timeout: float) -> list[Mapping[str, Any]]:
-    """Spread tasks once. The wish and the result are explained in the agent's commands/moves.py."""
+def spread(view: View, wish: Spread, timeout: float) -> list[SpreadService]:
+    """Spread tasks once."""
     options = ("--timeout", f"{timeout:g}")
-    return list(view.current_agent.call("spread", *options, document=wish, timeout=timeout + ANSWER)["services"])
+    return list(view.current_agent.call(verbs.SPREAD, *options, document=wish, timeout=timeout + ANSWER)["services"])

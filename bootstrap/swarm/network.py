@@ -6,10 +6,12 @@ import time
 from dataclasses import dataclass, field
 from typing import ClassVar, Self
 
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.protocol.report import Network
 from bootstrap.agent.swarm.networks import TRY_IPSEC as TRY_IPSEC  # noqa: PLC0414 - `doctor` runs it without the agent
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.naming import LABEL_POOL
 from bootstrap.model.resource import Resource
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import View
@@ -33,14 +35,14 @@ class SwarmNetwork(Resource):
 
     def create(self) -> None:
         """Create the network in the swarm."""
-        wanted = {
+        wanted: Network = {
             "name": self.name,
             "encrypted": self.encrypted,
             "attachable": self.attachable,
             "internal": self.internal,
             "subnet": self.subnet,
         }
-        self.agent.call("network-create", document=wanted)
+        self.agent.call(verbs.CREATE_NETWORK, document=wanted)
 
     def update(self, old: Self) -> None:
         """Not possible: every field is immutable."""
@@ -51,7 +53,7 @@ class SwarmNetwork(Resource):
         until = time.monotonic() + UPDATE + self.proxies
         while True:
             try:
-                self.agent.call("network-remove", self.name)
+                self.agent.call(verbs.REMOVE_NETWORK, self.name)
             except BootstrapError as error:
                 if "in use by task" not in error.what or time.monotonic() >= until:
                     raise

@@ -8,10 +8,12 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.store.control import timer
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.control import NO_CONTROL, Control, Replacement, Timer, timer
+from bootstrap.agent.protocol.names import LABEL_INSTANCE, LABEL_POOL
+from bootstrap.agent.protocol.report import NodeReport
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.naming import LABEL_INSTANCE, LABEL_POOL
 from bootstrap.model.resource import Resource
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
@@ -62,8 +64,7 @@ class Node(Resource):
                 fix="repair the other managers, see `bootstrap status`; then run the same command again",
                 code="guard",
             )
-        arguments = ("remove", self.id, "--timeout", str(self.drain))
-        answer = self.agent.call(*arguments, timeout=self.drain + self.margin)
+        answer = self.agent.call(verbs.REMOVE, self.id, "--timeout", str(self.drain), timeout=self.drain + self.margin)
         report_interrupted(answer, self.name, self.say)
         if answer.get("emptied") is False:
             self.say(f"{self.name}: removed with running tasks, because they did not end within {self.drain} s")
@@ -110,7 +111,7 @@ def mark_lost_members(existing: Iterable[Resource], view: View, instances: Itera
     ]
 
 
-def _is_matched(node: Mapping[str, Any]) -> bool:
+def _is_matched(node: NodeReport) -> bool:
     """Return whether the managers know the node's machine. This is assumed for nodes that are not ready yet."""
     return node["role"] == "manager" or node["state"] != "ready" or LABEL_INSTANCE in node["labels"]
 
@@ -152,26 +153,26 @@ def leaving_nodes(
     return resources
 
 
-def _turn(view: View, node: Mapping[str, Any], machine: Leaving) -> tuple[Any, ...]:
+def _turn(view: View, node: NodeReport, machine: Leaving) -> tuple[Any, ...]:
     """Return a sort key. Deletions run in the reverse order of `after`, so the first manager is removed last."""
     return node["role"], machine.host.name != view.agent.where, not node["leader"], node["hostname"], node["id"]
 
 
-def single_node(cluster: Cluster, view: View, node: Mapping[str, Any], say: Callable[[str], None]) -> Node:
+def single_node(cluster: Cluster, view: View, node: NodeReport, say: Callable[[str], None]) -> Node:
     """Return a node whose machine does not exist any more or does not belong to the cluster."""
     drain = (cluster.pool(node["labels"].get(LABEL_POOL, "")) or cluster.managers).timeouts.drain
     settings: dict[str, Any] = {"drain": drain, "margin": _margin(view), "agent": view.agent, "say": say}
     return Node(node["hostname"] or node["id"], node["role"], id=node["id"], pool="", **settings)
 
 
-def read_timer(control: Mapping[str, Any] | None, name: str) -> float:
+def read_timer(control: Control | None, name: Timer) -> float:
     """Return the seconds of one of the agent's timers, such as `dead`."""
-    return timer(dict(control or {}), name)
+    return timer(control or NO_CONTROL, name)
 
 
 def _margin(view: View) -> float:
     """Return the waiting times of the agent's guard: the managers must be stable, and one that is not must be dead."""
-    settle, stable, dead = (read_timer(view.document.get("control"), name) for name in ("settle", "stable", "dead"))
+    settle, stable, dead = (read_timer(view.document["control"], name) for name in ("settle", "stable", "dead"))
     return DEMOTION + settle + 2 * stable + dead
 
 
@@ -195,8 +196,8 @@ def find_replaced_managers(
 
 
 def begin_replacement(
-    cluster: Cluster, control: Mapping[str, Any] | None, coming: Sequence[Resource], going: Sequence[Leaving]
-) -> dict[str, Any]:
+    cluster: Cluster, control: Control | None, coming: Sequence[Resource], going: Sequence[Leaving]
+) -> Replacement:
     """Return the replacement, which reserves a seat for the new manager until the old one has left (see Provider.desired).
 
     Raises BootstrapError if only one manager can be replaced at a time, or if the provider cannot do this.
@@ -210,11 +211,11 @@ def begin_replacement(
         fix = "restore all but one of the old hosts in the inventory, run `bootstrap up`, then replace the next one"
         what = f"cannot replace several managers at once: {moves}"
         raise BootstrapError(what, where="managers", fix=fix, code="manager_move")
-    begun = (control or {}).get("surge") or {}
-    return dict(begun) if begun.get("instance") == going[0].instance.id else describe_replacement(going[0].instance)
+    begun = (control or NO_CONTROL)["surge"]
+    return begun if begun and begun["instance"] == going[0].instance.id else describe_replacement(going[0].instance)
 
 
-def describe_replacement(machine: Instance) -> dict[str, Any]:
+def describe_replacement(machine: Instance) -> Replacement:
     """Return the entry in the control object for a manager that is being replaced from now on."""
     since = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     return {"instance": machine.id, "hostname": machine.hostname, "zone": machine.zone, "since": since}

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from bootstrap.agent.protocol.control import FORMED, Control
 from bootstrap.agent.stacks.conflicts import find_blocking
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import FIXED_SETTINGS, Cluster
@@ -18,7 +19,7 @@ OF_THE_SHELL = frozenset({"variable_not_set", "E053"})
 
 
 def find_refusals(
-    cluster: Cluster, control: Mapping[str, Any] | None, view: View | Silence, changes: Sequence[Change]
+    cluster: Cluster, control: Control | None, view: View | Silence, changes: Sequence[Change]
 ) -> Iterator[BootstrapError]:
     """Why `up` cannot make these changes."""
     if isinstance(view, View):
@@ -27,7 +28,7 @@ def find_refusals(
         yield from _networks(cluster, view, changes)
     elif control is None:  # a new cluster, which gets all stacks
         yield from (unset_error(one.name, one.needed) for one in cluster.stacks if one.needed)
-    elif control.get("phase") == "FORMED" and (old := _replaced_port(cluster, changes)):
+    elif control["phase"] == FORMED and (old := _replaced_port(cluster, changes)):
         yield _fixed_error(cluster, "data_path_port", old)
 
 
@@ -41,7 +42,8 @@ def _fixed_settings(cluster: Cluster, view: View, changes: Sequence[Change]) -> 
         keys.append("data_path_port")
     if not keys:
         return
-    present = view.document["swarm"].get("fixed") or (view.current_agent.status()["swarm"] or {}).get("fixed") or {}
+    swarm = view.swarm if view.swarm["fixed"] else view.current_agent.status()["swarm"]
+    present: Mapping[str, Any] = (swarm and swarm["fixed"]) or {}
     for key in keys:
         if key in present and getattr(cluster.swarm, key) not in (present[key], *str(present[key]).split(", ")):
             yield _fixed_error(cluster, key, present[key])

@@ -12,6 +12,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, ClassVar, Self
 
+from bootstrap.agent.protocol import report, verbs
+from bootstrap.agent.protocol.control import NO_CONTROL, timer
+from bootstrap.agent.protocol.report import LateService, NodeReport
+from bootstrap.agent.protocol.requests import Configure
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Disruption, Outdated, Resource
@@ -25,7 +29,6 @@ RESTART = 300.0  # seconds for an engine to stop, start and rejoin the swarm
 READY = 60.0  # seconds until the managers see the node with its new settings
 POLL = 0.5  # seconds
 SURE = 3  # consecutive successful checks
-Service = Mapping[str, Any]  # a service that lacks tasks, see `waiting` in bootstrap/agent/stacks/tasks.py
 
 
 @dataclass(frozen=True)
@@ -50,8 +53,8 @@ class SwarmOptions(Resource):
     def update(self, old: Self) -> None:
         """Apply the options. If the unlock key cannot be stored, autolock stays off and BootstrapError is raised."""
         del old
-        document = {"autolock": self.autolock, "cert_expiry": self.cert_expiry}
-        self.agent.call("configure-swarm", document=document, timeout=CHANGE)
+        document: report.SwarmOptions = {"autolock": self.autolock, "cert_expiry": self.cert_expiry}
+        self.agent.call(verbs.CONFIGURE_SWARM, document=document, timeout=CHANGE)
 
     def delete(self) -> None:
         """Not possible: the options exist as long as the swarm."""
@@ -65,7 +68,7 @@ def changed_options(
 
     Both lists are empty if the manager has an older agent, which cannot change them.
     """
-    present: Mapping[str, Any] | None = view.document["swarm"].get("options")
+    present: Mapping[str, Any] | None = view.swarm["options"]
     if present is None:
         return [], []
     existing = SwarmOptions(cluster.name, **present, agent=leader, depends=depends)
@@ -83,10 +86,10 @@ class NodeSettings(Resource):
     daemon: Mapping[str, Any] = field(metadata={"by_key": True})
     id: str = field(compare=False, repr=False, kw_only=True)
     agent: Agent = field(compare=False, repr=False, kw_only=True)
-    look: Callable[[], Sequence[Mapping[str, Any]]] = field(compare=False, repr=False, kw_only=True)
+    look: Callable[[], Sequence[NodeReport]] = field(compare=False, repr=False, kw_only=True)
     group: str = field(default="", compare=False, repr=False, kw_only=True)  # the node's pool
     move_tasks: Callable[[], None] = field(default=lambda: None, compare=False, repr=False, kw_only=True)
-    late: Callable[[], Mapping[str, Service]] = field(default=dict, compare=False, repr=False, kw_only=True)
+    late: Callable[[], Mapping[str, LateService]] = field(default=dict, compare=False, repr=False, kw_only=True)
     healthy: float = field(default=600.0, compare=False, repr=False, kw_only=True)  # seconds until services run again
     clock: Callable[[], float] = field(default=time.monotonic, compare=False, repr=False, kw_only=True)
     patience: float = field(compare=False, repr=False, kw_only=True)  # seconds that a manager may wait for its turn
@@ -111,7 +114,7 @@ class NodeSettings(Resource):
         before = self.late()
         self.move_tasks()
         self.agent.call(
-            "configure", "--timeout", str(self.patience), document={"daemon": self.daemon},
+            verbs.CONFIGURE, "--timeout", str(self.patience), document=Configure(daemon=self.daemon),
             timeout=self.patience + 2 * RESTART,
         )  # fmt: skip
         for _ in range(round(READY / POLL)):
@@ -135,7 +138,7 @@ class NodeSettings(Resource):
                 code="daemon_refused",
             )
 
-    def _await_tasks(self, before: Mapping[str, Service]) -> None:
+    def _await_tasks(self, before: Mapping[str, LateService]) -> None:
         """Return when all services have their tasks again, except those that already lacked some in `before`.
 
         The next engine to restart may run their other tasks. Raises BootstrapError if a service takes too long, or
@@ -144,7 +147,7 @@ class NodeSettings(Resource):
         begun, good = self.clock(), 0
         while good < SURE:  # right after the restart, managers can still show dead tasks as running
             late = (service for name, service in self.late().items() if name not in before)
-            lost = [one for one in late if not one.get("ended") or self.id in one["ended"]]
+            lost = [one for one in late if not one["ended"] or self.id in one["ended"]]
             good = 0 if lost else good + 1
             waited = self.clock() - begun
             if waited > self.healthy or (waited > READY and any(service["error"] for service in lost)):
@@ -208,7 +211,7 @@ def changed_settings(
     return wanted, found
 
 
-def _move_tasks(view: View, node: Mapping[str, Any], timeout: float, say: Callable[[str], None]) -> None:
+def _move_tasks(view: View, node: NodeReport, timeout: float, say: Callable[[str], None]) -> None:
     report_interrupted(vacate(view.agent, node["id"], timeout), node["hostname"], say)
 
 
@@ -221,26 +224,24 @@ def outdated_settings(cluster: Cluster, view: View, instances: Sequence[Instance
 
 def _differing(
     cluster: Cluster, view: View, instances: Sequence[Instance], leaving: Collection[str]
-) -> Iterator[tuple[Instance, Mapping[str, Any], dict[str, Any]]]:
+) -> Iterator[tuple[Instance, NodeReport, dict[str, Any]]]:
     """Yield (machine, node, wanted settings) in the order in which the engines are changed."""
     # The managers need some time to notice that a node is off, so the machine's own state counts.
     on = (instance for instance in instances if instance.state == "running")
     known = {instance.id: instance for instance in on if instance.hostname not in leaving}
-    able = [
-        node for node in view.nodes if node["instance"] in known and node["state"] == "ready" and node.get("daemon")
-    ]
+    able = [node for node in view.nodes if node["instance"] in known and node["state"] == "ready" and node["daemon"]]
     able.sort(key=lambda node: (node["role"] == "manager", bool(node["leader"]), node["hostname"], node["id"]))
     for node in able:
-        machine = known[node["instance"]]
+        machine = known[node["instance"] or ""]
         want = _wanted_settings(cluster, machine)
         if want is not None and want != settings_of(node):
             yield machine, node, want
 
 
-def settings_of(node: Mapping[str, Any]) -> dict[str, Any]:
+def settings_of(node: NodeReport) -> dict[str, Any]:
     """Return the settings that the node's engine reports, or {} if they are not valid JSON."""
     try:
-        settings = json.loads(node.get("daemon") or "{}")
+        settings = json.loads(node["daemon"] or "{}")
     except ValueError:
         return {}
     return settings if isinstance(settings, dict) else {}
@@ -255,21 +256,18 @@ def _wanted_settings(cluster: Cluster, machine: Instance) -> dict[str, Any] | No
     return wanted
 
 
-def _nodes(provider: Provider, instances: Sequence[Instance]) -> Sequence[Mapping[str, Any]]:
+def _nodes(provider: Provider, instances: Sequence[Instance]) -> Sequence[NodeReport]:
     view = observe(provider, provider.control(), instances)
     return view.nodes if isinstance(view, View) else ()
 
 
-def _late(provider: Provider, instances: Sequence[Instance]) -> Mapping[str, Service]:
+def _late(provider: Provider, instances: Sequence[Instance]) -> Mapping[str, LateService]:
     """Return the services of stacks that lack tasks, by name; {} if no manager responds."""
     view = observe(provider, provider.control(), instances)
-    found = (
-        [service for stack in view.stacks for service in stack.get("waiting") or ()] if isinstance(view, View) else []
-    )
+    found = [service for stack in view.stacks for service in stack["waiting"]] if isinstance(view, View) else []
     return {service["name"]: service for service in found}
 
 
 def _patience(view: View) -> float:
     """Return how long a manager may wait for its turn, because the previous one must be stable first."""
-    timers = (view.document.get("control") or {}).get("timers") or {}
-    return 60.0 + 4 * float(timers.get("stable", 60))
+    return 60.0 + 4 * timer(view.document["control"] or NO_CONTROL, "stable")

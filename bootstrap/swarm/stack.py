@@ -13,6 +13,9 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.report import StackReport
+from bootstrap.agent.protocol.requests import Deployment
 from bootstrap.agent.stacks.registries import OWN
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Stack, StackFile
@@ -111,13 +114,13 @@ class SwarmStack(Resource):
             from bootstrap.swarm.https import create_link  # noqa: PLC0415 - not always needed
 
             document["https"] = create_link()
-        answer = self.agent.call("stack-deploy", self.name, document=document, timeout=DEPLOY_DEADLINE)
+        answer = self.agent.call(verbs.DEPLOY_STACK, self.name, document=document, timeout=DEPLOY_DEADLINE)
         for remark in answer.get("remarks") or ():
             self.say(f"warning: stack {self.name}: {remark}")
 
     def delete(self) -> None:
         """Remove the stack's services, configs, secrets and networks."""
-        self.agent.call("stack-remove", self.name, timeout=DEPLOY_DEADLINE)
+        self.agent.call(verbs.REMOVE_STACK, self.name, timeout=DEPLOY_DEADLINE)
 
 
 def unset_error(stack: str, names: Iterable[str], what: str = "") -> BootstrapError:
@@ -132,7 +135,7 @@ def claimed_ports(stack: Stack) -> dict[str, list[list[Any]]]:
     return {f"{stack.name}_{name}": [list(port) for port in ports] for name, ports in stack.ports.items()}
 
 
-def deployment(stack: Stack, logins: Mapping[str, Login] | None = None) -> dict[str, Any]:
+def deployment(stack: Stack, logins: Mapping[str, Login] | None = None) -> Deployment:
     """Return the document for the agent. Older agents know only `files`, `env` and `hash`, and need nothing else."""
     texts = [(str(number), text) for number, text in enumerate(stack.texts)] or stack.files
     return {
@@ -209,7 +212,7 @@ def existing_stacks(cluster: Cluster, view: View) -> list[SwarmStack]:
             found["name"],
             _known_hash(found, wanted.get(found["name"])),
             found["live"],
-            _known_logins(found),
+            _known_logins(found["registries"]),
             stack=wanted.get(found["name"]),
             agent=view.agent,
             networks=networks,
@@ -226,13 +229,12 @@ def _served(stack: str, names: Iterable[str]) -> tuple[str, ...] | None:
     return tuple(f"stack/{name}" for name in names if name != stack) if stack == "https" else None
 
 
-def _known_logins(found: Mapping[str, Any]) -> dict[str, str]:
-    return {registry: known for registry, known in (found.get("registries") or {}).items() if known}
+def _known_logins(used: Mapping[str, str]) -> dict[str, str]:
+    return {registry: known for registry, known in used.items() if known}
 
 
-def _wanted_logins(found: Mapping[str, Any], logins: Mapping[str, Login]) -> dict[str, str]:
+def _wanted_logins(used: Mapping[str, str], logins: Mapping[str, Login]) -> dict[str, str]:
     """The fingerprints of the logins for the registries from which the deployed stack pulls."""
-    used = found.get("registries") or {}
     return {
         registry: used[registry] if login.error else _fingerprint(login)
         for registry, login in logins.items()
@@ -240,18 +242,18 @@ def _wanted_logins(found: Mapping[str, Any], logins: Mapping[str, Login]) -> dic
     }
 
 
-def lost_variables(found: Mapping[str, Any], stack: Stack | None) -> tuple[str, ...]:
+def lost_variables(found: StackReport, stack: Stack | None) -> tuple[str, ...]:
     """Return the variables that came from the environment when the stack was deployed, but are not set now."""
-    return tuple(sorted(stack.missing & set(found.get("inherited") or ()))) if stack else ()
+    return tuple(sorted(stack.missing & set(found["inherited"]))) if stack else ()
 
 
-def _known_hash(found: Mapping[str, Any], stack: Stack | None) -> str | None:
+def _known_hash(found: StackReport, stack: Stack | None) -> str | None:
     """Return the digest of the deployed stack.
 
     If variables are not set now, only the rest decides about a difference.
     """
     hashed: str | None = found["hash"]
-    if hashed and stack and lost_variables(found, stack) and found.get("base") == _base_hash(stack):
+    if hashed and stack and lost_variables(found, stack) and found["base"] == _base_hash(stack):
         return stack_hash(stack)
     return hashed
 
@@ -261,13 +263,13 @@ def desired_stacks(
 ) -> list[SwarmStack]:
     """Return the stacks of the inventory. Without `logins`, those of deployed stacks are not compared."""
     networks = tuple(f"network/{network.name}" for network in cluster.networks)
-    deployed = {found["name"]: found for found in view.stacks}
+    deployed = {report["name"]: report["registries"] for report in view.stacks}
     return [
         SwarmStack(
             stack.name,
             stack_hash(stack),
             True,
-            _known_logins(found) if logins is None else _wanted_logins(found, logins),
+            _known_logins(used) if logins is None else _wanted_logins(used, logins),
             logins=logins or {},
             stack=stack,
             agent=view.current_agent,
@@ -276,5 +278,5 @@ def desired_stacks(
             say=say,
         )
         for stack in cluster.stacks
-        for found in [deployed.get(stack.name, {})]
+        for used in [deployed.get(stack.name, {})]
     ]

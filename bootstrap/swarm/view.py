@@ -9,9 +9,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from bootstrap.agent.guard import majority
+from bootstrap.agent.protocol.control import NO_CONTROL, Control
+from bootstrap.agent.protocol.report import NetworkReport, NodeReport, Report, ServiceReport, StackReport, SwarmReport
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.base import Instance, Provider, Starting
@@ -35,33 +37,39 @@ SENDING = 1.0  # seconds to wait until an early command is sent. It is late only
 class View:
     """The answer of a manager with a quorum: its status document, in which `swarm` is not null, and its agent."""
 
-    document: Mapping[str, Any]
+    document: Report
     agent: Agent = field(compare=False)
 
     @property
     def current_agent(self) -> Agent:
         """The agent of the manager that answered, in this version."""
-        return self.agent.up_to_date(self.document.get("agent"))
+        return self.agent.up_to_date(self.document["agent"])
 
     @property
-    def nodes(self) -> list[dict[str, Any]]:
+    def swarm(self) -> SwarmReport:
+        """The swarm in the report."""
+        assert self.document["swarm"] is not None  # noqa: S101 - other reports do not become views
+        return self.document["swarm"]
+
+    @property
+    def nodes(self) -> list[NodeReport]:
         """All nodes of the swarm, including those whose machine does not exist any more."""
-        return list(self.document["swarm"]["nodes"])
+        return list(self.swarm["nodes"])
 
     @property
-    def networks(self) -> list[dict[str, Any]]:
+    def networks(self) -> list[NetworkReport]:
         """All overlay networks except Docker's own."""
-        return list(self.document["swarm"]["networks"])
+        return list(self.swarm["networks"])
 
     @property
-    def stacks(self) -> list[dict[str, Any]]:
+    def stacks(self) -> list[StackReport]:
         """All stacks. Those that bootstrap deployed have the digest of their files and variables."""
-        return list(self.document["swarm"]["stacks"])
+        return list(self.swarm["stacks"])
 
     @property
-    def services(self) -> list[dict[str, Any]]:
+    def services(self) -> list[ServiceReport]:
         """The services that publish ports or use networks of ours. Older agents do not report them."""
-        return list(self.document["swarm"].get("services") or ())
+        return list(self.swarm["services"])
 
 
 @dataclass(frozen=True)
@@ -106,13 +114,16 @@ _Answers = queue.Queue[View | _Refusal]
 
 
 @contextmanager
-def asked_early(provider: Provider, control: Mapping[str, Any] | None) -> Iterator[dict[str, Runner]]:
+def asked_early(provider: Provider, control: Control | None) -> Iterator[dict[str, Runner]]:
     """Ask a manager for its state while the block runs, if the provider is `Starting`.
 
     Yields {instance ID: runner} for `observe`, to be read after the block. It is empty if the manager cannot be asked.
     """
     early: dict[str, Runner] = {}
-    published = {one.get("instance") for one in (control or {}).get("managers", ())} - {"", None}  # new ones have none
+    published = {one["instance"] for one in (control or NO_CONTROL)["managers"]} - {
+        "",
+        None,
+    }  # new ones have none
     if not isinstance(provider, Starting) or not published:
         yield early
         return
@@ -132,7 +143,7 @@ def _start_status(provider: Starting, manager: str, early: dict[str, Runner]) ->
 
 def observe(
     provider: Provider,
-    control: Mapping[str, Any] | None,
+    control: Control | None,
     instances: Iterable[Instance],
     *,
     leaving: Collection[str] = (),
@@ -161,7 +172,7 @@ def observe(
     first = 0 if any(manager.fault is not None or manager.state == "stopped" for manager in every) else 1
     lots = (well[:first], well[first:], ill, going)
     times = TIMES._replace(patience=provider.patience)
-    answer = first_answer(lots, swarm_id=(control or {}).get("swarm_id"), needed=needed, times=times)
+    answer = first_answer(lots, swarm_id=(control or NO_CONTROL)["swarm_id"], needed=needed, times=times)
     if isinstance(answer, View):
         return answer
     electing = answer.electing and len(able_managers) - len(answer.down) >= needed
@@ -177,12 +188,12 @@ def find_leader(provider: Provider, view: View, instances: Iterable[Instance]) -
     return view.agent
 
 
-def known_managers(control: Mapping[str, Any] | None) -> set[str]:
+def known_managers(control: Control | None) -> set[str]:
     """Return the node IDs of all managers in the control object, published or joined since then."""
-    known = control or {}
-    published = {manager["node_id"] for manager in known.get("managers") or ()}
-    seated = {seat["node_id"] for seat in (known.get("seats") or {}).values() if not seat.get("lost")}
-    return (published | seated) - {None, *known.get("removed", ())}
+    known = control or NO_CONTROL
+    published = {manager["node_id"] for manager in known["managers"]}
+    seated = {seat["node_id"] for seat in known["seats"].values() if not seat.get("lost")}
+    return {node_id for node_id in published | seated if node_id is not None} - set(known["removed"])
 
 
 def _cannot_answer(manager: Instance, needed: int) -> bool:
@@ -283,7 +294,7 @@ def _ask(agent: Agent, swarm_id: str | None, answers: _Answers) -> None:
     except BootstrapError as error:
         answers.put(_Refusal(agent.where, error.what))
         return
-    swarm = document.get("swarm")
+    swarm = document["swarm"]
     if swarm and swarm_id in {None, swarm["id"]}:
         answers.put(View(document, agent))
     elif swarm:
@@ -292,13 +303,13 @@ def _ask(agent: Agent, swarm_id: str | None, answers: _Answers) -> None:
         answers.put(_refusal(agent.where, document))
 
 
-def _refusal(where: str, document: Mapping[str, Any]) -> _Refusal:
+def _refusal(where: str, document: Report) -> _Refusal:
     """Return why a manager shows no swarm.
 
     A slow engine does not count as broken, because it may take part in an election.
     """
-    state = document.get("state")
-    codes = {problem.get("code") for problem in document.get("problems") or ()}
+    state = document["state"]
+    codes = {problem["code"] for problem in document["problems"]}
     if "engine_down" in codes:
         return _Refusal(where, "the engine is down", down=True)
     if "engine_slow" in codes:
@@ -310,11 +321,9 @@ def _refusal(where: str, document: Mapping[str, Any]) -> _Refusal:
     )
 
 
-def _reason(document: Mapping[str, Any]) -> str:
+def _reason(document: Report) -> str:
     """Return the agent's explanation of why the node is not a member, with its hint."""
-    problems = (problem for problem in document.get("problems") or () if problem.get("code") == "not_joined")
+    problems = (problem for problem in document["problems"] if problem["code"] == "not_joined")
     # The agent's text is `STEP: REASON`, for example `take seat: …`. The reason can be empty.
-    texts = (
-        [str(problem["what"]).partition(": ")[2].rstrip(": "), str(problem.get("fix") or "")] for problem in problems
-    )
+    texts = ([str(problem["what"]).partition(": ")[2].rstrip(": "), str(problem["fix"] or "")] for problem in problems)
     return "".join(f"; {': '.join(filter(None, parts))}" for parts in texts)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
-from typing import Any
 
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.names import LABEL_DISK
+from bootstrap.agent.protocol.report import NodeFacts
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.naming import LABEL_DISK
 from bootstrap.swarm.view import View
 
 
@@ -25,16 +26,16 @@ def fate_of_leaving(cluster: Cluster) -> Fate:
     return Fate.STAYS if cluster.by_hosts else Fate.DELETED
 
 
-def describe_volumes(view: View, nodes: Iterable[Mapping[str, Any]], fate: Fate) -> list[tuple[str, str]]:
+def describe_volumes(view: View, nodes: Iterable[NodeFacts], fate: Fate) -> list[tuple[str, str]]:
     """(hostname, sentence) for each of these nodes on which services have data, or for which this is unknown.
 
     It raises no error, because a command must still work in a damaged cluster.
     """
     nodes = list(nodes)
     names = {str(node["id"]): str(node["hostname"]) for node in nodes}
-    disks = {str(node["id"]): (node.get("labels") or {}).get(LABEL_DISK) for node in nodes if fate is not Fate.STAYS}
+    disks = {str(node["id"]): node["labels"].get(LABEL_DISK) for node in nodes if fate is not Fate.STAYS}
     try:
-        found = view.current_agent.call("volumes", *names)["volumes"] if names else {}
+        found = view.current_agent.call(verbs.VOLUMES, *names)["volumes"] if names else {}
     except BootstrapError as error:
         unknown = f"it is unknown whether services have data on this node ({error.what}); if so, {fate}"
         return [(name, unknown) for name in sorted(names.values())]

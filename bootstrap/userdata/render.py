@@ -15,6 +15,8 @@ from functools import cache
 from typing import Any
 from urllib.parse import quote
 
+from bootstrap.agent.protocol.config import AgentConfig
+from bootstrap.agent.protocol.names import HOOKS_FOLDER
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Hook, Hooks, OperatingSystem, Pool, Proxy, Role
 from bootstrap.model.naming import fit
@@ -100,10 +102,10 @@ def render_upgrade(cluster: Cluster, pool: Pool, docker: Mapping[str, str] | Non
     return render_template("upgrade.sh.j2", context)
 
 
-def agent_config(cluster: Cluster, pool: Pool, node: NodeTarget) -> dict[str, Any]:
-    """The content of /etc/bootstrap/agent.json, without secrets. `cert_expiry` is in seconds."""
+def agent_config(cluster: Cluster, pool: Pool, node: NodeTarget) -> AgentConfig:
+    """The content of agent.json."""
     swarm = cluster.swarm
-    return {
+    config: AgentConfig = {
         "cluster": cluster.name,
         "role": str(pool.role),
         "pool": pool.name,
@@ -118,9 +120,12 @@ def agent_config(cluster: Cluster, pool: Pool, node: NodeTarget) -> dict[str, An
             "cert_expiry": swarm.cert_expiry,
         },
         "daemon": pool.docker.daemon,
-        **({"mtu": node.mtu} if node.mtu else {}),
-        **({"data": True} if _has_disk(pool) else {}),
     }
+    if node.mtu:
+        config["mtu"] = node.mtu
+    if _has_disk(pool):
+        config["data"] = True
+    return config
 
 
 def _has_disk(pool: Pool) -> bool:
@@ -247,7 +252,7 @@ def _hook_files(moment: str, scripts: tuple[Hook, ...]) -> list[dict[str, str]]:
     plain = [re.sub(r"[^A-Za-z0-9._-]", "_", hook.name) for hook in scripts]
     names = [fit(f"{number:0{width}d}-{name}", LONGEST_NAME) for number, name in enumerate(plain, 1)]
     return [
-        {"name": name, "path": f"/etc/bootstrap/hooks/{moment}/{name}", "text": hook.text}
+        {"name": name, "path": f"{HOOKS_FOLDER}/{moment}/{name}", "text": hook.text}
         for name, hook in zip(names, scripts, strict=True)
     ]
 

@@ -15,8 +15,10 @@ from typing import Any
 from bootstrap.agent.context import Clock, Context
 from bootstrap.agent.files import Paths
 from bootstrap.agent.metadata import RESERVE, Machine, MetadataUnavailable
+from bootstrap.agent.protocol.control import Control, parse_control
+from bootstrap.agent.protocol.report import Generation
 from bootstrap.agent.reconcile import Reconciler
-from bootstrap.agent.store import ABSENT, Control, Generation, StaleWrite, Store, StoreUnavailable
+from bootstrap.agent.store import NO_GENERATION, StaleWrite, Store, StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import observe
 from tests.agent.fake_engine import FakeEngine
@@ -94,7 +96,7 @@ class MemoryStore(Store):
     """
 
     def __init__(self) -> None:
-        self.control: Control = {}
+        self.control = parse_control(None)
         self.generation = 0
         self.secrets: dict[tuple[str, str], list[str]] = {}
         self.outcomes: deque[str] = deque()
@@ -107,7 +109,7 @@ class MemoryStore(Store):
 
     def read(self) -> tuple[Control, Generation]:
         self._must_answer()
-        return copy_of(self.control), self.generation or ABSENT
+        return parse_control(copy_of(self.control)), self.generation or NO_GENERATION
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         self._must_answer()
@@ -296,6 +298,7 @@ class Host:
             "cluster": "prod",
             "role": machine.role,
             "pool": machine.pool,
+            "availability": "active",
             "swarm": SWARM,
             "daemon": {},
         }
@@ -343,7 +346,9 @@ class Cluster:
             "managers": {"labels": {}, "availability": "active"},
             "web": {"labels": {"tier": "web"}, "availability": "active"},
         }
-        self.store.swap(rules.new("uid-1", "prod", managers_target=managers, pools=pools, timers=self.timers), ABSENT)
+        self.store.swap(
+            rules.new("uid-1", "prod", managers_target=managers, pools=pools, timers=self.timers), NO_GENERATION
+        )
         for _ in range(managers):
             self.boot("manager")
         for _ in range(workers):

@@ -15,8 +15,8 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.member import boot
 from bootstrap.agent.metadata import Machine
+from bootstrap.agent.protocol.control import FORMED
 from bootstrap.agent.reconcile import Reconciler
-from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import heartbeat
 from tests.agent.fake_swarm import Swarm
 from tests.agent.fakes import TIMERS, Cluster, Host
@@ -264,5 +264,5 @@ class LivingCluster(Cluster):
     @property
     def published(self) -> Swarm | None:
         """The published swarm, or None."""
-        swarm_id = self.control["swarm_id"] if self.control["phase"] == rules.FORMED else None
+        swarm_id = self.control["swarm_id"] if self.control["phase"] == FORMED else None
         return self.world.swarms[swarm_id] if swarm_id else None

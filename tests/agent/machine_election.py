@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
-from bootstrap.agent.store import control as rules
+from bootstrap.agent.protocol.control import FORMED
 from tests.agent.machine import CALL, HOST, OUTCOMES, Machine
 
 MOST = 8  # maximum number of machines in one run
@@ -62,7 +62,7 @@ class Election(Machine):
         if host.engine.up and not self.would_end_the_quorum(host):
             host.engine.leave()
 
-    @precondition(lambda self: self.cluster.control["phase"] == rules.FORMED)
+    @precondition(lambda self: self.cluster.control["phase"] == FORMED)
     @rule()
     def person(self) -> None:
         """An operator recovers a cluster without a quorum, or resets one that never had a second member."""

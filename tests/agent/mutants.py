@@ -13,8 +13,9 @@ from bootstrap.agent.leader import departures, duties, emptying, layout, moves
 from bootstrap.agent.leader.upkeep import Upkeep
 from bootstrap.agent.member import boot, enter, steps
 from bootstrap.agent.member.membership import Membership, Observation
+from bootstrap.agent.protocol.control import CLAIMED, EMPTY, FORMED, Control
 from bootstrap.agent.stacks import moved
-from bootstrap.agent.store import Control, StaleWrite, StoreUnavailable
+from bootstrap.agent.store import StaleWrite, StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.heartbeat import Heartbeats
@@ -48,7 +49,7 @@ def publish_no_cas(patch: pytest.MonkeyPatch) -> None:
 
 def _published(now: Control, member: Any, swarm: Any, epoch: int) -> Control:
     seats = {member["instance"]: {"address": member["address"], "node_id": member["node_id"]}}
-    formed = {"phase": rules.FORMED, "epoch": epoch, "managers": [dict(member)], "seats": seats}
+    formed = {"phase": FORMED, "epoch": epoch, "managers": [dict(member)], "seats": seats}
     return {**now, **swarm, **formed, "established": False}
 
 
@@ -65,7 +66,7 @@ def no_readback(patch: pytest.MonkeyPatch) -> None:
             self.lost = True  # type: ignore[attr-defined]
 
     def turn(self: Membership, leaves: Any) -> Any:
-        if getattr(self, "lost", False) and self._context.store.read()[0]["phase"] != rules.FORMED:
+        if getattr(self, "lost", False) and self._context.store.read()[0]["phase"] != FORMED:
             raise Refused("mutant: the race is lost")
         return real(self, leaves)
 
@@ -105,12 +106,12 @@ def release_others_lock(patch: pytest.MonkeyPatch) -> None:
     real = rules.claim
 
     def edit(step: steps.Step, control: Control, local: Local, me: Any) -> steps.Step:
-        mine = me.role == "manager" and step.action == steps.WAIT and control.get("phase") == rules.CLAIMED
+        mine = me.role == "manager" and step.action == steps.WAIT and control.get("phase") == CLAIMED
         return steps.Step(steps.CLAIM, "mutant") if mine and local.state == "inactive" else step
 
     def claim(now: Control, instance: str, boot_id: str) -> Control:
-        if now["phase"] == rules.CLAIMED and not rules.held_by(now, instance):
-            return {**now, "phase": rules.EMPTY, "holder": None}
+        if now["phase"] == CLAIMED and not rules.held_by(now, instance):
+            return {**now, "phase": EMPTY, "holder": None}
         return real(now, instance, boot_id)
 
     _edit_steps(patch, edit)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from bootstrap.agent.protocol.control import EMPTY, FORMED, Control
 from bootstrap.agent.recovery import recover as steps
-from bootstrap.agent.store import Control
 from bootstrap.agent.store import control as rules
 from tests.agent.living import LivingCluster, LivingHost
 from tests.agent.oracle import Oracle
@@ -24,14 +24,14 @@ def may_reset(cluster: LivingCluster) -> bool:
     """Whether the swarm never had a second member and its only one is terminated."""
     control = cluster.control
     holders = {one["instance"] for one in control["managers"]}
-    alone = control["phase"] == rules.FORMED and not control["established"] and not holders & set(cluster.machines)
+    alone = control["phase"] == FORMED and not control["established"] and not holders & set(cluster.machines)
     return alone and not any(host.engine.home is cluster.published for host in cluster.hosts.values())
 
 
 def reset(cluster: LivingCluster, oracle: Oracle) -> None:
     """FORMED -> EMPTY: the next manager creates a swarm."""
     nothing: dict[str, Any] = {"holder": None, "swarm_id": None, "ca_digest": None}
-    _write(cluster, oracle, phase=rules.EMPTY, managers=[], seats={}, secrets={}, **nothing)
+    _write(cluster, oracle, phase=EMPTY, managers=[], seats={}, secrets={}, **nothing)
 
 
 def survivor(cluster: LivingCluster) -> LivingHost | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.control import Control
 from bootstrap.agent.this_node import ca_digests, fingerprint
 from tests.agent.living import LivingCluster
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections import deque
 
-from bootstrap.agent.store import Control, Generation, StaleWrite, StoreUnavailable
+from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.report import Generation
+from bootstrap.agent.store import StaleWrite, StoreUnavailable
 from tests.agent.fakes import MemoryStore, StoreView
 
 

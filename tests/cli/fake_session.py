@@ -10,6 +10,7 @@ from typing import Any, ClassVar
 
 from ruamel.yaml import YAML
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.events import Event, NodeProgress
 from bootstrap.core.health.status import Survey
 from bootstrap.core.plan.apply import apply
@@ -212,11 +213,14 @@ class FakeSession:
             "zones": {zone: {"managers": 1, "workers": 0} for zone in self.cluster.zones}, "nodes": nodes,
             "unjoined": [], "outdated": [{"name": one.name, "why": one.why} for one in self.world.outdated],
             "tokens": {"rotated_at": None, "published_is_live": True}, "last_backup": None, "notes": [], "running": None,
-            "pools": {}, "services": None,
+            "pools": {}, "services": None, "reserve": {}, "disks": [], "https": None,
         }  # fmt: skip
 
     def scripts(self) -> Mapping[str, str]:
         return {pool.name: f"#!/bin/sh\necho {pool.name}\n" for pool in self.cluster.groups}
+
+    def with_log_notes(self, survey: Survey) -> Survey:
+        return survey
 
     def survey(self) -> Survey:
         return Survey(self.status(), self.instances(), self.sizes())
@@ -241,7 +245,7 @@ class FakeSession:
         return [one for one in self.world.trail if one.get("time", "") >= since]
 
     def control(self) -> Mapping[str, Any] | None:
-        return {"phase": "FORMED"} if self.world.formed else None
+        return parse_control({"phase": "FORMED"}) if self.world.formed else None
 
     def examine(self) -> Iterator[Finding]:
         return iter(self.world.findings)

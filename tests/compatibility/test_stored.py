@@ -12,6 +12,7 @@ import pytest
 
 from bootstrap import inventory
 from bootstrap.agent.aws.doors import parameter_path
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.agent.store.objects import ObjectStore
 from bootstrap.lab import host, paths, records
 from bootstrap.model.cluster import Cluster, Stack
@@ -62,7 +63,7 @@ def test_a_local_cluster_created_by_48faf95_has_an_empty_plan(kept: Machine) -> 
     assert {each.hostname: each.address for each in one.instances()} == {
         found["hostname"]: found["address"] for name, found in LOCAL.items() if name.startswith("hosts/")
     }
-    assert one.control() == LOCAL["store/control/control.6.json"]
+    assert one.control() == parse_control(LOCAL["store/control/control.6.json"])
 
 
 def test_todays_records_have_the_keys_and_types_of_48faf95(machine: Machine) -> None:
@@ -104,7 +105,7 @@ def test_settings_digests_are_the_same_as_in_48faf95(
     path = tmp_path / "older.yml"
     path.write_text(text)
     control = LOCAL["store/control/control.6.json"]
-    spec = replace(inventory.load(path), engine=lambda: engine_of(control))
+    spec = replace(inventory.load(path), engine=lambda: engine_of(control and parse_control(control)))
 
     assert [settings_hash(spec, pool, target(spec)) for pool in spec.groups] == digests
 

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Any
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.health.status import status_document
 from bootstrap.model.cluster import Cluster, Role, Stack
 from bootstrap.model.resource import Plan
@@ -14,6 +15,7 @@ from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import Silence, View
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.provider import FakeRunner, World
+from tests.fakes.report import report
 
 MADE = cluster(pool("web", 1), stacks=(Stack("site"),))
 
@@ -62,8 +64,8 @@ def status(
               "health": {f"i-{zone}": {"disk_free": 50 << 30, "disk_total": 100 << 30, "ailing": ""} for zone in "abc"},
               **details}  # fmt: skip
     return status_document(
-        spec, instances=machines, sizes={"managers": 3, "web": 1}, control=control,
-        view=view or View(answer, Agent(FakeRunner(World(), "a"), "a")), outdated=(), drift=Plan("prod"),
+        spec, instances=machines, sizes={"managers": 3, "web": 1}, control=control and parse_control(control),
+        view=view or View(report(**answer), Agent(FakeRunner(World(), "a"), "a")), outdated=(), drift=Plan("prod"),
         unlisted=unlisted,
     )  # fmt: skip
 
@@ -87,5 +89,5 @@ def unhealthy_documents() -> list[dict[str, Any]]:
         status([node(one, availability="drain") for one in MACHINES], control={**FORMED, "reconcile": False}),
         status([node(MACHINES[0], reachability="unreachable")], health={"i-a": {"disk_free": 1, "disk_total": 99}}),
         status(machines=[replace(one, state="stopped") for one in MACHINES]), status(unlisted=("b",)),
-        status(control={**FORMED, "surge": {"zone": "a", "since": "now"}, "rotated_at": "2020-01-01T00:00:00Z"}),
+        status(control={**FORMED, "surge": {"instance": "i-a", "hostname": "prod-managers-a-1", "zone": "a", "since": "now"}, "rotated_at": "2020-01-01T00:00:00Z"}),
     ]  # fmt: skip

@@ -69,7 +69,7 @@ def test_an_older_backup_needs_permission(session: Session, tmp_path: Path) -> N
     for source in (FIRST, str(file)):
         assert f"there is a newer backup, {SECOND}" in refusal(session, source)
         assert read_backup(session, source, older=True).described["name"] == FIRST
-    control = session.control()
+    control = session.provider.world.control
     assert isinstance(control, dict)
     control["last_backup"] = {"name": "20260103T000000Z-u1"}
     assert "20260103T000000Z-u1" in refusal(session, SECOND)
@@ -101,7 +101,7 @@ def test_a_backup_of_a_deleted_cluster_says_what_to_do(session: Session) -> None
     assert "of an earlier cluster of this name, which was deleted" in said
     assert "swarm.tar.gz" in said
 
-    control = session.control()
+    control = session.provider.world.control
     assert isinstance(control, dict)
     control["uid"] = "u3"
     assert "3 are of earlier clusters of this name" in refusal(session, "newest")
@@ -133,7 +133,7 @@ def test_a_manager_with_the_swarm_s_data_is_better_than_a_backup() -> None:
 
 def test_an_interrupted_restoration_can_only_be_repeated(session: Session) -> None:
     """Its manager has the swarm's data, but no other manager can join it."""
-    control = session.control()
+    control = session.provider.world.control
     assert isinstance(control, dict)
     control |= {"phase": "RECOVERING", "restoring": SECOND}
 

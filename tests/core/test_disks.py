@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.health.disks import DiskSurvey
 from bootstrap.core.health.volumes import _find_emptied
 from bootstrap.core.plan.disks import plan_disks
@@ -26,7 +27,7 @@ class Cloud:
     """Keeps disks and a control object. The run is killed after `left` more changes."""
 
     found: dict = field(default_factory=dict)
-    stored: dict = field(default_factory=lambda: {"uid": "first"})
+    stored: dict = field(default_factory=lambda: parse_control({"uid": "first"}))
     left: int = -1
     disk_type = "fast"
 
@@ -126,7 +127,7 @@ def test_new_disks_are_blank_and_spread_across_the_zones():
 ])  # fmt: skip
 def test_only_a_new_empty_disk_is_blank_even_if_the_run_is_killed(cloud, step, before, wanted, blank, count):
     if before in {"nothing", "down"}:
-        cloud.stored = {"uid": "second"}
+        cloud.stored = parse_control({"uid": "second"})
     if before in {"nothing", "lost"}:
         cloud.found = {}
     cloud.left = step
@@ -141,7 +142,7 @@ def test_only_a_new_empty_disk_is_blank_even_if_the_run_is_killed(cloud, step, b
 
 
 def test_the_disks_of_an_earlier_cluster_need_a_decision(cloud):
-    cloud.stored = {}
+    cloud.stored = parse_control(None)
 
     error = refusal(cloud, inventory(2))
 

@@ -10,10 +10,11 @@ from bootstrap.model.https import Backend, Https, Site
 from bootstrap.model.resource import Plan
 from bootstrap.swarm.view import View
 from tests.fakes.cluster import cluster, pool
+from tests.fakes.report import report as agent_report
 
 DAY = 86400
 HTTPS = Https("edge", sites=(Site("a.com", backend=Backend("shop_web", 80)),))
-VIEW = View({"swarm": {"stacks": [{"name": "https", "waiting": []}]}}, SimpleNamespace(where="m1"))
+VIEW = View(agent_report(swarm={"stacks": [{"name": "https", "waiting": []}]}), SimpleNamespace(where="m1"))
 FACTS = Facts(cluster(pool("edge", 1)), {"nodes": []}, {}, {}, VIEW, Plan("prod"))
 
 

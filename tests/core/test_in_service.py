@@ -82,7 +82,7 @@ def test_a_partition_that_lasts_longer_than_an_election_ends_the_wait() -> None:
 def test_the_time_of_an_election_starts_at_the_partition(majority: bool) -> None:
     """The time of an election starts at the partition, however long the wait lasted before."""
     one, world = formed(web=Size.of(1))
-    world.control = {**(world.control or {}), "managers": [{"node_id": one} for one in "abc"]}
+    world.control = {**(world.control or {}), "managers": [{"node_id": one, "instance": ""} for one in "abc"]}
     node = parted(world, 0)
     world.machines["prod-web-1"] = replace(world.machines["prod-web-1"], fault=None)
 
@@ -121,7 +121,7 @@ def test_paused_managers_without_a_quorum_end_the_wait_for_a_machine(lost: bool)
         world.machines[name] = replace(world.machines[name], fault=PAUSED)
         world.mute.add(name)
     world.quorum = not lost
-    world.control = {**(world.control or {}), "managers": [{"node_id": one} for one in "abc"]}
+    world.control = {**(world.control or {}), "managers": [{"node_id": one, "instance": ""} for one in "abc"]}
 
     def happens(now: float) -> None:
         if now >= 7:

@@ -10,6 +10,7 @@ from typing import ClassVar
 import pytest
 
 from bootstrap import inventory
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.cli.show import plan as plans
 from bootstrap.core.health.notes import (
     default_with_flaws,
@@ -87,13 +88,13 @@ def test_an_engine_version_with_known_flaws_is_a_note():
     left, named = (replace(spec, managers=replace(spec.managers, docker=Docker(Packages.DOCKER_CE, version)))
                    for version in (None, "29.1.3"))  # fmt: skip
 
-    (note,) = default_with_flaws(left, {"phase": "FORMED"})
+    (note,) = default_with_flaws(left, parse_control({"phase": "FORMED"}))
 
     assert 'docker: {version: "29.10.1"}' in note.fix
     assert [
-        *default_with_flaws(named, {"phase": "FORMED"}),
+        *default_with_flaws(named, parse_control({"phase": "FORMED"})),
         *default_with_flaws(left, None),
-        *default_with_flaws(spec, {"phase": "FORMED"}),
+        *default_with_flaws(spec, parse_control({"phase": "FORMED"})),
     ] == []
 
 

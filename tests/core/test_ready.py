@@ -191,7 +191,7 @@ def test_paused_managers_without_a_quorum_end_the_wait_at_once() -> None:
     """If two of three managers are paused, none can respond until one is resumed."""
     one, world = formed()
     world.quorum = False
-    world.control = {**(world.control or {}), "managers": [{"node_id": one} for one in "abc"]}
+    world.control = {**(world.control or {}), "managers": [{"node_id": one, "instance": ""} for one in "abc"]}
     for name in ("prod-managers-a-1", "prod-managers-b-1"):
         change(world, name, fault=PAUSED)
 
@@ -221,7 +221,7 @@ def test_a_partition_ends_the_wait_only_after_the_time_of_an_election() -> None:
 def test_the_time_of_an_election_does_not_start_with_the_wait_for_health(monkeypatch: pytest.MonkeyPatch) -> None:
     one, world = formed(web=Size.of(1))
     world.nodes["prod-web-1"]["state"] = "down"
-    world.control = {**(world.control or {}), "managers": [{"node_id": one} for one in "abc"]}
+    world.control = {**(world.control or {}), "managers": [{"node_id": one, "instance": ""} for one in "abc"]}
 
     def happens() -> None:
         world.quorum = not 60 <= one.clock.now() < 70
@@ -238,7 +238,7 @@ def test_the_time_of_an_election_does_not_start_with_the_wait_for_health(monkeyp
 def test_a_pause_before_a_partition_does_not_shorten_the_election(monkeypatch: pytest.MonkeyPatch) -> None:
     one, world = formed()
     world.quorum = False
-    world.control = {**(world.control or {}), "managers": [{"node_id": one} for one in "abc"]}
+    world.control = {**(world.control or {}), "managers": [{"node_id": one, "instance": ""} for one in "abc"]}
     change(world, "prod-managers-a-1", fault=PAUSED)
 
     def happens() -> None:

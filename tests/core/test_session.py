@@ -332,7 +332,7 @@ def test_a_lost_quorum_has_the_number_of_managers() -> None:
     one = session(FULL, world)
     up(one)
     seats = {"i-1": {"node_id": "a"}, "i-2": {"node_id": "b"}, "i-3": {"node_id": "c"}, "i-4": {"node_id": None}}
-    world.control = {**(world.control or {}), "managers": [{"node_id": "a"}], "seats": seats}
+    world.control = {**(world.control or {}), "managers": [{"node_id": "a", "instance": "i-1"}], "seats": seats}
     world.quorum = False
 
     document = one.status()

@@ -16,6 +16,7 @@ from bootstrap.providers.base import Fault, Instance
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import Result
 from tests.core.documents import MACHINES, codes, node, status
+from tests.fakes.report import report
 
 WORDS = [
     ({"state": "stopped", "step": ""}, "off"), ({"state": "terminating"}, "terminating"), ({}, "running"),
@@ -97,7 +98,7 @@ class Machine:
         if not self.answers:
             raise BootstrapError("no ssh connection", where="w1")
         return Result(
-            0, json.dumps({"problems": [{"code": "not_joined", "what": f"lose seat: {EXPIRED}", "fix": "wait"}]})
+            0, json.dumps(report(problems=[{"code": "not_joined", "what": f"lose seat: {EXPIRED}", "fix": "wait"}]))
         )
 
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 import threading
 from base64 import b64encode
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Self
 
 from bootstrap.agent import guard
 from bootstrap.agent.leader import duties
+from bootstrap.agent.protocol.control import Change, Control, parse_control, stored_form
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.lab.records import GroupRecord
 from bootstrap.model.cluster import FIXED_SETTINGS, Cluster, Role, SwarmSettings
@@ -21,6 +22,7 @@ from bootstrap.providers.base import Instance, LockInfo, SshWay
 from bootstrap.providers.local.group import Slot, all_slots, at_places, refilled, wanted_groups
 from bootstrap.remote.runner import Result
 from bootstrap.userdata.agent_zip import agent_version
+from tests.fakes.report import report
 
 ONE_AT_A_TIME = threading.RLock()  # for changes of a world, because the steps of a plan run in parallel
 
@@ -85,7 +87,7 @@ class World:
     def _set_by_hand(self, new: Instance) -> dict[str, Any]:
         """The availability and labels of a new machine that replaces one whose availability an operator has set."""
         labels = [{"bootstrap.instance": one["instance"], **one["labels"]} for one in self.nodes.values()]
-        awaited = duties.awaited_successors(self.control or {}, labels)
+        awaited = duties.awaited_successors(parse_control(self.control), labels)
         old = duties.predecessor(awaited, new.hostname, new.pool)
         held = {"bootstrap.pool": new.pool, "bootstrap.hold": f"by-hand:{old}"}
         return {"availability": awaited[old]["availability"], "labels": held} if old else {}
@@ -129,7 +131,7 @@ class World:
                     **one,
                     "leader": one["id"] == leads and not self.electing,
                     "labels": {**self._wished(one), **one["labels"]},
-                    **({"agents": self.agents[one["hostname"]]} if self.agents else {}),
+                    "agents": self.agents[one["hostname"]] if self.agents else [agent_version()],
                 }
                 for one in self.nodes.values()
             ],
@@ -143,16 +145,15 @@ class World:
         self.quorum = self.quorum and 2 * len(well) > len(known)
         able = self.quorum and me.role is Role.MANAGER
         disk = {"free_bytes": 50, "total_bytes": 100}
-        state = {"state": "inactive"} if self.blank else {}
-        return {
-            "hostname": hostname,
-            **state,
-            "swarm": swarm if able else None,
-            "published_is_live": True,
-            "disk": disk,
-            "ipsec": self.ipsec,
-            **({"agent": "".join(self.agents[hostname][:1])} if self.agents else {}),
-        }
+        return report(
+            swarm if able else None,
+            hostname=hostname,
+            state="inactive" if self.blank else "pending",
+            disk=disk,
+            ipsec=self.ipsec,
+            health={one["instance"]: {} for one in self.nodes.values() if one["role"] == "manager"},
+            agent="".join(self.agents[hostname][:1]) if self.agents else agent_version(),
+        )
 
 
 def node(instance: Instance, **changed: Any) -> dict[str, Any]:
@@ -404,8 +405,8 @@ class FakeProvider:
         group = next(one for one in self._groups() if one.pool == instance.pool and one.zone in {"", instance.zone})
         return self.groups.get(group.name, group), int(instance.hostname.rsplit("-", 1)[1])
 
-    def control(self) -> Mapping[str, Any] | None:
-        return self.world.control
+    def control(self) -> Control | None:
+        return None if self.world.control is None else parse_control(self.world.control)
 
     def retire(self) -> None:
         if self.world.control is not None:
@@ -423,10 +424,10 @@ class FakeProvider:
     def shell(self, instance: Instance, argv: Sequence[str]) -> int:
         return 0
 
-    def change_control(self, how: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
+    def change_control(self, how: Change) -> None:
         if self.world.control is None:
             raise BootstrapError("the cluster does not exist yet", code="no_cluster")
-        self.world.control = how(self.world.control)
+        self.world.control = stored_form(how(parse_control(self.world.control)))
 
     def record(self, event: Mapping[str, Any]) -> bool:
         if self.world.store:

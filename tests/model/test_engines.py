@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.model.engines import NEWEST, engine_of, flaws, split_incompatible
 
 
 def test_a_cluster_keeps_its_engine_version():
     """Clusters of the first release have no version in their control object. They use 29.1.3."""
     assert engine_of(None) == NEWEST
-    assert engine_of({"phase": "FORMED", "engine": "29.10.1"}) == "29.10.1"
-    assert engine_of({"phase": "FORMED"}) == "29.1.3"
+    assert engine_of(parse_control({"phase": "FORMED", "engine": "29.10.1"})) == "29.10.1"
+    assert engine_of(parse_control({"phase": "FORMED"})) == "29.1.3"
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,7 @@ from bootstrap.swarm.settings import SURE, NodeSettings, changed_settings, outda
 from bootstrap.swarm.view import View
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.provider import FakeProvider, World
+from tests.fakes.report import report
 from tests.swarm.test_view import Says
 
 LOCAL = Docker(Packages.IMAGE, daemon={"log-driver": "local"})
@@ -40,7 +41,7 @@ def plan(wanted: Cluster, fake: World) -> Plan:
     """Return what `up` would change on the engines."""
     provider = FakeProvider(wanted, fake)
     document = {"swarm": {"nodes": list(fake.nodes.values())}, "control": {"timers": {"stable": 10}}}
-    view = View(document, Agent(Says("{}"), "m1"))
+    view = View(report(**document), Agent(Says("{}"), "m1"))
     return diff("prod", *changed_settings(wanted, view, provider, provider.instances(), leaving=()))
 
 
@@ -80,11 +81,12 @@ def test_a_host_keeps_its_own_settings() -> None:
 
 def test_status_names_engines_with_other_settings() -> None:
     fake = world()
-    view = View({"swarm": {"nodes": list(fake.nodes.values())}}, Agent(Says("{}"), "m1"))
+    view = View(report(swarm={"nodes": list(fake.nodes.values())}), Agent(Says("{}"), "m1"))
     instances = FakeProvider(SMALL, fake).instances()
 
     assert outdated_settings(SMALL, view, instances) == []
     fake.nodes["prod-web-1"]["daemon"] = json.dumps({"debug": True})
+    view = View(report(swarm={"nodes": list(fake.nodes.values())}), view.agent)
     (outdated,) = outdated_settings(SMALL, view, instances)
 
     assert (outdated.name, "`bootstrap up`" in outdated.why) == ("prod-web-1", True)
@@ -150,7 +152,7 @@ def test_the_next_engine_waits_for_the_services() -> None:
     """A service that still fails after a minute is an error."""
     fake = world()
     new = {**fake.nodes["prod-web-1"], "daemon": json.dumps({"log-driver": "nosuch"})}
-    slow = {"name": "web_a", "running": 1, "desired": 2, "error": ""}
+    slow = {"name": "web_a", "running": 1, "desired": 2, "error": "", "ended": []}
     now, ill = [0.0], {"old_b": {**slow, "name": "old_b", "error": "ill before"}}
     looks = iter([ill, *([{**ill, "web_a": slow}] * 300), *([ill] * 3)])
 

@@ -23,6 +23,7 @@ from bootstrap.swarm.stack import Login, deployment, desired_stacks, existing_st
 from bootstrap.swarm.view import View
 from bootstrap.userdata.agent_zip import agent_version
 from tests.fakes.cluster import cluster
+from tests.fakes.report import report
 
 PLAIN = Stack("web", (("web.yml", "services: {}"),), {"TAG": "1"})
 GIVEN = replace(PLAIN, env={"TAG": "1", "PW": "hunter2"}, inherited=frozenset({"PW"}))
@@ -56,7 +57,7 @@ def view(deployed: Stack, **changed: Any) -> View:
     """Return a swarm in which this stack was deployed."""
     sent = deployment(deployed)
     found = {"name": "web", "ours": True, "live": True, **{key: sent[key] for key in ("hash", "base", "inherited")}}
-    return View({"swarm": {"networks": [], "stacks": [{**found, **changed}]}}, cast("Agent", Calls()))
+    return View(report(swarm={"networks": [], "stacks": [{**found, **changed}]}), cast("Agent", Calls()))
 
 
 def differs(wanted: Stack, seen: View) -> bool:
@@ -106,7 +107,7 @@ def test_the_record_of_an_old_agent_has_only_a_hash() -> None:
     seen = view(PLAIN)
     record = {key: one for key, one in seen.stacks[0].items() if key not in {"base", "inherited"}}
 
-    assert not differs(PLAIN, replace(seen, document={"swarm": {"networks": [], "stacks": [record]}}))
+    assert not differs(PLAIN, replace(seen, document=report({"stacks": [record]})))
 
 
 def test_the_agent_gets_files_variables_and_contents_on_stdin() -> None:
@@ -199,7 +200,7 @@ class Here:
 
 
 def view_of(runner: Any, version: str | None) -> View:
-    return View({"agent": version}, Agent(runner, "m1"))
+    return View(report(agent=version), Agent(runner, "m1"))
 
 
 def test_an_agent_of_the_same_version_is_used(tmp_path: Path) -> None:

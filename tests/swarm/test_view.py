@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.base import Fault, Instance
@@ -16,6 +17,7 @@ from bootstrap.swarm import view
 from bootstrap.swarm.view import Silence, Times, View, asked_early, first_answer, known_managers, managers, observe
 from tests.fakes.cluster import cluster
 from tests.fakes.provider import FakeProvider
+from tests.fakes.report import report
 
 
 @dataclass(frozen=True)
@@ -59,7 +61,8 @@ class Thawing(Frozen):
         return self.answer
 
 
-GOOD = '{"swarm": {"id": "s1", "nodes": [], "networks": [], "stacks": []}}'
+GOOD = json.dumps(report({}))
+OUTSIDE = json.dumps(report(state="inactive"))
 LOST = json.dumps({"swarm": None, "state": "error", "problems": [{"code": "engine_slow", "what": "timed out"}]})
 DOWN = json.dumps({"swarm": None, "state": "error", "problems": [{"code": "engine_down", "what": "refused"}]})
 QUICK = Times(patience=0.01, grace=0.05)
@@ -136,7 +139,7 @@ def test_without_a_possible_quorum_the_search_ends_soon() -> None:
 def test_a_manager_that_has_not_joined_does_not_shorten_the_search() -> None:
     late = Frozen(GOOD)
     threading.Timer(0.2, late.thaw.set).start()
-    lots = [[Agent(Says('{"state": "inactive"}'), "m1")], [Agent(late, "m2")]]
+    lots = [[Agent(Says(OUTSIDE), "m1")], [Agent(late, "m2")]]
 
     found = first_answer(lots, swarm_id="s1", needed=2, times=QUICK)
 
@@ -210,7 +213,7 @@ def test_a_published_manager_is_asked_while_machines_are_listed(monkeypatch: pyt
     monkeypatch.setattr(view, "SENDING", 30.0)  # on a busy machine, a thread can be late
     provider = SlowDelivery(cluster())
     published = [{"instance": one, "node_id": one} for one in ("", "i-m3", "i-m2")]  # a new manager has no label yet
-    control = {"swarm_id": "s1", "managers": published}
+    control = parse_control({"swarm_id": "s1", "managers": published})
 
     with asked_early(provider, control) as early:
         machines = [machine("m1"), machine("m2"), machine("m3")]
@@ -222,7 +225,7 @@ def test_a_published_manager_is_asked_while_machines_are_listed(monkeypatch: pyt
 
 @pytest.mark.parametrize("control", [None, {"managers": []}, {"managers": [{"instance": "i-gone"}]}])
 def test_managers_that_cannot_be_asked_early_are_asked_later(control: dict[str, object] | None) -> None:
-    with asked_early(SlowDelivery(cluster()), control) as early:
+    with asked_early(SlowDelivery(cluster()), control and parse_control(control)) as early:
         pass
 
     assert early == {}
@@ -234,7 +237,7 @@ def test_a_blocked_early_command_does_not_delay_the_rest(monkeypatch: pytest.Mon
     provider, blocked = SlowDelivery(cluster()), threading.Event()
     monkeypatch.setattr(provider, "start", lambda *_: blocked.wait(10) and Says(GOOD), raising=False)
 
-    with asked_early(provider, {"managers": [{"instance": "i-m2"}]}) as early:
+    with asked_early(provider, parse_control({"managers": [{"instance": "i-m2"}]})) as early:
         pass
 
     assert early == {}
@@ -248,7 +251,7 @@ def test_managers_with_a_fault_are_asked_later(monkeypatch: pytest.MonkeyPatch) 
 
     found = ask(
         monkeypatch, [machine("m1", PARTED), machine("m2"), machine("m3")],
-        m1=Says(GOOD), m2=slow, m3=Says('{"state": "inactive"}'),
+        m1=Says(GOOD), m2=slow, m3=Says(OUTSIDE),
     )  # fmt: skip
 
     assert isinstance(found, View)
@@ -258,7 +261,7 @@ def test_managers_with_a_fault_are_asked_later(monkeypatch: pytest.MonkeyPatch) 
 def test_leaving_managers_are_asked_last(monkeypatch: pytest.MonkeyPatch) -> None:
     slow = Frozen(GOOD)
     threading.Timer(0.2, slow.thaw.set).start()
-    refusing = Says('{"state": "inactive"}')
+    refusing = Says(OUTSIDE)
 
     found = ask(
         monkeypatch, [machine("m1"), machine("m2"), machine("m3", PARTED)], ["m1"], m1=Says(GOOD), m2=refusing, m3=slow
@@ -273,7 +276,7 @@ def test_leaving_managers_are_asked_last(monkeypatch: pytest.MonkeyPatch) -> Non
 
 def test_a_manager_with_a_fault_is_asked_if_the_others_refuse(monkeypatch: pytest.MonkeyPatch) -> None:
     """A full disk or a partition does not always cost the quorum."""
-    refusing = Says('{"state": "inactive"}')
+    refusing = Says(OUTSIDE)
 
     found = ask(
         monkeypatch, [machine("m1", PARTED), machine("m2"), machine("m3")], m1=Says(GOOD), m2=refusing, m3=refusing
@@ -368,5 +371,5 @@ def test_known_managers_are_published_or_have_a_seat() -> None:
         },
         "removed": ["a"],
     }
-    assert known_managers(control) == {"b", "c", "d"}
+    assert known_managers(parse_control(control)) == {"b", "c", "d"}
     assert known_managers(None) == set()

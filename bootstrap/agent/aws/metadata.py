@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from bootstrap.agent.files import read_file
 from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, Metadata, MetadataUnavailable, is_held
+from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DATA_DEVICE, DRAIN_HOOK, XEN_DATA_DEVICE
 from bootstrap.agent.web import Ask
 
 from .doors import RefusedError, good, query, translated
@@ -20,9 +21,6 @@ from .fetch import Aws
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
-HOOK = "bootstrap-drain"  # the lifecycle hook of every group: an instance is terminated after our answer or a timeout
-ARRIVAL = "bootstrap-arrival"  # that of the pools' groups, for new instances
-DEVICE, XEN_DEVICE = "/dev/sdf", "/dev/xvdf"  # of a data disk: EC2 refuses a second disk with the same name
 _BY_ID = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"
 _STATES = {"stopping": "stopped", "shutting-down": "terminating"}  # EC2's names that differ from ours
 _ADDRESSES = "networkInterfaceSet/item/privateIpAddressesSet/item/privateIpAddress"  # of all interfaces
@@ -111,12 +109,12 @@ class AwsMetadata(Metadata):
 
     def disk_device(self, disk_id: str) -> str:
         """See Metadata. Xen does not show the IDs of volumes. On Nitro, its names can be links to any volume."""
-        named = (one for one in (XEN_DEVICE, DEVICE) if os.path.exists(one) and not os.path.islink(one))
+        named = (one for one in (XEN_DATA_DEVICE, DATA_DEVICE) if os.path.exists(one) and not os.path.islink(one))
         return next(named, _BY_ID + disk_id.replace("-", ""))
 
     def attach_disk(self, machine: Machine, disk_id: str) -> str:
         """See Metadata. EC2 refuses a volume that is attached, so a repeated or late call changes nothing."""
-        given = {"InstanceId": machine.instance, "VolumeId": disk_id, "Device": DEVICE}
+        given = {"InstanceId": machine.instance, "VolumeId": disk_id, "Device": DATA_DEVICE}
         with translated(MetadataUnavailable, f"disk {machine.disk} ({disk_id})"):
             try:
                 query(self._aws, "ec2", "AttachVolume", given, tries=1)  # the next round repeats it
@@ -209,9 +207,9 @@ class AwsMetadata(Metadata):
 
     def _answer_arrival(self, machine: Machine, group: str) -> bool:
         awaited = machine._replace(taken_by=group)
-        return self._answer(awaited, "CompleteLifecycleAction", {"LifecycleActionResult": "CONTINUE"}, ARRIVAL)
+        return self._answer(awaited, "CompleteLifecycleAction", {"LifecycleActionResult": "CONTINUE"}, ARRIVAL_HOOK)
 
-    def _answer(self, machine: Machine, action: str, given: dict[str, str], hook: str = HOOK) -> bool:
+    def _answer(self, machine: Machine, action: str, given: dict[str, str], hook: str = DRAIN_HOOK) -> bool:
         """Answer a lifecycle hook of the group `taken_by`. False if the group does not wait for this answer."""
         who = {"AutoScalingGroupName": machine.taken_by, "LifecycleHookName": hook, "InstanceId": machine.instance}
         with translated(MetadataUnavailable, machine.taken_by):
@@ -276,8 +274,8 @@ def _machine(item: Element) -> Machine:
     tags = _tags(item)
     ours = {key: tags.get(f"bootstrap:{key}", "") for key in ("cluster", "uid", "role", "pool", "disk")}
     mapped = {one.findtext("deviceName"): one for one in item.iterfind("blockDeviceMapping/item")}
-    if ours["disk"] and DEVICE in mapped and mapped[DEVICE].findtext("ebs/status") != "detached":
-        ours["disk_id"] = mapped[DEVICE].findtext("ebs/volumeId", "")
+    if ours["disk"] and DATA_DEVICE in mapped and mapped[DATA_DEVICE].findtext("ebs/status") != "detached":
+        ours["disk_id"] = mapped[DATA_DEVICE].findtext("ebs/volumeId", "")
     instance, state = item.findtext("instanceId", ""), item.findtext("instanceState/name", "")
     state = _STATES.get(state, state)
     if "bootstrap:leaving" in tags and state != "terminated":

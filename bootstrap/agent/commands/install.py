@@ -10,13 +10,13 @@ import contextlib
 import os
 import re
 from collections.abc import Mapping
-from typing import Any, Optional
+from typing import Optional
 
 from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.errors import AgentError, log
 from bootstrap.agent.files import replace_file
+from bootstrap.agent.protocol.names import AGENT_PROGRAM
 
-PROGRAM = "/usr/local/lib/bootstrap/agent.pyz"
 COMPLETE = "/usr/local/lib/bootstrap/installed"  # the boot script then keeps the agent: see agent.sh.j2
 _Files = dict[str, Optional[bytes]]
 
@@ -39,12 +39,12 @@ def version_of(path: str) -> str:
     return found[1] if found else ""
 
 
-def install(context: Context, source: str, units: Mapping[str, str]) -> dict[str, Any]:
+def install(context: Context, source: str, units: Mapping[str, str]) -> dict[str, str]:
     """Install the agent in the file `source`, and `units` by path. Returns {"agent": the version that is installed now}.
 
     The agent of a newer release is kept. If the new one does not start, the previous one is restored.
     """
-    program, version = context.paths.at(PROGRAM), version_of(source)
+    program, version = context.paths.at(AGENT_PROGRAM), version_of(source)
     with membership_lock(context):
         present = version_of(program)
         if release(present) > release(version):

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 from bootstrap.agent.context import Context
 from bootstrap.agent.leader import emptying, spreading
 from bootstrap.agent.leader.layout import read_layout
+from bootstrap.agent.protocol.answers import Emptied, Interruption, SpreadService
+from bootstrap.agent.protocol.report import LateService
+from bootstrap.agent.protocol.requests import Absence, Spread
 from bootstrap.agent.stacks import record, tasks
 from bootstrap.agent.swarm import nodes
 
 FAILING = 60.0  # seconds to wait for a service whose tasks fail: it may lack them for another reason
 
 
-def list_interruptions(context: Context, steps: list[Mapping[str, Any]]) -> dict[str, Any]:
-    """What each step interrupts. A step is {"nodes": IDs, "restart", "successors"}: see `Layout.find_interruptions`.
-
-    Returns {"steps": [{"services": {name: reason}, "tasks": how many run on its nodes}]}.
-    """
+def list_interruptions(context: Context, steps: list[Absence]) -> dict[str, list[Interruption]]:
+    """What each step interrupts: see `Layout.find_interruptions`."""
     layout = read_layout(context.engine)
     return {
         "steps": [
@@ -33,8 +30,8 @@ def list_interruptions(context: Context, steps: list[Mapping[str, Any]]) -> dict
     }
 
 
-def vacate(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
-    """Move the tasks off a node whose engine will restart. The answer is that of `emptying.empty`.
+def vacate(context: Context, node_id: str, timeout: float) -> Emptied:
+    """Move the tasks off a node whose engine will restart.
 
     The node is not paused during the restart, so that swarm can start the tasks with data on it again.
     """
@@ -43,7 +40,7 @@ def vacate(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
     return answer
 
 
-def list_late(context: Context, patience: float) -> list[dict[str, Any]]:
+def list_late(context: Context, patience: float) -> list[LateService]:
     """The services whose missing tasks may yet start: see `tasks.waiting`. From `patience` on, those without errors."""
     late = [one for one in tasks.waiting(context.engine, record.read_deployed(context.engine)) if not one["ended"]]
     return [
@@ -59,8 +56,8 @@ def _is_coming(context: Context, service: str) -> bool:
     )
 
 
-def await_tasks(context: Context, timeout: float) -> dict[str, Any]:
-    """Wait until all services run their tasks. Returns {"late": those that do not, as in `tasks.waiting`}."""
+def await_tasks(context: Context, timeout: float) -> dict[str, list[LateService]]:
+    """Wait until all services run their tasks. Returns {"late": those that do not}."""
     clock = context.clock
     end, patience = clock.now() + timeout, clock.now() + FAILING
     while nodes.ask_leader(clock, lambda: list_late(context, patience)) and clock.now() < end:
@@ -68,7 +65,7 @@ def await_tasks(context: Context, timeout: float) -> dict[str, Any]:
     return {"late": nodes.ask_leader(clock, lambda: list_late(context, float("inf")))}
 
 
-def spread(context: Context, wish: Mapping[str, Any], timeout: float) -> dict[str, Any]:
-    """Run `spreading.spread` for {"reason"}, and optionally "dry_run" and the fields of its Selection."""
-    selection = spreading.Selection(*(wish.get(key) or () for key in spreading.Selection._fields))
-    return spreading.spread(context, selection, timeout, wish["reason"], dry_run=bool(wish.get("dry_run")))
+def spread(context: Context, request: Spread, timeout: float) -> dict[str, list[SpreadService]]:
+    """Run `spreading.spread`."""
+    selection = spreading.Selection(request.get("services", ()), request.get("stacks", ()), request.get("pools", ()))
+    return spreading.spread(context, selection, timeout, request["reason"], dry_run=request.get("dry_run", False))

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import socket
-from typing import Any
+from collections.abc import Callable, Iterator
+from typing import Any, TypeVar, cast
 
 from bootstrap.agent import this_node
 from bootstrap.agent.context import Context
@@ -12,41 +13,55 @@ from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader import duties, swarm_settings
 from bootstrap.agent.member.steps import DONE, JOIN, next_step
 from bootstrap.agent.metadata import Machine, list_machines
+from bootstrap.agent.protocol.control import NO_CONTROL, Control, exists
+from bootstrap.agent.protocol.report import (
+    Beat,
+    DiskSpace,
+    Failure,
+    NetworkReport,
+    NodeFacts,
+    NodeReport,
+    Report,
+    ServiceReport,
+    SwarmReport,
+)
 from bootstrap.agent.stacks.conflicts import published_ports
 from bootstrap.agent.stacks.moved import replicas_of
 from bootstrap.agent.stacks.record import read_deployed, stack_of
 from bootstrap.agent.stacks.report import describe_stacks
-from bootstrap.agent.store import ABSENT, Control
+from bootstrap.agent.store import NO_GENERATION
 from bootstrap.agent.swarm import networks, nodes
 from bootstrap.agent.swarm.heartbeat import is_full, room
 from bootstrap.agent.swarm.nodes import Machines, identify, is_foreign
 from bootstrap.agent.swarm.watch import load_recent
 from bootstrap.agent.this_node import Local, observe
 
+T = TypeVar("T")
 # Seconds per call to the engine, which may not answer for half a minute during an election. After the first answer, a
 # late one only means that the engine is busy.
 _FIRST, _LATER = 2.0, 5.0
 
 
-def report(context: Context, version: str, local_only: bool = False) -> dict[str, Any]:
+def report(context: Context, version: str, local_only: bool = False) -> Report:
     """The status document. With `local_only`, neither the store nor the other managers are asked."""
-    problems: list[dict[str, str]] = []
+    problems: list[Failure] = []
     context.engine.deadline = _FIRST
     seen = _try(problems, lambda: observe(context))
     if any(one["code"] == "engine_slow" for one in problems) and context.service.fails_to_start():
         problems = [_describe_problem(EngineError("the engine does not start", kind="down"))]
     context.engine.deadline = _LATER
     local = seen or Local("error")
-    control, generation = ({}, ABSENT) if local_only else _try(problems, context.store.read) or ({}, ABSENT)
+    stored = None if local_only else _try(problems, context.store.read)
+    control, generation = stored or (NO_CONTROL, NO_GENERATION)
     me = _try(problems, context.metadata.identity)
-    if seen and me and control and not local_only:  # without the engine's state, the next step is not known
+    if seen and me and exists(control) and not local_only:  # without the engine's state, the next step is not known
         _explain(problems, control, local, me)
     swarm, alive = None, None
     if local.control_available and not local_only:
         machines = list_machines(context.metadata) if me else None  # a service that just failed is not asked again
         swarm, alive = _describe_swarm(context, problems, control, machines)
-    own = next((one for one in (swarm or {}).get("nodes", []) if one["id"] == local.node_id), None)
-    encrypts = any(one["encrypted"] for one in (swarm or {}).get("networks", []))
+    own = next((one for one in (swarm["nodes"] if swarm else ()) if one["id"] == local.node_id), None)
+    encrypts = swarm and any(one["encrypted"] for one in swarm["networks"])
     return {
         "agent": version,
         "instance": me.instance if me else this_node.recall(context).get("instance"),
@@ -56,27 +71,27 @@ def report(context: Context, version: str, local_only: bool = False) -> dict[str
         "node_id": local.node_id or None,
         "leader": bool(own and own["leader"]),
         "control_available": local.control_available,
-        "control": control or None,
+        "control": control if exists(control) else None,
         "generation": generation,
         "published_is_live": alive,
         "swarm": swarm,
         "ipsec": networks.has_ipsec(context.paths.run) if encrypts else None,
         "disk": _measure_disk(context),
-        "health": _describe_health(context, problems, control, swarm) if control else {},
+        "health": _describe_health(context, problems, control, swarm) if exists(control) else {},
         "problems": problems,
     }
 
 
 def _describe_swarm(
-    context: Context, problems: list[dict[str, str]], control: Control, machines: Machines
-) -> tuple[Any, bool | None]:
+    context: Context, problems: list[Failure], control: Control, machines: Machines
+) -> tuple[SwarmReport | None, bool | None]:
     """The swarm as the managers see it; (None, None) without a quorum."""
     engine = context.engine
     try:
         found, swarm = identify(control, nodes.read(engine), machines), engine.swarm()
         services = read_deployed(engine)
         overlays = networks.read(engine, context.config["cluster"])
-        document = {
+        document: SwarmReport = {
             "id": swarm["ID"],
             "created_at": swarm.get("CreatedAt"),
             "options": swarm_settings.options(swarm),
@@ -91,13 +106,13 @@ def _describe_swarm(
     except EngineError as error:
         problems.append(_describe_problem(error))
         return None, None
-    same = bool(control) and control.get("swarm_id") == swarm["ID"]
+    same = control["swarm_id"] == swarm["ID"]
     return document, duties.tokens_are_live(control, swarm) if same else None
 
 
-def _describe_services(services: list[Any], ours: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """[{"name", "stack", "ports", "networks"}] of the services that publish ports or use our networks."""
-    described = (
+def _describe_services(services: list[Any], ours: list[NetworkReport]) -> list[ServiceReport]:
+    """The services that publish ports or use our networks."""
+    described: Iterator[ServiceReport] = (
         {
             "name": one["Spec"]["Name"],
             "stack": stack_of(one),
@@ -109,15 +124,17 @@ def _describe_services(services: list[Any], ours: list[dict[str, Any]]) -> list[
     return [one for one in described if one["ports"] or one["networks"]]
 
 
-def _describe_health(context: Context, problems: list[dict[str, str]], control: Control, swarm: Any) -> dict[str, Any]:
-    """The last health report of each manager, by instance. `ailing` is why it is unhealthy, "", or None if unknown.
+def _describe_health(
+    context: Context, problems: list[Failure], control: Control, swarm: SwarmReport | None
+) -> dict[str, Beat]:
+    """The last health report of each manager, by instance.
 
     The age of a report can only be judged over time, so `ailing` comes from this node's reconciler.
     """
     reports = _try(problems, context.store.beats) or {}
-    seen, found = load_recent(context), {}
-    names = {one["instance"]: one["hostname"] for one in (swarm or {}).get("nodes", [])}
-    for instance in sorted(one["instance"] for one in control.get("managers", []) if one["instance"] in reports):
+    seen, found = load_recent(context), dict[str, Beat]()
+    names = {one["instance"]: one["hostname"] for one in (swarm["nodes"] if swarm else ())}
+    for instance in sorted(one["instance"] for one in control["managers"] if one["instance"] in reports):
         facts, ailing = reports[instance], seen["ailing"].get(instance, "") if seen else None
         found[instance] = {**facts, "ailing": ailing}
         free, total = int(facts.get("disk_free") or 0), int(facts.get("disk_total") or 0)
@@ -126,19 +143,24 @@ def _describe_health(context: Context, problems: list[dict[str, str]], control: 
     return found
 
 
-def _describe_full_disk(hostname: str, free: int, total: int) -> dict[str, str]:
+def _describe_full_disk(hostname: str, free: int, total: int) -> Failure:
     what = f"the disk is full: {free >> 20} of {total >> 20} MiB are free"
     fix = "free disk space, for example with `docker system prune` on that node; the node then recovers by itself"
     return {"code": "disk_full", "what": what, "where": hostname, "fix": fix}
 
 
-def _describe_node(node: nodes.Node) -> dict[str, Any]:
-    left_out = ("created", "claim", "sure", "version", "agent", "leaving")
-    kept = {key: value for key, value in node._asdict().items() if key not in left_out}
-    return {**kept, "described_as": node.claim if is_foreign(node) else None, "agents": nodes.agent_versions(node)}
+def _describe_node(node: nodes.Node) -> NodeReport:
+    facts = cast("NodeFacts", {key: getattr(node, key) for key in NodeFacts.__annotations__})
+    return {
+        **facts,
+        "daemon": node.daemon,
+        "emptying": node.emptying,
+        "described_as": node.claim if is_foreign(node) else None,
+        "agents": nodes.agent_versions(node),
+    }
 
 
-def _explain(problems: list[dict[str, str]], control: Control, local: Local, me: Machine) -> None:
+def _explain(problems: list[Failure], control: Control, local: Local, me: Machine) -> None:
     step = next_step(control, local, me)
     if step.action == JOIN:
         step = step._replace(why="it has left the swarm, or never joined")
@@ -148,7 +170,7 @@ def _explain(problems: list[dict[str, str]], control: Control, local: Local, me:
         )
 
 
-def _try(problems: list[dict[str, str]], look: Any) -> Any:
+def _try(problems: list[Failure], look: Callable[[], T]) -> T | None:
     try:
         return look()
     except AgentError as error:
@@ -156,10 +178,10 @@ def _try(problems: list[dict[str, str]], look: Any) -> Any:
         return None
 
 
-def _describe_problem(error: AgentError) -> dict[str, str]:
+def _describe_problem(error: AgentError) -> Failure:
     return {"code": error.code, "what": error.what, "where": error.where, "fix": error.fix}
 
 
-def _measure_disk(context: Context) -> dict[str, int]:
+def _measure_disk(context: Context) -> DiskSpace:
     free, total = room(context)
     return {"free_bytes": free, "total_bytes": total}

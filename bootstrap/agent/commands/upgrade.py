@@ -8,15 +8,17 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain
 from bootstrap.agent.guard import delaying
 from bootstrap.agent.leader import duties, emptying
+from bootstrap.agent.protocol.answers import Done, Emptied
+from bootstrap.agent.protocol.names import HOLD_FOR_UPGRADE, LABEL_HOLD, LABEL_INSTANCE, LABEL_POOL, is_suspended
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import APPLIED, HOLD, UPGRADE, Node, is_suspended
+from bootstrap.agent.swarm.nodes import APPLIED, Node
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 
 from .moves import FAILING, list_late
 
 
-def suspend(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
+def suspend(context: Context, node_id: str, timeout: float) -> Emptied:
     """Move the tasks off a node, drain it, and wait until its engine may stop: it has no tasks, and all other managers are stable.
 
     Before that, the services get the tasks back that an earlier drain has moved. Raises AgentError after `timeout`
@@ -35,12 +37,12 @@ def _drain(spec: dict[str, Any]) -> None:
     nodes.end_emptying(spec)
     labels, now = spec["Labels"], spec["Availability"]
     if not is_suspended(labels):  # the leader may not have labelled an operator's change yet
-        by_hand = HOLD in labels or labels.get(APPLIED, now) != now
-        labels[HOLD] = f"{UPGRADE}:{now}" if by_hand else UPGRADE
+        by_hand = LABEL_HOLD in labels or labels.get(APPLIED, now) != now
+        labels[LABEL_HOLD] = f"{HOLD_FOR_UPGRADE}:{now}" if by_hand else HOLD_FOR_UPGRADE
     spec["Labels"], spec["Availability"] = labels, "drain"
 
 
-def resume(context: Context, node_id: str) -> dict[str, Any]:
+def resume(context: Context, node_id: str) -> Done:
     """Return a node to service, with the availability that it had before `suspend`."""
     control, _ = context.store.read()
 
@@ -48,12 +50,12 @@ def resume(context: Context, node_id: str) -> dict[str, Any]:
         labels = spec["Labels"] = dict(spec.get("Labels") or {})
         if not is_suspended(labels):
             return
-        by_hand = labels.pop(HOLD).partition(":")[2]
+        by_hand = labels.pop(LABEL_HOLD).partition(":")[2]
         if by_hand:
-            labels[HOLD] = "by-hand"
+            labels[LABEL_HOLD] = "by-hand"
         else:
             labels.pop(APPLIED, None)  # so that the leader applies the pool's availability again
-        wish = duties.wanted_availability(control, labels.get(nodes.POOL, ""), labels.get(nodes.INSTANCE, ""))
+        wish = duties.wanted_availability(control, labels.get(LABEL_POOL, ""), labels.get(LABEL_INSTANCE, ""))
         spec["Availability"] = by_hand or wish
 
     nodes.change(context.engine, node_id, edit)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from bootstrap.agent.context import Context
 from bootstrap.agent.files import read_file
 from bootstrap.agent.swarm.heartbeat import room
@@ -13,7 +11,7 @@ _GROUPS = "/sys/fs/cgroup"
 _UNLIMITED = 1 << 60  # bytes; version 1 of control groups has no word for this
 
 
-def measure(context: Context) -> dict[str, Any]:
+def measure(context: Context) -> dict[str, dict[str, float]]:
     """Return {"cpus", "memory_bytes", "disk_bytes"}, each as {"used", "total"}.
 
     A machine that is a container, as on `local`, shares /proc/stat with others. Its control group is measured instead.

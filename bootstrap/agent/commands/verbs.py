@@ -12,6 +12,10 @@ from typing import Any, Callable
 from bootstrap.agent.context import Context, membership_lock, read_document
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, log
+from bootstrap.agent.protocol.answers import BackupPlace
+from bootstrap.agent.protocol.control import exists, parse_control, stored_form
+from bootstrap.agent.protocol.names import LABEL_INSTANCE, LABEL_POOL
+from bootstrap.agent.protocol.requests import SwapControl
 
 ROLES = ("worker", "manager")
 _Argument = tuple[str, dict[str, Any]]  # its name, and the options of `add_argument`
@@ -132,7 +136,7 @@ def _backup(context: Context, given: SimpleNamespace) -> Any:
 
     if given.choose:
         node, tasks, downtime = backup.choose(context)
-        return {"node": node.id, "hostname": node.hostname, "tasks": tasks, "downtime": downtime}
+        return BackupPlace(node=node.id, hostname=node.hostname, tasks=tasks, downtime=downtime)
     if given.kept:
         document = read_document(given.input)
         return {"last_backup": backup.publish(context, document, int(document["size"]))["last_backup"]}
@@ -211,7 +215,8 @@ def _leave_swarm(context: Context) -> None:
 def _status(context: Context, given: SimpleNamespace) -> Any:
     from .status import report
 
-    return report(context, given.version, given.local)
+    answer = report(context, given.version, given.local)
+    return {**answer, "control": answer["control"] and stored_form(answer["control"])}
 
 
 def _drain(context: Context, given: SimpleNamespace) -> Any:
@@ -247,7 +252,7 @@ def _activate(context: Context, given: SimpleNamespace) -> Any:
     emptying.await_moves(context, given.node)
     control, _ = context.store.read()
     node = nodes.parse(context.engine.request("GET", f"/nodes/{given.node}"))
-    wish = duties.wanted_availability(control, node.labels.get(nodes.POOL, ""), node.labels.get(nodes.INSTANCE, ""))
+    wish = duties.wanted_availability(control, node.labels.get(LABEL_POOL, ""), node.labels.get(LABEL_INSTANCE, ""))
     nodes.set_availability(context.engine, given.node, wish, hold=False)
     return {"activated": True}
 
@@ -367,11 +372,11 @@ def _invite(context: Context, given: SimpleNamespace) -> Any:
 
 def _control(context: Context, given: SimpleNamespace) -> Any:
     if given.swap:
-        wanted = read_document(given.input)
+        wanted: SwapControl = read_document(given.input)
         with membership_lock(context):
-            return {"generation": context.store.swap(wanted["control"], wanted["generation"])}
+            return {"generation": context.store.swap(parse_control(wanted["control"]), wanted["generation"])}
     control, generation = context.store.read()
-    return {"control": control, "generation": generation}
+    return {"control": stored_form(control) if exists(control) else {}, "generation": generation}
 
 
 def _recover(context: Context, given: SimpleNamespace) -> Any:

@@ -17,10 +17,12 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.leader.layout import list_preferences, refuse_spreading
 from bootstrap.agent.leader.workload import facts_of, holds
+from bootstrap.agent.protocol import answers
+from bootstrap.agent.protocol.answers import ServiceSummary
+from bootstrap.agent.protocol.names import LABEL_ZONE
 from bootstrap.agent.stacks.record import Service, read_deployed
 from bootstrap.agent.stacks.summary import is_settled, summarise
 from bootstrap.agent.swarm.heartbeat import is_full, room
-from bootstrap.agent.swarm.nodes import ZONE
 
 ROUND = 1.5  # seconds between two checks for changes
 LONGEST = 60.0  # seconds of a wait. In the resident agent, it continues after its caller has ended
@@ -39,7 +41,7 @@ class _Entry(NamedTuple):
     key: Any
     read: float
     due: float
-    summary: dict[str, Any]
+    summary: ServiceSummary
     digest: str  # of the summary
     changed: float  # since when it has this key
     unsettled: int  # the number of its tasks, or 0 if it is settled
@@ -58,13 +60,8 @@ class Workload:
         self._written = self._listed = -math.inf  # when the raft log was last seen to change, and services were listed
         self._document: dict[str, Any] = {}
 
-    def read(self, context: Context) -> dict[str, Any]:
-        """Return {"version", "health", "services", "nodes", "states"}. Raises EngineError, for example without a quorum.
-
-        "version" changes with the document, "health" only with what the checks of `status` depend on. A service
-        is described at `summarise`. "piled" is null unless all of its several replicas run in one zone and may be spread;
-        then it is {"prefers_zones"}. For these, and if tasks wait, "suited" has the nodes that meet its constraints.
-        """
+    def read(self, context: Context) -> answers.Workload:
+        """Raises EngineError, for example without a quorum."""
         with self._lock:
             try:
                 return self._read(context)
@@ -74,7 +71,7 @@ class Workload:
                     raise
             return self._read(context)
 
-    def _read(self, context: Context) -> dict[str, Any]:
+    def _read(self, context: Context) -> answers.Workload:
         if moved := self._read_nodes(context):
             self._nodes_digest = _digest(self._nodes)
             self._entries = {
@@ -146,7 +143,7 @@ class Workload:
             summary["suited"] = self._find_suited(summary["constraints"]) if _needs_nodes(summary) else []
             self._entries[service["ID"]] = self._schedule(service, summary, len(own), context.clock.now())
 
-    def _schedule(self, service: Service, summary: dict[str, Any], tasks: int, now: float) -> _Entry:
+    def _schedule(self, service: Service, summary: ServiceSummary, tasks: int, now: float) -> _Entry:
         """Decide when the service's tasks are read again. If many are unsettled, recently changed ones come first."""
         before, unsettled = self._entries.get(service["ID"]), 0 if is_settled(summary) else max(tasks, 1)
         changed = now if before is None or before.key != _key(service) else before.changed
@@ -159,8 +156,8 @@ class Workload:
             pause = _SETTLED
         return _Entry(_key(service), now, now + pause, summary, _digest(summary), changed, unsettled)
 
-    def _describe_pile(self, service: Service, summary: dict[str, Any]) -> dict[str, bool] | None:
-        label = f"node.labels.{ZONE}"
+    def _describe_pile(self, service: Service, summary: ServiceSummary) -> dict[str, bool] | None:
+        label = f"node.labels.{LABEL_ZONE}"
         zones = {self._nodes[one[0]]["facts"].get(label) for one in summary["placed"] if one[0] in self._nodes}
         several = summary["mode"] == "replicated" and summary["running"] == summary["desired"] > 1
         if not several or len(zones) > 1 or service.get("Moving") or refuse_spreading(service["Spec"]):
@@ -174,7 +171,7 @@ class Workload:
 _KNOWN = Workload()
 
 
-def report(context: Context, after: str, seconds: float, known: Workload = _KNOWN) -> dict[str, Any]:
+def report(context: Context, after: str, seconds: float, known: Workload = _KNOWN) -> answers.Workload | dict[str, str]:
     """Return the document of `Workload.read`.
 
     With `after`, wait until its version is another one. If it is the same after `seconds`, return only {"version"}.
@@ -207,15 +204,15 @@ def _is_stale(entry: _Entry | None, service: Service, now: float) -> bool:
     return entry is None or entry.key != _key(service) or now >= entry.due
 
 
-def _depends_on(summary: dict[str, Any], nodes: set[str]) -> bool:
+def _depends_on(summary: ServiceSummary, nodes: set[str]) -> bool:
     return _needs_nodes(summary) or any(place[0] in nodes for place in summary["placed"])
 
 
-def _needs_nodes(summary: dict[str, Any]) -> bool:
+def _needs_nodes(summary: ServiceSummary) -> bool:
     return bool(summary["waiting"] or summary["piled"])
 
 
-def _judged(summary: dict[str, Any]) -> Any:
+def _judged(summary: ServiceSummary) -> Any:
     """What can make a service a problem, without what changes with each task or each turn of a crash loop."""
     late = summary["late"]
     fault = not summary["looping"] and late and (bool(late["error"]), late["paused"], bool(late["ended"]))

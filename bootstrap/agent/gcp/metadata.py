@@ -13,6 +13,8 @@ from urllib.parse import urlencode
 from bootstrap.agent.engine.dockerd import run
 from bootstrap.agent.errors import log
 from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, Metadata, MetadataUnavailable, is_held
+from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.agent.protocol.names import DISK_ID_INFIX, DISK_MARK, LEAVING_MARK, RESERVE_MARK
 from bootstrap.agent.store import Store
 from bootstrap.agent.web import Ask
 
@@ -25,9 +27,6 @@ GROUP = "the instance group"
 GROUPS = "instanceGroupManagers"
 # Docker asks this chain first about every packet of a container that leaves the machine.
 CONTAINERS = ("DOCKER-USER", "-d", "169.254.169.254", "-p", "tcp", "--dport", "80", "-j", "DROP")
-MARK = "bootstrap-reserve"  # label and metadata of machines whose group has a reserve
-DISK = "bootstrap-disk"  # label and metadata of machines with a data disk: its name
-GENERATION_MARK = "-data-"  # the ID of a data disk ends with this and a number. It is also the name of its device.
 _ENDING = ("PENDING_STOP", "STOPPING")  # "UNSPECIFIED" or no value if nothing happens
 _STATES = {  # Google's names -> ours
     "PROVISIONING": "pending", "STAGING": "pending", "RUNNING": "running", "REPAIRING": "running",
@@ -134,12 +133,12 @@ class GcpMetadata(Metadata):
         Every node that runs the service gets it, and Compute Engine issues no token of this machine's account with fewer
         rights.
         """
-        control = self._store.read()[0] if self._store else {}
+        control = self._store.read()[0] if self._store else NO_CONTROL
         account = control.get("registry_account")
         if not account:
             raise MetadataUnavailable("the inventory names no registry of Google without a password", where=registry)
         try:
-            return "oauth2accesstoken", self._token_of(account, fallback=bool(control.get("registry_fallback")))
+            return "oauth2accesstoken", self._token_of(account, fallback=bool(control["registry_fallback"]))
         except (OSError, ValueError, LookupError) as error:
             denied = getattr(error, "status", 0) == 403
             hint = "; the managers' service account needs the roles that `bootstrap iam` prints" if denied else ""
@@ -255,7 +254,7 @@ class GcpMetadata(Metadata):
         return Machine(
             instance=self._must("id"), hostname=self._must("name"), zone=self._must("zone")[-1],
             address=self._must("network-interfaces/0/ip"), state="running",
-            waits=self._google.metadata(f"attributes/{MARK}") or "", disk=self._google.metadata(f"attributes/{DISK}") or "",
+            waits=self._google.metadata(f"attributes/{RESERVE_MARK}") or "", disk=self._google.metadata(f"attributes/{DISK_MARK}") or "",
             **given,
         )  # fmt: skip
 
@@ -322,7 +321,7 @@ def silent_scopes(page: Mapping[str, Any], region: str) -> list[str]:
 
 def _only_data_disk(names: Iterable[str]) -> str:
     """The ID of the data disk among the names of a machine's disks; "" if there is none, or more than one."""
-    found = [one for one in names if re.search(f"{GENERATION_MARK}[0-9]+$", one)]
+    found = [one for one in names if re.search(f"{DISK_ID_INFIX}[0-9]+$", one)]
     return found[0] if len(found) == 1 else ""
 
 
@@ -331,11 +330,11 @@ def _machine(item: Mapping[str, Any]) -> Machine:
     ours = {key: labels.get(f"bootstrap-{key}", "") for key in ("cluster", "uid", "role", "pool")}
     state = _STATES.get(item.get("status", ""), "pending")
     addresses = [str(card["networkIP"]) for card in cards if card.get("networkIP")] or [NOWHERE]
-    disk, attached = labels.get(DISK, ""), item.get("disks", ())
+    disk, attached = labels.get(DISK_MARK, ""), item.get("disks", ())
     devices = (one["deviceName"] for one in attached if one.get("source", "").endswith(f"/{one.get('deviceName')}"))
     return Machine(
         instance=str(item["id"]), hostname=item["name"], zone=item["zone"][-1], address=addresses[0],
-        state="terminating" if "bootstrap-leaving" in labels else state, others=" ".join(addresses[1:]),
-        taken_by=GROUP if item.get("status") == "PENDING_STOP" else "", waits=labels.get(MARK, ""),
+        state="terminating" if LEAVING_MARK in labels else state, others=" ".join(addresses[1:]),
+        taken_by=GROUP if item.get("status") == "PENDING_STOP" else "", waits=labels.get(RESERVE_MARK, ""),
         disk=disk, disk_id=_only_data_disk(devices) if disk else "", **ours,
     )  # fmt: skip

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.protocol.answers import HttpsState, SiteState
 
 from . import secrets
 from .channel import CERTS, Channel, Entry, find_entries
@@ -22,15 +23,8 @@ _REASON = 400  # characters
 _VALIDITY = re.compile(rb"\x30[\x1e\x20\x22][\x17\x18][\x0d\x0f](\d{12,14})Z[\x17\x18][\x0d\x0f](\d{12,14})Z")
 
 
-def describe_https(engine: Engine) -> dict[str, Any]:
-    """{"entries": {hostname: {"error", "current"}}}, and if the certificate service answers:
-
-    - "sites": {name: {"tls", "begins", "expires", "failure"}}. Times are Unix times, or None without a certificate.
-      "failure" is the reason why the last attempt to obtain one has failed, or "".
-    - "backends": {"SERVICE:PORT": "answers", "silent", or "stopped" if the service has no replicas}.
-    - "copied": the certificate service would start with its present certificates on another node.
-    - "root": the root certificate of `tls: internal`, or None. "now": this machine's time.
-    """
+def describe_https(engine: Engine) -> HttpsState:
+    """Ask the proxies, and through them the certificate service."""
     labels = secrets.read_labels(engine)
     channel = secrets.open_channel(labels)
     if channel is None:
@@ -94,7 +88,7 @@ def _describe_backends(engine: Engine, answers: dict[str, bool]) -> dict[str, st
     }
 
 
-def _describe_site(site: dict[str, Any]) -> dict[str, Any]:
+def _describe_site(site: dict[str, Any]) -> SiteState:
     begins, expires = read_validity(site["leaf"])
     failure = site.get("failure") or {}
     reason = str(failure.get("error") or "") if failure.get("ts", 0) > site.get("stored", 0) else ""

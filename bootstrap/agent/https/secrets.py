@@ -13,6 +13,7 @@ from typing import Any
 
 from bootstrap.agent.engine.api import Engine, EngineError, encode
 from bootstrap.agent.errors import log
+from bootstrap.agent.protocol.requests import Deployment
 from bootstrap.agent.stacks.moved import read_move, update_state
 from bootstrap.agent.stacks.record import COPY, NAMESPACE
 from bootstrap.agent.stacks.tasks import UPDATING
@@ -46,8 +47,8 @@ def _number(copy: str) -> int:
     return int(copy[len(COPY) :])
 
 
-def prepare_deployment(engine: Engine, wanted: dict[str, Any]) -> dict[str, Any]:
-    """Create the missing secrets, and return the deployment with their names. Its "https" is {"certificate", "key"}.
+def prepare_deployment(engine: Engine, wanted: Deployment) -> Deployment:
+    """Create the missing secrets, and return the deployment with their names.
 
     The deployment replaces the certificate service, so its newest certificates are copied first. Images keep their
     digests, because a moved tag would restart the proxies at each change of a site.

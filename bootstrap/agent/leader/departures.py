@@ -12,7 +12,7 @@ from bootstrap.agent.errors import Refused, log
 from bootstrap.agent.files import read_file, replace_file
 from bootstrap.agent.member import daemon, hooks
 from bootstrap.agent.metadata import SPOT, Machine
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.control import Control
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Machines, Node
 from bootstrap.agent.swarm.watch import Watch

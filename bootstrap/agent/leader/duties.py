@@ -9,20 +9,15 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from bootstrap.agent.metadata import GONE, Machine
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.control import Control, Held, Manager, timer
+from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_HOLD, LABEL_INSTANCE, LABEL_POOL, LABEL_ZONE, is_suspended
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm.nodes import (
     APPLIED,
-    DISK,
-    HOLD,
-    INSTANCE,
-    POOL,
     POOL_KEYS,
-    ZONE,
     Machines,
     Node,
     holders,
-    is_suspended,
     machine_of,
     proven_gone,
 )
@@ -40,17 +35,17 @@ class LabelChange(NamedTuple):
     availability: str
 
 
-def managers(nodes: list[Node]) -> list[dict[str, str]]:
+def managers(nodes: list[Node]) -> list[Manager]:
     """The managers as the control object lists them."""
-    found = [{"instance": one.instance or "", "node_id": one.id, "address": one.address} for one in nodes if one.member]
-    return sorted(found, key=lambda one: one["node_id"])
+    members = sorted((node for node in nodes if node.member), key=lambda node: node.id)
+    return [{"instance": node.instance or "", "node_id": node.id, "address": node.address} for node in members]
 
 
-def published_facts(control: Control, nodes: list[Node], swarm: dict[str, Any]) -> dict[str, Any]:
+def published_facts(control: Control, nodes: list[Node], swarm: dict[str, Any]) -> rules.Published:
     """What is published besides managers and secrets. `established` never becomes false again."""
     established = control["established"] or sum(node.state == "ready" for node in nodes) > 1
-    held = {"held": awaited_successors(control, [node.labels for node in nodes])} if control.get("held") else {}
-    return {"ca_digest": root_digest(swarm) or control["ca_digest"], "established": established, **held}
+    held = awaited_successors(control, [node.labels for node in nodes])
+    return {"ca_digest": root_digest(swarm) or control["ca_digest"], "established": established, "held": held}
 
 
 def is_published(control: Control, nodes: list[Node], swarm: dict[str, Any], live: Mapping[str, Any]) -> bool:
@@ -77,7 +72,7 @@ def stale_seats(control: Control, nodes: list[Node], machines: Machines) -> dict
     stale = {}
     for instance, seat in control["seats"].items():
         gone = machines is not None and (instance not in machines or machines[instance].state == "terminated")
-        others = machines is not None and held.get(seat["node_id"], instance) != instance
+        others = machines is not None and held.get(seat["node_id"] or "", instance) != instance
         if others or (gone if seat["node_id"] is None else seat["node_id"] not in present):
             stale[instance] = seat["node_id"]
     return stale
@@ -86,7 +81,7 @@ def stale_seats(control: Control, nodes: list[Node], machines: Machines) -> dict
 def started_machines(control: Control, nodes: list[Node], machines: Machines) -> list[str]:
     """The instances that wait for permission to join and are not for the reserve of their group."""
     if machines is None:
-        return list(control.get("started", ()))
+        return list(control["started"])
     joined = {node.instance for node in nodes if node.state != "down"}  # else it may have to join again
     return sorted(key for key, one in machines.items() if one.waits and one.state not in GONE and key not in joined)
 
@@ -97,75 +92,73 @@ def label_changes(control: Control, nodes: list[Node], machines: Machines) -> li
     # A worker leaves before its successor joins. While it is there, new machines of its pool are additional ones.
     workers = [node for node in nodes if node.role == "worker" and _state_of(node, machines) not in ("", *GONE)]
     for worker in workers:
-        if POOL in worker.labels:
-            awaited.pop(worker.labels.get(INSTANCE, ""), None)
+        if LABEL_POOL in worker.labels:
+            awaited.pop(worker.labels.get(LABEL_INSTANCE, ""), None)
     for node in nodes:
         machine = machine_of(node, machines)
         # Without a pool, only its ID is known, because the provider's list lacks it: see metadata.Absence.
         if machine is None or not machine.pool or machine.state in GONE:
             continue
-        if POOL not in node.labels and node.state != "ready":
+        if LABEL_POOL not in node.labels and node.state != "ready":
             continue
         wish = wanted_availability(control, machine.pool, machine.instance)
         availability, marks = _choose_availability(control, node, wish)
-        if POOL not in node.labels and (kept := _find_kept(nodes, machine, awaited)):
-            availability, marks = kept[0], {APPLIED: wish, HOLD: kept[1]}
+        if LABEL_POOL not in node.labels and (kept := _find_kept(nodes, machine, awaited)):
+            availability, marks = kept[0], {APPLIED: wish, LABEL_HOLD: kept[1]}
         wanted = {**_merge_labels(node, machine, _labels_of_pool(control, machine)), **marks}
         if (wanted, availability) != (node.labels, node.availability):
             found.append(LabelChange(node, wanted, availability))
     return found
 
 
-def _find_kept(nodes: Iterable[Node], machine: Machine, awaited: dict[str, dict[str, str]]) -> tuple[str, str] | None:
-    """(availability, value of the label HOLD) that a new node keeps, because an operator has set it, or None.
+def _find_kept(nodes: Iterable[Node], machine: Machine, awaited: dict[str, Held]) -> tuple[str, str] | None:
+    """(availability, value of the label LABEL_HOLD) that a new node keeps, because an operator has set it, or None.
 
     The machine has joined again, or it is an awaited successor. An upgrade returns only the former node to service.
     """
-    former = [one for one in nodes if POOL in one.labels and one.labels.get(INSTANCE) == machine.instance]
+    former = [one for one in nodes if LABEL_POOL in one.labels and one.labels.get(LABEL_INSTANCE) == machine.instance]
     last = max(former, key=lambda one: one.created, default=None)
-    if last and HOLD in last.labels and not is_suspended(last.labels):
-        return last.availability, last.labels[HOLD]
+    if last and LABEL_HOLD in last.labels and not is_suspended(last.labels):
+        return last.availability, last.labels[LABEL_HOLD]
     rejoins = machine.instance in awaited  # its former node is removed
     old = machine.instance if rejoins else predecessor(awaited, machine.hostname, machine.pool)
     return (awaited.pop(old)["availability"], f"by-hand:{old}") if old else None
 
 
-def awaited_successors(control: Control, labels: Iterable[Mapping[str, str]]) -> dict[str, dict[str, str]]:
+def awaited_successors(control: Control, labels: Iterable[Mapping[str, str]]) -> dict[str, Held]:
     """The machines whose availability was set by an operator, and whose successor has not joined.
 
-    Instance -> {"place", "availability"}. `roll` adds those that it replaces. `place` is the successor's hostname, or its
-    pool if its group chooses the name. The leader adds those of `find_held`, without a place: only the same machine
-    succeeds them. `labels` are those of all nodes. The successor gets the availability, and its label HOLD names the
-    instance.
+    `roll` adds those that it replaces, and the leader those of `find_held`. `labels` are those of all nodes. The successor
+    gets the availability, and its label LABEL_HOLD names the instance.
     """
     labels = list(labels)
-    made = {one.get(HOLD, "").partition(":")[2] for one in labels}
-    # The operator has changed their mind. On ssh, new nodes get the label INSTANCE before the leader labels them.
-    released = {one.get(INSTANCE) for one in labels if POOL in one and HOLD not in one}
-    return {old: held for old, held in (control.get("held") or {}).items() if old not in made | released}
+    made = {one.get(LABEL_HOLD, "").partition(":")[2] for one in labels}
+    # The operator has changed their mind. On ssh, new nodes get the label LABEL_INSTANCE before the leader labels them.
+    released = {one.get(LABEL_INSTANCE) for one in labels if LABEL_POOL in one and LABEL_HOLD not in one}
+    return {old: held for old, held in control["held"].items() if old not in made | released}
 
 
-def find_held(node: Node) -> dict[str, dict[str, str]]:
+def find_held(node: Node) -> dict[str, Held]:
     """The node's machine, as in `awaited_successors`, if an operator has set its availability; else {}."""
-    instance = node.labels.get(INSTANCE)
-    if not instance or HOLD not in node.labels or is_suspended(node.labels):
+    instance = node.labels.get(LABEL_INSTANCE)
+    if not instance or LABEL_HOLD not in node.labels or is_suspended(node.labels):
         return {}
     return {instance: {"place": "", "availability": node.availability}}
 
 
-def predecessor(awaited: Mapping[str, Mapping[str, str]], hostname: str, pool: str) -> str | None:
+def predecessor(awaited: Mapping[str, Held], hostname: str, pool: str) -> str | None:
     """The machine that a new one replaces, if its successor is awaited."""
     return next((old for old, held in awaited.items() if held["place"] in (hostname, pool)), None)
 
 
 def wanted_availability(control: Control, pool: str, instance: str) -> str:
     """The availability that the inventory sets for a machine, else for its pool, else "active"."""
-    own = (control.get("machines") or {}).get(instance, {}).get("availability")
-    return str(own or control.get("pools", {}).get(pool, {}).get("availability", "active"))
+    own = control["machines"].get(instance, {}).get("availability")
+    return str(own or control["pools"].get(pool, {}).get("availability", "active"))
 
 
 def _labels_of_pool(control: Control, machine: Machine) -> dict[str, str]:
-    own = (control.get("machines") or {}).get(machine.instance, {}).get("labels", {})
+    own = control["machines"].get(machine.instance, {}).get("labels", {})
     return {**control["pools"].get(machine.pool, {}).get("labels", {}), **own}
 
 
@@ -175,38 +168,38 @@ def _choose_availability(control: Control, node: Node, wish: str) -> tuple[str, 
     The availability of the inventory is applied once. If an operator changes it afterwards, or had set it before the
     swarm was adopted, the node gets the label `bootstrap.hold` and keeps it.
     """
-    if HOLD in node.labels:
+    if LABEL_HOLD in node.labels:
         # After a machine has joined again, this label names the machine itself. If it stayed so, the machine would
         # count as its own successor when it is replaced.
-        own = node.labels.get(INSTANCE)
-        rejoined = node.labels[HOLD] == f"by-hand:{own}" and own not in (control.get("held") or {})
-        return node.availability, {HOLD: "by-hand"} if rejoined else {}
-    if node.id in control.get("adopted", ()) and APPLIED not in node.labels:
-        return node.availability, {APPLIED: wish, **({} if node.availability == wish else {HOLD: "by-hand"})}
+        own = node.labels.get(LABEL_INSTANCE)
+        rejoined = node.labels[LABEL_HOLD] == f"by-hand:{own}" and own not in (control["held"])
+        return node.availability, {LABEL_HOLD: "by-hand"} if rejoined else {}
+    if node.id in control["adopted"] and APPLIED not in node.labels:
+        return node.availability, {APPLIED: wish, **({} if node.availability == wish else {LABEL_HOLD: "by-hand"})}
     if node.labels.get(APPLIED) != wish:
         return wish, {APPLIED: wish}
-    return node.availability, {} if node.availability == wish else {HOLD: "by-hand"}
+    return node.availability, {} if node.availability == wish else {LABEL_HOLD: "by-hand"}
 
 
 def _merge_labels(node: Node, machine: Machine, pool: dict[str, str]) -> dict[str, str]:
     before = set(filter(None, node.labels.get(POOL_KEYS, "").split(",")))
-    kept = {key: value for key, value in node.labels.items() if key not in {*before, POOL_KEYS, DISK}}
-    ours = {POOL: machine.pool, ZONE: machine.zone, INSTANCE: machine.instance}
-    ours.update({DISK: machine.disk} if machine.disk else {})
+    kept = {key: value for key, value in node.labels.items() if key not in {*before, POOL_KEYS, LABEL_DISK}}
+    ours = {LABEL_POOL: machine.pool, LABEL_ZONE: machine.zone, LABEL_INSTANCE: machine.instance}
+    ours.update({LABEL_DISK: machine.disk} if machine.disk else {})
     keys = {POOL_KEYS: ",".join(sorted(pool))} if pool else {}
     return {**kept, **pool, **ours, **keys}
 
 
 def without_disk(control: Control, machines: Machines) -> list[tuple[Machine, str]]:
     """The running machines that wait for their data disk, each with the disk's ID."""
-    disks = control.get("disks") or {}
+    disks = control["disks"]
     waiting = (one for one in (machines or {}).values() if one.state == "running" and not one.disk_id)
     return [(one, disks[one.disk]["id"]) for one in waiting if "id" in disks.get(one.disk, {})]
 
 
 def arrived(nodes: list[Node], machines: Machines) -> list[Machine]:
     """The machines that are in service, and for which their group still waits."""
-    serving = {node.instance for node in nodes if node.state == "ready" and POOL in node.labels}
+    serving = {node.instance for node in nodes if node.state == "ready" and LABEL_POOL in node.labels}
     return [one for one in (machines or {}).values() if one.awaited_by and one.instance in serving]
 
 
@@ -215,7 +208,7 @@ def end_blank(control: Control, machine: Machine) -> Control:
 
     The machine may still have the disk's predecessor. If the provider does not say which one it has, both are safe.
     """
-    entry = (control.get("disks") or {}).get(machine.disk, {})
+    entry = control["disks"].get(machine.disk, {})
     if entry.get("blank") and machine.disk_id in ("", entry["id"]):
         entry["blank"] = False
     return control
@@ -231,11 +224,11 @@ def orphans(control: Control, nodes: list[Node], machines: Machines, history: Hi
     if too_many_doubtful(control, nodes, machines):
         return []
     down = [node for node in nodes if node.state == "down" and not node.member]
-    limit = rules.timer(control, "dead")
+    limit = timer(control, "dead")
     gone = proven_gone(control, nodes, machines) | (_find_seatless(control, nodes) if machines is not None else set())
     ready = [one for one in nodes if one.sure and one.state == "ready"]
     back = {key: one.created for one in ready for key in (one.instance, one.address)}
-    new = {one.instance for one in ready if POOL not in one.labels}
+    new = {one.instance for one in ready if LABEL_POOL not in one.labels}
     return [
         one for one in down
         if one.id in gone and one.instance not in new
@@ -266,14 +259,18 @@ def _name_of(node: Node) -> str:
 def to_promote(control: Control, nodes: list[Node], machines: Machines) -> list[Node]:
     """Demoted managers to promote again, while there are too few managers: demoted by hand or by an aborted removal."""
     lost = _find_half_removed(control, nodes)
-    if control.get("change") or sum(node.member for node in nodes) >= control["managers_target"]:
+    if control["change"] or sum(node.member for node in nodes) >= control["managers_target"]:
         return []
     return [one for one in nodes if one.id in lost and one.state == "ready" and _is_manager(one, machines)]
 
 
 def _is_manager(node: Node, machines: Machines) -> bool:
     machine = machine_of(node, machines)
-    return machine is not None and (machine.role, machine.state) == ("manager", "running") and HOLD not in node.labels
+    return (
+        machine is not None
+        and (machine.role, machine.state) == ("manager", "running")
+        and LABEL_HOLD not in node.labels
+    )
 
 
 def _find_half_removed(control: Control, nodes: list[Node]) -> set[str]:
@@ -284,7 +281,7 @@ def _find_half_removed(control: Control, nodes: list[Node]) -> set[str]:
 def _find_seatless(control: Control, nodes: list[Node]) -> set[str]:
     """Nodes with a seat in the control object but none in raft. Nodes that an operator holds are excluded."""
     seats = {seat["node_id"] for seat in control["seats"].values()}
-    return {node.id for node in nodes if node.id in seats and not node.member and HOLD not in node.labels}
+    return {node.id for node in nodes if node.id in seats and not node.member and LABEL_HOLD not in node.labels}
 
 
 def dead_managers(nodes: list[Node], machines: Machines, history: History) -> list[Node]:

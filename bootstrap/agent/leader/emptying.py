@@ -15,6 +15,7 @@ from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, log
+from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.stacks.moved import EMPTY, Move, read_move, replicas_of, starts_first, update_state
 from bootstrap.agent.stacks.record import Service
 from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, describe_late, state_of
@@ -160,10 +161,10 @@ def _list_services(engine: Engine, node_id: str) -> set[str]:
     return {one["ServiceID"] for one in wanted if state_of(one) not in ENDED}
 
 
-def empty(context: Context, node_id: str, timeout: float, reason: str, *, restart: bool = False) -> dict[str, Any]:
+def empty(context: Context, node_id: str, timeout: float, reason: str, *, restart: bool = False) -> Emptied:
     """Move the tasks off a node, which stays paused until the caller drains it or calls `restore`.
 
-    Returns {"interrupted": {service: reason}} if moves have left tasks there, else {}. If a working service fails on
+    If a working service fails on
     another node, this node returns to service, and AgentError is raised.
     """
     emptying = Emptying(context, node_id, timeout, reason, restart=restart)

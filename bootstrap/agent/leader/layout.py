@@ -12,6 +12,7 @@ from itertools import islice
 from typing import Any, Callable, NamedTuple
 
 from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.moved import (
     UNFINISHED,
@@ -24,7 +25,6 @@ from bootstrap.agent.stacks.moved import (
 )
 from bootstrap.agent.stacks.record import Service
 from bootstrap.agent.stacks.tasks import WANTED, Task, state_of
-from bootstrap.agent.swarm.nodes import POOL
 
 from . import workload
 from .workload import Need, Room
@@ -82,7 +82,7 @@ class Layout:
 
     def __init__(self, nodes: Sequence[Any], tasks: Sequence[Task], services: Sequence[Service]) -> None:
         self.nodes = {one["ID"]: one for one in nodes}
-        self._pools = {one["ID"]: str((one["Spec"].get("Labels") or {}).get(POOL, "")) for one in nodes}
+        self._pools = {one["ID"]: str((one["Spec"].get("Labels") or {}).get(LABEL_POOL, "")) for one in nodes}
         self.services = {one["ID"]: as_deployed(one) for one in services}
         self.last_moves = {one["ID"]: read_move(one.get("PreviousSpec")) for one in services}
         state = workload.read_state(nodes, tasks, services)

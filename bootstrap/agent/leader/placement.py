@@ -6,8 +6,8 @@ from collections.abc import Collection
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import log
+from bootstrap.agent.protocol.control import Control
 from bootstrap.agent.stacks.moved import Move
-from bootstrap.agent.store import Control
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Machines, Node
 

@@ -11,11 +11,13 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.metadata import list_machines
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.answers import Emptied
+from bootstrap.agent.protocol.control import Control, timer
+from bootstrap.agent.protocol.names import LABEL_HOLD
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.lease import Lease, held
-from bootstrap.agent.swarm.nodes import HOLD, Node, identify, named_instances, proven_gone
+from bootstrap.agent.swarm.nodes import Node, identify, named_instances, proven_gone
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 
@@ -27,8 +29,8 @@ _ROLE_DEADLINE = 30.0  # seconds that a demotion may take
 Gate = Callable[[], Optional[str]]
 
 
-def drain(context: Context, node_id: str, timeout: float, hold: bool = False) -> dict[str, Any]:
-    """Move the tasks off a node, drain it and wait until no task is left. The answer is that of `emptying.empty`.
+def drain(context: Context, node_id: str, timeout: float, hold: bool = False) -> Emptied:
+    """Move the tasks off a node, drain it and wait until no task is left.
 
     Raises AgentError after `timeout` seconds.
     """
@@ -69,8 +71,8 @@ def _count_tasks(context: Context, node_id: str) -> int:
         context.clock.sleep(1)
 
 
-def remove(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
-    """Drain, demote and remove a node; can be repeated. Returns {"removed", "emptied"}, with the answer of `drain`.
+def remove(context: Context, node_id: str, timeout: float) -> Emptied:
+    """Drain, demote and remove a node; can be repeated.
 
     Raises Refused if the guard forbids it.
     """
@@ -97,7 +99,7 @@ def remove(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
     return {"removed": True, **answer}
 
 
-def _remove_guarded(context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float) -> dict[str, Any]:
+def _remove_guarded(context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float) -> Emptied:
     """Returns {"emptied"}: whether the node had no tasks left."""
     if node.member:
         _wait_for_guard(context, watch, watch.control, node.id, proven)
@@ -115,7 +117,9 @@ def _is_demoted_by_leader(context: Context, node_id: str, error: AgentError) -> 
         return False
     end = context.clock.now() + _ROLE_DEADLINE
     with contextlib.suppress(*RETRYABLE):
-        while (context.store.read()[0].get("change") or {}).get("node_id") == node_id and context.clock.now() < end:
+        while (
+            (lease := context.store.read()[0]["change"]) and lease["node_id"] == node_id and context.clock.now() < end
+        ):
             context.clock.sleep(0.5)
     return _is_demoted(context, node_id)
 
@@ -130,8 +134,8 @@ def _give_back(context: Context, node: Node) -> None:
         labels = dict(spec.get("Labels") or {})
         if nodes.EMPTYING in labels:  # its tasks are still moving; the leader returns it to service afterwards
             return
-        if HOLD not in node.labels:
-            labels.pop(HOLD, None)
+        if LABEL_HOLD not in node.labels:
+            labels.pop(LABEL_HOLD, None)
         spec["Availability"], spec["Labels"] = node.availability, labels
 
     try:
@@ -240,9 +244,9 @@ def _wait_for_guard(context: Context, watch: Watch, control: Control, node_id: s
     If the manager only has not failed for long enough, the wait continues until it has.
     """
     watch.load_leader()
-    settle = rules.timer(control, "settle") - watch.history.leader_age(context.clock.now())
+    settle = timer(control, "settle") - watch.history.leader_age(context.clock.now())
     end = context.clock.now() + max(settle, watch.history.pause * 7) + watch.history.pause * 7
-    latest = end + rules.timer(control, "dead") + _RETURN  # swarm needs that time to notice a failure
+    latest = end + timer(control, "dead") + _RETURN  # swarm needs that time to notice a failure
     while why := watch.refusal(control, node_id, proven):
         if watch.is_failing(node_id) and end <= context.clock.now() < latest:
             why = watch.refusal_once_dead(control, node_id)
@@ -251,7 +255,7 @@ def _wait_for_guard(context: Context, watch: Watch, control: Control, node_id: s
         context.clock.sleep(watch.history.pause)
 
 
-def _empty(context: Context, node_id: str, timeout: float) -> dict[str, Any]:
+def _empty(context: Context, node_id: str, timeout: float) -> Emptied:
     try:
         return {"emptied": True, **drain(context, node_id, timeout)}
     except AgentError as error:

@@ -18,10 +18,11 @@ from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError, explain, log
 from bootstrap.agent.metadata import GONE, Machine
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.control import Control, ScalingDecision
+from bootstrap.agent.protocol.names import LABEL_HOLD, LABEL_POOL
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import HOLD, POOL, Machines, Node
+from bootstrap.agent.swarm.nodes import Machines, Node
 
 from . import capacity, duties, workload
 from .capacity import Pool
@@ -123,7 +124,7 @@ class Scaling:
         are not counted, because it starts others.
         """
         leaving = {one.instance for one in machines.values() if one.state in GONE}
-        ours = [one for one in found if one.labels.get(POOL) == pool and one.instance not in leaving]
+        ours = [one for one in found if one.labels.get(LABEL_POOL) == pool and one.instance not in leaving]
         ready = {one.instance or one.id for one in ours if one.state in workload.PRESENT}
         down = {one.instance for one in ours if self._now - self._down.get(one.id, self._now) >= REBOOT}
         late = self._unjoined.count_late(pool, limits["boot"], machines)
@@ -236,7 +237,7 @@ class Scaling:
 
         Raises EngineError without a quorum, since this manager then does not see new tasks.
         """
-        changing = now.control.get("surge") or now.control.get("change")
+        changing = now.control["surge"] or now.control["change"]
         if not now.settled or changing or self._context.metadata.is_busy():
             return False
         nodes.barrier(self._context.engine, now.mine)
@@ -254,47 +255,55 @@ class Scaling:
         self._note_failure(pool.name, failure, mine)
         return not failure
 
-    def _note_failure(self, pool: str, failure: str, mine: str, **more: str) -> None:
+    def _note_failure(self, pool: str, failure: str, mine: str, *, shown: bool = True) -> None:
         """Record why the provider does not change the pool's size, "" if it does."""
-        known = (self._context.store.read()[0].get("scaled") or {}).get(pool) or {}
+        known = self._context.store.read()[0]["scaled"].get(pool) or {}
         if known.get("failure", "") == failure:
             return
         if failure:
             log(f"the size of pool {pool} cannot be changed: {failure}")
-        new = {**known, "failure": failure, "at": rules.stamp(self._context.clock.wall()), **more}
+        new: ScalingDecision = {
+            **known,
+            "failure": failure,
+            "at": rules.stamp(self._context.clock.wall()) if shown else "",
+        }
         rules.swap(self._context.store, lambda now: {**now, "scaled": {**now["scaled"], pool: new}}, mine)
 
     def _clear_failures(self, control: Control, mine: str) -> None:
         """Forget changes that failed and are not wanted any more. Without a time, `status` does not show them."""
-        for pool, known in (control.get("scaled") or {}).items():
+        for pool, known in control["scaled"].items():
             if known.get("failure") and pool not in self._decided:
-                self._note_failure(pool, "", mine, at="")
+                self._note_failure(pool, "", mine, shown=False)
 
     def _decide(self, pool: Pool, size: int, why: str, mine: str) -> None:
         """Record the new size with its reason, in the control object for `status` and once in the audit trail."""
         self._decided.add(pool.name)
         machine = {"facts": pool.facts, "resources": pool.resources}
-        wall, known = self._context.clock.wall(), self._context.store.read()[0].get("scaled") or {}
+        wall, known = self._context.clock.wall(), self._context.store.read()[0]["scaled"]
         before = known.get(pool.name) or {}
         same = (before.get("from"), before.get("size")) == (pool.size, size)
         if same and (before.get("failure") or before["at"] > rules.stamp(wall - AGAIN)):
             return  # the same decision as a moment ago: its call failed, or its leader died
         log(f"pool {pool.name}: {pool.size} -> {size} machines: {why}")
-        new = {"from": pool.size, "size": size, "why": why, "machine": machine, "at": rules.stamp(wall)}
-        rules.swap(
-            self._context.store, lambda now: {**now, "scaled": {**(now.get("scaled") or {}), pool.name: new}}, mine
-        )
+        new: ScalingDecision = {
+            "from": pool.size,
+            "size": size,
+            "why": why,
+            "machine": machine,
+            "at": rules.stamp(wall),
+        }
+        rules.swap(self._context.store, lambda now: {**now, "scaled": {**now["scaled"], pool.name: new}}, mine)
         self._context.record(f"scale {pool.name}={size}", detail=f"from {pool.size}: {why}")
         reach("scaling.decided")
 
     def _record_stuck(self, stuck: dict[str, str], mine: str) -> None:
         """Record the services whose tasks no pool can run, for `status`."""
-        if stuck != (self._context.store.read()[0].get("stuck") or {}):
+        if stuck != (self._context.store.read()[0]["stuck"]):
             rules.swap(self._context.store, lambda now: {**now, "stuck": stuck}, mine)
 
 
 def _pool_of(raw: Mapping[str, Any]) -> str:
-    return str(((raw.get("Spec") or {}).get("Labels") or {}).get(POOL, ""))
+    return str(((raw.get("Spec") or {}).get("Labels") or {}).get(LABEL_POOL, ""))
 
 
 def _with_types(control: Control, newest: Mapping[str, str]) -> Control:
@@ -302,15 +311,15 @@ def _with_types(control: Control, newest: Mapping[str, str]) -> Control:
 
     If they have changed, nodes that are not newer than `newest` do not show any more what a new machine is like.
     """
-    types, scaled = dict(control.get("types") or {}), dict(control.get("scaled") or {})
+    types, scaled = dict(control["types"]), dict(control["scaled"])
     for name, pool in control["pools"].items():
-        wanted, known = (pool.get("scale") or {}).get("machines"), types.get(name)
+        wanted, known = pool["scale"]["machines"] if "scale" in pool else None, types.get(name)
         if wanted is None or (known and known["machines"] == wanted):
             continue
         types[name] = {"machines": wanted, "after": newest.get(name, "") if known else ""}
         if known and name in scaled:
             scaled[name] = {**scaled[name], "machine": None}
-    return {**control, "types": types, "scaled": scaled} if types != (control.get("types") or {}) else control
+    return {**control, "types": types, "scaled": scaled} if types != control["types"] else control
 
 
 def _describe_machine(control: Control, pool: str, listed: list[Any]) -> dict[str, Any]:
@@ -318,15 +327,15 @@ def _describe_machine(control: Control, pool: str, listed: list[Any]) -> dict[st
 
     Only nodes with the present machine types count.
     """
-    after = (control.get("types") or {}).get(pool, {}).get("after", "")
+    after = control["types"][pool]["after"] if pool in control["types"] else ""
     listed = [one for one in listed if one["CreatedAt"] > after]
-    known = (control.get("scaled") or {}).get(pool, {}).get("machine") or {"facts": {}, "resources": None}
+    known = control["scaled"].get(pool, {}).get("machine") or {"facts": {}, "resources": None}
     if listed:
         every = [workload.resources_of(one) for one in listed]
         least = {name: min(one.get(name, 0) for one in every) for name in every[0]}
         common = set.intersection(*(set(workload.facts_of(one).items()) for one in listed))
         known = {"facts": dict(one for one in common if not one[0].startswith(_OWN)), "resources": least}
-    labels = {**control["pools"][pool].get("labels", {}), POOL: pool}
+    labels = {**control["pools"][pool].get("labels", {}), LABEL_POOL: pool}
     own = {f"node.labels.{key}": value for key, value in labels.items()}
     return {**known, "facts": {**_CERTAIN, **known["facts"], **own}}
 
@@ -338,7 +347,7 @@ def _find_candidates(
     names, able = {pool.name for pool in pools}, {}
     for node in found:
         machine = nodes.machine_of(node, dict(machines))
-        if machine and machine.pool in names and machine.state == "running" and HOLD not in node.labels:
+        if machine and machine.pool in names and machine.state == "running" and LABEL_HOLD not in node.labels:
             able[node.id] = Candidate(node, machine)
     return able
 

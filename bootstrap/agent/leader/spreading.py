@@ -8,12 +8,13 @@ from typing import Any, NamedTuple
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.protocol.answers import SpreadService
+from bootstrap.agent.protocol.control import Control, timer
+from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.stacks.moved import SPREAD, Move, read_move, replicas_of
 from bootstrap.agent.stacks.record import Service, stack_of
-from bootstrap.agent.store import Control
-from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import POOL, Machines, Node
+from bootstrap.agent.swarm.nodes import Machines, Node
 
 from . import moves, workload
 from .duties import wanted_availability
@@ -124,7 +125,7 @@ class Balancing:
         return begun
 
     def _is_calm(self, control: Control, found: list[Node], machines: Machines) -> bool:
-        now, joined = self._context.clock.now(), {node.instance for node in found if POOL in node.labels}
+        now, joined = self._context.clock.now(), {node.instance for node in found if LABEL_POOL in node.labels}
         on = (one for one in (machines or {}).values() if one.state in ("pending", "running"))
         coming = {
             one.instance for one in on if wanted_availability(control, one.pool, one.instance) == "active"
@@ -133,9 +134,9 @@ class Balancing:
         if state != self._nodes[0]:
             self._nodes, self._spreading.attempts = (state, now), {}
         leaving = any(one.taken_by and key in joined for key, one in (machines or {}).items())
-        if leaving or control.get("change"):
+        if leaving or control["change"]:
             return False
-        return now - self._nodes[1] >= (_BOOT if coming else max(_CALM, rules.timer(control, "stable") / 2))
+        return now - self._nodes[1] >= (_BOOT if coming else max(_CALM, timer(control, "stable") / 2))
 
 
 class Selection(NamedTuple):
@@ -154,12 +155,10 @@ class Selection(NamedTuple):
         return named and (not self.pools or any(near))
 
 
-def spread(context: Context, selection: Selection, timeout: float, reason: str, *, dry_run: bool) -> dict[str, Any]:
-    """Spread the selected services once. Returns {"services": [{"name", "before", "after", "why", "failed"}]}.
-
-    It lists the services that were uneven, with their tasks by hostname. "why" is the reason if one still is, and "failed"
-    says whether moves were tried.
-    """
+def spread(
+    context: Context, selection: Selection, timeout: float, reason: str, *, dry_run: bool
+) -> dict[str, list[SpreadService]]:
+    """Spread the selected services once, and describe those that were uneven."""
     layout = nodes.ask_leader(context.clock, lambda: read_layout(context.engine))
     if unknown := set(selection.services) - {one["Spec"]["Name"] for one in layout.services.values()}:
         what = f"there is no service '{min(unknown)}'"
@@ -188,7 +187,7 @@ def _name_counts(layout: Layout, key: str) -> dict[str, int]:
     return dict(sorted((layout.name_of(node), count) for node, count in layout.counts[key].items() if count))
 
 
-def _describe(layout: Layout, key: str, before: dict[str, int], *, uneven: bool) -> dict[str, Any]:
+def _describe(layout: Layout, key: str, before: dict[str, int], *, uneven: bool) -> SpreadService:
     last, obstacle = layout.last_moves.get(key), layout.find_obstacle(key) if uneven else ""
     failure = f"a new task failed: {last.error}" if last and last.error else "swarm has not moved its tasks in time"
     return {

@@ -10,6 +10,8 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.member import enter
 from bootstrap.agent.metadata import list_machines
+from bootstrap.agent.protocol.answers import CaRotation
+from bootstrap.agent.protocol.report import FixedSettings, SwarmOptions
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import named_instances
 from bootstrap.agent.this_node import observe
@@ -19,8 +21,8 @@ from .tokens import ROLES, publish
 _TRIES = 5
 
 
-def options(swarm: dict[str, Any]) -> dict[str, Any]:
-    """{"autolock", "cert_expiry" in seconds} from the answer of GET /swarm."""
+def options(swarm: dict[str, Any]) -> SwarmOptions:
+    """The settings that can be changed, from the answer of GET /swarm."""
     spec = swarm.get("Spec") or {}
     expiry = (spec.get("CAConfig") or {}).get("NodeCertExpiry") or 0
     return {
@@ -29,7 +31,7 @@ def options(swarm: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def fixed(swarm: dict[str, Any]) -> dict[str, Any]:
+def fixed(swarm: dict[str, Any]) -> FixedSettings:
     """The settings that a swarm has for life, from the answer of GET /swarm. Empty values mean Docker's defaults."""
     return {
         "address_pool": ", ".join(swarm.get("DefaultAddrPool") or ["10.0.0.0/8"]),
@@ -38,32 +40,32 @@ def fixed(swarm: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def configure(context: Context, document: Any) -> dict[str, Any]:
-    """Apply {"autolock", "cert_expiry"}, and store the unlock key. If that fails, autolock is turned off again."""
+def configure(context: Context, document: Any) -> SwarmOptions:
+    """Apply the options, and store the unlock key. If that fails, autolock is turned off again."""
     if not isinstance(document, dict) or set(document) != {"autolock", "cert_expiry"}:
         raise AgentError('stdin is not {"autolock": …, "cert_expiry": …}', code="usage")
+    wanted = SwarmOptions(autolock=document["autolock"], cert_expiry=document["cert_expiry"])
     mine = _find_own_id(context)
-    turned_on = document["autolock"] and not options(context.engine.swarm())["autolock"]
+    turned_on = wanted["autolock"] and not options(context.engine.swarm())["autolock"]
     reach("swarm.configure")
-    enter.apply_spec(context, document)
+    enter.apply_spec(context, wanted)
     reach("swarm.configured")
     try:
         _publish(context, mine)
     except RETRYABLE as error:
         if not turned_on:
             raise
-        enter.apply_spec(context, {**document, "autolock": False})
+        enter.apply_spec(context, {**wanted, "autolock": False})
         what = f"autolock stays off, because the unlock key cannot be stored: {explain(error)}"
         raise AgentError(what, where=getattr(error, "where", ""), code="key_not_stored",
                          fix="correct this, then run the same command again") from None  # fmt: skip
     return options(context.engine.swarm())
 
 
-def rotate_ca(context: Context, *, begin: bool) -> dict[str, Any]:
+def rotate_ca(context: Context, *, begin: bool) -> CaRotation:
     """The state of the rotation of the root CA; `begin` starts one, unless one is in progress.
 
-    {"rotating", "nodes": number of nodes, "late": [{"id", "state"}], "published_version"}. The late nodes do not use the
-    new CA yet, and the swarm waits for them. At the end it also has new join tokens, which are published here.
+    The swarm waits for all nodes. At the end it also has new join tokens, which are published here.
     """
     mine = _find_own_id(context)
     nodes.barrier(context.engine, mine)
@@ -117,7 +119,7 @@ def _is_renewed(node: dict[str, Any], swarm: dict[str, Any]) -> bool:
 def _find_own_id(context: Context) -> str:
     """This manager's node ID. Raises Refused if it is not a manager of the published swarm."""
     local, (control, _) = observe(context), context.store.read()
-    if not local.control_available or control.get("swarm_id") != local.swarm_id:
+    if not local.control_available or control["swarm_id"] != local.swarm_id:
         what = "this node is not a manager of the published swarm"
         raise Refused(what, fix="run it on a manager", code="not_manager")
     return local.node_id

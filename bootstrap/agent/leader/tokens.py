@@ -20,7 +20,9 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.member import enter, unlock
 from bootstrap.agent.metadata import list_machines
-from bootstrap.agent.store import Control, StoreUnavailable
+from bootstrap.agent.protocol.answers import Rotated
+from bootstrap.agent.protocol.control import FORMED, Control, RotationLease, SecretPointer
+from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Machines, identify, named_instances
@@ -42,7 +44,7 @@ class _Moved(AgentError):  # noqa: N818 - reads as what it is
     """Another manager published in the meantime, so the values that were read are outdated."""
 
 
-def publish(context: Context, mine: str, machines: Machines, again: str = "") -> dict[str, Any]:
+def publish(context: Context, mine: str, machines: Machines, again: str = "") -> dict[str, SecretPointer]:
     """Publish the current state of the swarm. Returns the new pointers by role. `mine` is this manager's node ID.
 
     The tokens are always read from the swarm after a committed write. A pointer that another manager has changed in the
@@ -56,11 +58,11 @@ def publish(context: Context, mine: str, machines: Machines, again: str = "") ->
     raise last
 
 
-def _publish(context: Context, mine: str, machines: Machines, again: str) -> dict[str, Any]:
+def _publish(context: Context, mine: str, machines: Machines, again: str) -> dict[str, SecretPointer]:
     nodes.barrier(context.engine, mine)  # a leader without a quorum must not publish outdated values
     control, _ = context.store.read()
     swarm, found = context.engine.swarm(), nodes.read(context.engine)
-    if swarm.get("ID") != control.get("swarm_id"):
+    if swarm.get("ID") != control["swarm_id"]:
         raise AgentError("this manager is not in the published swarm", code="other_swarm")
     reach("publish.secrets")
     known = {key: pointer for key, pointer in control["secrets"].items() if key != again}
@@ -73,11 +75,11 @@ def _publish(context: Context, mine: str, machines: Machines, again: str) -> dic
         # A manager may have reserved its seat after the list was made, and a cloud's list may lack a new machine.
         machines = list_machines(context.metadata, named_instances(control, found))
     stale = duties.stale_seats(control, found, machines)
-    rotated = {"rotated_at": rules.stamp(context.clock.wall())} if _TOKENS & new else {}
+    rotated: rules.Published = {"rotated_at": rules.stamp(context.clock.wall())} if _TOKENS & new else {}
 
     def change(now: Control) -> Control:
         _must_not_have_moved(now, control, pointers)
-        facts = {**duties.published_facts(now, found, swarm), "secrets": pointers, **rotated}
+        facts: rules.Published = {**duties.published_facts(now, found, swarm), "secrets": pointers, **rotated}
         seen = duties.managers(identify(now, found, machines))
         return rules.refresh(rules.drop_seats(now, stale), seen, facts)
 
@@ -88,13 +90,13 @@ def _publish(context: Context, mine: str, machines: Machines, again: str) -> dic
     return pointers
 
 
-def _must_not_have_moved(now: Control, before: Control, pointers: dict[str, Any]) -> None:
+def _must_not_have_moved(now: Control, before: Control, pointers: dict[str, SecretPointer]) -> None:
     for key, pointer in pointers.items():
         if now["secrets"].get(key) not in (before["secrets"].get(key), pointer):
             raise _Moved(f"another manager published the {key} token", code="moved")
 
 
-def _record(context: Context, control: Control, pointers: dict[str, Any]) -> None:
+def _record(context: Context, control: Control, pointers: dict[str, SecretPointer]) -> None:
     what = ", ".join(f"{key} version {pointer['version']} ({pointer['fp']})" for key, pointer in pointers.items())
     log("published " + (what or "the managers"))
     context.record("publish", epoch=control["epoch"], detail=what or "the managers")
@@ -147,15 +149,15 @@ class Wish(NamedTuple):
     scheduled: bool = False
 
 
-def rotate(context: Context, wish: Wish) -> dict[str, Any]:
-    """Rotate on any manager. Returns {"rotated": roles, "published_version": the highest version of the wished roles}.
+def rotate(context: Context, wish: Wish) -> Rotated:
+    """Rotate on any manager.
 
     Raises Refused without a published swarm, AgentError if there is no quorum or no store. The result has no token.
     """
     local, (control, _) = observe(context), context.store.read()
     if wish.scheduled:
         wish = _by_schedule(context, wish, control, local)
-    elif not local.control_available or control.get("swarm_id") != local.swarm_id or not local.swarm_id:
+    elif not local.control_available or control["swarm_id"] != local.swarm_id or not local.swarm_id:
         raise Refused(
             "this node is not a manager of the published swarm", fix="run it on a manager", code="not_manager"
         )
@@ -169,8 +171,8 @@ def rotate(context: Context, wish: Wish) -> dict[str, Any]:
 
 
 def _by_schedule(context: Context, wish: Wish, control: Control, local: Local) -> Wish:
-    every = float(control.get("rotate_every") or 0)
-    due = every and control.get("reconcile", True) and control.get("phase") == rules.FORMED
+    every = float(control["rotate_every"] or 0)
+    due = every and control["reconcile"] and control["phase"] == FORMED
     if not due or not local.control_available or local.swarm_id != control["swarm_id"]:
         return wish._replace(roles=())
     own = nodes.find(nodes.read(context.engine), local.node_id)
@@ -185,7 +187,7 @@ def _find_old(context: Context, wish: Wish, control: Control) -> list[str]:
 
 
 def _rotate_with_lease(context: Context, wish: Wish, mine: str) -> list[str]:
-    lease = {"id": os.urandom(8).hex(), "instance": context.metadata.identity().instance}
+    lease: RotationLease = {"id": os.urandom(8).hex(), "instance": context.metadata.identity().instance}
     _take(context, lease)
     reach("rotate.leased")
     try:
@@ -202,21 +204,21 @@ def _rotate_with_lease(context: Context, wish: Wish, mine: str) -> list[str]:
     return roles
 
 
-def _give_back(context: Context, lease: dict[str, str], mine: str) -> None:
+def _give_back(context: Context, lease: RotationLease, mine: str) -> None:
     try:
         rules.swap(context.store, lambda now: rules.end_rotation(now, lease["id"]), mine)
     except RETRYABLE as error:
         log(f"the lease of this rotation could not be ended; the next rotation takes it over: {explain(error)}")
 
 
-def _take(context: Context, lease: dict[str, str]) -> None:
+def _take(context: Context, lease: RotationLease) -> None:
     """Wait for the lease. If it does not change for ten seconds, its holder counts as dead.
 
     Raises Refused if the cluster is not FORMED, for example after an interrupted recovery.
     """
     seen, since = "", context.clock.now()
     while True:
-        held = (context.store.read()[0].get("rotation") or {}).get("id", "")
+        held = present["id"] if (present := context.store.read()[0]["rotation"]) else ""
         if held != seen:
             seen, since = held, context.clock.now()
         if not held or context.clock.now() - since >= PATIENCE:
@@ -288,8 +290,8 @@ def _read_fingerprints(context: Context, swarm: dict[str, Any]) -> dict[str, str
     return {key: secret.fp for key, secret in enter.live_secrets(context, swarm).items()}
 
 
-def _report(control: Control, roles: Sequence[str], rotated: list[str]) -> dict[str, Any]:
-    versions = [(control.get("secrets") or {}).get(role) or {} for role in roles or ROLES]
+def _report(control: Control, roles: Sequence[str], rotated: list[str]) -> Rotated:
+    versions = [control["secrets"].get(role) or {} for role in roles or ROLES]
     numbers = [int(one["version"]) for one in versions if str(one.get("version", "")).isdigit()]
     return {"rotated": rotated, "published_version": max(numbers, default=None)}
 
@@ -301,7 +303,7 @@ def age(control: Control, role: str, swarm: dict[str, Any], now: float) -> float
     the future comes from a wrong clock. The age is then unknown, and the token counts as old.
     """
     pointer = control["secrets"].get(role) or {}
-    last = control.get("rotated_at") if role in _TOKENS else None
+    last = control["rotated_at"] if role in _TOKENS else None
     return seconds_since(pointer.get("at") or last or swarm.get("CreatedAt"), now)
 
 

@@ -17,7 +17,8 @@ from bootstrap.agent.member import aside, enter, unlock
 from bootstrap.agent.member.daemon import resend_description
 from bootstrap.agent.member.membership import Observation, Turn
 from bootstrap.agent.metadata import Machine, list_machines
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.control import Control, timer
+from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.heartbeat import Heartbeat
@@ -78,7 +79,7 @@ class Upkeep:
         self._awaited = ()
         if turn.observed is not None:
             control, local, me = turn.observed
-            self._heartbeat.observe(me.instance, local, rules.timer(control, "stable"))
+            self._heartbeat.observe(me.instance, local, timer(control, "stable"))
         else:  # the last turn failed, so whether there is a leader has to be checked separately
             self._heartbeat.note_quorum(self._has_leader())
         self._heartbeat.beat()
@@ -93,7 +94,7 @@ class Upkeep:
     def run(self, observed: Observation, period: float) -> float:
         """Sample the managers, and maintain the cluster if this one leads. Returns the seconds until the next sample."""
         control, mine = observed.control, observed.local.node_id
-        if self._watch is None or self._watch.history.window != rules.timer(control, "stable"):
+        if self._watch is None or self._watch.history.window != timer(control, "stable"):
             self._watch = Watch(self._context, control, self._heartbeat)
         self._watch.control = control
         self._changes.begin_tick()
@@ -109,7 +110,7 @@ class Upkeep:
             return self._watch.history.pause
         self._attempts.run(partial(self._advance_moves, found))
         self._as_leader(control, found, mine, period)
-        if control.get("reconcile", True):
+        if control["reconcile"]:
             self._awaited = (NODE, SERVICE) if _scales(control) else (NODE,)
         pause = min(self._watch.history.pause, moves.POLL if self._placement.is_busy else period)
         return max(0.0, min(pause, self._early_round(period) - self._context.clock.now()))
@@ -131,7 +132,7 @@ class Upkeep:
 
     def _as_leader(self, control: Control, found: list[Node], mine: str, period: float) -> None:
         now, new = self._context.clock.now(), any(_is_new(node) for node in found)
-        due, paused = now >= min(self._due, self._early_round(period)), not control.get("reconcile", True)
+        due, paused = now >= min(self._due, self._early_round(period)), not control["reconcile"]
         if due:
             self._due, self._last_round = now + period * 0.9, now
             if self._tasks_known is not None and now >= self._tasks_known:
@@ -172,7 +173,7 @@ class Upkeep:
         yield partial(watch.delete_old_reports, machines)
         yield self._renew_logins
         yield self._copy_certificates
-        settled = watch.history.leader_age(self._context.clock.now()) >= rules.timer(control, "settle")
+        settled = watch.history.leader_age(self._context.clock.now()) >= timer(control, "settle")
         if settled:  # after a change of the leader, nodes look worse than they are
             yield partial(self._repair_managers, control, found, mine, watch, machines)
             yield partial(self._remove_orphans, control, found, mine, watch, machines)
@@ -189,7 +190,7 @@ class Upkeep:
     def _admit(self, control: Control, found: list[Node], mine: str, machines: Machines) -> None:
         """Let machines join that cannot ask their group whether they are for its reserve."""
         started = duties.started_machines(control, found, machines)
-        if started != control.get("started", []):
+        if started != control["started"]:
             rules.swap(self._context.store, lambda now: {**now, "started": started}, mine)
 
     def _attach_disks(self, control: Control, mine: str, machines: Machines) -> None:
@@ -203,7 +204,7 @@ class Upkeep:
 
         for waiting in duties.without_disk(control, machines):
             self._attempts.run(partial(attach, *waiting))
-        now, published = self._context.clock.now(), control.get("unattached", {})
+        now, published = self._context.clock.now(), control["unattached"]
         self._refused = {key: self._refused.get(key, now) for key in refused}
         lasting = {
             key: code for key, code in refused.items() if key in published or now - self._refused[key] >= _LASTING
@@ -308,7 +309,7 @@ class Upkeep:
             if same and (not seen.emptying or change.availability == "drain"):  # else wait for the next round
                 spec["Labels"], spec["Availability"] = change.labels, change.availability
 
-        log(f"label {change.node.hostname}" + ("" if nodes.POOL in change.node.labels else " (new)"))
+        log(f"label {change.node.hostname}" + ("" if LABEL_POOL in change.node.labels else " (new)"))
         reach("reconcile.mark")
         nodes.change(self._context.engine, change.node.id, edit)
         reach("reconcile.marked")
@@ -317,7 +318,7 @@ class Upkeep:
         """If the inventory drains a node, its tasks are moved first. Other changes wait until moves off it have ended."""
         node, ready = change.node, not change.node.emptying
         if change.availability == "drain" != node.availability:
-            seconds = time_to_drain(control, node.labels.get(nodes.POOL, ""))
+            seconds = time_to_drain(control, node.labels.get(LABEL_POOL, ""))
             ready = self._placement.empty(node, seconds, "the inventory drains the node")
         if ready:
             self._label_and_activate(change, machines)
@@ -364,7 +365,7 @@ def _scales(control: Control) -> bool:
 
 def _is_new(node: Node) -> bool:
     """A ready node without the pool label, which the leader gives to every node."""
-    return node.state == "ready" and nodes.POOL not in node.labels
+    return node.state == "ready" and LABEL_POOL not in node.labels
 
 
 class RemovedNodes:
@@ -379,7 +380,7 @@ class RemovedNodes:
     def detect(self, control: Control, found: list[Node]) -> dict[str, Any]:
         """Record the present nodes. Returns those that are gone and not yet published as removed, by ID."""
         known, present = self._known(control["swarm_id"]), {node.id: duties.find_held(node) for node in found}
-        gone = {key: known[key] for key in known.keys() - present.keys() - set(control.get("removed", []))}
+        gone = {key: known[key] for key in known.keys() - present.keys() - set(control["removed"])}
         if known != {**present, **gone}:
             document = {"swarm_id": control["swarm_id"], "nodes": {**present, **gone}}
             replace_file(self._path, json.dumps(document), lasting=False)
@@ -395,7 +396,7 @@ class RemovedNodes:
             log(f"node {node_id} was removed by hand: its machine may join again")
             rules.swap(self._context.store, partial(rules.forget, node_id=node_id, held=held), mine)
 
-    def _known(self, swarm_id: str) -> dict[str, Any]:
+    def _known(self, swarm_id: str | None) -> dict[str, Any]:
         try:
             known = json.loads(read_file(self._path))
             found = known["nodes"] if known["swarm_id"] == swarm_id else {}

@@ -10,13 +10,15 @@ from typing import Any
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.log_entry import format_time, parse_time
+from bootstrap.agent.protocol.answers import LogPage
+from bootstrap.agent.protocol.requests import LogQuery
 
 MOST = 20_000  # the last lines of each container: the answer must fit into memory
 _STREAMS = {1: "stdout", 2: "stderr"}
 
 
-def read(context: Context, wish: Mapping[str, Any]) -> dict[str, Any]:
-    """For {"service", "since", "grep"}: {"lines", "cut": whether a container has more, "since": for the next call}."""
+def read(context: Context, wish: LogQuery) -> LogPage:
+    """The lines of the service's containers on this node."""
     begun, lines, cut = int(context.clock.wall() * 1e6), [], False
     since = f"{parse_time(wish['since']) / 1e6:.6f}" if wish["since"] else None
     for one in context.engine.labelled("containers/json", f"com.docker.swarm.service.name={wish['service']}", all=1):

@@ -14,13 +14,14 @@ from bootstrap.agent.engine import dockerd
 from bootstrap.agent.errors import RETRYABLE, AgentError, Attempts, explain, log
 from bootstrap.agent.files import read_json, replace_file
 from bootstrap.agent.log_entry import Sink
+from bootstrap.agent.protocol.answers import LogsState
+from bootstrap.agent.protocol.names import AGENT_PROGRAM
 
 from . import volume
 from .backlog import CHUNK
 from .buffer import Buffer, find_folder, mark_start
 
 UNIT = "bootstrap-logs.service"
-PROGRAM = "/usr/local/lib/bootstrap/agent.pyz"
 PERIOD = 0.2  # seconds between two checks for new lines
 _CLOUD = 1.0  # seconds between two batches for a cloud, which limits the calls of an account
 _RETRY = 2.0  # seconds after a failure
@@ -39,7 +40,7 @@ def start(context: Context) -> None:
     Attempts(context.clock.now).run(lambda: mark_start(context))
     if dockerd.run(["systemctl", "is-active", "--quiet", UNIT]).returncode:
         options = ["--quiet", "--no-block", "--collect", f"--unit={UNIT}", *(f"--property={p}" for p in _PROPERTIES)]
-        done = dockerd.run(["systemd-run", *options, "/usr/bin/python3", "-IS", PROGRAM, "send-logs"])
+        done = dockerd.run(["systemd-run", *options, "/usr/bin/python3", "-IS", AGENT_PROGRAM, "send-logs"])
         if done.returncode:
             log(f"cannot start {UNIT}: {done.stderr.strip()}")
 
@@ -49,8 +50,8 @@ def read_settings(context: Context) -> dict[str, Any]:
     return dict((read_json(context.paths.config).get("daemon") or {}).get(dockerd.LOGS) or {})
 
 
-def report(context: Context) -> dict[str, Any]:
-    """{"running", "error", "failing_s", "waiting_bytes", "lost": None or {"lines", "ago_s"}}."""
+def report(context: Context) -> LogsState:
+    """The state that the running shipper has written."""
     found, now = read_json(_report_file(context)), context.clock.now()
     lost = found.get("lost")
     return {
@@ -142,7 +143,7 @@ def _ship(context: Context, settings: dict[str, Any]) -> None:
 
 
 def _describe_setup(context: Context) -> tuple[Any, ...]:
-    program = context.paths.at(PROGRAM)
+    program = context.paths.at(AGENT_PROGRAM)
     return read_settings(context), context.docker_root, os.path.exists(program) and os.stat(program).st_mtime_ns
 
 

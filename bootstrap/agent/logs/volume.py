@@ -11,10 +11,11 @@ import json
 import os
 import re
 from collections.abc import Mapping
-from typing import Any
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.log_entry import format_time
+from bootstrap.agent.protocol.answers import LogPage
+from bootstrap.agent.protocol.requests import LogQuery
 
 from .server import APP_NAME
 
@@ -25,13 +26,9 @@ _NAME = re.compile(r'(\w+)="([^"]*)"')
 _KEYS = {"cluster", "stack", "service", "task", "node", "stream", "id"}
 
 
-def read(context: Context, wish: Mapping[str, Any]) -> dict[str, Any]:
-    """The next page of a service's lines, all of one hour. `wish`: {"volume", "service", "since", "grep", "offsets", "after"}.
-
-    Returns {"found": whether this node has the volume, "lines", "file": "" after the last page, "offset", "size"}. The next
-    call has this offset under the file's name in `offsets`. Files up to the name in `after` are skipped.
-    """
-    root = _find_root(context, wish["volume"])
+def read(context: Context, wish: LogQuery) -> LogPage:
+    """The next page of a service's lines, all of one hour."""
+    root = _find_root(context, wish["volume"] or "")
     folder = os.path.join(root, wish["service"][:APP_NAME])
     for name in _list_hours(folder):
         offset, due = wish["offsets"].get(name, 0), name[:13] >= wish["since"][:13] and name > wish["after"]
@@ -82,6 +79,6 @@ def _parse(text: str) -> dict[str, str] | None:
         return None
 
 
-def _is_wanted(line: Mapping[str, str], cluster: str, wish: Mapping[str, Any]) -> bool:
+def _is_wanted(line: Mapping[str, str], cluster: str, wish: LogQuery) -> bool:
     named = (line["cluster"], line["service"]) == (cluster, wish["service"])
     return named and line["time"] >= wish["since"] and bool(re.search(wish["grep"], line["message"]))

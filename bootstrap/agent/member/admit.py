@@ -5,13 +5,13 @@ The command line gets the invitation from a manager and passes it to the host. I
 
 from __future__ import annotations
 
-from typing import Any
-
 from bootstrap.agent import this_node
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, explain
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.answers import Admitted, Founded
+from bootstrap.agent.protocol.control import Control, SecretPointer, parse_control, stored_form
+from bootstrap.agent.protocol.requests import Invitation
 from bootstrap.agent.store.swarm import SwarmStore
 from bootstrap.agent.this_node import fingerprint
 
@@ -22,21 +22,21 @@ from .steps import DONE, FOREIGN, LOSE_SEAT, TAKE_SEAT, WAIT, WIPE, Step
 REFUSED = "refused"  # a new invitation may help: the token was rotated, or a manager is gone
 
 
-def invitation(context: Context, role: str) -> dict[str, Any]:
-    """{"control", "token", "nodes"}: what a host needs to join in that role. Requires a manager with a quorum."""
+def invitation(context: Context, role: str) -> Invitation:
+    """What a host needs to join in that role. Requires a manager with a quorum."""
     control, _ = context.store.read()
     token = enter.live_secrets(context, context.engine.swarm())[role].value
-    pointer = {**control.get("secrets", {}).get(role, {"version": "0"}), "fp": fingerprint(token)}
+    pointer: SecretPointer = {**control["secrets"].get(role, {"version": "0"}), "fp": fingerprint(token)}
     known = [node["ID"] for node in context.engine.nodes()]
     return {
-        "control": {**control, "secrets": {**control.get("secrets", {}), role: pointer}},
+        "control": stored_form({**control, "secrets": {**control["secrets"], role: pointer}}),
         "token": token,
         "nodes": known,
     }
 
 
-def create_swarm(context: Context, timeout: float) -> dict[str, Any]:
-    """Create the swarm. Returns {"control", "index", "invitations" by role}, or {} if that takes longer than `timeout`.
+def create_swarm(context: Context, timeout: float) -> Founded:
+    """Create the swarm. Returns {} if that takes longer than `timeout`.
 
     Raises AgentError if a person has to help, see `_find_lasting_error`. The resident agent continues the work in all cases.
     """
@@ -55,8 +55,8 @@ def create_swarm(context: Context, timeout: float) -> dict[str, Any]:
         return {}
     control, index = context.store.read()
     return {
-        "control": control,
-        "index": index,
+        "control": stored_form(control),
+        "index": int(index),
         "invitations": {role: invitation(context, role) for role in ("worker", "manager")},
     }
 
@@ -68,20 +68,16 @@ def _find_lasting_error(turn: Turn) -> Exception | None:
     return turn.error if getattr(turn.error, "code", "") == "unlock_key" else None
 
 
-def _read_control(context: Context, invited: dict[str, Any]) -> Control:
+def _read_control(context: Context, invited: Invitation) -> Control:
     """The invitation's control object. If this machine's old node is gone from the swarm, it is listed as removed."""
-    control, mine = invited["control"], this_node.recall(context).get("node_id")
+    control, mine = parse_control(invited["control"]), this_node.recall(context).get("node_id")
     if not mine or mine in invited["nodes"]:
-        return dict(control)
+        return control
     return {**control, "removed": [*control["removed"], mine]}
 
 
-def admit(context: Context, invited: dict[str, Any]) -> dict[str, str]:
-    """Join with an invitation. Returns {"step", "why"} for the last step, and the node ID as {"node"} if it is `done`.
-
-    The last step is `done`; `take seat` or `lose seat`, which a manager has to do for this machine; `wait`; `refused`;
-    or `foreign`.
-    """
+def admit(context: Context, invited: Invitation) -> Admitted:
+    """Join with an invitation, as far as this machine can."""
     store = context.store
     if not isinstance(store, SwarmStore):
         raise AgentError("only hosts on ssh join with an invitation", code="usage")
@@ -109,7 +105,7 @@ def admit(context: Context, invited: dict[str, Any]) -> dict[str, str]:
         context.clock.sleep(turn.pause)
 
 
-def _refused(turn: Turn, store: SwarmStore) -> dict[str, str]:
+def _refused(turn: Turn, store: SwarmStore) -> Admitted:
     if isinstance(turn.error, EngineError) and turn.error.code == "engine_down":
         raise turn.error  # a new invitation would not help; after a timeout ("engine_slow"), the join may still succeed
     if isinstance(turn.error, enter.Refusal) and turn.error.kind == "locked" and not store.place_of_unlock_key:

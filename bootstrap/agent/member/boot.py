@@ -13,7 +13,7 @@ from bootstrap.agent.engine.dockerd import LOGS
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain, log
 from bootstrap.agent.files import read_file, replace_file
 from bootstrap.agent.metadata import Machine
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.control import Control, exists
 from bootstrap.agent.store import control as rules
 
 from . import daemon, mtu
@@ -128,12 +128,12 @@ def identify_machine(context: Context, me: Machine) -> None:
 
 def is_outdated(control: Control, context: Context, uid: str) -> bool:
     """True if the cluster replaced its swarm or removed this node: then the engine must not use its old raft log."""
-    if not os.path.isdir(context.swarm_dir) or not control or control.get("uid") != uid:
+    if not os.path.isdir(context.swarm_dir) or not exists(control) or control["uid"] != uid:
         return False
     known = this_node.recall(context)
     if "epoch" not in known:  # written before each init and join; an adopted node had neither
         return False
-    if known.get("node_id") in control.get("removed", []):
+    if known.get("node_id") in control["removed"]:
         return True
     behind = int(known["epoch"]) < control["epoch"]
     return behind and not rules.lists_manager(control, known.get("instance", ""), known.get("node_id", ""))

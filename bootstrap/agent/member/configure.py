@@ -9,12 +9,13 @@ from typing import Any, Callable
 from bootstrap.agent import this_node
 from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context, membership_lock
+from bootstrap.agent.engine import dockerd
 from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.files import read_file, replace_file
 from bootstrap.agent.guard import delaying
+from bootstrap.agent.protocol.answers import Done
 from bootstrap.agent.swarm import heartbeat, nodes
 from bootstrap.agent.swarm.lease import Lease
-from bootstrap.agent.swarm.nodes import DAEMON
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 
@@ -34,7 +35,7 @@ _START = 120.0  # seconds until a restarted engine must be a member of its swarm
 _Renew = Callable[[], None]
 
 
-def configure(context: Context, document: Any, timeout: float) -> dict[str, Any]:
+def configure(context: Context, document: Any, timeout: float) -> Done:
     """Write the settings {"daemon": {...}} and restart the engine with them. Returns {"restarted"}; can be repeated.
 
     A manager is only restarted while all others are stable. `timeout` is the time in seconds to wait for that.
@@ -169,7 +170,7 @@ def _wait_for_the_others(context: Context, mine: str, lease: Lease, timeout: flo
 def _read_settings(context: Context) -> str:
     """The settings that the engine runs with, from its label; "" if it has none."""
     labels = context.engine.info().get("Labels") or []
-    return next((one.partition("=")[2] for one in labels if one.startswith(f"{DAEMON}=")), "")
+    return next((one.partition("=")[2] for one in labels if one.startswith(f"{dockerd.SETTINGS}=")), "")
 
 
 def _find_instance(context: Context) -> str:

@@ -31,7 +31,7 @@ def inventory_settings(context: Context) -> dict[str, Any]:
         found = json.loads(read_file(context.paths.config))
         return dict(found.get("daemon") or {})
     except (ValueError, AttributeError):
-        return dict(context.config.get("daemon") or {})
+        return dict(context.config["daemon"] or {})
 
 
 def canonical(settings: dict[str, Any]) -> str:

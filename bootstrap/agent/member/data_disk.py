@@ -10,12 +10,12 @@ import json
 import os
 import struct
 import subprocess
-from typing import Any
 
 from bootstrap.agent import this_node
 from bootstrap.agent.context import Context, machine_lock
 from bootstrap.agent.errors import RETRYABLE, AgentError, Attempts, explain, log
 from bootstrap.agent.files import read_file, read_json, replace_file
+from bootstrap.agent.protocol.answers import DataDiskState
 
 MOUNT = "/var/lib/bootstrap-data"  # not in the agent's own folder, which is deleted when it is removed
 # Codes: the disk may still be attached; a person has to act; the disk is larger than its file system can become now.
@@ -80,12 +80,12 @@ def _find_disk(context: Context) -> str:
     """The ID of the machine's disk, or "". A machine keeps its disk, even after `up` has created one with the same name."""
     me = context.metadata.identity()
     known = me.disk_id or this_node.recall(context).get("disk")
-    return str(known or (context.store.read()[0].get("disks") or {}).get(me.disk, {}).get("id", ""))
+    return str(known or context.store.read()[0]["disks"].get(me.disk, {}).get("id", ""))
 
 
 def _format(context: Context, disk: str, device: str) -> None:
     """Create the file system, but only on a disk that has never had data. A damaged disk can look like a blank one."""
-    entries = (context.store.read()[0].get("disks") or {}).values()
+    entries = context.store.read()[0]["disks"].values()
     blank = any(one.get("id") == disk and one.get("blank") for one in entries)
     if not blank or _has_signature(device):
         fix = f"restore a snapshot with `from`, or repair it on the machine with `e2fsck -b 32768 {device}`"
@@ -141,14 +141,18 @@ def grow(context: Context) -> None:
         return _note(context, AgentError(what, fix=again, code=NOT_GROWN))
 
 
-def report(context: Context) -> dict[str, Any]:
-    """{"problem": {"code", "what", "fix"} or None}; of a mounted disk also "free", "total" (bytes), "writable", "growing"."""
-    found: dict[str, Any] = {"problem": read_json(_note_file(context)) or None}
-    if device := _mounted_device(context):
-        space = os.statvfs(context.paths.at(MOUNT))
-        found.update(free=space.f_bavail * space.f_frsize, total=space.f_blocks * space.f_frsize)
-        found.update(writable=not space.f_flag & os.ST_RDONLY, growing=_is_too_small(device))
-    return found
+def report(context: Context) -> DataDiskState:
+    """The state of the disk, and why it is not usable."""
+    problem, device = read_json(_note_file(context)) or None, _mounted_device(context)
+    if not device:
+        return {"problem": problem}
+    space = os.statvfs(context.paths.at(MOUNT))
+    free, total, writable = (
+        space.f_bavail * space.f_frsize,
+        space.f_blocks * space.f_frsize,
+        not space.f_flag & os.ST_RDONLY,
+    )
+    return {"problem": problem, "free": free, "total": total, "writable": writable, "growing": _is_too_small(device)}
 
 
 def _note(context: Context, error: Exception | None) -> None:

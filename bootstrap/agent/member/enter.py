@@ -12,11 +12,13 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, log
 from bootstrap.agent.metadata import Machine
-from bootstrap.agent.store import Control, StoreUnavailable
+from bootstrap.agent.protocol.control import Control, Manager, SecretPointer
+from bootstrap.agent.protocol.names import JOIN_TOKEN, UNLOCK_KEY
+from bootstrap.agent.protocol.report import FixedSettings, SwarmOptions
+from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, fingerprint, root_digest
 
-TOKEN, UNLOCK_KEY = "join-token", "unlock-key"
 PORT = 2377
 _TRIES = 5
 _TOKEN = re.compile(r"SWMTKN-[12]-[0-9a-z]{30,60}-[0-9a-z]{20,40}")
@@ -36,7 +38,7 @@ def init(context: Context, control: Control, me: Machine) -> None:
         "DefaultAddrPool": [wanted["address_pool"]],
         "SubnetSize": wanted["subnet_size"],
         "ForceNewCluster": False,
-        "Availability": context.config.get("availability", "active"),
+        "Availability": context.config["availability"],
         "Spec": _with_settings({}, wanted),
     }
     log(f"swarm init on {me.address}")
@@ -56,7 +58,7 @@ def publish(context: Context, control: Control, me: Machine, local: Local) -> No
     An engine that was killed during `swarm init` has a swarm with default settings. Settings that can be changed are
     corrected. If a fixed one differs, this node leaves the swarm, which no other machine knows, and creates another.
     """
-    if control.get("adopt"):
+    if control["adopt"]:
         return _publish(context, control, me, local)
     wanted = context.config["swarm"]
     swarm = context.engine.swarm()
@@ -80,11 +82,15 @@ def publish(context: Context, control: Control, me: Machine, local: Local) -> No
 def _publish(context: Context, control: Control, me: Machine, local: Local) -> None:
     """Publish the swarm: from here on, the cluster never gets another one."""
     swarm = context.engine.swarm()
-    facts = {"swarm_id": swarm["ID"], "ca_digest": root_digest(swarm), "secrets": write_secrets(context, swarm, {})}
+    facts: rules.Published = {
+        "swarm_id": swarm["ID"],
+        "ca_digest": root_digest(swarm),
+        "secrets": write_secrets(context, swarm, {}),
+    }
     reach("form.secrets")
-    if control.get("adopt"):
+    if control["adopt"]:
         facts["adopted"] = [one["ID"] for one in context.engine.nodes()]
-    member = {"instance": me.instance, "node_id": local.node_id, "address": me.address}
+    member: Manager = {"instance": me.instance, "node_id": local.node_id, "address": me.address}
     epoch = control["epoch"]
     rules.swap(context.store, lambda now: rules.publish(now, member, facts, epoch), me.instance)
     context.record("publish", node=me.hostname, epoch=epoch, detail=f"swarm {swarm['ID']}")
@@ -92,7 +98,7 @@ def _publish(context: Context, control: Control, me: Machine, local: Local) -> N
     log(f"published swarm {swarm['ID']} in epoch {epoch}")
 
 
-def apply_spec(context: Context, wanted: dict[str, Any]) -> None:
+def apply_spec(context: Context, wanted: SwarmOptions) -> None:
     """Apply the settings that can be changed, and verify them.
 
     The spec is written even if it is already right, because only a write makes the engine check that it has its CA key.
@@ -124,7 +130,7 @@ class LiveSecret(NamedTuple):
 def live_secrets(context: Context, swarm: dict[str, Any]) -> dict[str, LiveSecret]:
     """The secrets that are valid in the swarm now, by their key in the control object: worker, manager, unlock."""
     tokens = {"worker": swarm["JoinTokens"]["Worker"], "manager": swarm["JoinTokens"]["Manager"]}
-    found = {role: LiveSecret(role, TOKEN, token, fingerprint(token)) for role, token in tokens.items()}
+    found = {role: LiveSecret(role, JOIN_TOKEN, token, fingerprint(token)) for role, token in tokens.items()}
     if ((swarm.get("Spec") or {}).get("EncryptionConfig") or {}).get("AutoLockManagers"):
         key = (context.engine.request("GET", "/swarm/unlockkey") or {}).get("UnlockKey")
         if key:
@@ -133,9 +139,11 @@ def live_secrets(context: Context, swarm: dict[str, Any]) -> dict[str, LiveSecre
     return found
 
 
-def write_secrets(context: Context, swarm: dict[str, Any], published: dict[str, Any]) -> dict[str, dict[str, str]]:
+def write_secrets(
+    context: Context, swarm: dict[str, Any], published: dict[str, SecretPointer]
+) -> dict[str, SecretPointer]:
     """Store a new version of each secret that differs from the published one. Returns the new pointers by key."""
-    pointers = {}
+    pointers: dict[str, SecretPointer] = {}
     for key, (tree, name, value, fp) in live_secrets(context, swarm).items():
         if (published.get(key) or {}).get("fp") == fp:
             continue
@@ -146,12 +154,12 @@ def write_secrets(context: Context, swarm: dict[str, Any], published: dict[str, 
     return pointers
 
 
-def _has_fixed_settings(swarm: dict[str, Any], wanted: dict[str, Any]) -> bool:
+def _has_fixed_settings(swarm: dict[str, Any], wanted: FixedSettings) -> bool:
     born = (swarm.get("DefaultAddrPool"), swarm.get("SubnetSize"), swarm.get("DataPathPort"))
     return born == ([wanted["address_pool"]], wanted["subnet_size"], wanted["data_path_port"])
 
 
-def _with_settings(spec: dict[str, Any], wanted: dict[str, Any]) -> dict[str, Any]:
+def _with_settings(spec: dict[str, Any], wanted: SwarmOptions) -> dict[str, Any]:
     expiry = int(wanted["cert_expiry"]) * 1_000_000_000
     ca = {**(spec.get("CAConfig") or {}), "NodeCertExpiry": expiry}
     lock = {**(spec.get("EncryptionConfig") or {}), "AutoLockManagers": bool(wanted["autolock"])}
@@ -185,11 +193,11 @@ def join_swarm(context: Context, control: Control, me: Machine) -> None:
     this_node.remember(context, epoch=control["epoch"], node_id="")  # joining creates a new node ID
     reach("enter.remembered")
     # A worker gets no tasks until the leader has labelled and activated it, and a drained manager none at all.
-    held = (control.get("held") or {}).get(me.instance, {}).get("availability")
-    availability = held or context.config.get("availability", "active") if me.role == "manager" else "drain"
+    held = control["held"][me.instance]["availability"] if me.instance in control["held"] else ""
+    availability = held or context.config["availability"] if me.role == "manager" else "drain"
     one = _Attempt(context, me, token, availability)
     others = [one for one in control["managers"] if me.instance != one["instance"] and me.address != one["address"]]
-    gone = control.get("removed", ())  # may still be listed as managers; the engine would try each for 20 s
+    gone = control["removed"]  # may still be listed as managers; the engine would try each for 20 s
     addresses = [one["address"] for one in others if one["node_id"] not in gone]
     context.random.shuffle(addresses)
     last = Refusal(AgentError("the control object names no manager to join", code="no_managers"), "unreachable")
@@ -246,7 +254,7 @@ def _read_token(context: Context, control: Control, role: str) -> str:
     pointer = control["secrets"].get(role) or {}
     if not pointer:
         raise StoreUnavailable(f"no {role} token is published")
-    token = context.store.read_secret(role, TOKEN, pointer["version"]).strip()
+    token = context.store.read_secret(role, JOIN_TOKEN, pointer["version"]).strip()
     if not _TOKEN.fullmatch(token) or fingerprint(token) != pointer["fp"]:
         error = AgentError(
             f"version {pointer['version']} of the {role} token is damaged", where="store", code="bad_token"

@@ -11,7 +11,7 @@ from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.metadata import GONE, RESERVE, Machine, list_machines
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.control import CLAIMED, FORMED, Change, Control, timer
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, observe
 
@@ -139,7 +139,7 @@ class Membership:
             local = local._replace(refused=self._is_refused(local.joined_as))
         store = self._context.store
         control, _ = store.read() if local.control_available else store.read_as_worker()
-        if me.state == RESERVE and me.instance in control.get("started", ()):
+        if me.state == RESERVE and me.instance in control["started"]:
             me = me._replace(state="running")
         return Observation(control, local, me)
 
@@ -169,7 +169,7 @@ class Membership:
             steps.DONE: self._done,
         }
 
-    def _swap(self, change: rules.Change, me: Machine) -> None:
+    def _swap(self, change: Change, me: Machine) -> None:
         rules.swap(self._context.store, change, me.instance, sleep=self._context.clock.sleep)
 
     def _claim(self, observed: Observation) -> None:
@@ -202,7 +202,7 @@ class Membership:
         reach("join.seated")
 
     def _lose_seat(self, observed: Observation) -> None:
-        node_id = observed.control["seats"][observed.me.instance]["node_id"]
+        node_id = observed.control["seats"][observed.me.instance]["node_id"] or ""
         reach("join.lose_seat")
         self._swap(lambda now: rules.lose_seat(now, observed.me.instance, node_id), observed.me)
         reach("join.unseated")
@@ -252,7 +252,7 @@ class Membership:
             self._swap(lambda now: rules.fill_seat(now, me.instance, local.node_id, me.address), me)
             reach("join.filled")
         known = {"uid": control["uid"], "swarm_id": control["swarm_id"], "node_id": local.node_id}
-        if control["phase"] == rules.FORMED and this_node.recall(self._context).get("restored"):
+        if control["phase"] == FORMED and this_node.recall(self._context).get("restored"):
             known["restored"] = ""  # the restoration is complete, so this swarm must be kept: see recovery/restore.py
         reach("join.remember")
         # The instance too, in case the file was deleted: without it, the next start of the engine sets the raft log aside.
@@ -267,12 +267,12 @@ class Membership:
     def _claim_is_stale(self, observed: Observation) -> bool:
         """True if the holder's machine is gone, or if its claim is unchanged for the time of the `takeover` timer."""
         control, _, me = observed
-        if control.get("phase") != rules.CLAIMED or rules.held_by(control, me.instance):
+        if control["phase"] != CLAIMED or not control["holder"] or rules.held_by(control, me.instance):
             return False
         claim, now = (control["epoch"], control["holder"]["instance"]), self._context.clock.now()
         if claim != self._claim_seen[0]:
             self._claim_seen = (claim, now)
-        if now - self._claim_seen[1] >= rules.timer(control, "takeover"):
+        if now - self._claim_seen[1] >= timer(control, "takeover"):
             return True
         machines = list_machines(self._context.metadata, claim[1:]) if me.role == "manager" else None
         return machines is not None and (claim[1] not in machines or machines[claim[1]].state in GONE)

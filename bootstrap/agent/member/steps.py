@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from bootstrap.agent.metadata import GONE, RESERVE, Machine
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.control import ABSENT, CLAIMED, EMPTY, FORMED, Control
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, is_ours, remembers
 
@@ -44,20 +44,20 @@ def next_step(control: Control, local: Local, me: Machine, claim_is_stale: bool 
 
     `claim_is_stale`: the manager that is creating the swarm is gone or makes no progress.
     """
-    phase = control.get("phase")
+    phase = control["phase"]
     if unwanted := _unwanted(local, me):
         return unwanted
-    if not phase:
+    if phase == ABSENT:
         return Step(WAIT, "the cluster has no control object yet")
     if control["uid"] != me.uid:
         return Step(WAIT, "the control object belongs to another cluster")
-    if phase == rules.FORMED:
+    if phase == FORMED:
         return _formed(control, local, me)
-    if phase not in (rules.CLAIMED, rules.EMPTY):
+    if phase not in (CLAIMED, EMPTY):
         return Step(WAIT, f"the cluster is {phase}")
     if local.joined[0] == me.uid:
         return Step(WAIT, "this machine was in a swarm that the control object does not mention")
-    if phase == rules.CLAIMED and rules.held_by(control, me.instance):
+    if phase == CLAIMED and rules.held_by(control, me.instance):
         return _claimed_by_me(control, local)
     return _unformed(control, local, me, claim_is_stale)
 
@@ -75,7 +75,7 @@ def _unwanted(local: Local, me: Machine) -> Step | None:
 
 
 def _claimed_by_me(control: Control, local: Local) -> Step:
-    if control.get("adopt"):
+    if control["adopt"]:
         return _adopted(control, local)
     if local.state == "inactive":
         return Step(INIT, "this manager creates the swarm")
@@ -99,21 +99,21 @@ def _adopted(control: Control, local: Local) -> Step:
 
 
 def _unformed(control: Control, local: Local, me: Machine, claim_is_stale: bool) -> Step:
-    if control.get("adopt"):
+    if control["adopt"]:
         step = _adopted(control, local)
         return Step(CLAIM, step.why) if step.action == PUBLISH else step
     if local.state != "inactive":
         # Hosts on ssh can have been in use before. The epoch is remembered before each init and join.
-        if "founder" in control and not local.epoch:
+        if control["founder"] and not local.epoch:
             return Step(FOREIGN, "the engine is in another swarm, which bootstrap did not create", _KEEP_OR_LEAVE)
         return Step(WIPE, "this swarm was never published")
     if me.role != "manager":
         return Step(WAIT, "the swarm is not published yet")
-    if control["phase"] == rules.EMPTY:
+    if control["phase"] == EMPTY:
         return Step(CLAIM, "no manager is creating the swarm yet")
     if claim_is_stale:
         return Step(TAKE_OVER, "the manager that was creating the swarm is gone or makes no progress")
-    return Step(WAIT, f"{control['holder']['instance']} is creating the swarm")
+    return Step(WAIT, f"{control['holder'] and control['holder']['instance']} is creating the swarm")
 
 
 def _formed(control: Control, local: Local, me: Machine) -> Step:
@@ -209,8 +209,8 @@ def _rejoin(control: Control, local: Local, me: Machine, step: Step, waits: str)
         return Step(WIPE, step.why)
     if not _has_other_managers(control, local):
         return Step(WAIT, f"{step.why}, and it is the only manager", step.fix)
-    seat = control["seats"].get(me.instance) or {}
-    if seat.get("node_id") and not seat.get("lost"):
+    seat = control["seats"].get(me.instance)
+    if seat and seat["node_id"] and not seat.get("lost"):
         return Step(LOSE_SEAT, step.why, waits)
     return Step(WAIT, f"{step.why}; the leader has to remove its old node first", waits)
 
@@ -222,7 +222,7 @@ def _has_other_managers(control: Control, local: Local) -> bool:
 
 def _is_full_member(control: Control, local: Local, me: Machine) -> bool:
     """True for a full member: its data must not be deleted only because no manager responds."""
-    if not local.node_id and (control["seats"].get(me.instance) or {}).get("node_id"):
+    if not local.node_id and (seat := control["seats"].get(me.instance)) and seat["node_id"]:
         return True
     return remembers(control, local) or local.node_id in {one["node_id"] for one in control["managers"]}
 
@@ -244,7 +244,7 @@ def _not_joined(control: Control, me: Machine) -> Step:
 
 def _why_removed(control: Control, local: Local, me: Machine) -> str | None:
     """Why this node must not use its identity any more, according to the control object; None if it may."""
-    if (local.node_id or local.joined_as) in control.get("removed", []):
+    if (local.node_id or local.joined_as) in control["removed"]:
         return "this node was removed from the swarm"
     recovered = local.control_available and 0 < local.epoch < control["epoch"]
     if recovered and not rules.lists_manager(control, me.instance, local.node_id):

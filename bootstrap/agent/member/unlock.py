@@ -15,7 +15,9 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, log
 from bootstrap.agent.files import read_file, replace_file
-from bootstrap.agent.store import Control, StoreUnavailable
+from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.names import UNLOCK_KEY
+from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.this_node import observe
 
 from . import enter
@@ -94,14 +96,14 @@ def stored_keys(context: Context, control: Control) -> Iterator[str]:
     if loaded is not None:
         yield from loaded
         return
-    published = int((control.get("secrets", {}).get("unlock") or {}).get("version") or 0)
+    published = int((control["secrets"].get("unlock") or {}).get("version") or 0)
     if published:
-        yield context.store.read_secret("manager", enter.UNLOCK_KEY, str(published))
+        yield context.store.read_secret("manager", UNLOCK_KEY, str(published))
     after, before = range(published + 1, published + _AHEAD + 1), range(published - 1, published - _BACK - 1, -1)
     for version in (*after, *before):
         if version > 0:
             with contextlib.suppress(StoreUnavailable):  # no such version
-                yield context.store.read_secret("manager", enter.UNLOCK_KEY, str(version))
+                yield context.store.read_secret("manager", UNLOCK_KEY, str(version))
 
 
 def _fits(context: Context, key: str) -> bool:

@@ -9,8 +9,7 @@ from bootstrap.agent import this_node
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import RETRYABLE, explain, log
 from bootstrap.agent.files import read_file, replace_file
-from bootstrap.agent.store import Control
-from bootstrap.agent.store import control as rules
+from bootstrap.agent.protocol.control import FORMED, Control, timer
 
 from . import enter
 
@@ -27,7 +26,7 @@ def longest_unchecked(control: Control) -> float:
 
 
 def _patience(control: Control) -> float:
-    return max(_PATIENCE, rules.timer(control, "dead"))
+    return max(_PATIENCE, timer(control, "dead"))
 
 
 class Watchdog:
@@ -60,7 +59,7 @@ class Watchdog:
             log(f"the engine does not respond and cannot be restarted: {explain(error)}")
 
     def _restart_if_due(self, control: Control, silence: float) -> None:
-        void = this_node.recall(self._context).get("node_id") in control.get("removed", [])
+        void = this_node.recall(self._context).get("node_id") in control["removed"]
         pause, patience = (_PATIENCE, _VOID) if void else (_SELDOM, _patience(control))
         if silence < patience or self._last() < pause or self._context.service.state() == "inactive":
             return  # inactive: an operator stopped it on purpose
@@ -82,10 +81,10 @@ class Watchdog:
         from bootstrap.agent.guard import may_stop  # workers do not need it
 
         me, now = self._context.metadata.identity().instance, self._context.clock.wall()
-        managers = sorted({me, *(one["instance"] for one in control.get("managers", ()))})
+        managers = sorted({me, *(one["instance"] for one in control["managers"])})
         if managers[int(now // _TURN) % len(managers)] != me or now % _TURN >= _START:
             return False
-        others = [one["address"] for one in control.get("managers", ()) if one["instance"] != me]
+        others = [one["address"] for one in control["managers"] if one["instance"] != me]
         working = 1 + sum(self._context.service.reaches(one, enter.PORT) for one in others)
         return not others or may_stop(len(managers), working)
 
@@ -94,7 +93,7 @@ class Watchdog:
         from bootstrap.agent.swarm.lease import Lease, held  # rarely needed
 
         me = self._context.metadata.identity().instance
-        formed = control.get("phase") == rules.FORMED
+        formed = control["phase"] == FORMED
         with held(Lease(self._context, me, me)) if formed else contextlib.nullcontext():
             self._restart()
 

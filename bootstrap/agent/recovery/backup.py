@@ -20,7 +20,7 @@ import socket
 import tarfile
 import time
 from collections.abc import Iterable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from bootstrap.agent import guard
 from bootstrap.agent.checkpoint import reach
@@ -30,15 +30,25 @@ from bootstrap.agent.files import replace_file
 from bootstrap.agent.leader.tokens import parse_stamp, seconds_since
 from bootstrap.agent.member.configure import restart_engine
 from bootstrap.agent.member.state_copy import copy_path, wish_path
-from bootstrap.agent.store import Control, StoreUnavailable
+from bootstrap.agent.protocol.answers import Backup
+from bootstrap.agent.protocol.control import (
+    DEFAULT_BACKUP,
+    FORMED,
+    BackupRun,
+    BackupSettings,
+    Control,
+    LastBackup,
+    last_backup_time,
+)
+from bootstrap.agent.protocol.names import is_suspended
+from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import Node, is_suspended
+from bootstrap.agent.swarm.nodes import Node
 from bootstrap.agent.this_node import Local, observe
 
 FORMAT = 1
 DESCRIPTION, ARCHIVE = "backup.json", "swarm.tar.gz"
-DEFAULTS = {"every": None, "keep": 28, "allow_downtime": False}  # the settings of a control object without `backup`
 _PATIENCE = 1800.0  # seconds after which another manager gets a scheduled backup that was not made
 _AGAIN = 6 * 3600.0  # the same after an attempt that may have restarted an engine, since the next one could fail too
 _STABLE = 120.0  # seconds to wait until the other managers are stable
@@ -67,14 +77,14 @@ def choose(context: Context, besides: str = "") -> Place:
     return Place(best, tasks[best.id], downtime=not guard.survives_stop(len(managers)))
 
 
-def make(context: Context, *, downtime: bool = False, timeout: float = _STABLE) -> tuple[dict[str, Any], bytes]:
+def make(context: Context, *, downtime: bool = False, timeout: float = _STABLE) -> tuple[Backup, bytes]:
     """Back up this manager's state. Returns the description, with `name`, and the content of the backup.
 
     `downtime` allows it if the other managers have no quorum while this engine is off. Raises Refused if the managers
     are not stable within `timeout` seconds.
     """
     control, local = context.store.read()[0], observe(context)
-    if not local.control_available or local.swarm_id != control.get("swarm_id"):
+    if not local.control_available or local.swarm_id != control["swarm_id"]:
         raise Refused("this node is not a manager of the published swarm", code="not_manager")
     managers = [node for node in nodes.read(context.engine) if node.member]
     if not downtime and not guard.survives_stop(len(managers)):
@@ -112,7 +122,7 @@ def _copy_state(context: Context, timeout: float) -> bytes:
                 os.unlink(path)
 
 
-def _describe(control: Control, local: Local, archive: bytes, created: str, *, autolock: bool) -> dict[str, Any]:
+def _describe(control: Control, local: Local, archive: bytes, created: str, *, autolock: bool) -> Backup:
     return {
         "format": FORMAT, "name": f"{re.sub('[-:]', '', created)}-{control['uid'][:8]}", "created": created,
         "cluster": control["name"], "uid": control["uid"], "swarm_id": control["swarm_id"], "epoch": control["epoch"],
@@ -122,7 +132,7 @@ def _describe(control: Control, local: Local, archive: bytes, created: str, *, a
     }  # fmt: skip
 
 
-def pack(described: dict[str, Any], archive: bytes) -> bytes:
+def pack(described: Backup, archive: bytes) -> bytes:
     """The content of a backup."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as backup:
@@ -133,7 +143,7 @@ def pack(described: dict[str, Any], archive: bytes) -> bytes:
     return buffer.getvalue()
 
 
-def unpack(content: bytes) -> tuple[dict[str, Any], bytes]:
+def unpack(content: bytes) -> tuple[Backup, bytes]:
     """The description and the archive of a backup. Raises AgentError if it is damaged, or of a newer format."""
     try:
         with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as backup:
@@ -158,7 +168,7 @@ def read_state(archive: bytes, name: str) -> str:
         return file.read().decode("utf-8", "replace") if file else ""
 
 
-def back_up(context: Context, *, downtime: bool = False, timeout: float = _STABLE) -> dict[str, Any]:
+def back_up(context: Context, *, downtime: bool = False, timeout: float = _STABLE) -> Backup:
     """Make a backup and store it. Returns its description. The arguments and errors are those of `make`.
 
     Raises Refused before the engine restarts if backups cannot be stored.
@@ -175,14 +185,14 @@ def back_up(context: Context, *, downtime: bool = False, timeout: float = _STABL
     return described
 
 
-def save(context: Context, described: dict[str, Any], content: bytes) -> None:
+def save(context: Context, described: Backup, content: bytes) -> None:
     """Store a backup and publish its time. Deletes the oldest backups of this cluster."""
     context.store.save_backup(described["name"], content)
     reach("backup.saved")
     control = publish(context, described, len(content))
     with contextlib.suppress(StoreUnavailable):  # the next backup deletes them
         ours = [one for one in context.store.backups() if one.endswith(f"-{control['uid'][:8]}")]
-        _delete(context, ours[: -settings(control)["keep"]])
+        _delete(context, ours[: -(control["backup"] or DEFAULT_BACKUP)["keep"]])
 
 
 def _delete(context: Context, names: Iterable[str]) -> None:
@@ -193,17 +203,12 @@ def _delete(context: Context, names: Iterable[str]) -> None:
         log(f"an old backup was not deleted: {explain(error)}")
 
 
-def publish(context: Context, described: dict[str, Any], size: int) -> Control:
+def publish(context: Context, described: Backup, size: int) -> Control:
     """Write the time of the last backup into the control object, and return that."""
-    last = {key: described[key] for key in ("name", "created", "node")}
+    last: LastBackup = {"name": described["name"], "created": described["created"], "node": described["node"]}
     control, _ = rules.swap(context.store, lambda now: {**now, "last_backup": last, "backup_run": None}, last["node"])
     context.record("backup", node=last["node"], epoch=control["epoch"], detail=f"{last['name']}, {size} bytes")
     return control
-
-
-def settings(control: Control) -> dict[str, Any]:
-    """`every` (seconds or None), `keep` and `allow_downtime`, from the inventory."""
-    return {**DEFAULTS, **(control.get("backup") or {})}
 
 
 def run_scheduled(context: Context) -> None:
@@ -212,8 +217,8 @@ def run_scheduled(context: Context) -> None:
     The leader chooses a manager and names it in the control object. That manager makes the backup the next time.
     """
     control, local = context.store.read()[0], observe(context)
-    wish = settings(control)
-    active = control.get("phase") == rules.FORMED and control.get("reconcile", True) and wish["every"]
+    wish = control["backup"] or DEFAULT_BACKUP
+    active = control["phase"] == FORMED and control["reconcile"] and wish["every"]
     if not active or not local.control_available or not context.store.keeps_backups():
         return
     found = nodes.read(context.engine)
@@ -222,18 +227,19 @@ def run_scheduled(context: Context) -> None:
     own = nodes.find(found, local.node_id)
     if own and own.leader:
         control = _appoint(context, control, wish)
-    run = control.get("backup_run") or {}
+    run = control["backup_run"] or {}
     if run.get("node_id") == local.node_id and not (run.get("why") or run.get("begun")):
         _follow(context, wish)
 
 
-def _appoint(context: Context, control: Control, wish: dict[str, Any]) -> Control:
+def _appoint(context: Context, control: Control, wish: BackupSettings) -> Control:
     """Name the manager that makes the next backup, or why there is none."""
-    now, run = context.clock.wall(), control.get("backup_run") or {}
-    last = (control.get("last_backup") or {}).get("created") or context.engine.swarm().get("CreatedAt")
-    pause = max(_PATIENCE, min(_AGAIN, wish["every"])) if run.get("begun") else _PATIENCE
+    now, run = context.clock.wall(), control["backup_run"] or {}
+    last = last_backup_time(control) or context.engine.swarm().get("CreatedAt")
+    every = wish["every"] or 0
+    pause = max(_PATIENCE, min(_AGAIN, every)) if run.get("begun") else _PATIENCE
     # Two clocks may differ, and a time in the future must not cause one backup after the other.
-    if abs(now - (parse_stamp(last) or 0.0)) < wish["every"] or (run and seconds_since(run.get("at"), now) < pause):
+    if abs(now - (parse_stamp(last) or 0.0)) < every or (run and seconds_since(run.get("at"), now) < pause):
         return control
     node_id, why = None, ""
     try:
@@ -242,7 +248,7 @@ def _appoint(context: Context, control: Control, wish: dict[str, Any]) -> Contro
         node_id = place.node.id
     except Refused as error:
         why = error.what
-    wanted = {"node_id": node_id, "at": rules.stamp(now), "why": why}
+    wanted: BackupRun = {"node_id": node_id, "at": rules.stamp(now), "why": why}
     return rules.swap(context.store, lambda known: {**known, "backup_run": wanted}, "backup")[0]
 
 
@@ -253,9 +259,9 @@ def _explain_interruption(place: Place) -> str:
     return f"it would stop {place.tasks} tasks on {place.node.hostname}" if place.tasks else ""
 
 
-def _follow(context: Context, wish: dict[str, Any]) -> None:
+def _follow(context: Context, wish: BackupSettings) -> None:
     """Make the backup, or record why not. An attempt that is killed is not repeated when the timer runs again."""
-    _record_run(context, begun=True)
+    _record_run(context, {"begun": True})
     try:
         running = int(context.engine.info().get("ContainersRunning") or 0)
         if running and not wish["allow_downtime"]:
@@ -263,13 +269,14 @@ def _follow(context: Context, wish: dict[str, Any]) -> None:
         back_up(context, downtime=wish["allow_downtime"])
     except RETRYABLE as error:
         why = explain(error)
-        _record_run(context, why=why, begun=not isinstance(error, Refused))  # refusals come before the restart
+        _record_run(context, {"why": why, "begun": not isinstance(error, Refused)})  # refusals come before the restart
         context.record("backup", node=socket.gethostname(), outcome="failed", detail=why)
         log(f"no backup: {why}")
 
 
-def _record_run(context: Context, **facts: Any) -> None:
+def _record_run(context: Context, facts: BackupRun) -> None:
     def change(now: Control) -> Control:
-        return {**now, "backup_run": {**(now.get("backup_run") or {}), **facts}}
+        before: BackupRun = now["backup_run"] or {}
+        return {**now, "backup_run": {**before, **facts}}
 
     rules.swap(context.store, change, "backup")

@@ -35,7 +35,9 @@ from bootstrap.agent.files import read_file, read_json, replace_file
 from bootstrap.agent.leader import duties
 from bootstrap.agent.member import aside, boot, enter, unlock
 from bootstrap.agent.metadata import Machine
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.answers import Done, Recovered, Remains
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control, Manager
+from bootstrap.agent.protocol.requests import Recover
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.store.swarm import SwarmStore
 from bootstrap.agent.swarm import nodes
@@ -50,14 +52,9 @@ _LOG_END = re.compile(
 )
 
 
-def look(context: Context, _: Any) -> dict[str, Any]:
-    """What this machine has of the swarm: its node ID, the state of its engine, and how recent its raft log is.
-
-    `state` is that of the engine's swarm node, or down or slow. `log` is {"term", "index", "led", "written"}. `quorum`: a write was
-    committed. `recovery` is set from the beginning of a recovery by this manager until its end. `beats` are the last
-    health reports of all managers, if the store is outside of the swarm. `aside`: see `aside.find_newest`.
-    """
-    found = {
+def look(context: Context, _: Recover) -> Remains:
+    """What this machine has of the swarm: its node ID, the state of its engine, and how recent its raft log is."""
+    found: Remains = {
         "node_id": this_node.recall(context).get("node_id") or "",
         "has_log": os.path.isdir(os.path.join(context.swarm_dir, "raft")),
         "recovery": read_note(context) or None,
@@ -72,7 +69,7 @@ def look(context: Context, _: Any) -> dict[str, Any]:
     if not isinstance(context.store, SwarmStore):
         with contextlib.suppress(*RETRYABLE):
             beats = context.store.beats()
-    known = {"state": local.state, "expired": local.expired, "error": local.error, "beats": beats}
+    known: Remains = {"state": local.state, "expired": local.expired, "error": local.error, "beats": beats}
     return {**found, **known, "node_id": local.node_id or found["node_id"], "quorum": _has_quorum(context, local)}
 
 
@@ -105,52 +102,47 @@ def _has_quorum(context: Context, local: Local) -> bool:
     return True
 
 
-def stop(context: Context, _: Any) -> dict[str, Any]:
+def stop(context: Context, _: Recover) -> Done:
     """Stop the engine of another manager, so that its old raft node sends nothing while the new cluster is created."""
     context.service.stop()
     return {"stopped": True}
 
 
-def begin_if_lost(context: Context, given: Any) -> dict[str, Any]:
-    """`begin`, unless managers returned since the command line asked them, for example while it waited for a person.
-
-    `given["aside"]`: continue from the data that was set aside.
-    """
+def begin_if_lost(context: Context, given: Recover) -> dict[str, int | None]:
+    """`begin`, unless managers returned since the command line asked them, for example while it waited for a person."""
     _leads_alone(context)
-    if (given or {}).get("aside"):
-        aside.bring_back(context, lambda: begin(context, None))
-    return begin(context, None)
+    if given.get("aside"):
+        aside.bring_back(context, lambda: begin(context, {}))
+    return begin(context, {})
 
 
-def begin(context: Context, _: Any) -> dict[str, Any]:
+def begin(context: Context, _request: Recover) -> dict[str, int | None]:
     """Announce that this manager continues the swarm. This fences all managers that can read the store."""
     me, mine = context.metadata.identity(), _node_id(context)
     note_down(context, instance=me.instance, node_id=mine)
     reach("recover.noted")
     if isinstance(context.store, SwarmStore):
         return {"epoch": None}
-    member = {"instance": me.instance, "node_id": mine, "address": me.address}
+    member: Manager = {"instance": me.instance, "node_id": mine, "address": me.address}
     control, _ = rules.swap(context.store, partial(rules.begin_recovery, member=member), me.instance)
     this_node.remember(context, epoch=control["epoch"])  # else the next start of the engine would set its log aside
     reach("recover.begun")
     return {"epoch": control["epoch"]}
 
 
-def force(context: Context, given: Any) -> dict[str, Any]:
-    """Make this manager the only one of its swarm, and publish it. `given["gone"]` are the node IDs of fenced managers.
+def force(context: Context, given: Recover) -> Recovered:
+    """Make this manager the only one of its swarm, and publish it. Can be repeated.
 
-    `given["key"]` is an unlock key that a person entered, or "".
-    Can be repeated. Returns {"epoch", "removed", "services"}: `removed` are all node IDs that must not return, and
-    `services` the number of services in the raft log. Raises Refused if the swarm has a quorum again.
+    Raises Refused if the swarm has a quorum again.
     """
     with membership_lock(context):
         me, alone = context.metadata.identity(), _leads_alone(context)
         if not alone:
-            begin(context, None)
+            begin(context, {})
             create_cluster(context, me, given.get("key") or "")
         reach("recover.forced")
         control = context.store.read()[0]
-        if control["phase"] != rules.FORMED or isinstance(context.store, SwarmStore):
+        if control["phase"] != FORMED or isinstance(context.store, SwarmStore):
             control = _publish(context, me, control, given.get("gone", ()))
         reach("recover.published")
     for node in nodes.read(context.engine):
@@ -180,7 +172,7 @@ def _leads_alone(context: Context) -> bool:
             lambda now: rules.cancel_recovery(now, duties.managers(nodes.identify(now, members))),
             local.node_id,
         )
-        end(context, None)
+        end(context, {})
         what = "the managers have a quorum again, so nothing is recovered"
         raise Refused(what, fix="see `bootstrap status`", code="quorum")
     return [node.id for node in members] == [local.node_id]
@@ -215,12 +207,8 @@ def create_cluster(context: Context, me: Machine, key: str = "") -> None:
         context.engine.deadline = usual
 
 
-def check_key(context: Context, given: Any) -> dict[str, Any]:
-    """Check that an unlock key is right, before anything is changed. Raises AgentError like `decrypt_node_key`.
-
-    `given` has the node key of a backup as `node_key`, or else `aside` for the data that was set aside, and the `key` that
-    a person entered, if any.
-    """
+def check_key(context: Context, given: Recover) -> Done:
+    """Check that an unlock key is right, before anything is changed. Raises AgentError like `decrypt_node_key`."""
     text = given.get("node_key")
     if not text:
         folder = (aside.find_newest(context) or {}).get("path") if given.get("aside") else context.swarm_dir
@@ -249,7 +237,7 @@ def decrypt_node_key(context: Context, text: str, key: str) -> str:
 
 def _stored_keys(context: Context) -> Iterator[str]:
     # Without a quorum, the control object in the swarm cannot be read, but then a command of the user has the keys.
-    return unlock.stored_keys(context, {} if isinstance(context.store, SwarmStore) else context.store.read()[0])
+    return unlock.stored_keys(context, NO_CONTROL if isinstance(context.store, SwarmStore) else context.store.read()[0])
 
 
 def _leave_data(context: Context) -> None:
@@ -288,13 +276,13 @@ def _publish(context: Context, me: Machine, control: Control, gone: Any) -> Cont
     """Publish this manager as the only one, with the live tokens."""
     swarm, local = context.engine.swarm(), observe(context)
     secrets = enter.write_secrets(context, swarm, control["secrets"])
-    facts = {"swarm_id": swarm["ID"], "ca_digest": this_node.root_digest(swarm), "secrets": secrets}
-    member = {"instance": me.instance, "node_id": local.node_id, "address": me.address}
+    facts: rules.Published = {"swarm_id": swarm["ID"], "ca_digest": this_node.root_digest(swarm), "secrets": secrets}
+    member: Manager = {"instance": me.instance, "node_id": local.node_id, "address": me.address}
     change = partial(rules.end_recovery, member=member, swarm=facts, gone=gone)
     return rules.swap(context.store, change, me.instance)[0]
 
 
-def release(context: Context, given: Any) -> dict[str, Any]:
+def release(context: Context, given: Recover) -> Done:
     """Let this machine join the swarm again: set its old raft log aside and start its engine.
 
     `given` is the result of `force`. If the machine is already a new node, only its engine is started.
@@ -315,7 +303,7 @@ def release(context: Context, given: Any) -> dict[str, Any]:
     return {"released": outdated}
 
 
-def services(context: Context, _: Any) -> dict[str, Any]:
+def services(context: Context, _: Recover) -> dict[str, Any]:
     """The services with fewer running tasks than wanted: {"services": {name: [running, wanted]}}."""
     found = context.engine.request("GET", "/services", status="true") or []
     tasks = {one["Spec"]["Name"]: one.get("ServiceStatus") or {} for one in found}
@@ -323,7 +311,7 @@ def services(context: Context, _: Any) -> dict[str, Any]:
     return {"services": {name: two for name, two in counts.items() if two[0] < two[1]}}
 
 
-def end(context: Context, _: Any) -> dict[str, Any]:
+def end(context: Context, _: Recover) -> Done:
     """Forget that this manager has recovered the swarm: nothing is left to do."""
     for path in (_note(context), _saved_state(context)):
         with contextlib.suppress(FileNotFoundError):
@@ -356,6 +344,6 @@ def _node_id(context: Context) -> str:
         return known
 
 
-STEPS: dict[str, Callable[[Context, Any], dict[str, Any]]] = {
+STEPS: dict[str, Callable[[Context, Recover], object]] = {
     "look": look, "check-key": check_key, "stop": stop, "begin": begin_if_lost, "force": force, "release": release, "services": services, "end": end,
 }  # fmt: skip

@@ -22,14 +22,17 @@ import tarfile
 import threading
 from collections.abc import Iterator
 from functools import partial
-from typing import Any, Callable
+from typing import Callable
 
 from bootstrap.agent import this_node
 from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.member import boot, enter
 from bootstrap.agent.metadata import Machine
-from bootstrap.agent.store import Control, StoreUnavailable
+from bootstrap.agent.protocol.answers import Backup, Restored
+from bootstrap.agent.protocol.control import RECOVERING, Control, Manager, parse_control
+from bootstrap.agent.protocol.names import JOIN_TOKEN
+from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.store.swarm import SwarmStore
 from bootstrap.agent.swarm import nodes
@@ -42,11 +45,8 @@ _OF_INVENTORY = ("machines", "managers_target", "pools", "timers", "rotate_every
 _JOIN = 240.0  # seconds to join, and to take over the lead
 
 
-def restore(context: Context, content: bytes, key: str = "") -> dict[str, Any]:
-    """Create the swarm of a backup on this machine, which must be in no swarm. `key`: see `recover.decrypt_node_key`.
-
-    Returns {"done"}: false if another manager has to continue it. Then `inherit` needs the other keys.
-    """
+def restore(context: Context, content: bytes, key: str = "") -> Restored:
+    """Create the swarm of a backup on this machine, which must be in no swarm. `key`: see `recover.decrypt_node_key`."""
     described, archive = unpack(content)
     if isinstance(context.store, SwarmStore):
         boot.prepare_running_engine(context)
@@ -57,7 +57,7 @@ def restore(context: Context, content: bytes, key: str = "") -> dict[str, Any]:
         if isinstance(context.store, SwarmStore):
             context.store.forget()  # the copy of an interrupted attempt, which only managers could change
         this_node.remember(context, node_id=described["node_id"])
-        recover.begin(context, None)
+        recover.begin(context, {})
         control = _mark(context, described["name"])
         recover.note_down(context, restoring=True)
         place(context.swarm_dir, archive)
@@ -70,8 +70,8 @@ def restore(context: Context, content: bytes, key: str = "") -> dict[str, Any]:
             return {"done": True}
         pointers = enter.write_secrets(context, context.engine.swarm(), {})
         this_node.remember(context, restored=described["node_id"])
-        recover.end(context, None)  # another manager continues
-    found = {"node_id": described["node_id"], "lost": described["address"], "address": me.address}
+        recover.end(context, {})  # another manager continues
+    found: Restored = {"node_id": described["node_id"], "lost": described["address"], "address": me.address}
     return {"done": False, **found, "token": pointers["manager"]["version"]}
 
 
@@ -98,30 +98,30 @@ def _renew_control(context: Context, fresh: Control, me: Machine, node_id: str) 
 
     `fresh` is the one that the command line wrote for the restoration.
     """
-    member = {"instance": me.instance, "node_id": node_id, "address": me.address}
+    member: Manager = {"instance": me.instance, "node_id": node_id, "address": me.address}
 
     def change(now: Control) -> Control:
         """All other managers of that time count as removed, so that `force` deletes their nodes."""
         begun = rules.begin_recovery(now, member)
-        present = {key: fresh[key] for key in _OF_INVENTORY}
+        begun = parse_control({**begun, **{key: value for key, value in fresh.items() if key in _OF_INVENTORY}})
         epoch = max(fresh["epoch"], begun["epoch"])
-        return {**begun, **present, "seats": {}, "surge": None, "restoring": fresh["restoring"], "epoch": epoch}
+        return {**begun, "seats": {}, "surge": None, "restoring": fresh["restoring"], "epoch": epoch}
 
     control, _ = rules.swap(context.store, change, me.instance)
     this_node.remember(context, epoch=control["epoch"])
     context.service.begin_upkeep(manager=True)
 
 
-def _check(context: Context, control: Control, described: dict[str, Any]) -> None:
+def _check(context: Context, control: Control, described: Backup) -> None:
     """Raise Refused if the backup does not belong here. Delete what an interrupted restoration left on this machine."""
     local = observe(context)
-    if (described["uid"], described["swarm_id"]) != (control.get("uid"), control.get("swarm_id")):
+    if (described["uid"], described["swarm_id"]) != (control["uid"], control["swarm_id"]):
         raise Refused("the backup is of another cluster", code="bad_backup")
     if _parse_version(local.engine) < _parse_version(described["engine"]):
         what = f"the engine {local.engine} is older than that of the backup, {described['engine']}"
         raise Refused(what, fix="set `docker.version` or a newer image, and replace this machine", code="bad_backup")
     if local.state != "inactive":
-        if control["phase"] != rules.RECOVERING or not control.get("restoring"):
+        if control["phase"] != RECOVERING or not control["restoring"]:
             raise Refused("this machine is already in a swarm", fix="see `bootstrap status`", code="in_swarm")
         context.engine.leave()
 
@@ -150,27 +150,24 @@ def place(folder: str, archive: bytes) -> None:
     os.rename(fresh, folder)
 
 
-def inherit(context: Context, given: dict[str, Any]) -> dict[str, Any]:
-    """Join the manager that `restore` has created, demote it, and continue the swarm alone. Can be repeated.
-
-    On ssh, `given["invitation"]` has the join token.
-    """
+def inherit(context: Context, given: Restored) -> dict[str, int | None]:
+    """Join the manager that `restore` has created, demote it, and continue the swarm alone. Can be repeated."""
     if isinstance(context.store, SwarmStore):
         boot.prepare_running_engine(context)
-        context.store.invite(given["invitation"]["control"], {"manager": given["invitation"]["token"]})
+        context.store.invite(parse_control(given["invitation"]["control"]), {"manager": given["invitation"]["token"]})
     with membership_lock(context):
         me = context.metadata.identity()
         if observe(context).state != "inactive":
             context.engine.leave()
-        token = context.store.read_secret("manager", enter.TOKEN, given["token"]).strip()
+        token = context.store.read_secret("manager", JOIN_TOKEN, given["token"]).strip()
         log(f"join the restored manager at {given['address']}")
         with relayed(given["lost"], given["address"]):
             _repeat(context, "it does not join", lambda: _join(context, me, given["address"], token))
             _repeat(context, "it does not lead", lambda: _lead(context, given["node_id"]))
         this_node.remember(context, node_id=observe(context).node_id)
-        begun = recover.begin(context, None)
+        begun = recover.begin(context, {})
         if isinstance(context.store, SwarmStore):
-            member = {"instance": me.instance, "node_id": observe(context).node_id, "address": me.address}
+            member: Manager = {"instance": me.instance, "node_id": observe(context).node_id, "address": me.address}
             rules.swap(context.store, partial(rules.begin_recovery, member=member), me.instance)
             context.service.begin_upkeep(manager=True)
         _mark(context, None)
@@ -185,9 +182,7 @@ def _join(context: Context, me: Machine, address: str, token: str) -> bool:
     if state == "error":
         context.engine.leave()
     body = {**enter.addresses(me), "RemoteAddrs": [f"{address}:{enter.PORT}"], "JoinToken": token}
-    context.engine.request(
-        "POST", "/swarm/join", {**body, "Availability": context.config.get("availability", "active")}
-    )
+    context.engine.request("POST", "/swarm/join", {**body, "Availability": context.config["availability"]})
     return False
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from typing import Any
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import SOCKET, classify
 from bootstrap.agent.errors import AgentError, redact
+from bootstrap.agent.protocol.requests import Deployment
 
 from . import registries
 
@@ -24,7 +24,7 @@ _TOO_OLD = re.compile(r"unsupported Compose file version|Unknown mode: \S+-job")
 PASSING = "stack_conflict"  # the code of an error that another attempt may not have
 
 
-def run_client(context: Context, name: str, wanted: dict[str, Any], resolve: str) -> list[str]:
+def run_client(context: Context, name: str, wanted: Deployment, resolve: str) -> list[str]:
     """Deploy the files, and return the client's remarks. Images are resolved to digests, so that all nodes run the same.
 
     If the registry is not reachable, the client only prints a warning. The files exist in /run only while it runs.
@@ -43,7 +43,7 @@ def run_client(context: Context, name: str, wanted: dict[str, Any], resolve: str
             config = os.path.join(folder, "client")
             os.mkdir(config, mode=0o700)
             _write(os.path.join(config, "config.json"), registries.client_config(context, wanted["logins"]))
-        environment = {**wanted.get("env", {}), **_client_environment(config)}
+        environment = {**wanted["env"], **_client_environment(config)}
         done = subprocess.run(
             [*argv, name], env=environment, capture_output=True, text=True, timeout=_DEADLINE, check=False,
             stdin=subprocess.DEVNULL,

@@ -9,11 +9,11 @@ from typing import Any
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import log
+from bootstrap.agent.protocol.report import Port
 
 from . import record
 from .record import Service
 
-Port = tuple[int, str, bool]  # the published number, the protocol, and whether the routing mesh serves it
 Claims = Mapping[str, Sequence[Sequence[Any]]]  # the ports of services, by name
 _RELEASE = 30.0  # seconds until swarm has freed a port
 _REMOVAL = 90.0  # seconds for the containers of a removed stack to stop

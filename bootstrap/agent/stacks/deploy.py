@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-from typing import Any
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, explain, log
+from bootstrap.agent.protocol.answers import Deployed, Done
+from bootstrap.agent.protocol.requests import Deployment
 
 from . import client, conflicts, objects, record, registries
 from .moved import update_state
@@ -20,14 +21,8 @@ _MOVES = 60  # seconds
 _PAUSES = (2.0, 5.0, 10.0)  # seconds before each further attempt
 
 
-def deploy(context: Context, name: str, wanted: dict[str, Any]) -> dict[str, Any]:
-    """Deploy {"files": [{"path", "text"}], "env", "hash"} and record it. Returns {"deployed", "remarks"}.
-
-    Optional keys: "beside" [{"name", "text"}] are env files that the files refer to; "objects": see
-    `objects.create_missing`; "logins": see `registries.client_config`; "base" and "inherited": see `report`; "ports":
-    see `conflicts.free_ports`; "replicas" and "scalable": see `_keep_replicas`; "resolve": the client's
-    `--resolve-image`.
-    """
+def deploy(context: Context, name: str, wanted: Deployment) -> Deployed:
+    """Deploy a stack and record it."""
     engine = context.engine
     before = _claim(engine, name)
     _await_moves(context, name)
@@ -38,7 +33,7 @@ def deploy(context: Context, name: str, wanted: dict[str, Any]) -> dict[str, Any
         resolve = "changed" if _differs_only_in_logins(before, services, wanted) else wanted.get("resolve", "always")
         record.write(engine, name, _begun_record(before, wanted, former))
         placed = objects.create_missing(engine, name, wanted.get("objects") or [])
-        remarks = _run(context, name, {**wanted, "env": {**wanted.get("env", {}), **placed}}, resolve, former)
+        remarks = _run(context, name, {**wanted, "env": {**wanted["env"], **placed}}, resolve, former)
         services = record.read_services(engine, name)
         done = _done_record(before, wanted, former, services)
         _write_with_rollbacks(engine, name, done, services)
@@ -65,11 +60,11 @@ def _await_moves(context: Context, name: str) -> None:
         context.clock.sleep(1)
 
 
-def _numbers(wanted: dict[str, Any]) -> dict[str, int]:
+def _numbers(wanted: Deployment) -> dict[str, int]:
     return {name: one["count"] for name, one in (wanted.get("replicas") or {}).items()}
 
 
-def _former_replicas(engine: Engine, before: Record, services: list[Service], wanted: dict[str, Any]) -> dict[str, int]:
+def _former_replicas(engine: Engine, before: Record, services: list[Service], wanted: Deployment) -> dict[str, int]:
     """The `replicas` in the files from which the running version of each service was deployed, as far as known."""
     if record.REPLICAS not in before:  # an older agent has deployed it
         return _numbers(wanted) if before.get(record.HASH) == wanted["hash"] else {}
@@ -79,13 +74,13 @@ def _former_replicas(engine: Engine, before: Record, services: list[Service], wa
     return {name: count for name, count in known.items() if count is not None}
 
 
-def _differs_only_in_logins(before: Record, services: list[Service], wanted: dict[str, Any]) -> bool:
+def _differs_only_in_logins(before: Record, services: list[Service], wanted: Deployment) -> bool:
     """Whether the services are already as wanted. Then they keep their images, although a tag may have moved."""
     same = before.get(record.HASH) == wanted["hash"] and record.is_live(before, services)
     return same and not _unpinned_images(services)
 
 
-def _begun_record(before: Record, wanted: dict[str, Any], former: dict[str, int]) -> Record:
+def _begun_record(before: Record, wanted: Deployment, former: dict[str, int]) -> Record:
     """The record while the client runs. If it fails, the leader still has to renew the present logins."""
     return {
         record.HASH: "", record.PRINT: "", record.BASE: wanted.get("base") or "",
@@ -95,7 +90,7 @@ def _begun_record(before: Record, wanted: dict[str, Any], former: dict[str, int]
     }  # fmt: skip
 
 
-def _done_record(before: Record, wanted: dict[str, Any], former: dict[str, int], services: list[Service]) -> Record:
+def _done_record(before: Record, wanted: Deployment, former: dict[str, int], services: list[Service]) -> Record:
     used = {registry: login["fingerprint"] for registry, login in (wanted.get("logins") or {}).items()}
     numbers = _numbers(wanted)
     return {
@@ -106,7 +101,7 @@ def _done_record(before: Record, wanted: dict[str, Any], former: dict[str, int],
     }  # fmt: skip
 
 
-def _run(context: Context, name: str, wanted: dict[str, Any], resolve: str, former: dict[str, int]) -> list[str]:
+def _run(context: Context, name: str, wanted: Deployment, resolve: str, former: dict[str, int]) -> list[str]:
     """Run the client, and return its remarks.
 
     It runs again only after a conflict that has passed: each attempt replaces the version to which swarm rolls back.
@@ -126,11 +121,8 @@ def _run(context: Context, name: str, wanted: dict[str, Any], resolve: str, form
             log(f"stack {name} is deployed again: {explain(error)}")
 
 
-def _keep_replicas(wanted: dict[str, Any], former: dict[str, int], services: list[Service]) -> dict[str, Any]:
-    """The deployment in which services that others have scaled keep their number, unless it has changed in the files.
-
-    "replicas" is {service: {"count", "variable"}}, and "scalable" has the texts of the files with these variables.
-    """
+def _keep_replicas(wanted: Deployment, former: dict[str, int], services: list[Service]) -> Deployment:
+    """The deployment in which services that others have scaled keep their number, unless it has changed in the files."""
     numbers, present = _numbers(wanted), record.count_replicas(services)
     kept = {name: present.get(name, count) if former.get(name) == count else count for name, count in numbers.items()}
     if kept == numbers:
@@ -167,7 +159,7 @@ def _unpinned_images(services: list[Service]) -> list[str]:
     ]
 
 
-def remove(context: Context, name: str) -> dict[str, Any]:
+def remove(context: Context, name: str) -> Done:
     """Remove a stack that bootstrap deployed, and its record. Returns {"removed"}."""
     engine = context.engine
     config = record.find_config(engine, name)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.protocol.report import StackReport
 
 from . import record as records
 from . import registries
@@ -15,17 +14,8 @@ from .tasks import error_of, find_newest_failure, read_tasks, waiting
 BY_HAND = ""  # in place of the error of a service that a person has rolled back
 
 
-def describe_stacks(engine: Engine, services: list[Service]) -> list[dict[str, Any]]:
-    """All stacks. `services` are those of `record.read_deployed`. Each result has "name", and:
-
-    - "ours": bootstrap has deployed it. "hash" is None if its last deployment did not finish.
-    - "live": the services are as bootstrap deployed them, except for their replicas. If tasks are rejected, it is false
-      after a new registry login, because another deployment may then succeed.
-    - "waiting": see `tasks.waiting`. "updating" has the names of services whose tasks swarm is replacing.
-    - "rolled_back": see `find_rollbacks`. "scaled" is {service: [replicas in the files, present replicas]}.
-    - "inherited": the variables from the command line's environment. "base" is the hash without them.
-    - "registries": see `registries.fingerprints`.
-    """
+def describe_stacks(engine: Engine, services: list[Service]) -> list[StackReport]:
+    """All stacks. `services` are those of `record.read_deployed`."""
     known = records.read_all(engine)
     members: dict[str, list[Service]] = {name: [] for name in known}
     for service in services:
@@ -33,7 +23,7 @@ def describe_stacks(engine: Engine, services: list[Service]) -> list[dict[str, A
     return [_describe_stack(engine, name, known.get(name) or {}, members[name]) for name in sorted(members) if name]
 
 
-def _describe_stack(engine: Engine, name: str, record: Record, services: list[Service]) -> dict[str, Any]:
+def _describe_stack(engine: Engine, name: str, record: Record, services: list[Service]) -> StackReport:
     late, unchanged = waiting(engine, services) if record else [], records.is_live(record, services)
     stale_login = any(one["rejected"] for one in late) and record.get(records.LOGINS) not in (
         None,

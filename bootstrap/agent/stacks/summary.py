@@ -11,6 +11,8 @@ from datetime import datetime, timezone
 from typing import Any
 
 from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.protocol.answers import ServiceSummary
+from bootstrap.agent.protocol.report import LateService
 
 from .moved import update_state
 from .record import Service, stack_of
@@ -23,12 +25,8 @@ _FAILURES = 5  # the newest ones that are reported
 _LOOP, _LOOP_SECONDS = 3, 180.0  # failures in one place, and their time, that count as a crash loop
 
 
-def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str], now: float) -> dict[str, Any]:
-    """Return a service as in the status document (docs/cli.md), without its judgement. It also has:
-
-    - "placed": [node ID, image, state, count] of its tasks; the image is "" if it is the service's.
-    - "holds": {node ID: [billionths of a CPU, bytes]} that its tasks reserve.
-    - "late": see `tasks.waiting`, or None. "looping": its tasks fail again and again, even if they run at this moment.
+def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str], now: float) -> ServiceSummary:
+    """Return the summary without `piled` and `suited`, which need the nodes.
 
     `down` has the IDs of nodes that are down: swarm keeps their tasks in the state `running`. `now` is seconds since 1970.
     """
@@ -50,11 +48,11 @@ def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str
         "changed_at": _cut_time((service.get("UpdateStatus") or {}).get("StartedAt") or service.get("UpdatedAt")),
         "change": _describe_change(service), "failures": _list_failures(tasks, now),
         "placed": _place(alive, _image(template)), "holds": _sum_reservations(alive),
-        "late": late, "looping": is_looping(tasks, now),
+        "late": late, "looping": is_looping(tasks, now), "piled": None, "suited": [],
     }  # fmt: skip
 
 
-def is_settled(summary: Mapping[str, Any]) -> bool:
+def is_settled(summary: ServiceSummary) -> bool:
     """Whether the tasks stay as they are until the service, its number of running tasks or a node changes."""
     moves = any(state != "running" for _, _, state, _ in summary["placed"]) and summary["mode"] != "job"
     short = summary["late"] is not None and not summary["late"]["ended"]
@@ -73,7 +71,7 @@ def _is_waiting(task: Task) -> bool:
     return state_of(task) == "pending" and bool(task["Status"].get("Err")) and _describe_state(task) == "starting"
 
 
-def _count_desired(service: Service, mode: str, alive: list[Task], late: Mapping[str, Any] | None) -> int:
+def _count_desired(service: Service, mode: str, alive: list[Task], late: LateService | None) -> int:
     if late is not None:
         return int(late["desired"])
     if mode == "replicated":

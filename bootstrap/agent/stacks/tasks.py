@@ -8,6 +8,7 @@ from typing import Any
 
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import redact
+from bootstrap.agent.protocol.report import LateService
 
 from .moved import update_state
 from .record import Service
@@ -23,22 +24,13 @@ _LONGEST, _START = 200, 60  # characters of an error, and those of them that are
 _SOON = 600  # seconds within which a second failure in the same place shows that the service is the cause
 
 
-def waiting(engine: Engine, services: list[Service]) -> list[dict[str, Any]]:
-    """The services with too few running tasks or a paused update, except for jobs, whose tasks end.
-
-    `services` are those of `record.read_deployed`. Each result has "name", "running", "desired", and:
-
-    - "error": "" as long as swarm only starts tasks, or replaces one that was lost.
-    - "rejected": the task with this error could not be prepared. Most often, its image could not be pulled.
-    - "paused": swarm has stopped an update, and only a person can continue it.
-    - "ended": the nodes of tasks that have ended without an error and are not started again, if all missing tasks
-      have. This is intended for a migration, but not for a server that was stopped together with its engine.
-    """
+def waiting(engine: Engine, services: list[Service]) -> list[LateService]:
+    """Those of the results of `record.read_deployed` that are late."""
     lasting = (one for one in services if not any(mode.endswith("Job") for mode in one["Spec"].get("Mode") or {}))
     return [late for service in lasting if (late := describe_late(engine, service))]
 
 
-def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = None) -> dict[str, Any] | None:
+def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = None) -> LateService | None:
     """A result of `waiting`, or None. The service's `tasks` are read if they are needed and not given."""
     name, counts, ended = service["Spec"]["Name"], service.get("ServiceStatus") or {}, list[str]()
     running, desired = int(counts.get("RunningTasks") or 0), int(counts.get("DesiredTasks") or 0)

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Mapping
-from typing import Any, Protocol, Union
+from typing import Any, Protocol
 
 from bootstrap.agent.errors import AgentError, Unavailable, redact
+from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.report import Beat, Generation
 
-Control = dict[str, Any]
 Event = dict[str, Any]  # see `new_event`
-Generation = Union[int, str]  # only the store knows its meaning; ABSENT: there is no control object
-ABSENT: Generation = 0
-BACKUP = ".tar"  # the end of a backup's name in the store
+NO_GENERATION: Generation = 0  # there is no control object
 _LONGEST = 300  # characters of a detail
 
 
@@ -49,11 +47,11 @@ class ControlStore(Protocol):
     """Where the control object is stored. A read returns the last write."""
 
     def read(self) -> tuple[Control, Generation]:
-        """The control object and its generation; ({}, ABSENT) if there is none. Raises StoreUnavailable."""
+        """The control object and its generation; if there is none, its phase is ABSENT. Raises StoreUnavailable."""
         ...
 
     def swap(self, control: Control, generation: Generation) -> Generation:
-        """Replace the control object if it still has this generation (ABSENT: create it). Returns the new generation.
+        """Replace the control object if it still has this generation (NO_GENERATION: create it). Returns the new generation.
 
         Raises StaleWrite if it has another one, StoreUnavailable if the outcome is unknown.
         """
@@ -102,11 +100,11 @@ class Store(ControlStore, Protocol):
         """The audit trail, oldest event first. Only managers may call this. Raises StoreUnavailable."""
         ...
 
-    def beat(self, instance: str, facts: Mapping[str, Any]) -> None:
+    def beat(self, instance: str, facts: Beat) -> None:
         """Replace this machine's health report. Raises StoreUnavailable."""
         ...
 
-    def beats(self) -> dict[str, dict[str, Any]]:
+    def beats(self) -> dict[str, Beat]:
         """The last health report of each machine, by instance. Only managers may call this. Raises StoreUnavailable."""
         ...
 

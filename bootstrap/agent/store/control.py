@@ -11,36 +11,61 @@ import copy
 import random
 import time
 from collections.abc import Iterable, Mapping, Set
-from typing import Any, Callable
+from typing import Any, Callable, TypedDict
 
 from bootstrap.agent.errors import Refused
+from bootstrap.agent.protocol.control import (
+    ABSENT,
+    CLAIMED,
+    DEFAULT_TIMERS,
+    DESTROYED,
+    EMPTY,
+    FORMED,
+    RECOVERING,
+    Change,
+    ChangeLease,
+    Control,
+    Held,
+    Manager,
+    Phase,
+    RotationLease,
+    Seat,
+    SecretPointer,
+    exists,
+    parse_control,
+)
+from bootstrap.agent.protocol.report import Generation
 
-from . import Control, ControlStore, Generation, StaleWrite, StoreUnavailable
+from . import ControlStore, StaleWrite, StoreUnavailable
 
-SCHEMA = 1
-EMPTY, CLAIMED, FORMED, RECOVERING, DESTROYED = "EMPTY", "CLAIMED", "FORMED", "RECOVERING", "DESTROYED"
-TIMERS = {"stable": 60, "dead": 300, "settle": 120, "takeover": 180}  # seconds
 _LONGEST_PAUSE = 0.4  # seconds between two attempts to write the object
 _REMEMBERED = 200  # number of removed node IDs that are kept
-_NEXT = {
+_NEXT: dict[Phase, set[Phase]] = {
+    ABSENT: set(),
     EMPTY: {EMPTY, CLAIMED, DESTROYED},
     CLAIMED: {CLAIMED, FORMED, DESTROYED},
     FORMED: {FORMED, RECOVERING, DESTROYED, EMPTY},
     RECOVERING: {RECOVERING, FORMED, DESTROYED},
     DESTROYED: {DESTROYED, EMPTY},
 }
-Change = Callable[[Control], Control]
 
 
 def new(uid: str, name: str, *, managers_target: int, pools: Mapping[str, Any], timers: Mapping[str, int]) -> Control:
     """The control object of a cluster without a swarm. Only the command line creates it."""
-    return {
-        "schema": SCHEMA, "uid": uid, "name": name, "phase": EMPTY, "epoch": 0, "holder": None,
-        "swarm_id": None, "ca_digest": None, "managers": [], "established": False, "secrets": {},
-        "managers_target": managers_target, "seats": {}, "pools": dict(pools), "timers": {**TIMERS, **timers},
-        "rotate_every": None, "rotated_at": None, "rotation": None, "reconcile": True, "removed": [], "change": None,
-        "surge": None, "updated_by": "", "updated_at": "",
-    }  # fmt: skip
+    settings = {"managers_target": managers_target, "pools": dict(pools), "timers": {**DEFAULT_TIMERS, **timers}}
+    return parse_control({"uid": uid, "name": name, "phase": EMPTY, **settings})
+
+
+class Published(TypedDict, total=False):
+    """The keys of the control object that a manager derives from the swarm."""
+
+    swarm_id: str | None
+    ca_digest: str | None
+    secrets: dict[str, SecretPointer]
+    adopted: list[str]
+    established: bool
+    held: dict[str, Held]
+    rotated_at: str | None
 
 
 def stamp(seconds: float) -> str:
@@ -48,14 +73,9 @@ def stamp(seconds: float) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
 
 
-def timer(control: Control, name: str) -> float:
-    """Seconds of a timer; the default if the object does not set it."""
-    return float(control.get("timers", {}).get(name, TIMERS[name]))
-
-
 def held_by(control: Control, instance: str) -> bool:
     """True if this instance holds the claim, from this boot or an earlier one."""
-    return bool(control.get("holder")) and control["holder"]["instance"] == instance
+    return control["holder"] is not None and control["holder"]["instance"] == instance
 
 
 def lists_manager(control: Control, instance: str, node_id: str) -> bool:
@@ -64,7 +84,7 @@ def lists_manager(control: Control, instance: str, node_id: str) -> bool:
     Another machine has the same ID if the swarm was restored there from a backup.
     """
     found = [one for one in control["managers"] if one["node_id"] == node_id]
-    return any((one.get("instance") or instance) == instance for one in found)
+    return any((one["instance"] or instance) == instance for one in found)
 
 
 def claim(control: Control, instance: str, boot: str) -> Control:
@@ -86,25 +106,21 @@ def take_over(control: Control, instance: str, boot: str, epoch: int) -> Control
 
 
 def _claimed(control: Control, instance: str, boot: str) -> Control:
-    holder = {"instance": instance, "boot": boot}
-    return {**control, "phase": CLAIMED, "epoch": control["epoch"] + 1, "holder": holder}
+    return {**control, "phase": CLAIMED, "epoch": control["epoch"] + 1, "holder": {"instance": instance, "boot": boot}}
 
 
-def publish(control: Control, member: Mapping[str, str], swarm: Mapping[str, Any], epoch: int) -> Control:
-    """CLAIMED in `epoch` -> FORMED. From now on, other machines can join this swarm.
-
-    `member` is {"instance", "node_id", "address"}; `swarm` is {"swarm_id", "ca_digest", "secrets"}.
-    """
+def publish(control: Control, member: Manager, swarm: Published, epoch: int) -> Control:
+    """CLAIMED in `epoch` -> FORMED. From now on, other machines can join this swarm."""
     if control["phase"] == FORMED and control["swarm_id"] == swarm["swarm_id"]:
         return control
     if control["phase"] != CLAIMED or control["epoch"] != epoch or not held_by(control, member["instance"]):
         raise Refused("this machine no longer holds the claim")
-    seats = {member["instance"]: {"address": member["address"], "node_id": member["node_id"]}}
-    now = {**control, **swarm, "phase": FORMED, "managers": [dict(member)], "seats": seats}
-    for instance, known in control.get("machines", {}).items():  # on ssh, all managers are known in advance
+    seats: dict[str, Seat] = {member["instance"]: {"address": member["address"], "node_id": member["node_id"]}}
+    now: Control = {**control, **swarm, "phase": FORMED, "managers": [member], "seats": seats}
+    for instance, known in control["machines"].items():  # on ssh, all managers are known in advance
         if known["role"] == "manager" and len(now["seats"]) < now["managers_target"]:
             now = take_seat(now, instance, known["address"])
-    return {**now, "established": bool(now.pop("adopt", None))}
+    return {**now, "established": bool(now["adopt"]), "adopt": None}
 
 
 def take_seat(control: Control, instance: str, address: str) -> Control:
@@ -121,7 +137,7 @@ def take_seat(control: Control, instance: str, address: str) -> Control:
 def fill_seat(control: Control, instance: str, node_id: str, address: str) -> Control:
     """Record the node ID of the manager that joined on this seat, unless that node was removed in the meantime."""
     _must_be_formed(control)
-    if node_id in control.get("removed", []):
+    if node_id in control["removed"]:
         return control
     return {**control, "seats": {**control["seats"], instance: {"address": address, "node_id": node_id}}}
 
@@ -134,19 +150,19 @@ def lose_seat(control: Control, instance: str, node_id: str) -> Control:
     return {**control, "seats": {**control["seats"], instance: {**seat, "lost": True}}}
 
 
-def forget(control: Control, node_id: str, held: Mapping[str, Any] | None = None) -> Control:
+def forget(control: Control, node_id: str, held: Mapping[str, Held] | None = None) -> Control:
     """Free the seat of a removed node, and record its ID: a node that finds its ID here joins again as a new node.
 
     `held`: see `keep_availability`.
     """
     seats = {key: seat for key, seat in control["seats"].items() if seat["node_id"] != node_id}
-    removed = [one for one in control.get("removed", []) if one != node_id] + [node_id]
+    removed = [one for one in control["removed"] if one != node_id] + [node_id]
     return keep_availability({**control, "seats": seats, "removed": removed[-_REMEMBERED:]}, held or {})
 
 
-def keep_availability(control: Control, held: Mapping[str, Any]) -> Control:
+def keep_availability(control: Control, held: Mapping[str, Held]) -> Control:
     """Let machines keep the availability that an operator has set: see `duties.awaited_successors`."""
-    return {**control, "held": {**held, **(control.get("held") or {})}} if held else control
+    return {**control, "held": {**held, **control["held"]}} if held else control
 
 
 def drop_seats(control: Control, stale: Mapping[str, Any]) -> Control:
@@ -156,13 +172,13 @@ def drop_seats(control: Control, stale: Mapping[str, Any]) -> Control:
     return {**control, "seats": keep}
 
 
-def refresh(control: Control, managers: Iterable[Mapping[str, str]], facts: Mapping[str, Any]) -> Control:
-    """Update the managers, and any of `ca_digest`, `secrets`, `established`, `rotated_at`, as the leader sees them.
+def refresh(control: Control, managers: Iterable[Manager], facts: Published) -> Control:
+    """Update the managers and other facts as the leader sees them.
 
     This creates no seats, but completes the seat of a manager that joined and failed before it recorded its node ID.
     """
     _must_be_formed(control)
-    known = sorted((dict(one) for one in managers), key=lambda one: one["node_id"])
+    known = sorted(managers, key=lambda one: one["node_id"])
     seats = dict(control["seats"])
     for one in known:
         seat = seats.get(one["instance"])
@@ -172,21 +188,21 @@ def refresh(control: Control, managers: Iterable[Mapping[str, str]], facts: Mapp
     return {**control, **facts, "secrets": secrets, "managers": known, "seats": seats}
 
 
-def begin_change(control: Control, lease: Mapping[str, Any]) -> Control:
-    """Take the lease for membership changes, {"id", "instance", "node_id"}. Raises Refused if another one is held."""
-    held = control.get("change")
+def begin_change(control: Control, lease: ChangeLease) -> Control:
+    """Take the lease for membership changes. Raises Refused if another one is held."""
+    held = control["change"]
     if not held:
-        return {**control, "change": dict(lease)}
+        return {**control, "change": lease}
     if held["id"] != lease["id"]:
         raise Refused("another membership change is in progress", code="change_in_flight")
     must_hold(control, held["id"])
     return control
 
 
-def must_hold(control: Control, lease_id: str) -> Mapping[str, Any]:
+def must_hold(control: Control, lease_id: str) -> ChangeLease:
     """The lease with that ID. Raises Refused if it was ended or marked as broken."""
-    held: Mapping[str, Any] = control.get("change") or {}
-    if held.get("id") != lease_id or held.get("broken"):
+    held = control["change"]
+    if not held or held["id"] != lease_id or held.get("broken"):
         raise Refused("this took too long, so its lease was ended", fix="run the same command again", code="lease_lost")
     return held
 
@@ -197,9 +213,9 @@ def renew_change(control: Control, lease_id: str) -> Control:
     return {**control, "change": {**held, "renewed": held.get("renewed", 0) + 1}}
 
 
-def break_change(control: Control, lease: Any, lease_id: str) -> Control:
+def break_change(control: Control, lease: ChangeLease | None, lease_id: str) -> Control:
     """Mark `lease` as broken if it is unchanged. Its holder must stop, and no other change starts before its end."""
-    held = control.get("change")
+    held = control["change"]
     if not held or held != lease or held["id"] != lease_id:
         return control
     return {**control, "change": {**held, "broken": True}}
@@ -207,17 +223,17 @@ def break_change(control: Control, lease: Any, lease_id: str) -> Control:
 
 def end_change(control: Control, lease_id: str) -> Control:
     """End the lease with that ID, if it is still held."""
-    held = control.get("change")
+    held = control["change"]
     return {**control, "change": None} if held and held["id"] == lease_id else control
 
 
 def end_broken(control: Control, lease_id: str) -> Control:
     """End the lease with that ID, if it is marked as broken."""
-    return end_change(control, lease_id) if (control.get("change") or {}).get("broken") else control
+    return end_change(control, lease_id) if control["change"] and control["change"].get("broken") else control
 
 
-def begin_recovery(control: Control, member: Mapping[str, str]) -> Control:
-    """FORMED -> RECOVERING: `member` alone continues the swarm, in a new epoch. It is as in `publish`.
+def begin_recovery(control: Control, member: Manager) -> Control:
+    """FORMED -> RECOVERING: `member` alone continues the swarm, in a new epoch.
 
     From then on, all other managers set their raft logs aside before their engines start. Their seats stay in the
     object until `end_recovery`. If the member fails, this can be repeated with another one.
@@ -226,24 +242,22 @@ def begin_recovery(control: Control, member: Mapping[str, str]) -> Control:
         return control
     if control["phase"] not in (FORMED, RECOVERING):
         raise Refused(f"there is no swarm to recover: the cluster is {control['phase']}")
-    removed = _without(control, member["node_id"], {one["node_id"] for one in _known_managers(control)})
+    removed = _without(control, member["node_id"], _list_manager_ids(control))
     epoch = control["epoch"] + 1
-    return {**control, "phase": RECOVERING, "epoch": epoch, "managers": [dict(member)], "removed": removed}
+    return {**control, "phase": RECOVERING, "epoch": epoch, "managers": [member], "removed": removed}
 
 
-def cancel_recovery(control: Control, managers: Iterable[Mapping[str, str]]) -> Control:
-    """RECOVERING -> FORMED with the former managers, because they have a quorum again. They are as in `publish`."""
+def cancel_recovery(control: Control, managers: Iterable[Manager]) -> Control:
+    """RECOVERING -> FORMED with the former managers, because they have a quorum again."""
     if control["phase"] != RECOVERING:
         return control
-    known = [dict(one) for one in managers]
+    known = list(managers)
     back = {one["node_id"] for one in known}
     removed = [one for one in control["removed"] if one not in back]
     return {**control, "phase": FORMED, "managers": known, "removed": removed}
 
 
-def end_recovery(
-    control: Control, member: Mapping[str, str], swarm: Mapping[str, Any], gone: Iterable[str] = ()
-) -> Control:
+def end_recovery(control: Control, member: Manager, swarm: Published, gone: Iterable[str] = ()) -> Control:
     """RECOVERING -> FORMED, with `member` as the only manager. `gone` are node IDs that must join again as new nodes.
 
     A control object that is stored in the swarm itself is FORMED all the time.
@@ -252,34 +266,34 @@ def end_recovery(
         raise Refused("another manager continues the swarm")
     if control["phase"] not in (FORMED, RECOVERING):
         raise Refused(f"there is no swarm to recover: the cluster is {control['phase']}")
-    seats = {member["instance"]: {"address": member["address"], "node_id": member["node_id"]}}
-    now = {**control, **swarm, "secrets": {**control["secrets"], **swarm.get("secrets", {})}, "phase": FORMED}
+    seats: dict[str, Seat] = {member["instance"]: {"address": member["address"], "node_id": member["node_id"]}}
+    now: Control = {**control, **swarm, "secrets": {**control["secrets"], **swarm.get("secrets", {})}, "phase": FORMED}
     removed = _without(control, member["node_id"], set(gone))
-    return {**now, "managers": [dict(member)], "seats": seats, "removed": removed, "change": None, "rotation": None}
+    return {**now, "managers": [member], "seats": seats, "removed": removed, "change": None, "rotation": None}
 
 
-def _known_managers(control: Control) -> list[Mapping[str, Any]]:
-    return [one for one in (*control["managers"], *control["seats"].values()) if one["node_id"]]
+def _list_manager_ids(control: Control) -> set[str]:
+    seated = [seat["node_id"] for seat in control["seats"].values()]
+    return set(filter(None, [*seated, *(manager["node_id"] for manager in control["managers"])]))
 
 
 def _without(control: Control, node_id: str, more: Set[str]) -> list[str]:
     """The IDs of removed nodes with those in `more`, without `node_id`."""
-    before = control.get("removed", [])
+    before = control["removed"]
     return [one for one in (*before, *sorted(more - set(before))) if one != node_id][-_REMEMBERED:]
 
 
-def begin_rotation(control: Control, lease: Mapping[str, str], instead_of: str = "") -> Control:
-    """Take the lease for a rotation, {"id", "instance"}, if it is free or held with the ID `instead_of`."""
+def begin_rotation(control: Control, lease: RotationLease, instead_of: str = "") -> Control:
+    """Take the lease for a rotation, if it is free or held with the ID `instead_of`."""
     _must_be_formed(control)
-    held = (control.get("rotation") or {}).get("id", "")
-    if held not in (instead_of, lease["id"], ""):
+    if control["rotation"] and control["rotation"]["id"] not in (instead_of, lease["id"]):
         raise Refused("another rotation is in progress", code="rotation_in_flight")
-    return {**control, "rotation": dict(lease)}
+    return {**control, "rotation": lease}
 
 
 def end_rotation(control: Control, lease_id: str) -> Control:
     """End the lease of a rotation, if it is still held with that ID."""
-    held = control.get("rotation")
+    held = control["rotation"]
     return {**control, "rotation": None} if held and held["id"] == lease_id else control
 
 
@@ -310,9 +324,11 @@ def swap(
 
 def check(old: Control, wanted: Control) -> None:
     """Raise Refused if no rule allows this change. This catches errors in the functions above."""
-    reborn = old.get("phase") == DESTROYED and wanted["phase"] == EMPTY
-    if wanted["phase"] not in _NEXT.get(old.get("phase", ""), set()):
-        raise Refused(f"the control object cannot change from {old.get('phase', 'nothing')} to {wanted['phase']}")
+    reborn = old["phase"] == DESTROYED and wanted["phase"] == EMPTY
+    if wanted["phase"] not in _NEXT.get(old["phase"], set()):
+        raise Refused(
+            f"the control object cannot change from {old['phase'] if exists(old) else 'nothing'} to {wanted['phase']}"
+        )
     if not reborn and (wanted["uid"] != old["uid"] or wanted["epoch"] < old["epoch"]):
         raise Refused("the uid cannot change and the epoch cannot decrease")
     if old["phase"] == FORMED == wanted["phase"] and wanted["swarm_id"] != old["swarm_id"]:
@@ -323,6 +339,6 @@ def check(old: Control, wanted: Control) -> None:
 
 
 def _must_be_formed(control: Control) -> None:
-    if control.get("phase") != FORMED:
-        fix = "run `bootstrap recover FILE` to complete the recovery" if control.get("phase") == RECOVERING else ""
-        raise Refused(f"the cluster is {control.get('phase', 'absent')}", fix=fix)
+    if control["phase"] != FORMED:
+        fix = "run `bootstrap recover FILE` to complete the recovery" if control["phase"] == RECOVERING else ""
+        raise Refused(f"the cluster is {control['phase'] if exists(control) else 'absent'}", fix=fix)

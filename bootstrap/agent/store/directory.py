@@ -7,10 +7,14 @@ import errno
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
-from . import ABSENT, BACKUP, Control, Event, Generation, StaleWrite, Store, StoreUnavailable
+from bootstrap.agent.protocol.control import Control, parse_control, stored_form
+from bootstrap.agent.protocol.names import BACKUP_SUFFIX
+from bootstrap.agent.protocol.report import Beat, Generation
+
+from . import NO_GENERATION, Event, StaleWrite, Store, StoreUnavailable
 
 # Workers have only worker/ mounted, read-only. The modes protect the other folders a second time.
 _FOLDERS = {"control": 0o755, "worker": 0o750, "manager": 0o700, "audit": 0o700, "health": 0o700}
@@ -37,7 +41,7 @@ class DirectoryStore(Store):
         """See Store."""
         latest = self._latest("control", "control", ".json")
         if not latest:
-            return {}, ABSENT
+            return parse_control(None), NO_GENERATION
         text = self._text("control", f"control.{latest}.json")
         try:
             control = json.loads(text)
@@ -45,14 +49,14 @@ class DirectoryStore(Store):
             raise StoreUnavailable("the control object is not valid JSON", where=self._path) from None
         if not isinstance(control, dict):
             raise StoreUnavailable("the control object is not a JSON object", where=self._path)
-        return control, latest
+        return parse_control(control), latest
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         """See Store."""
         number = int(generation)
         if number and not os.path.exists(self._file("control", f"control.{number}.json")):
             raise StaleWrite(self._path)
-        text = json.dumps(control, indent=1, sort_keys=True) + "\n"
+        text = json.dumps(stored_form(control), indent=1, sort_keys=True) + "\n"
         if not self._create("control", f"control.{number + 1}.json", text):
             raise StaleWrite(self._path)
         return number + 1
@@ -84,7 +88,7 @@ class DirectoryStore(Store):
         """See Store."""
         return sorted((event for _, event in self._documents("audit")), key=lambda event: str(event.get("time", "")))
 
-    def beat(self, instance: str, facts: Mapping[str, Any]) -> None:
+    def beat(self, instance: str, facts: Beat) -> None:
         """See Store. Not synced to disk, because an old report is useless after a crash."""
         if not _NAME.fullmatch(instance):
             raise StoreUnavailable(f"{instance!r} is not a valid name for a machine", where=self._path)
@@ -97,7 +101,7 @@ class DirectoryStore(Store):
         except OSError as error:
             raise StoreUnavailable(f"cannot write health: {error.strerror}", where=self._path) from None
 
-    def beats(self) -> dict[str, dict[str, Any]]:
+    def beats(self) -> dict[str, Beat]:
         """See Store."""
         return {name[: -len(".json")]: facts for name, facts in self._documents("health")}
 
@@ -131,7 +135,7 @@ class DirectoryStore(Store):
         """See Store."""
         BackupFolder(self._file("backup", "")).delete(name)
 
-    def _documents(self, folder: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    def _documents(self, folder: str) -> Iterator[tuple[str, Any]]:
         """All files of a folder with their content. Deleted and damaged files are left out."""
         for name in sorted(self._names(folder)):
             try:
@@ -238,7 +242,7 @@ class BackupFolder:
         """The names, oldest first."""
         with self._translated("list the backups"):
             found = os.listdir(self._path) if os.path.isdir(self._path) else []
-        return sorted(name[: -len(BACKUP)] for name in found if name.endswith(BACKUP))
+        return sorted(name[: -len(BACKUP_SUFFIX)] for name in found if name.endswith(BACKUP_SUFFIX))
 
     def read(self, name: str) -> bytes:
         """The content of a backup."""
@@ -253,7 +257,7 @@ class BackupFolder:
     def _file(self, name: str) -> str:
         if not _NAME.fullmatch(name):
             raise StoreUnavailable(f"{name!r} is not a valid name for a backup", where=self._path)
-        return os.path.join(self._path, name + BACKUP)
+        return os.path.join(self._path, name + BACKUP_SUFFIX)
 
     @contextlib.contextmanager
     def _translated(self, what: str) -> Iterator[None]:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Protocol
 
-from . import ABSENT, BACKUP, Control, Event, Generation, StaleWrite, Store, StoreUnavailable
+from bootstrap.agent.protocol.control import Control, parse_control, stored_form
+from bootstrap.agent.protocol.names import BACKUP_SUFFIX
+from bootstrap.agent.protocol.report import Beat, Generation
+
+from . import NO_GENERATION, Event, StaleWrite, Store, StoreUnavailable
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _VERSION = re.compile(r"[0-9]{1,9}")
@@ -59,14 +62,14 @@ class ObjectStore(Store):
         if found is None and key in self._doors.keys(key):
             raise StoreUnavailable("the control object exists but cannot be read yet", where=key)
         if found is None:
-            return {}, ABSENT
-        return self._mapping(found[0], "the control object"), found[1]
+            return parse_control(None), NO_GENERATION
+        return parse_control(self._mapping(found[0], "the control object")), found[1]
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         """See Store."""
-        text = json.dumps(control, indent=1, sort_keys=True).encode()
+        text = json.dumps(stored_form(control), indent=1, sort_keys=True).encode()
         key = self._key("control", "cluster")
-        if generation == ABSENT:
+        if generation == NO_GENERATION:
             return self._doors.put(key, text, absent=True)
         return self._doors.put(key, text, match=str(generation))
 
@@ -93,11 +96,11 @@ class ObjectStore(Store):
         """See Store."""
         return sorted(self._documents("audit").values(), key=lambda event: str(event.get("time", "")))
 
-    def beat(self, instance: str, facts: Mapping[str, Any]) -> None:
+    def beat(self, instance: str, facts: Beat) -> None:
         """See Store."""
         self._doors.put(self._key("health", instance), json.dumps(dict(facts), sort_keys=True).encode())
 
-    def beats(self) -> dict[str, dict[str, Any]]:
+    def beats(self) -> dict[str, Beat]:
         """See Store."""
         return self._documents("health")
 
@@ -112,27 +115,27 @@ class ObjectStore(Store):
     def save_backup(self, name: str, content: bytes) -> None:
         """See Store."""
         try:
-            self._doors.put(self._key("backup", name, BACKUP), content, absent=True)
+            self._doors.put(self._key("backup", name, BACKUP_SUFFIX), content, absent=True)
         except StaleWrite:
             raise StoreUnavailable("the backup already exists", where=name) from None
 
     def backups(self) -> list[str]:
         """See Store."""
         keys = self._doors.keys(f"{self._cluster}/backup/")
-        return [key.rsplit("/", 1)[1][: -len(BACKUP)] for key in keys if key.endswith(BACKUP)]
+        return [key.rsplit("/", 1)[1][: -len(BACKUP_SUFFIX)] for key in keys if key.endswith(BACKUP_SUFFIX)]
 
     def read_backup(self, name: str) -> bytes:
         """See Store."""
-        found = self._doors.get(self._key("backup", name, BACKUP))
+        found = self._doors.get(self._key("backup", name, BACKUP_SUFFIX))
         if found is None:
             raise StoreUnavailable("the backup does not exist", where=name)
         return found[0]
 
     def delete_backup(self, name: str) -> None:
         """See Store."""
-        self._doors.delete(self._key("backup", name, BACKUP))
+        self._doors.delete(self._key("backup", name, BACKUP_SUFFIX))
 
-    def _documents(self, folder: str) -> dict[str, dict[str, Any]]:
+    def _documents(self, folder: str) -> dict[str, Any]:
         """All objects of a folder by name. Objects that were deleted in the meantime or are damaged are left out."""
         found = {}
         for key in self._doors.keys(f"{self._cluster}/{folder}/"):

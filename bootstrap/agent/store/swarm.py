@@ -19,8 +19,11 @@ from typing import TYPE_CHECKING, Any
 from bootstrap.agent.engine.api import Engine, EngineError, encode
 from bootstrap.agent.errors import Refused, log
 from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.protocol.control import DEFAULT_BACKUP, FORMED, Control, parse_control, stored_form
+from bootstrap.agent.protocol.names import CONTROL_COPY, UNLOCK_KEY
+from bootstrap.agent.protocol.report import Beat, Generation
 
-from . import Control, Event, Generation, StaleWrite, Store, StoreUnavailable
+from . import Event, StaleWrite, Store, StoreUnavailable
 
 if TYPE_CHECKING:
     from .directory import BackupFolder, DirectoryStore
@@ -28,7 +31,6 @@ if TYPE_CHECKING:
 
 CONTROL, HEALTH = "bootstrap.control", "bootstrap.health"  # labels of config objects
 NAME = "bootstrap"  # the config object with the control object
-COPY = "copy.json"  # {"index", "control"}
 _DATA = "The state of this cluster is in the labels of this object. It is kept by the program `bootstrap`.\n"
 _INSTANCE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 _OUTSIDE = ("not_manager", "not_in_swarm", "locked")  # errors of an engine that has no raft log to read
@@ -44,7 +46,7 @@ class SwarmStore(Store):
 
     def __init__(self, engine: Engine, folder: str, unlock_key: Mapping[str, Sequence[str]] | None = None) -> None:
         self._engine, self._folder, self._unlock_key = engine, folder, unlock_key
-        self._invited: Control = {}
+        self._invited: Control | None = None
         self._tokens: dict[str, str] = {}
 
     @cached_property
@@ -78,7 +80,7 @@ class SwarmStore(Store):
         if manager and found is None and self._restore():
             manager, found = self._object(CONTROL, NAME)
         if found is not None:
-            control, generation = self._parsed(found), int(found["Version"]["Index"])
+            control, generation = parse_control(self._parsed(found)), int(found["Version"]["Index"])
             try:
                 self.keep(control, generation)
             except OSError:  # a manager with a full disk must still be able to work; an older copy is good enough
@@ -92,7 +94,7 @@ class SwarmStore(Store):
         if self._invited:
             return self._invited, "invited"
         copy = self._copy()
-        return (copy["control"], "copy") if copy else self._files.read()
+        return (parse_control(copy["control"]), "copy") if copy else self._files.read()
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         """See Store. Only managers can change a published control object."""
@@ -104,11 +106,11 @@ class SwarmStore(Store):
         if found is None:
             if self._files.read()[1] != generation:
                 raise StaleWrite(self._folder)
-            self._create(NAME, CONTROL, control)
+            self._create(NAME, CONTROL, stored_form(control))
         elif int(found["Version"]["Index"]) != generation:
             raise StaleWrite(self._folder)
         else:
-            self._update(found, CONTROL, control)
+            self._update(found, CONTROL, stored_form(control))
         now, index = self.read()
         if now != control:
             raise StaleWrite(self._folder)  # another manager has changed it since
@@ -117,20 +119,20 @@ class SwarmStore(Store):
     def read_secret(self, role: str, name: str, version: str) -> str:
         """See Store. Returns the secret that is valid now, whatever `version` is."""
         del version
-        if role in self._tokens and name != "unlock-key":
+        if role in self._tokens and name != UNLOCK_KEY:
             return self._tokens[role]
         if not self._object(CONTROL, NAME)[0]:
             what = "this host has no join token; `bootstrap up` sends one"
             raise StoreUnavailable(what, where="swarm")
-        if name == "unlock-key":
+        if name == UNLOCK_KEY:
             return str((self._call(lambda: self._engine.request("GET", "/swarm/unlockkey")) or {}).get("UnlockKey"))
         return str(self._call(self._engine.swarm)["JoinTokens"][role.title()])
 
     def write_secret(self, role: str, name: str, value: str) -> str:
         """See Store. Only the unlock key is written; of tokens, only the versions are counted."""
-        if name == "unlock-key" and self._commands is not None:
+        if name == UNLOCK_KEY and self._commands is not None:
             self._commands.save(value)
-        known = self.read()[0].get("secrets", {}).get("unlock" if name == "unlock-key" else role, {})
+        known = self.read()[0]["secrets"].get("unlock" if name == UNLOCK_KEY else role, {})
         return str(int(known.get("version") or 0) + 1)
 
     def load_unlock_keys(self) -> list[str]:
@@ -152,7 +154,7 @@ class SwarmStore(Store):
         """See Store. Only the events of this machine."""
         return self._files.events()
 
-    def beat(self, instance: str, facts: Mapping[str, Any]) -> None:
+    def beat(self, instance: str, facts: Beat) -> None:
         """See Store."""
         if not _INSTANCE.fullmatch(instance):
             raise StoreUnavailable(f"{instance!r} is not a valid name for a machine", where="swarm")
@@ -165,7 +167,7 @@ class SwarmStore(Store):
         else:
             self._update(found, HEALTH, dict(facts))
 
-    def beats(self) -> dict[str, dict[str, Any]]:
+    def beats(self) -> dict[str, Beat]:
         """See Store."""
         begin = f"{NAME}-health-"
         return {one["Spec"]["Name"][len(begin) :]: self._parsed(one, HEALTH) for one in self._objects(HEALTH)}
@@ -178,7 +180,7 @@ class SwarmStore(Store):
 
     def keeps_backups(self) -> bool:
         """See Store."""
-        return bool((self.read()[0].get("backup") or {}).get("folder"))
+        return bool(self._backup_folder())
 
     def save_backup(self, name: str, content: bytes) -> None:
         """See Store."""
@@ -196,9 +198,12 @@ class SwarmStore(Store):
         """See Store."""
         self._backups().delete(name)
 
+    def _backup_folder(self) -> str | None:
+        return (self.read()[0]["backup"] or DEFAULT_BACKUP).get("folder")
+
     def _backups(self) -> BackupFolder:
         """The folder that the inventory names. An unmounted one would be on the disk of this manager."""
-        folder = str((self.read()[0].get("backup") or {}).get("folder") or "")
+        folder = self._backup_folder()
         if not folder:
             raise StoreUnavailable("the inventory names no folder for backups: set `backup.folder`", where="ssh")
         if not _is_mounted(folder):
@@ -211,10 +216,9 @@ class SwarmStore(Store):
 
     def keep(self, control: Control, index: Generation) -> None:
         """Update the copy if it differs."""
-        copy = self._copy()
-        if copy.get("index") != index or copy.get("control") != control:
-            text = json.dumps({"index": index, "control": control}, sort_keys=True) + "\n"
-            replace_file(os.path.join(self._folder, COPY), text, 0o644)
+        copy = {"index": index, "control": stored_form(control)}
+        if self._copy() != copy:
+            replace_file(os.path.join(self._folder, CONTROL_COPY), json.dumps(copy, sort_keys=True) + "\n", 0o644)
 
     def _restore(self) -> bool:
         """Create the config object again from the copy if it was deleted by hand, and return whether it should exist.
@@ -225,28 +229,27 @@ class SwarmStore(Store):
         from bootstrap.agent.guard import majority  # workers do not need it
 
         control = self.read_without_engine()
-        if control.get("phase") != "FORMED" or len(self._objects(HEALTH)) < majority(len(control["managers"])):
+        if control["phase"] != FORMED or len(self._objects(HEALTH)) < majority(len(control["managers"])):
             return False
         if self._call(self._engine.swarm)["ID"] != control["swarm_id"]:
             return False
         with contextlib.suppress(StaleWrite):  # another manager was faster
-            self._create(NAME, CONTROL, control)
+            self._create(NAME, CONTROL, stored_form(control))
             log("the control object was deleted in the swarm: restored it from this manager's copy")
         return True
 
     def read_without_engine(self) -> Control:
-        """See Store. Returns the control object as this machine read it last; {} if there is no copy."""
-        control: Control = self._copy().get("control") or {}
-        return control
+        """See Store. Returns the control object as this machine read it last."""
+        return parse_control(self._copy().get("control"))
 
     def forget(self) -> None:
         """Delete the copy, because this machine's swarm does not exist any more."""
         with contextlib.suppress(FileNotFoundError):
-            os.unlink(os.path.join(self._folder, COPY))
+            os.unlink(os.path.join(self._folder, CONTROL_COPY))
 
     def _copy(self) -> dict[str, Any]:
         try:
-            found = json.loads(read_file(os.path.join(self._folder, COPY)))
+            found = json.loads(read_file(os.path.join(self._folder, CONTROL_COPY)))
         except ValueError:
             return {}
         return found if isinstance(found, dict) and isinstance(found.get("control"), dict) else {}
@@ -274,7 +277,7 @@ class SwarmStore(Store):
         path, version = f"/configs/{found['ID']}/update", found["Version"]["Index"]
         self._call(lambda: self._engine.request("POST", path, spec, version=version))
 
-    def _parsed(self, found: dict[str, Any], label: str = CONTROL) -> dict[str, Any]:
+    def _parsed(self, found: dict[str, Any], label: str = CONTROL) -> Any:
         try:
             value = json.loads(found["Spec"]["Labels"][label])
         except (KeyError, ValueError):

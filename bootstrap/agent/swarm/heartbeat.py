@@ -15,6 +15,7 @@ from typing import Any
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import RETRYABLE, explain, log
 from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.this_node import Local
 
 _MEMORY = 10  # health windows for which a stop of the raft node counts: ten minutes in production
@@ -118,8 +119,13 @@ class Heartbeat:
         self._count, self._last_beat = self._count + 1, now
         try:
             free, total = room(self._context)
-            facts = {"n": self._count, "disk_free": free, "disk_total": total, "raft_restarts": len(self._stops)}
-            how = {"serves": self._served, "led": self._node if self._led else "", "engine": self._version}
+            facts: Beat = {
+                "n": self._count,
+                "disk_free": free,
+                "disk_total": total,
+                "raft_restarts": len(self._stops),
+            }
+            how: Beat = {"serves": self._served, "led": self._node if self._led else "", "engine": self._version}
             self._context.store.beat(self._instance, {**facts, **how})
             self._heard = True
         except RETRYABLE as error:

@@ -23,7 +23,7 @@ from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import log
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.control import Change, ChangeLease, Control
 from bootstrap.agent.store import control as rules
 
 from . import nodes
@@ -47,7 +47,7 @@ class Lease:
 
     def take(self) -> None:
         """Take the lease. Raises Refused while another process holds it."""
-        lease = {"id": self._id, "instance": self._instance, "node_id": self._node_id}
+        lease: ChangeLease = {"id": self._id, "instance": self._instance, "node_id": self._node_id}
         self._swap(lambda now: rules.begin_change(now, lease))
         self._renewed = self._context.clock.now()
 
@@ -80,11 +80,11 @@ class Lease:
     def give_back(self) -> None:
         """End the lease. If a demotion got no answer, only mark it as broken, so that the leader fences the node."""
         if self._unsure:
-            self._swap(lambda now: rules.break_change(now, now.get("change"), self._id))
+            self._swap(lambda now: rules.break_change(now, now["change"], self._id))
         else:
             self._swap(lambda now: rules.end_change(now, self._id))
 
-    def _swap(self, change: rules.Change) -> None:
+    def _swap(self, change: Change) -> None:
         rules.swap(self._context.store, change, self._by, sleep=self._context.clock.sleep)
 
 
@@ -107,17 +107,17 @@ class LeaseBreaker:
 
     def check(self, control: Control, mine: str) -> None:
         """Check the current lease. Its age is measured with this machine's own clock."""
-        lease, now = control.get("change"), self._context.clock.now()
+        lease, now = control["change"], self._context.clock.now()
         if lease != self._seen[0]:
             self._seen = (lease, now)
         if lease and (lease.get("broken") or now - self._seen[1] >= TERM):
             self._end(lease, mine)
 
-    def _end(self, lease: dict[str, Any], mine: str) -> None:
+    def _end(self, lease: ChangeLease, mine: str) -> None:
         store = self._context.store
         control, _ = rules.swap(store, lambda now: rules.break_change(now, lease, lease["id"]), mine)
-        marked = control.get("change") or {}
-        if marked.get("id") != lease["id"] or not marked.get("broken"):
+        marked = control["change"]
+        if not marked or marked["id"] != lease["id"] or not marked.get("broken"):
             return  # the holder renewed it in the meantime
         log(f"ending the lease of {lease['instance']}: it was not renewed, or its last change got no answer")
         reach("lease.broken")

@@ -8,6 +8,8 @@ from typing import Any
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.files import replace_file
+from bootstrap.agent.protocol.answers import Done
+from bootstrap.agent.protocol.report import Network, NetworkReport
 
 OURS = "bootstrap.network"
 _SHAPE = ("encrypted", "attachable", "internal", "subnet")
@@ -35,13 +37,13 @@ def has_ipsec(run: str) -> bool | None:
     return {0: True, 3: False}.get(code)
 
 
-def read(engine: Engine, cluster: str) -> list[dict[str, Any]]:
+def read(engine: Engine, cluster: str) -> list[NetworkReport]:
     """All overlay networks of the swarm except its ingress network."""
     found = engine.request("GET", "/networks", filters='{"driver":["overlay"]}') or []
     return [_describe_network(raw, cluster) for raw in found if raw.get("Scope") == "swarm" and not raw.get("Ingress")]
 
 
-def create(engine: Engine, cluster: str, wanted: dict[str, Any]) -> dict[str, Any]:
+def create(engine: Engine, cluster: str, wanted: Network) -> Done:
     """Create the network unless it exists. Returns {"created"}. Raises AgentError if it exists with other settings."""
     shape = {key: wanted.get(key) or (None if key == "subnet" else False) for key in _SHAPE}
     there = _find_network(engine, cluster, wanted["name"])
@@ -51,7 +53,7 @@ def create(engine: Engine, cluster: str, wanted: dict[str, Any]) -> dict[str, An
     if not there["ours"]:
         fix = "remove it, or choose another name"
         raise AgentError("bootstrap did not create this network", where=wanted["name"], fix=fix, code="not_ours")
-    if any(there[key] != shape[key] for key in _SHAPE if key != "subnet" or shape[key]):
+    if any(there.get(key) != shape[key] for key in _SHAPE if key != "subnet" or shape[key]):
         fix = "remove it first, since a network cannot be changed"
         raise AgentError(
             "the network exists with other settings", where=wanted["name"], fix=fix, code="network_differs"
@@ -59,7 +61,7 @@ def create(engine: Engine, cluster: str, wanted: dict[str, Any]) -> dict[str, An
     return {"created": False}
 
 
-def remove(engine: Engine, cluster: str, name: str) -> dict[str, Any]:
+def remove(engine: Engine, cluster: str, name: str) -> Done:
     """Remove a network that bootstrap created. Returns {"removed"}. Raises AgentError if it is in use."""
     there = _find_network(engine, cluster, name)
     if there is None:
@@ -78,7 +80,7 @@ def remove(engine: Engine, cluster: str, name: str) -> dict[str, Any]:
     return {"removed": True}
 
 
-def _find_users(engine: Engine, network: dict[str, Any]) -> list[str]:
+def _find_users(engine: Engine, network: NetworkReport) -> list[str]:
     """The names of the services that are attached to the network; [] if the engine does not answer."""
     try:
         services = engine.request("GET", "/services") or []
@@ -96,18 +98,18 @@ def _has_containers(engine: Engine, network: str) -> bool:
     return any(one["Network"]["ID"] == network for task in tasks for one in task.get("NetworksAttachments") or ())
 
 
-def is_used(network: dict[str, Any], service: dict[str, Any]) -> bool:
+def is_used(network: NetworkReport, service: dict[str, Any]) -> bool:
     """Whether the service is attached to this network of `read`."""
     spec = service["Spec"]
     attached = [*((spec.get("TaskTemplate") or {}).get("Networks") or ()), *(spec.get("Networks") or ())]
     return any(one.get("Target") in (network["id"], network["name"]) for one in attached)
 
 
-def _find_network(engine: Engine, cluster: str, name: str) -> dict[str, Any] | None:
+def _find_network(engine: Engine, cluster: str, name: str) -> NetworkReport | None:
     return next((one for one in read(engine, cluster) if one["name"] == name), None)
 
 
-def _describe_network(raw: dict[str, Any], cluster: str) -> dict[str, Any]:
+def _describe_network(raw: dict[str, Any], cluster: str) -> NetworkReport:
     pools = (raw.get("IPAM") or {}).get("Config") or []
     return {
         "name": raw["Name"],

@@ -20,23 +20,23 @@ from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar
 from bootstrap.agent.engine import dockerd
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.metadata import Machine
-from bootstrap.agent.store import Control
+from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.names import (
+    LABEL_AGENT,
+    LABEL_HOLD,
+    LABEL_INSTANCE,
+    recorded_versions,
+)
 
 if TYPE_CHECKING:
     from bootstrap.agent.context import Clock
 
 T = TypeVar("T")
 
-POOL, ZONE, HOLD, DISK = "bootstrap.pool", "bootstrap.zone", "bootstrap.hold", "bootstrap.disk"
-INSTANCE, DAEMON = dockerd.INSTANCE, dockerd.SETTINGS  # DAEMON is only a label of engines
 APPLIED = "bootstrap.availability"  # the availability that the leader set last: another one was set by an operator
-# The value of the label HOLD while the node's engine is upgraded. If an operator had already set the availability, it
-# follows: `upgrade:pause`.
-UPGRADE = "upgrade"
 # While tasks are moved off a paused node: its earlier availability and a time, such as `active:1767225600`.
 EMPTYING = "bootstrap.emptying"
 POOL_KEYS = "bootstrap.pool-labels"  # the labels that came from the pool, to remove them if the pool drops them
-AGENT = dockerd.VERSION  # a label of the engine and of the node: see `agent_versions`
 _ELECTION = 60.0  # seconds in which the managers elect a leader
 _VERSIONS = 10  # of the agent that the label of a node lists at most
 _TRIES = 50  # each conflict means that another writer succeeded, and as many may remove nodes in parallel
@@ -102,10 +102,10 @@ def parse(raw: dict[str, Any]) -> Node:
         arch=platform.get("Architecture") or "",
         labels=spec["Labels"],
         created=raw.get("CreatedAt") or "",
-        claim=(engine.get("Labels") or {}).get(INSTANCE) or None,
-        daemon=(engine.get("Labels") or {}).get(DAEMON),
+        claim=(engine.get("Labels") or {}).get(dockerd.INSTANCE) or None,
+        daemon=(engine.get("Labels") or {}).get(dockerd.SETTINGS),
         version=int((raw.get("Version") or {}).get("Index") or 0),
-        agent=(engine.get("Labels") or {}).get(AGENT),
+        agent=(engine.get("Labels") or {}).get(dockerd.VERSION),
         emptying=emptying,
         leaving=dockerd.LEAVING in (engine.get("Labels") or {}),
     )
@@ -179,7 +179,7 @@ def record_machine(engine: Engine, node_id: str, instance: str) -> None:
     """Label a node with its machine. The caller must have asked the machine itself for its ID."""
 
     def edit(spec: dict[str, Any]) -> None:
-        spec["Labels"] = {**(spec.get("Labels") or {}), INSTANCE: instance}
+        spec["Labels"] = {**(spec.get("Labels") or {}), LABEL_INSTANCE: instance}
 
     change(engine, node_id, edit)
 
@@ -194,18 +194,13 @@ def agent_versions(node: Node) -> list[str]:
     return recorded if node.agent is None or node.agent in recorded else [node.agent, *recorded]
 
 
-def recorded_versions(labels: Mapping[str, str]) -> list[str]:
-    """The versions in the node's label."""
-    return [one for one in labels.get(AGENT, "").split(",") if one]
-
-
 def record_agent(engine: Engine, node_id: str, version: str) -> None:
     """Label a node with the version of the agent that was installed on it."""
     earlier = agent_versions(parse(engine.request("GET", f"/nodes/{node_id}")))
 
     def edit(spec: dict[str, Any]) -> None:
         versions = list(dict.fromkeys([version, *earlier]))[:_VERSIONS]
-        spec["Labels"] = {**(spec.get("Labels") or {}), AGENT: ",".join(versions)}
+        spec["Labels"] = {**(spec.get("Labels") or {}), LABEL_AGENT: ",".join(versions)}
 
     change(engine, node_id, edit)
 
@@ -217,17 +212,12 @@ def set_availability(engine: Engine, node_id: str, availability: str, hold: bool
         end_emptying(spec)
         spec["Availability"], labels = availability, spec["Labels"]
         if hold:
-            labels[HOLD] = "true"
+            labels[LABEL_HOLD] = "true"
         elif hold is False:
-            labels.pop(HOLD, None)
+            labels.pop(LABEL_HOLD, None)
             labels.pop(APPLIED, None)  # so that the leader applies the pool's availability again
 
     change(engine, node_id, edit)
-
-
-def is_suspended(labels: Mapping[str, str]) -> bool:
-    """True while the node is out of service for an upgrade of its engine: see commands/upgrade.py."""
-    return labels.get(HOLD, "").partition(":")[0] == UPGRADE
 
 
 def running_tasks(engine: Engine, node_id: str) -> int:
@@ -244,7 +234,7 @@ def identify(control: Control, found: Iterable[Node], machines: Machines = None)
 def holders(control: Control, machines: Mapping[str, Machine]) -> dict[str, str]:
     """Node ID -> instance, from the seats. If two seats name one node, the seat whose address is right counts."""
     held: dict[str, str] = {}
-    for instance, seat in control.get("seats", {}).items():
+    for instance, seat in control["seats"].items():
         there = instance in machines and machines[instance].address == seat["address"]
         if seat["node_id"] and (there or seat["node_id"] not in held):
             held[seat["node_id"]] = instance
@@ -253,14 +243,14 @@ def holders(control: Control, machines: Mapping[str, Machine]) -> dict[str, str]
 
 def named_instances(control: Control, found: Iterable[Node] = ()) -> set[str]:
     """Every instance that a seat or a node names. If one is missing in the provider's list, the list may be late."""
-    named = {one for node in found for one in (node.instance, node.claim, node.labels.get(INSTANCE)) if one}
-    return named | set(control.get("seats", {}))
+    named = {one for node in found for one in (node.instance, node.claim, node.labels.get(LABEL_INSTANCE)) if one}
+    return named | set(control["seats"])
 
 
 def machine_of(node: Node, machines: Machines) -> Machine | None:
     """The provider's record of an identified node, if the provider confirms that the node runs there."""
     machine = (machines or {}).get(node.instance or "")
-    if machine is None or not (machine.has(node.address) or node.labels.get(INSTANCE) == machine.instance):
+    if machine is None or not (machine.has(node.address) or node.labels.get(LABEL_INSTANCE) == machine.instance):
         return None
     return machine
 
@@ -321,7 +311,7 @@ def _identify_by_labels(node: Node, machines: Mapping[str, Machine]) -> tuple[st
     An instance whose address matches counts first. Otherwise the labels must not contradict each other, and one label
     alone is not certain if the node's address belongs to another machine.
     """
-    label = node.labels.get(INSTANCE)
+    label = node.labels.get(LABEL_INSTANCE)
     named = {one for one in (label, node.claim) if one}
     placed = [one for one in named if one in machines and machines[one].has(node.address)]
     if len(placed) == 1:

@@ -11,10 +11,9 @@ from typing import Any
 
 from bootstrap.agent import guard
 from bootstrap.agent.context import Context
-from bootstrap.agent.errors import RETRYABLE
+from bootstrap.agent.errors import RETRYABLE, Refused
 from bootstrap.agent.files import read_file, replace_file
-from bootstrap.agent.store import Control
-from bootstrap.agent.store import control as rules
+from bootstrap.agent.protocol.control import Control, exists, timer
 
 from . import nodes
 from .heartbeat import Heartbeat, Heartbeats
@@ -116,7 +115,7 @@ class Watch:
         self._context = context
         self._heartbeat = heartbeat
         self.control = control  # used to identify nodes by their seats
-        self.history = History(rules.timer(control, "stable"))
+        self.history = History(timer(control, "stable"))
         self._heartbeats = Heartbeats(self.history.pause)
         self._instances: dict[str, str] = {}
         self.ailing: dict[str, str] = {}  # instance -> why it is not healthy
@@ -152,15 +151,17 @@ class Watch:
 
     def view(self, control: Control, found: list[Node], proven: Set[str], besides: str = "") -> guard.Managers:
         """The guard's view of the managers. `proven` are IDs of nodes that are certainly gone."""
+        if not exists(control):
+            raise Refused("the cluster has no control object, so the number of its managers is unknown")
         now = self._context.clock.now()
         members = frozenset(node.id for node in found if node.member)
         stable = self.history.stable(now) & members
-        target = int(control["managers_target"]) - bool(control.get("surge"))  # `replace` adds one seat for a while
+        target = int(control["managers_target"]) - bool(control["surge"])  # `replace` adds one seat for a while
         return guard.Managers(
             members, stable, frozenset(one for one in members - stable if self._is_dead(one, now, control, proven)),
             target, single=target == 1,
             in_flight=next((one.hostname or one.id for one in found if one.id != besides and _changes_role(one)), ""),
-            settled=self.history.leader_age(now) >= rules.timer(control, "settle"),
+            settled=self.history.leader_age(now) >= timer(control, "settle"),
         )  # fmt: skip
 
     def _is_dead(self, node_id: str, now: float, control: Control, proven: Set[str]) -> bool:
@@ -168,7 +169,7 @@ class Watch:
         if node_id in proven:
             return self.history.is_bad(node_id)
         lives = self._heartbeats.has_only_full_disk(self._instances.get(node_id, ""), now)
-        long = self.history.bad_for(node_id, now) >= rules.timer(control, "dead")
+        long = self.history.bad_for(node_id, now) >= timer(control, "dead")
         return self.history.is_bad(node_id) and long and not lives
 
     def is_recovering(self, control: Control, node: Node) -> bool:
@@ -180,7 +181,7 @@ class Watch:
         if self.reports_failure(node):
             return False
         responding = self.history.responding_for(node.id, self._context.clock.now())
-        return node.state == "ready" or (node.reachability == "reachable" and responding < rules.timer(control, "dead"))
+        return node.state == "ready" or (node.reachability == "reachable" and responding < timer(control, "dead"))
 
     def delete_old_reports(self, machines: Machines) -> None:
         """Delete the health reports of machines that are gone. Runs on the leader."""

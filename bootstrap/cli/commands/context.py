@@ -25,6 +25,7 @@ from bootstrap.cli.run import Run
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
+from bootstrap.model.status import NodeStatus, Status
 from bootstrap.providers.base import Instance, SshWay
 
 PATIENCE = 3.0  # seconds for a manager's sshd to accept a connection
@@ -90,7 +91,7 @@ def _ways(session: Session, instances: Sequence[Instance]) -> dict[str, SshWay]:
     return ways
 
 
-def _chosen(document: dict[str, Any], ways: dict[str, SshWay], file: str) -> dict[str, Any]:
+def _chosen(document: Status, ways: dict[str, SshWay], file: str) -> NodeStatus:
     """The leader, or another manager that accepts connections from this machine."""
     for node in _candidates(document, ways):
         if answers(ways[node["hostname"]]):
@@ -100,7 +101,7 @@ def _chosen(document: dict[str, Any], ways: dict[str, SshWay], file: str) -> dic
     raise BootstrapError(f"no manager can be reached: {reason}", where=document["cluster"], fix=fix, code="no_manager")
 
 
-def _candidates(document: dict[str, Any], ways: dict[str, SshWay]) -> Iterator[dict[str, Any]]:
+def _candidates(document: Status, ways: dict[str, SshWay]) -> Iterator[NodeStatus]:
     for node in sorted(document["nodes"], key=lambda node: (not node["leader"], node["hostname"])):
         if node["reachability"] == "reachable" and node["state"] == "ready" and node["hostname"] in ways:
             yield node

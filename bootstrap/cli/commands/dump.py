@@ -20,6 +20,7 @@ from ruamel.yaml import YAML
 from ruamel.yaml.error import YAMLError
 
 from bootstrap import __version__
+from bootstrap.agent.protocol.names import AGENT_CONFIG
 from bootstrap.cli.commands.logs import BOOTING, JOINING
 from bootstrap.cli.new_file import new_file
 from bootstrap.cli.options import file_argument, option, verb
@@ -43,7 +44,7 @@ SOURCES = {
     **JOINING,
     **BOOTING,
     "agent-status": (*COMMAND, "status", "--local", "--json"),
-    "agent-config": ("cat", "/etc/bootstrap/agent.json"),
+    "agent-config": ("cat", AGENT_CONFIG),
     "docker-info": ("docker", "info"),
     "docker-version": ("docker", "version"),
     "services": ("docker", "service", "ls"),

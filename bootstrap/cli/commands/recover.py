@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from bootstrap.agent.protocol.requests import Recover
 from bootstrap.cli.commands.unlock import read_key
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
@@ -85,7 +86,7 @@ def restore_backup(run: Run, file: Path, source: str, *, older: bool, confirm: s
         with Progress(run) as progress:
             progress.follow(prepare_hosts(session, backup, parallel=run.parallel), finish=True)
         managers = find_new_managers(session, backup)  # an old manager may have returned meanwhile
-        key = _find_key(run, managers.first, node_key=backup.node_key)
+        key = _find_key(run, managers.first, {"node_key": backup.node_key})
         with Progress(run) as progress:
             progress.follow(restore(session, backup, managers, key, parallel=run.parallel), finish=True)
         document = session.status()
@@ -107,17 +108,17 @@ def recover(run: Run, file: Path, *, survivor: str | None, lost: tuple[str, ...]
         run.say(_consequence(loss, chosen), level="info" if confirm else "question")
         if confirm is None:
             run.confirm_by_name(name)
-        key = None if loss.resumes else _find_key(run, loss.agents[chosen.name], aside=chosen.aside)
+        key = None if loss.resumes else _find_key(run, loss.agents[chosen.name], {"aside": chosen.aside})
         with Progress(run) as progress:
             progress.follow(restore_quorum(session, loss, chosen, key, parallel=run.parallel), finish=True)
         document = session.status()
     report_status(run, document)
 
 
-def _find_key(run: Run, agent: Agent, **data: object) -> Secret | None:
+def _find_key(run: Run, agent: Agent, data: Recover) -> Secret | None:
     """The unlock key that a person enters because no stored one decrypts the data, else None. Nothing is changed yet."""
     try:
-        check_unlock_key(agent, None, **data)
+        check_unlock_key(agent, None, data)
     except BootstrapError as error:
         if error.code not in NO_KEY:
             raise
@@ -125,7 +126,7 @@ def _find_key(run: Run, agent: Agent, **data: object) -> Secret | None:
     else:
         return None
     key = read_key(run)
-    check_unlock_key(agent, key, **data)
+    check_unlock_key(agent, key, data)
     return key
 
 

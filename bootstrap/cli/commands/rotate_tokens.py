@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import click
 
+from bootstrap.agent.protocol import verbs
 from bootstrap.cli.options import Duration, file_argument, option, verb
 from bootstrap.cli.run import Run
 
@@ -36,14 +38,14 @@ def command(run: Run, file: Path, role: str, if_older_than: float) -> None:
     with session.managers_only():
         agent = session.ask().agent
         with session.noted("rotate-tokens" if role == "all" else f"rotate-tokens --role {role}") as step:
-            answer = agent.call("rotate", "--role", role, "--if-older-than", f"{if_older_than:g}", timeout=ANSWER)
+            answer = agent.call(verbs.ROTATE, "--role", role, "--if-older-than", f"{if_older_than:g}", timeout=ANSWER)
             step.idle = not answer["rotated"]  # frequent runs by cron must not fill the audit trail
     document = {"rotated": list(answer["rotated"]), "published_version": answer["published_version"]}
     if run.json or not run.quiet:
         run.emit(document, _text(document))
 
 
-def _text(document: dict[str, Any]) -> str:
+def _text(document: Mapping[str, Any]) -> str:
     if not document["rotated"]:
         return f"no token is old enough: version {document['published_version']} remains valid"
     roles = " and ".join(document["rotated"])

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from bootstrap.agent.protocol import verbs
 from bootstrap.cli.options import Duration, file_argument, option, verb
 from bootstrap.cli.run import Run
 
@@ -27,7 +28,7 @@ def command(run: Run, file: Path, if_older_than: float) -> None:
     session = run.open(file)
     agent = session.ask_leader()
     with session.noted("rotate-unlock-key") as step:
-        answer = agent.call("rotate", "--role", "unlock", "--if-older-than", f"{if_older_than:g}", timeout=ANSWER)
+        answer = agent.call(verbs.ROTATE, "--role", "unlock", "--if-older-than", f"{if_older_than:g}", timeout=ANSWER)
         step.idle = not answer["rotated"]  # frequent runs by cron must not fill the audit trail
     version = answer["published_version"]
     document = {"rotated": ["unlock-key"] if answer["rotated"] else [], "published_version": version}

@@ -17,6 +17,7 @@ from typing import Any
 
 import click
 
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.checkpoint import reach
 from bootstrap.cli.nodes import find_pool
 from bootstrap.cli.options import file_and, option, verb, words_argument
@@ -154,7 +155,7 @@ def _require_manager(session: Session, plan: Plan) -> Plan:
 
     Without a quorum, no node can join or leave.
     """
-    if not plan.unknown or (session.control() or {}).get("phase") != "FORMED":
+    if not plan.unknown or (session.control() or NO_CONTROL)["phase"] != FORMED:
         return plan
     session.ask()
     plan = session.plan_up()

@@ -7,7 +7,6 @@ import re
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import click
 
@@ -20,6 +19,7 @@ from bootstrap.cli.show.tables import width
 from bootstrap.core.health.services import read_workload, with_pile_notes, with_services
 from bootstrap.core.health.status import Survey
 from bootstrap.errors import EXIT_DIFFERENT, BootstrapError
+from bootstrap.model.status import Status
 
 POLL = 1.0  # seconds between two checks with --wait
 WATCH = 2.0  # seconds between two refreshes with --watch
@@ -51,8 +51,8 @@ def command(run: Run, file: Path, *, check: bool, wait: float | None, watch: boo
     session = run.open(file)
     show = service_tables.text if services else status.text
 
-    def complete(survey: Survey) -> dict[str, Any]:
-        survey = session.with_log_notes(survey) if session.cluster.logs else survey
+    def complete(survey: Survey) -> Status:
+        survey = session.with_log_notes(survey)
         if services or run.json:
             return with_services(session.cluster, survey, read_workload(session.cluster, survey))
         return with_pile_notes(session.cluster, survey)
@@ -92,7 +92,7 @@ def _wait(run: Run, look: Callable[[], Survey], seconds: float) -> Survey:
         run.sleep(min(POLL, left))
 
 
-def _first(document: dict[str, Any]) -> str:
+def _first(document: Status) -> str:
     """The first problem as one line."""
     for one in document["problems"]:
         return f"{one['node']}: {one['message']}" if one["node"] else str(one["message"])

@@ -10,6 +10,8 @@ from functools import partial
 
 import click
 
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.requests import Unlock
 from bootstrap.cli.nodes import find_machine
 from bootstrap.cli.options import complete_words, file_and_optional, verb
 from bootstrap.cli.run import Run
@@ -89,9 +91,9 @@ def _without_key(machines: Sequence[Instance], results: dict[str, str | Bootstra
 
 
 def _unlock_one(key: Secret | None, agent: Agent) -> str | BootstrapError:
-    document = {"key": key.reveal() if key else ""}
+    document = Unlock(key=key.reveal() if key else "")
     try:
-        answer = agent.call_or_send("unlock", document=document, timeout=ANSWER)
+        answer = agent.call_or_send(verbs.UNLOCK, document=document, timeout=ANSWER)
     except BootstrapError as error:
         return error
     return UNLOCKED if answer["unlocked"] else OPEN

@@ -16,6 +16,7 @@ from bootstrap.core.log_output import redact
 from bootstrap.core.watch.follow import Snapshot
 from bootstrap.core.watch.history import format_time
 from bootstrap.errors import BootstrapError
+from bootstrap.model.status import Status
 from bootstrap.providers.base import Instance
 
 PERSON, ITSELF, NOTE = (
@@ -59,7 +60,7 @@ class Content:
         return {
             **known, "quorum": document["quorum"], "zones": list(document["zones"]), "pools": document["pools"],
             "entries": self._describe_entries(snapshot, document), "nodes": self._describe_nodes(snapshot, document),
-            "services": services and [self._describe_service(snapshot, document, one) for one in services],
+            "services": None if services is None else [self._describe_service(snapshot, document, one) for one in services],
             "services_at": snapshot.services_at and format_time(snapshot.services_at),
             "exists": document["swarm_id"] is not None, "last_backup": document["last_backup"],
             "services_error": snapshot.services_error and self.describe_error(snapshot.services_error),
@@ -86,7 +87,7 @@ class Content:
         ours = command.startswith("bootstrap ")
         return {"command": self._program + command.removeprefix("bootstrap") if ours else command}
 
-    def _describe_entries(self, snapshot: Snapshot, document: _Document) -> list[dict[str, Any]]:
+    def _describe_entries(self, snapshot: Snapshot, document: Status) -> list[dict[str, Any]]:
         """Problems and notes. Those of several nodes with the same text are one entry."""
         now, entries, seen = snapshot.read_at, dict[tuple[str, ...], dict[str, Any]](), {}
         if self._began is None and (document["services"] is not None or self._first_seen):
@@ -105,7 +106,7 @@ class Content:
         self._first_seen = seen
         return list(entries.values())
 
-    def _describe_service(self, snapshot: Snapshot, document: _Document, service: _Document) -> dict[str, Any]:
+    def _describe_service(self, snapshot: Snapshot, document: Status, service: _Document) -> dict[str, Any]:
         name = service["name"]
         asks = {"Logs": ("logs", "--tail", "100", name), "Tasks": ("ps", "--no-trunc", name)}
         commands = {key: service_command(snapshot.cluster, document, *words) for key, words in asks.items()}
@@ -115,14 +116,14 @@ class Content:
             "commands": {key: [self._command(one)] for key, one in commands.items() if document["nodes"]},
         }  # fmt: skip
 
-    def _describe_nodes(self, snapshot: Snapshot, document: _Document) -> list[dict[str, Any]]:
+    def _describe_nodes(self, snapshot: Snapshot, document: Status) -> list[dict[str, Any]]:
         """The nodes, and machines without one: those that have not joined, or all if no manager responds."""
         coming = {one["instance"] for one in document["unjoined"]}
         others = (one for one in snapshot.machines if one.id in coming or not document["nodes"])
         machines = [_describe_bare_machine(one, joins=one.id in coming) for one in others]
         return [
             {
-                **node, "disks": [one for one in document.get("disks") or () if one["machine"] == node["hostname"]],
+                **node, "disks": [one for one in document["disks"] if one["machine"] == node["hostname"]],
                 "commands": self._list_node_commands(node) if node["instance"] else {},
             }
             for node in (*document["nodes"], *machines)
@@ -141,16 +142,24 @@ def _kind_of(service: _Document) -> str | None:
     return None if not service["message"] else PERSON if service["state"] in NEEDS_PERSON else ITSELF
 
 
-def _list_entries(snapshot: Snapshot, document: _Document) -> Iterator[tuple[str, _Document]]:
+def _list_entries(snapshot: Snapshot, document: Status) -> Iterator[tuple[str, _Document]]:
     """Each problem and note with its kind. The checks advise to wait exactly if a problem should end by itself."""
     current = snapshot.services_at is None
     status = without_repeats(document) if current else document
     for one in status["problems"]:
         yield ITSELF if re.match(r"wait\b", one["fix"]) and one["code"] != "no_quorum" else PERSON, one
-    for one in document["services"] or () if current else ():
-        if kind := _kind_of(one):
-            yield kind, {"code": one["state"], "message": one["message"], "fix": one["fix"], "service": one["name"]}
-    if running := document.get("running"):
+    for service in document["services"] or () if current else ():
+        if kind := _kind_of(service):
+            yield (
+                kind,
+                {
+                    "code": service["state"],
+                    "message": service["message"],
+                    "fix": service["fix"],
+                    "service": service["name"],
+                },
+            )
+    if running := document["running"]:
         message = f"{running['who']} is running bootstrap {running['what']}"
         yield NOTE, {"message": message, "fix": ""}
     yield from ((NOTE, one) for one in status["notes"])

@@ -13,6 +13,7 @@ import click
 from bootstrap.cli.show.status import headline
 from bootstrap.cli.show.tables import cut
 from bootstrap.model.cluster import MANAGERS
+from bootstrap.model.status import Quorum, Status
 from bootstrap.providers.base import Instance
 
 STEPS = {"boot": "boots", "engine": "starts engine", "joining": "joins"}  # of a machine that has not joined yet
@@ -63,7 +64,7 @@ class Picture:
     healthy: bool
     exists: bool
     headline: str
-    quorum: Mapping[str, int]
+    quorum: Quorum
     zones: Sequence[str]
     rows: Sequence[Row]
     problems: Sequence[str]
@@ -99,7 +100,7 @@ class Picture:
         return Level.WARN if self.quorum["reachable"] < self.quorum["managers"] else Level.OK
 
 
-def picture(document: _Document, instances: Iterable[Instance], sizes: Mapping[str, int]) -> Picture:
+def picture(document: Status, instances: Iterable[Instance], sizes: Mapping[str, int]) -> Picture:
     """The picture of a status document. It includes machines that have not joined and those that cannot be seen."""
     cluster = document["cluster"]
     machines = list(instances)
@@ -120,8 +121,8 @@ def picture(document: _Document, instances: Iterable[Instance], sizes: Mapping[s
             f"{one['node']}: {one['message']}" if one["node"] else one["message"] for one in document["problems"]
         ],
         seen=bool(document["nodes"]) or document["swarm_id"] is None,
-        reasons=[one["message"] for one in document.get("notes", ()) if one["code"] in {"scaled", "tasks_wait"}],
-        disks=document.get("disks", ()),
+        reasons=[one["message"] for one in document["notes"] if one["code"] in {"scaled", "tasks_wait"}],
+        disks=document["disks"],
     )
 
 
@@ -143,11 +144,11 @@ def _natural(name: str) -> tuple[tuple[int, int | str], ...]:
     return tuple((0, int(part)) if part.isdigit() else (1, part) for part in name.split("-"))
 
 
-def _nodes(document: _Document, machines: Iterable[Instance]) -> Iterator[Card]:
+def _nodes(document: Status, machines: Iterable[Instance]) -> Iterator[Card]:
     troubles = {one["node"]: one["code"] for one in document["problems"] if one["node"]}
     owners = {one.id: one for one in machines}
     for node in document["nodes"]:
-        machine = owners.get(node["instance"])
+        machine = owners.get(node["instance"] or "")
         off = machine is not None and (machine.fault is not None or machine.state == "stopped")
         fault_word = _machine_word(machine) if machine and off else None
         word, level = fault_word or _node_word(node, troubles.get(node["hostname"], ""))
@@ -180,7 +181,7 @@ def _node_word(node: _Document, trouble: str) -> tuple[str, Level]:
     return (rest, Level.REST) if rest else ("ready", Level.OK)
 
 
-def _machines(document: _Document, instances: Iterable[Instance]) -> Iterator[Card]:
+def _machines(document: Status, instances: Iterable[Instance]) -> Iterator[Card]:
     """Cards for machines without a node: still booting, off, or not visible because no manager responds."""
     joined = {node["instance"] for node in document["nodes"]}
     for one in instances:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator
 from queue import Empty, SimpleQueue
 from types import TracebackType
-from typing import Any, Protocol, Self
+from typing import Protocol, Self
 
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.lines import Lines
 from bootstrap.core.events import Event, NodeProgress, Note, Shown, Waiting
+from bootstrap.model.status import NodeStatus
 
 AGAIN = 60.0  # seconds until the same note is shown again: two alternating notes would flood the output
 WAKE = 0.1  # seconds between two checks for a signal
@@ -62,7 +63,7 @@ class Progress:
         """The run succeeded. After a failure, the view keeps its summary by itself."""
         self._view.finish()
 
-    def add_nodes(self, nodes: Iterable[Mapping[str, Any]]) -> None:
+    def add_nodes(self, nodes: Iterable[NodeStatus]) -> None:
         """Note which nodes are in service. This completes the line of machines that were shown, and hides later reports
         of others.
         """

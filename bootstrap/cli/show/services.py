@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import click
@@ -11,6 +11,7 @@ import click
 from bootstrap.cli.show.status import list_entries, verdict
 from bootstrap.cli.show.tables import Column, table
 from bootstrap.core.health.services import NEEDS_PERSON, describe_reservation, format_bytes
+from bootstrap.model.status import ProblemEntry, Status
 
 SERVICES = (Column("SERVICE"), Column("STATE"), Column("TASKS"), Column("IMAGE", 1), Column("RESERVES", 3),
             Column("PORTS", 2), Column("CHANGED", 4))  # fmt: skip
@@ -18,7 +19,7 @@ NODES = (Column("NODE"), Column("CPUS RESERVED"), Column("MEMORY RESERVED"), Col
 _Document = Mapping[str, Any]
 
 
-def text(document: _Document, room: int) -> str:
+def text(document: Status, room: int) -> str:
     """The services, the nodes with their tasks, and the problems, `room` characters wide."""
     services, parts = document["services"], []
     if services is not None:
@@ -27,13 +28,17 @@ def text(document: _Document, room: int) -> str:
     return "\n\n".join([*parts, "\n".join([*verdict(without_repeats(document)), *_troubles(services or [])])])
 
 
-def without_repeats(document: _Document) -> dict[str, Any]:
+def without_repeats(document: Status) -> Status:
     """The status without the problems and notes that its services describe too, in more detail."""
     if document["services"] is None:
-        return dict(document)
+        return document
     repeated = {"stack_starting", "stack_failing", "stack_paused", "service_updating", "tasks_wait"}
-    kept = {key: [one for one in document[key] if one["code"] not in repeated] for key in ("problems", "notes")}
-    return {**document, **kept}
+    problems = [problem for problem in document["problems"] if problem["code"] not in repeated]
+    return {
+        **document,
+        "problems": problems,
+        "notes": [note for note in document["notes"] if note["code"] not in repeated],
+    }
 
 
 def format_ports(service: _Document) -> list[str]:
@@ -50,13 +55,13 @@ def _service_row(one: _Document) -> list[str]:
     return [one["name"], one["state"], tasks, one["image"], reserves, ", ".join(format_ports(one)), changed]
 
 
-def _nodes(document: _Document, room: int) -> str:
+def _nodes(document: Status, room: int) -> str:
     """A row for each node, and below it all its tasks."""
-    images = {one["name"]: one["image"] for one in document["services"]}
+    images = {one["name"]: one["image"] for one in document["services"] or ()}
     head, *rows = table(NODES, [_node_row(node) for node in document["nodes"]], room).splitlines()
     lines = [head]
     for row, node in zip(rows, document["nodes"], strict=True):
-        tasks = ", ".join(_describe_tasks(one, images[one["service"]]) for one in node["tasks"])
+        tasks = ", ".join(_describe_tasks(one, images[one["service"]]) for one in node["tasks"] or ())
         lines += [row, *textwrap.wrap(tasks, room, initial_indent="  ", subsequent_indent="  ", break_on_hyphens=False)]
     return "\n".join(lines)
 
@@ -76,13 +81,15 @@ def _describe_tasks(tasks: _Document, image: str) -> str:
     return f"{tasks['service']}{count}" + (f" ({', '.join(unusual)})" if unusual else "")
 
 
-def _troubles(services: list[_Document]) -> Iterator[str]:
+def _troubles(services: Sequence[_Document]) -> Iterator[str]:
     """They have a heading of their own, because only the inventory's stacks count for the cluster's health."""
     if count := sum(bool(one["message"]) for one in services):
         yield f"services that do not run as they should: {count} of {len(services)}"
     for person, mark in ((True, click.style("!", fg="red")), (False, click.style("i", fg="cyan"))):
         found = (one for one in services if one["message"] and (one["state"] in NEEDS_PERSON) is person)
-        yield from list_entries(({**one, "node": None} for one in found), mark)
+        yield from list_entries(
+            (ProblemEntry(code=one["state"], node=None, message=one["message"], fix=one["fix"]) for one in found), mark
+        )
 
 
 def _paint(title: str, cell: str) -> str:

@@ -7,9 +7,10 @@ from typing import Any
 
 import click
 
+from bootstrap.agent.protocol.names import LABEL_INSTANCE
 from bootstrap.cli.show.plan import ROLL
 from bootstrap.cli.show.tables import Column, table
-from bootstrap.model.naming import LABEL_INSTANCE
+from bootstrap.model.status import NodeStatus, ProblemEntry, Status
 
 COLUMNS = (
     Column("NODE"),
@@ -29,25 +30,24 @@ DISKS = (Column("DISK"), Column("ZONE", 3), Column("SIZE"), Column("FREE", 2), C
 SITES = (Column("SITE"), Column("SERVICES", 1), Column("TLS", 3), Column("CERTIFICATE"), Column("EXPIRES", 2))
 MANY = 6  # names in one line
 _COLOURS = {"ready": "green", "unknown": "yellow", "leader": "", "reachable": ""}  # else red
-_WELL = {None, "running", "pending", "terminating"}  # machine states that add nothing to the node's state
-_Document = Mapping[str, Any]
+_WELL = {"running", "pending", "terminating"}  # machine states that add nothing to the node's state
 
 
-def text(document: _Document, room: int) -> str:
+def text(document: Status, room: int) -> str:
     """The whole status, `room` characters wide."""
     parts = []
     if document["nodes"]:
         parts.append(table(COLUMNS, [_row(node) for node in document["nodes"]], room, _paint))
-    if document.get("disks"):
+    if document["disks"]:
         parts.append(table(DISKS, [_disk_row(disk) for disk in document["disks"]], room, _paint))
-    if https := document.get("https"):
+    if https := document["https"]:
         dns = f"DNS must point to: {', '.join(https['addresses']) or 'no address yet'}"
         parts.append(f"{table(SITES, [_site_row(site) for site in https['sites']], room, _paint)}\n{dns}")
     parts += ["\n".join(lines) for lines in (list(_waiting(document)), list(verdict(document))) if lines]
     return "\n\n".join(parts)
 
 
-def headline(document: _Document) -> str:
+def headline(document: Status) -> str:
     """One line: `prod: healthy: 3 managers, can lose 1; 2 workers; engine 26.1.5`."""
     nodes = document["nodes"]
     if not nodes and document["swarm_id"] is None:
@@ -68,7 +68,7 @@ def _count(number: int, word: str) -> str:
     return f"{number} {word}{'' if number == 1 else 's'}"
 
 
-def _row(node: _Document) -> list[str]:
+def _row(node: NodeStatus) -> list[str]:
     """One node's cells, as COLUMNS names them."""
     held = " (held)" if node["hold"] else ""
     state, manager = _state_of(node)
@@ -88,7 +88,7 @@ def _row(node: _Document) -> list[str]:
     return [str(cell or "") for cell in cells]
 
 
-def _disk_row(disk: _Document) -> list[str]:
+def _disk_row(disk: Mapping[str, Any]) -> list[str]:
     free = "" if disk["free_bytes"] is None else f"{disk['free_bytes'] / 2**30:.1f} GiB"
     machine = disk["machine"] or ("none (kept)" if disk["kept"] else "none")
     return [
@@ -102,18 +102,18 @@ def _disk_row(disk: _Document) -> list[str]:
     ]
 
 
-def _site_row(site: _Document) -> list[str]:
+def _site_row(site: Mapping[str, Any]) -> list[str]:
     return [site["name"], ", ".join(site["services"]), site["tls"], site["certificate"], (site["expires"] or "")[:10]]
 
 
-def _state_of(node: _Document) -> tuple[str, str]:
+def _state_of(node: NodeStatus) -> tuple[str, str]:
     """The cells STATE and MANAGER.
 
     The swarm notices a failure late, so "ready" and "reachable" are not shown for a machine that is off or has a fault.
     """
     state, manager = node["state"], "leader" if node["leader"] else node["reachability"] or ""
     machine = "gone" if node["machine"] is None and LABEL_INSTANCE in node["labels"] else node["machine"]
-    if machine in _WELL:
+    if machine is None or machine in _WELL:
         return state, manager
     return machine if state == "ready" else f"{state} ({machine})", manager if manager != "reachable" else ""
 
@@ -124,25 +124,25 @@ def _paint(title: str, cell: str) -> str:
     return click.style(cell, fg=colour) if colour else cell
 
 
-def _waiting(document: _Document) -> Iterator[str]:
+def _waiting(document: Status) -> Iterator[str]:
     """Machines that have not joined yet."""
     for one in document["unjoined"]:
         zone = f", zone {one['zone']}" if one["zone"] else ""
-        age = f", {one['age_s']} s old" if one["age_s"] is not None else ""
-        yield f"not joined yet: {one.get('hostname') or one['instance']} (pool {one['pool']}{zone}): {one['machine']}{age}"
+        age = f", {one['age_s']} s old"
+        yield f"not joined yet: {one['hostname'] or one['instance']} (pool {one['pool']}{zone}): {one['machine']}{age}"
 
 
-def verdict(document: _Document) -> Iterator[str]:
+def verdict(document: Status) -> Iterator[str]:
     """The headline, every problem with its hint, and outdated machines."""
     yield headline(document)
     yield from list_entries(document["problems"], click.style("!", fg="red"))
     yield from list_entries(document["notes"], click.style("i", fg="cyan"))
-    if running := document.get("running"):
+    if running := document["running"]:
         yield f"  {click.style('i', fg='cyan')} another run is active: `{running['what']}` by {running['who']} since {running['since']}"
     yield from _outdated(document)
 
 
-def list_entries(entries: Iterable[_Document], mark: str) -> Iterator[str]:
+def list_entries(entries: Iterable[ProblemEntry], mark: str) -> Iterator[str]:
     """Each entry with its hint. Equal messages of several nodes are listed once."""
     nodes: dict[tuple[str, str], list[str]] = {}
     for one in entries:
@@ -154,7 +154,7 @@ def list_entries(entries: Iterable[_Document], mark: str) -> Iterator[str]:
             yield f"      {fix}"
 
 
-def _outdated(document: _Document) -> Iterator[str]:
+def _outdated(document: Status) -> Iterator[str]:
     """Outdated machines, one line for each reason."""
     names: dict[str, list[str]] = {}
     for one in document["outdated"]:

@@ -22,6 +22,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.engines import NEWEST, flaws
 from bootstrap.model.finding import Finding, Outcome, fail, find_duplicates, ok, warn
+from bootstrap.model.status import Status
 from bootstrap.providers.base import Expecting, Instance, Provider
 from bootstrap.remote.agent import ask_dockerd, parse_answer, run_script
 from bootstrap.remote.background import ask_all
@@ -49,11 +50,12 @@ _SETTLED = {
 def examine(cluster: Cluster, provider: Provider, survey: Callable[[], Survey]) -> Iterator[Finding]:
     """Every finding. Checks that others depend on come first."""
     yield from provider.checks()
+    document: Status | None
     try:
         document, instances, *_ = survey()
     except BootstrapError as error:
         yield fail("cluster", f"cannot determine the state of the cluster: {error}", error.fix)
-        document, instances = {}, []
+        document, instances = None, []
     else:
         yield from _cluster(cluster, document, instances)
     running = [one for one in instances if one.state == "running" and not (one.fault and one.fault.silent)]
@@ -119,7 +121,7 @@ def _refusals(probes: Sequence[Probe], runner: Callable[[Instance], Runner]) -> 
     return {one.hostname: reason for one, reason in zip(silent, ask_all(why, silent), strict=True) if reason}
 
 
-def _cluster(cluster: Cluster, document: dict[str, Any], instances: Sequence[Instance]) -> Iterator[Finding]:
+def _cluster(cluster: Cluster, document: Status, instances: Sequence[Instance]) -> Iterator[Finding]:
     """The state of the machines, and the problems of the cluster."""
     up = f"bootstrap up {cluster.file}"
     if not instances and document["swarm_id"] is None:
@@ -138,7 +140,7 @@ def _cluster(cluster: Cluster, document: dict[str, Any], instances: Sequence[Ins
     yield from _token(document, up)
 
 
-def _unhealthy(document: dict[str, Any], machines: set[str], look: str) -> Finding:
+def _unhealthy(document: Status, machines: set[str], look: str) -> Finding:
     """The problems of the cluster, without those of `machines`, which are already listed."""
     others = [one for one in document["problems"] if one["node"] not in machines]
     problems = "; ".join(f"{one['node']}: {one['message']}" if one["node"] else one["message"] for one in others)
@@ -149,7 +151,7 @@ def _unhealthy(document: dict[str, Any], machines: set[str], look: str) -> Findi
     )
 
 
-def _token(document: dict[str, Any], up: str) -> Iterator[Finding]:
+def _token(document: Status, up: str) -> Iterator[Finding]:
     """Whether the join token is valid. This is not reported if the quorum is lost, which is the cause."""
     live = document["tokens"]["published_is_live"]
     if live is False:
@@ -239,13 +241,17 @@ class Nodes:
     cluster: Cluster
     probes: Sequence[Probe]
     refusals: Mapping[str, str] = field(default_factory=dict)  # why an engine does not start, by hostname
-    status: Mapping[str, Any] = field(default_factory=dict)  # the document of `status`, if it is known
+    status: Status | None = None
 
     def advise_restart(self, name: str) -> str:
         """How to restart a node's engine, unless the quorum may need it. An engine can vote without answering."""
         command = f"`bootstrap ssh {self.cluster.file} {name} -- systemctl restart docker`"
-        node: Mapping[str, Any] = next((one for one in self.status.get("nodes") or () if one["hostname"] == name), {})
-        if node.get("reachability") != "reachable":
+        voters = (
+            {node["hostname"] for node in self.status["nodes"] if node["reachability"] == "reachable"}
+            if self.status
+            else ()
+        )
+        if self.status is None or name not in voters:
             return f"restart its engine: {command}"
         quorum = self.status["quorum"]
         if may_stop(quorum["managers"], quorum["reachable"]) or quorum["managers"] == 1:

@@ -5,10 +5,13 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple, cast
 
+from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, Control
+from bootstrap.agent.protocol.report import Report
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
+from bootstrap.model.status import NodeStatus, ProblemEntry, Status
 from bootstrap.providers.base import Instance
 from bootstrap.swarm.view import Silence, View
 
@@ -40,13 +43,12 @@ class Problem:
     message: str
     fix: str
 
-    def as_json(self) -> dict[str, str | None]:
+    def as_json(self) -> ProblemEntry:
         """The entry of `status`."""
         return {"code": self.code, "node": self.node, "message": self.message, "fix": self.fix}
 
 
 Note = Problem  # the same form, for information that does not affect the health
-ProblemEntry = Mapping[str, Any]  # a problem or note as the status document contains it
 
 
 @dataclass(frozen=True)
@@ -54,19 +56,24 @@ class Facts:
     """Everything that is known about the cluster. `document` is the status document as far as it is filled."""
 
     cluster: Cluster
-    document: dict[str, Any]
+    document: Status
     sizes: dict[str, int]
-    control: dict[str, Any] | None
+    control: Control | None
     view: View | Silence
     drift: Plan  # what `up` would change inside the swarm
     instances: Sequence[Instance] = ()
     lacking: Callable[[], Mapping[str, str]] = dict  # see Provider: called only if machines are missing
     unlisted: Collection[str] = ()  # zones whose machines the provider does not list at the moment
 
+    @classmethod
+    def of_plan(cls, cluster: Cluster, control: Control | None, view: View | Silence, plan: Plan) -> Facts:
+        """The facts for the notes of a plan, which has no status."""
+        return cls(cluster, cast("Status", {"nodes": []}), {}, control, view, plan)
+
     @property
     def up(self) -> str:
         """The command that repairs most problems. If a `down` has started, this is `down`."""
-        return self.command("down" if (self.control or {}).get("phase") == "DESTROYED" else "up")
+        return self.command("down" if (self.control or NO_CONTROL)["phase"] == DESTROYED else "up")
 
     @property
     def wait(self) -> str:
@@ -76,7 +83,7 @@ class Facts:
     @property
     def upkeep(self) -> bool:
         """Whether the leader repairs the cluster automatically. `bootstrap reconcile FILE off` pauses that."""
-        return (self.control or {}).get("reconcile") is not False
+        return (self.control or NO_CONTROL)["reconcile"] is not False
 
     def by_leader(self, does: str) -> tuple[str, str]:
         """The end of a message and the fix, for a problem that the leader solves: `does` says how."""
@@ -93,10 +100,9 @@ class Facts:
         return " ".join(("bootstrap", verb, self.cluster.file, *map(shlex.quote, words)))
 
     @property
-    def nodes(self) -> list[dict[str, Any]]:
+    def nodes(self) -> list[NodeStatus]:
         """The nodes of the status document."""
-        nodes: list[dict[str, Any]] = self.document["nodes"]
-        return nodes
+        return self.document["nodes"]
 
     @property
     def leader(self) -> str:
@@ -104,10 +110,18 @@ class Facts:
         return next((str(node["hostname"]) for node in self.nodes if node["leader"]), "NODE")
 
     @property
-    def agent(self) -> Mapping[str, Any]:
-        """The answer of the manager's agent; empty if no manager responds."""
-        return self.view.document if isinstance(self.view, View) else {}
+    def agent(self) -> Report | None:
+        """The answer of the manager's agent; None if no manager responds."""
+        return self.view.document if isinstance(self.view, View) else None
 
     def machine(self, instance: str | None) -> Instance | None:
         """The machine with this instance ID."""
         return next((one for one in self.instances if one.id == instance), None)
+
+
+class FeatureHealth(NamedTuple):
+    """What the check of a feature has found: see features.py."""
+
+    problems: Iterable[Problem] = ()
+    notes: Iterable[Note] = ()
+    document: Any = None  # its part of the status, if it has a key there

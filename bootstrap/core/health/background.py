@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
-from bootstrap.core.health import Facts, Note, Problem
+from bootstrap.core.health import Facts, FeatureHealth, Note, Problem
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
+from bootstrap.model.status import NodeStatus
 from bootstrap.providers.background import Setback, Target, Watching
 from bootstrap.providers.base import Provider
 from bootstrap.providers.entry import balanced_pool
+from bootstrap.swarm.view import View
 
 STARTING = "target_starting"  # the code of a note for which `up` waits
 
@@ -44,7 +45,7 @@ class TargetSurvey:
                 fix = "if it should get traffic, check the port and path of this health check, and the pool's `open`"
                 yield Note("target_unhealthy", node["hostname"], _describe(target, "fails the checks of"), fix)
 
-    def _of_active_nodes(self, facts: Facts, state: str) -> Iterator[tuple[Mapping[str, Any], Target]]:
+    def _of_active_nodes(self, facts: Facts, state: str) -> Iterator[tuple[NodeStatus, Target]]:
         """Each node once, with its first target in this state."""
         found = {one.instance: one for one in reversed(self.targets) if one.state == state}
         for node in facts.nodes:
@@ -52,8 +53,8 @@ class TargetSurvey:
                 yield node, found[node["instance"]]
 
 
-def _is_own(cluster: Cluster, node: Mapping[str, Any], target: Target) -> bool:
-    pool = cluster.pool(node["pool"])
+def _is_own(cluster: Cluster, node: NodeStatus, target: Target) -> bool:
+    pool = cluster.pool(node["pool"] or "")
     return pool is not None and pool.name == balanced_pool(cluster) and target.group not in pool.target_groups
 
 
@@ -73,16 +74,22 @@ def survey_targets(provider: Provider) -> TargetSurvey:
         return TargetSurvey(error=error)
 
 
-def with_setbacks(provider: Provider, document: Mapping[str, Any]) -> dict[str, Any]:
-    """The status with the problems of what the cloud has given up or is late with."""
+def check_targets(facts: Facts, provider: Provider) -> FeatureHealth | None:
+    """The targets, if the nodes are known."""
+    if not isinstance(facts.view, View):
+        return None
+    survey = survey_targets(provider)
+    return FeatureHealth(survey.problems(facts), survey.notes(facts))
+
+
+def check_setbacks(facts: Facts, provider: Provider) -> FeatureHealth | None:
+    """What the cloud has given up or is late with."""
+    if not facts.control or not isinstance(provider, Watching):
+        return None
     try:
-        found = [_as_problem(one).as_json() for one in (provider.setbacks() if isinstance(provider, Watching) else ())]
+        return FeatureHealth(map(_as_problem, provider.setbacks()))
     except BootstrapError as error:
-        return {
-            **document,
-            "notes": [*document["notes"], _unseen("the state of snapshots and scaling", error).as_json()],
-        }
-    return {**document, "healthy": document["healthy"] and not found, "problems": [*document["problems"], *found]}
+        return FeatureHealth(notes=[_unseen("the state of snapshots and scaling", error)])
 
 
 def _as_problem(one: Setback) -> Problem:

@@ -7,7 +7,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from bootstrap.core.health import Note, Problem
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import DataDiskState
+from bootstrap.agent.protocol.control import NO_CONTROL, DiskEntry
+from bootstrap.core.health import Facts, FeatureHealth, Note, Problem
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance, Provider
@@ -23,13 +26,13 @@ _LITTLE = 1 << 30  # bytes of free space, or a twentieth of a small disk
 
 @dataclass(frozen=True)
 class DiskSurvey:
-    """All disks, and by instance ID what the machines report about theirs: see `report` in the agent's data_disk.py."""
+    """All disks, and by instance ID what the machines report about theirs."""
 
     cluster: Cluster
-    listed: Mapping[str, Any] = field(default_factory=dict)  # the disks in the control object
+    listed: Mapping[str, DiskEntry] = field(default_factory=dict)  # the disks in the control object
     found: Sequence[Disk] = ()
     instances: Sequence[Instance] = ()
-    reports: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    reports: Mapping[str, DataDiskState] = field(default_factory=dict)
     complete: bool = True  # whether the provider has listed all zones
     unattached: Mapping[str, str] = field(default_factory=dict)  # by instance ID: why the cloud refuses its disk
 
@@ -65,7 +68,7 @@ class DiskSurvey:
         for machine in self.instances:
             yield from self._machine_problems(machine, self.reports.get(machine.id, {}))
 
-    def _machine_problems(self, machine: Instance, report: Mapping[str, Any]) -> Iterator[Problem]:
+    def _machine_problems(self, machine: Instance, report: DataDiskState) -> Iterator[Problem]:
         name, disk, problem = machine.hostname, machine.disk, report.get("problem")
         logs = f"bootstrap logs {self.cluster.file} {name}"
         waits = f"its engine waits for disk {disk}: {problem['what']}" if problem else ""
@@ -97,24 +100,22 @@ class DiskSurvey:
                 )
 
 
-def survey_disks(
-    cluster: Cluster, provider: Provider, control: Mapping[str, Any] | None, instances: Sequence[Instance]
-) -> DiskSurvey:
+def check_disks(facts: Facts, provider: Provider) -> FeatureHealth | None:
     """Ask the provider and the machines with a disk. A cluster that never had one causes no call."""
-    listed = (control or {}).get("disks") or {}
-    if not isinstance(provider, Storing) or not (listed or any(pool.data for pool in cluster.pools)):
-        return DiskSurvey(cluster)
+    cluster, control, instances = facts.cluster, facts.control or NO_CONTROL, facts.instances
+    if not isinstance(provider, Storing) or not (control["disks"] or any(pool.data for pool in cluster.pools)):
+        return None
 
-    def ask(machine: Instance) -> Mapping[str, Any]:
+    def ask(machine: Instance) -> DataDiskState:
         with suppress(BootstrapError):  # other checks report a machine that does not respond
-            return Agent(provider.runner(machine), machine.hostname).call("data-disk", timeout=_ANSWER)
+            return Agent(provider.runner(machine), machine.hostname).call(verbs.DATA_DISK, timeout=_ANSWER)
         return {}
 
     on = [one for one in instances if one.disk and one.state == "running" and not (one.fault and one.fault.silent)]
     reports = dict(zip((one.id for one in on), ask_all(ask, on), strict=True))
-    return DiskSurvey(
-        cluster, listed, provider.disks(), instances, reports, unattached=(control or {}).get("unattached") or {}
-    )
+    disks, complete = provider.disks(), not facts.unlisted
+    survey = DiskSurvey(cluster, control["disks"], disks, instances, reports, complete, control["unattached"])
+    return FeatureHealth(survey.problems(), survey.notes(), survey.document())
 
 
 def note_successor(cluster: Cluster, old: Disk) -> Note:

@@ -10,29 +10,31 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-from bootstrap.core.health import Facts, Note, Problem, shorten_list
-from bootstrap.model.cluster import Cluster
+from bootstrap.agent.protocol.answers import HttpsState, SiteState
+from bootstrap.agent.protocol.report import StackReport
+from bootstrap.core.health import Facts, FeatureHealth, Note, Problem, shorten_list
 from bootstrap.model.https import ACME, CERTS, OWN, PROXY, STACK, Https
-from bootstrap.providers.base import Instance, Provider
+from bootstrap.providers.base import Provider
 from bootstrap.providers.entry import Exposing
 from bootstrap.swarm.https import read_report
-from bootstrap.swarm.view import Silence, View
+from bootstrap.swarm.view import View
 
 SOON, SHARE = 21 * 86400, 0.2  # a certificate expires soon within these seconds and this share of its lifetime
 
 
-def survey_https(
-    cluster: Cluster, provider: Provider, view: View | Silence, machines: Sequence[Instance]
-) -> HttpsSurvey:
+def check_https(facts: Facts, provider: Provider) -> FeatureHealth | None:
     """Ask the provider and a manager about a cluster with `https`."""
-    assert cluster.https is not None  # noqa: S101 - the caller has checked it
+    cluster, view, machines = facts.cluster, facts.view, facts.instances
+    if cluster.https is None or not facts.control:
+        return None
     if isinstance(provider, Exposing):
         addresses = list(provider.dns_targets())
     elif cluster.by_hosts:  # a host's address in the swarm can be a private one
         addresses = [host.address for pool in cluster.groups if pool.name == cluster.https.pool for host in pool.hosts]
     else:
         addresses = [one.address for one in machines if (one.pool, one.state) == (cluster.https.pool, "running")]
-    return HttpsSurvey(cluster.https, addresses, read_report(view) if isinstance(view, View) else {})
+    survey = HttpsSurvey(cluster.https, addresses, read_report(view) if isinstance(view, View) else {})
+    return FeatureHealth(survey.problems(facts), survey.notes(facts), survey.document())
 
 
 @dataclass(frozen=True)
@@ -41,7 +43,7 @@ class HttpsSurvey:
 
     https: Https
     addresses: Sequence[str]
-    report: Mapping[str, Any]
+    report: HttpsState
 
     def document(self) -> dict[str, Any]:
         """The value of `https` in the status. It includes the sites of the user's Caddyfile."""
@@ -51,7 +53,7 @@ class HttpsSurvey:
                 "name": name,
                 "tls": self._sites[name]["tls"] if name in self._sites else wanted[name].tls,
                 "certificate": self._state(name),
-                "expires": _format_time(self._sites.get(name, {}).get("expires")),
+                "expires": _format_time(self._sites[name]["expires"] if name in self._sites else None),
                 "services": [f"{one.service}:{one.port}" for one in wanted[name].backends] if name in wanted else [],
             }
             for name in dict.fromkeys((*wanted, *self._sites))
@@ -60,14 +62,14 @@ class HttpsSurvey:
         return {"addresses": list(self.addresses), "sites": sites, **known}
 
     @property
-    def _sites(self) -> Mapping[str, Mapping[str, Any]]:
+    def _sites(self) -> Mapping[str, SiteState]:
         return dict(self.report.get("sites") or {})
 
     def _state(self, name: str) -> str:
         site = self._sites.get(name)
         if site is None:
             return "unknown"
-        if site["expires"] is None:
+        if site["expires"] is None or site["begins"] is None:
             return "failed" if site["failure"] else "pending"
         left = site["expires"] - self.report["now"]
         soon = min(SOON, SHARE * (site["expires"] - site["begins"]))
@@ -80,7 +82,9 @@ class HttpsSurvey:
         yield from self._entry_problems(facts)
         expired = [name for name in self._sites if self._state(name) == "expired"]
         lasting = [name for name in expired if self._sites[name]["failure"] or self._sites[name]["tls"] == OWN]
-        lasting = [] if _stack(facts).get("updating") else lasting  # the update may bring a new certificate
+        lasting = (
+            [] if (stack := _stack(facts)) and stack["updating"] else lasting
+        )  # the update may bring a new certificate
         if pending := [
             name for name in self._sites if self._state(name) in {"pending", "expired"} and name not in lasting
         ]:
@@ -97,7 +101,7 @@ class HttpsSurvey:
 
     def _entry_problems(self, facts: Facts) -> Iterator[Problem]:
         entries = self.report.get("entries") or {}
-        late = _stack(facts).get("waiting")  # `stacks.services` reports it
+        late = (stack := _stack(facts)) and stack["waiting"]  # `stacks.services` reports it
         failed = any(self._state(name) == "failed" for name in self._sites)  # then proxies may keep their configuration
         for name, entry in entries.items():
             if entry["error"]:
@@ -147,9 +151,9 @@ class HttpsSurvey:
         return f"{dns}; {retry}" if tls == ACME else retry
 
 
-def _stack(facts: Facts) -> Mapping[str, Any]:
+def _stack(facts: Facts) -> StackReport | None:
     stacks = facts.view.stacks if isinstance(facts.view, View) else ()
-    return next((one for one in stacks if one["name"] == STACK), {})
+    return next((one for one in stacks if one["name"] == STACK), None)
 
 
 def _on_manager(facts: Facts, *words: str) -> str:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
 
-from bootstrap.core.health import Note, shorten_list
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import LogsState
+from bootstrap.core.health import Facts, FeatureHealth, Note, shorten_list
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.logs import SETTING
 from bootstrap.model.resource import Plan
-from bootstrap.providers.base import Instance
+from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 from bootstrap.remote.runner import Runner
@@ -20,16 +21,25 @@ MOST = 64  # nodes that are asked
 _ANSWER = 10.0  # seconds
 _BRIEF = 10  # seconds: shorter failures are not reported
 _DAY = 86400
-Reports = Mapping[str, Mapping[str, Any]]  # by hostname: see `report` in the agent's logs/shipper.py
+Reports = Mapping[str, LogsState]  # by hostname
 
 
-def ask_nodes(machines: Sequence[Instance], runner: Callable[[Instance], Runner]) -> Reports:
+def check_logs(facts: Facts, provider: Provider) -> FeatureHealth | None:
+    """Ask the nodes of a cluster with `logs`."""
+    if not facts.cluster.logs:
+        return None
+    ready = {node["instance"] for node in facts.nodes if node["state"] == "ready"}
+    reports = _ask_nodes([machine for machine in facts.instances if machine.id in ready], provider.runner)
+    return FeatureHealth(notes=log_notes(facts.cluster, reports))
+
+
+def _ask_nodes(machines: Sequence[Instance], runner: Callable[[Instance], Runner]) -> Reports:
     """The reports of the machines that respond; in a large cluster, of a sample."""
 
-    def ask(machine: Instance) -> Mapping[str, Any]:
+    def ask(machine: Instance) -> LogsState | None:
         with suppress(BootstrapError):  # other checks report a machine that does not respond
-            return Agent(runner(machine), machine.hostname).call("logs-state", timeout=_ANSWER)
-        return {}
+            return Agent(runner(machine), machine.hostname).call(verbs.LOGS_STATE, timeout=_ANSWER)
+        return None
 
     on = [one for one in machines if one.state == "running" and not (one.fault and one.fault.silent)]
     on = on[:: -(-len(on) // MOST) or 1]

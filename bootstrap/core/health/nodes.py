@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from typing import Any
 
+from bootstrap.agent.protocol.control import NO_CONTROL, HostRecord
+from bootstrap.agent.protocol.names import LABEL_INSTANCE
 from bootstrap.core.health import Facts, Problem, doing, shorten_list
-from bootstrap.model import naming
 from bootstrap.model.cluster import Pool, Role
+from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 
 _BOOTING = {"boot", "engine", "joining"}
 _OUTSIDE = {"boot", "engine"}  # the engine is in no swarm; the managers notice some seconds later that it has left
 _LITTLE = 2 << 30  # bytes of free disk space, or a tenth of a small disk; the agent uses the same limit
-_Node = dict[str, Any]
 
 
 def unlisted(facts: Facts) -> Iterator[Problem]:
@@ -60,12 +61,12 @@ def readiness(facts: Facts) -> Iterator[Problem]:
         yield _unknown_state(facts, unknown)
 
 
-def _without_machine(facts: Facts, node: _Node) -> Problem:
+def _without_machine(facts: Facts, node: NodeStatus) -> Problem:
     """A node without a machine of this cluster: its machine is gone, or it belongs to another cluster."""
     remove = facts.command("remove", node["id"])
-    if naming.LABEL_INSTANCE in node["labels"] or node["state"] == "down":
+    if LABEL_INSTANCE in node["labels"] or node["state"] == "down":
         who, fix = facts.by_leader("removes the node automatically")
-        instance = node["labels"].get(naming.LABEL_INSTANCE)
+        instance = node["labels"].get(LABEL_INSTANCE)
         back = any(one["instance"] == instance for one in facts.nodes) if instance else False
         what = "has joined again as another node" if back else "no longer exists"
         message = f"the machine of node {node['id'][:12]} {what}; {who}"
@@ -78,7 +79,7 @@ def _without_machine(facts: Facts, node: _Node) -> Problem:
     return Problem("stranger", node["hostname"], message, f"if it does not belong here, run `{remove}`")
 
 
-def _not_ready(facts: Facts, node: _Node, machine: Instance) -> Problem:
+def _not_ready(facts: Facts, node: NodeStatus, machine: Instance) -> Problem:
     name = node["hostname"]
     if _boots(machine):
         message = f"its machine is starting ({doing(machine)}); it rejoins automatically"
@@ -107,17 +108,19 @@ def managers(facts: Facts) -> Iterator[Problem]:
     """The health that each manager reports. The swarm shows a manager with a full disk as reachable."""
     names = {node["instance"]: node["hostname"] for node in facts.nodes if node["instance"]}
     reported = {one.hostname for one in facts.instances if one.fault is not None and one.fault.full}
-    for instance, report in (facts.agent.get("health") or {}).items():
+    if facts.agent is None:
+        return
+    for instance, report in facts.agent["health"].items():
         if instance not in names:
             continue
         if names[instance] not in reported and _is_full(report.get("disk_free"), report.get("disk_total")):
             reported.add(names[instance])
             yield _full(facts, names[instance], report["disk_free"])
-        elif report.get("ailing") and _is_otherwise_healthy(facts, instance):
+        elif (ailing := report.get("ailing")) and _is_otherwise_healthy(facts, instance):
             fix = f"run `{facts.command('logs', names[instance])}` to see the cause"
-            yield Problem("manager_ailing", names[instance], report["ailing"], fix)
-    disk, responder = facts.agent.get("disk") or {}, facts.agent.get("hostname")
-    if responder not in reported and _is_full(disk.get("free_bytes"), disk.get("total_bytes")):
+            yield Problem("manager_ailing", names[instance], ailing, fix)
+    disk, responder = facts.agent["disk"], facts.agent["hostname"]
+    if responder not in reported and _is_full(disk["free_bytes"], disk["total_bytes"]):
         yield _full(facts, responder, disk["free_bytes"])
 
 
@@ -133,7 +136,7 @@ def roles(facts: Facts) -> Iterator[Problem]:
             yield Problem("manager_demoted", node["hostname"], message, fix)
 
 
-def _promote(facts: Facts, node: _Node) -> tuple[str, str]:
+def _promote(facts: Facts, node: NodeStatus) -> tuple[str, str]:
     if node["hold"]:
         return "it is drained by hand, so the leader does not promote it", facts.command("undrain", node["hostname"])
     return facts.by_leader("promotes it")
@@ -167,17 +170,17 @@ def addresses(facts: Facts) -> Iterator[Problem]:
             yield Problem("address_unknown", node["hostname"], message, facts.up)
 
 
-def _unrecognised(facts: Facts, node: _Node) -> Instance | None:
+def _unrecognised(facts: Facts, node: NodeStatus) -> Instance | None:
     """The machine of a worker whose address the leader does not know, as behind NAT. None for all other nodes."""
     machine = facts.machine(node["instance"])
-    waits = node["role"] == "worker" and node["state"] == "ready" and naming.LABEL_INSTANCE not in node["labels"]
+    waits = node["role"] == "worker" and node["state"] == "ready" and LABEL_INSTANCE not in node["labels"]
     return machine if waits and machine is not None and machine.address != node["address"] else None
 
 
 def availability(facts: Facts) -> Iterator[Problem]:
     """Every node has the availability of its pool, unless a person drained it."""
     for node in facts.nodes:
-        pool, own = facts.cluster.pool(node["pool"]), _host_settings(facts, node).get("availability")
+        pool, own = facts.cluster.pool(node["pool"] or ""), _host_settings(facts, node).get("availability")
         if pool is None or node["hold"] or node["availability"] == (own or pool.availability) or not node["instance"]:
             continue
         machine = facts.machine(node["instance"])
@@ -208,10 +211,9 @@ def labels(facts: Facts) -> Iterator[Problem]:
 
 def _applied(facts: Facts, pool: Pool, key: str) -> Any:
     """A pool's setting as of the last `up`, which the leader applies to nodes."""
-    return ((facts.control or {}).get("pools") or {}).get(pool.name, {}).get(key, getattr(pool, key))
+    return (facts.control or NO_CONTROL)["pools"].get(pool.name, {}).get(key, getattr(pool, key))
 
 
-def _host_settings(facts: Facts, node: _Node) -> Mapping[str, Any]:
+def _host_settings(facts: Facts, node: NodeStatus) -> HostRecord:
     """The settings of this host, if the inventory lists hosts."""
-    found: Mapping[str, Any] = ((facts.control or {}).get("machines") or {}).get(node["instance"]) or {}
-    return found
+    return (facts.control or NO_CONTROL)["machines"].get(node["instance"] or "", {})

@@ -7,14 +7,16 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control, last_backup_time
+from bootstrap.agent.protocol.names import is_suspended
 from bootstrap.core.health import Facts, Note, shorten_list
 from bootstrap.core.health.exposure import exposure_notes
 from bootstrap.core.health.spread import move_notes, pool_notes
 from bootstrap.core.health.stacks import missing_ipsec, stack_notes
 from bootstrap.model.cluster import Cluster, Packages
 from bootstrap.model.engines import NEWEST, engine_of, flaws, oldest_api, split_incompatible
-from bootstrap.model.naming import is_suspended
 from bootstrap.model.resource import Action, Billed, Plan, Resource
+from bootstrap.model.status import NodeStatus, ProblemEntry
 from bootstrap.swarm.agents import is_superseded
 from bootstrap.swarm.view import Silence, View
 
@@ -42,20 +44,20 @@ def notes(facts: Facts) -> Iterator[Note]:
 
 def configuration_notes(facts: Facts) -> Iterator[Note]:
     """Notes from the control object and the inventory. A plan shows them too."""
-    control = facts.control or {}
-    if control.get("reconcile") is False:
+    control = facts.control or NO_CONTROL
+    if control["reconcile"] is False:
         effect = "join tokens are not rotated, new nodes get no tasks, and lost nodes are not removed"
         message = f"automatic upkeep is paused: {effect}"
         yield Note("reconcile_off", None, message, facts.command("reconcile", "on"))
-    if replacing := control.get("surge"):
-        place = f" in zone {replacing['zone']}" if replacing.get("zone") else ""
-        since = f"a manager{place} is being replaced since {replacing.get('since')}"
-        again = facts.command("replace", str(replacing.get("hostname")))
-        scales = any("scale" in pool for pool in control.get("pools", {}).values())
+    if replacing := control["surge"]:
+        place = f" in zone {replacing['zone']}" if replacing["zone"] else ""
+        since = f"a manager{place} is being replaced since {replacing['since']}"
+        again = facts.command("replace", str(replacing["hostname"]))
+        scales = any("scale" in pool for pool in control["pools"].values())
         stays = "; until then, idle machines of the pools are not removed" if scales else ""
         message = f"{since}; when the new one is in service, the additional manager is removed with its machine{stays}"
         fix = f"if that run was interrupted, continue it with `{facts.up}` or `{again}`"
-        yield Note("replacing", replacing.get("hostname"), message, fix)
+        yield Note("replacing", replacing["hostname"], message, fix)
     yield from pool_notes(facts)
     yield from default_with_flaws(facts.cluster, facts.control or None)
 
@@ -72,17 +74,17 @@ def costs(cluster: Cluster, plan: Plan) -> Iterator[Note]:
 
 def _unknown(facts: Facts) -> Iterator[Note]:
     """What this status could not determine."""
-    if (facts.control or {}).get("phase") != "FORMED":
+    if (facts.control or NO_CONTROL)["phase"] != FORMED:
         return
     if not isinstance(facts.view, View):
         hidden = "nodes, networks, stacks, live tokens and reachable managers"
         message = f"{hidden} are unknown, because no manager responds with a quorum"
         yield Note("unseen", None, message, f"run `{facts.command('doctor')}` to check each machine")
         return
-    reports = facts.view.document.get("health")
+    reports = facts.view.document["health"]
     silent = [node["hostname"] for node in facts.nodes
-              if node["role"] == "manager" and _is_settled(facts, node) and node["instance"] not in (reports or {})]  # fmt: skip
-    if reports is not None and silent:
+              if node["role"] == "manager" and _is_settled(facts, node) and node["instance"] not in reports]  # fmt: skip
+    if silent:
         yield Note(
             "unseen", None, f"these managers have not reported their health yet: {', '.join(silent)}", facts.wait
         )
@@ -100,32 +102,30 @@ def _idle(facts: Facts) -> Iterator[Note]:
 
 def _scaled(facts: Facts) -> Iterator[Note]:
     """Why the leader has changed the size of a pool, and services whose tasks no pool can run."""
-    control, events = facts.control or {}, f"`{facts.command('events')}` lists all changes"
-    pools = control.get("pools") or {}
+    control, events = facts.control or NO_CONTROL, f"`{facts.command('events')}` lists all changes"
+    pools = control["pools"]
     following = {name for name, one in pools.items() if one.get("scale")}  # what the leader recorded of others is old
     for pool in facts.cluster.pools:
         if pool.follows_tasks and pool.name in pools and pool.name not in following:
             message = f"pool {pool.name} does not follow its tasks: the cluster does not have this rule yet, or an older version of bootstrap has removed it"
             yield Note("scaling_off", None, message, facts.up)
     oldest = (datetime.now(UTC) - _RECENT).strftime("%Y-%m-%dT%H:%M:%SZ")
-    for pool, one in (control.get("scaled") or {}).items():
-        if one.get("failure") and pool in following:
+    for name, decision in control["scaled"].items():
+        if decision.get("failure") and name in following:
             fix = "correct the cause, such as a missing permission of the managers; the leader tries again every 15 seconds"
-            message = (
-                f"pool {pool} should have {one['size']} machines, but its size cannot be changed: {one['failure']}"
-            )
+            message = f"pool {name} should have {decision['size']} machines, but its size cannot be changed: {decision['failure']}"
             yield Note("scaling_failed", None, message, fix)
-        elif one["at"] >= oldest and not one.get("failure"):
-            message = f"pool {pool} was changed from {one['from']} to {one['size']} machines at {one['at'][11:16]} UTC"
-            yield Note("scaled", None, f"{message}: {one['why']}", events)
-    for service, why in (control.get("stuck") or {}).items() if following else ():
+        elif decision["at"] >= oldest and not decision.get("failure"):
+            message = f"pool {name} was changed from {decision['from']} to {decision['size']} machines at {decision['at'][11:16]} UTC"
+            yield Note("scaled", None, f"{message}: {decision['why']}", events)
+    for service, why in control["stuck"].items() if following else ():
         fix = "change the service's reservations or constraints, or the pools in the inventory"
         yield Note("tasks_wait", None, f"tasks of service {service} wait: {why}", fix)
 
 
 def _reserve(facts: Facts) -> Iterator[Note]:
     """The stopped machines that a pool starts first."""
-    for pool, one in (facts.document.get("reserve") or {}).items():
+    for pool, one in (facts.document["reserve"] or {}).items():
         late = "" if one["ready"] >= one["wanted"] else "; the others are being prepared"
         message = f"pool {pool} has {one['ready']} of {one['wanted']} machines in reserve{late}"
         yield Note("reserve", None, message, facts.wait if late else "they start when the pool grows")
@@ -143,7 +143,7 @@ def scaling_rules(cluster: Cluster) -> Iterator[Note]:
             )
 
 
-def _is_settled(facts: Facts, node: Mapping[str, Any]) -> bool:
+def _is_settled(facts: Facts, node: NodeStatus) -> bool:
     machine = facts.machine(node["instance"])
     return machine is not None and machine.age >= _SETTLED
 
@@ -154,7 +154,7 @@ def _misdescribed(facts: Facts) -> Iterator[Note]:
     """
     names = {node["id"]: node["hostname"] for node in facts.nodes}
     for raw in facts.view.nodes if isinstance(facts.view, View) else ():
-        if raw.get("described_as"):
+        if raw["described_as"]:
             message = f"the swarm shows node {raw['id'][:12]} with the hostname and labels of another node; its agent corrects this"
             fix = f"{facts.wait}; until then, placement by hostname can choose the wrong node"
             yield Note("misdescribed", names.get(raw["id"], raw["hostname"]), message, fix)
@@ -170,7 +170,7 @@ def _upgrading(facts: Facts) -> Iterator[Note]:
 
 def _late_rotation(facts: Facts) -> Iterator[Note]:
     """The join tokens are more than twice as old as `tokens.rotate_every`."""
-    every, age = facts.cluster.rotate_every, _age((facts.control or {}).get("rotated_at"))
+    every, age = facts.cluster.rotate_every, _age((facts.control or NO_CONTROL)["rotated_at"])
     if every and age > 2 * every:
         message = f"the join tokens are {age / 3600:.0f} h old and should be rotated every {every / 3600:.0f} h"
         yield Note("rotation_late", None, message, f"run `{facts.command('logs', facts.leader)}` to see the cause")
@@ -186,9 +186,9 @@ def _age(stamp: Any) -> float:
 
 def _missing_backup(facts: Facts) -> Iterator[Note]:
     """The managers wanted to make a scheduled backup, and had a reason not to, or did not finish it."""
-    control, backup = facts.control or {}, facts.cluster.backup
+    control, backup = facts.control or NO_CONTROL, facts.cluster.backup
     every = backup.every if backup.folder or not facts.cluster.by_hosts else None
-    run, last = control.get("backup_run") or {}, (control.get("last_backup") or {}).get("created")
+    run, last = control["backup_run"] or {}, last_backup_time(control)
     why = run.get("why")
     if not why and _age(run.get("at")) > _LATE:
         why = f"a manager was chosen for it at {run['at']}, and has not finished"
@@ -199,9 +199,9 @@ def _missing_backup(facts: Facts) -> Iterator[Note]:
         yield Note("backup_late", None, f"the scheduled backup was not made: {why}", fix)
 
 
-def with_notes(plan: Plan, cluster: Cluster, control: Mapping[str, Any]) -> Plan:
+def with_notes(plan: Plan, cluster: Cluster, control: Control) -> Plan:
     """The plan with notes about what `up` does after its changes, what it does not do, and prices."""
-    facts = Facts(cluster, {}, {}, dict(control), Silence(), plan)
+    facts = Facts.of_plan(cluster, control, Silence(), plan)
     added = (
         *configuration_notes(facts),
         *scaling_rules(cluster),
@@ -212,8 +212,8 @@ def with_notes(plan: Plan, cluster: Cluster, control: Mapping[str, Any]) -> Plan
 
 
 def mixed_engines(
-    cluster: Cluster, control: Mapping[str, Any] | None, view: View | Silence, desired: Iterable[Resource]
-) -> tuple[Mapping[str, str | None], ...]:
+    cluster: Cluster, control: Control | None, view: View | Silence, desired: Iterable[Resource]
+) -> tuple[ProblemEntry, ...]:
     """Notes for a plan: engines of present and future nodes between which encrypted networks do not work.
 
     A host that existed before may have its own `engine_version`.
@@ -225,7 +225,7 @@ def mixed_engines(
     return tuple(one.as_json() for one in found)
 
 
-def newer_agent(view: View | Silence) -> tuple[Mapping[str, str | None], ...]:
+def newer_agent(view: View | Silence) -> tuple[ProblemEntry, ...]:
     """A note if the nodes have a newer agent than `up` would install."""
     if not isinstance(view, View) or not is_superseded(view):
         return ()
@@ -260,7 +260,7 @@ def _describe(engines: Mapping[str, str], versions: list[str]) -> str:
     return f"engine {' and '.join(versions)} ({names})"
 
 
-def future_engines(cluster: Cluster, control: Mapping[str, Any] | None) -> dict[str, str]:
+def future_engines(cluster: Cluster, control: Control | None) -> dict[str, str]:
     """The version that new machines of each pool get. Hosts of the inventory are left out, because they may have an
     engine.
     """
@@ -269,7 +269,7 @@ def future_engines(cluster: Cluster, control: Mapping[str, Any] | None) -> dict[
     return {f"new machines of {one.name}": one.docker.version or known for one in pools}
 
 
-def default_with_flaws(cluster: Cluster, control: Mapping[str, Any] | None) -> Iterator[Note]:
+def default_with_flaws(cluster: Cluster, control: Control | None) -> Iterator[Note]:
     """A note if the cluster keeps a version with known flaws, because the inventory sets none."""
     version = engine_of(control)
     uses = any(one.docker.packages is Packages.DOCKER_CE and one.docker.version is None for one in cluster.groups)

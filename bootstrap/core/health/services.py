@@ -7,12 +7,17 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, cast
 
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import Service, ServiceSummary, Workload
+from bootstrap.agent.protocol.control import NO_CONTROL, Control
+from bootstrap.agent.protocol.verbs import Answer, Verb
 from bootstrap.core.health.spread import pile_notes
 from bootstrap.core.health.status import Survey
 from bootstrap.errors import EXIT_USAGE, BootstrapError
 from bootstrap.model.cluster import Cluster
+from bootstrap.model.status import NodeStatus, ProblemEntry, ServiceStatus, Status
 from bootstrap.remote.agent import STATUS_DEADLINE, Agent
 from bootstrap.remote.runner import CommandFailed
 from bootstrap.swarm.moves import has_services
@@ -20,15 +25,16 @@ from bootstrap.swarm.view import View
 
 OLD_AGENT = "agent_old"  # code of the error if an agent lacks a command
 NEEDS_PERSON = frozenset({"failing", "paused", "stuck"})  # states of services that do not end by themselves
-_INTERNAL = ("placed", "holds", "late", "looping", "suited", "piled")
-_Document = Mapping[str, Any]
+_INTERNAL = ServiceSummary.__annotations__.keys() - Service.__annotations__.keys()
 _Verdict = tuple[str, str | None, str | None]  # the state, a sentence, and what to do
 
 
-def call_if_known(agent: Agent, file: str, lacking: str, *argv: str, timeout: float) -> dict[str, Any]:
+def call_if_known(
+    agent: Agent, file: str, lacking: str, verb: Verb[None, Answer], *argv: str, timeout: float
+) -> Answer:
     """Run a command that older agents lack. For them, raise BootstrapError with OLD_AGENT, which says what is `lacking`."""
     try:
-        return agent.call(*argv, timeout=timeout)
+        return agent.call(verb, *argv, timeout=timeout)
     except CommandFailed as error:
         if error.result.code != EXIT_USAGE:
             raise
@@ -36,13 +42,13 @@ def call_if_known(agent: Agent, file: str, lacking: str, *argv: str, timeout: fl
         raise BootstrapError(what, where=agent.where, fix=fix, code=OLD_AGENT) from None
 
 
-def ask_workload(agent: Agent, file: str, after: str = "", wait: float = 0.0) -> dict[str, Any]:
-    """Return a manager's report of services and tasks: see `report` in the agent's commands/workload.py."""
+def ask_workload(agent: Agent, file: str, after: str = "", wait: float = 0.0) -> Workload:
+    """Return a manager's report of services and tasks."""
     waiting = ("--after", after, "--timeout", f"{wait:g}") if after else ()
-    return call_if_known(agent, file, "services", "workload", *waiting, timeout=wait + STATUS_DEADLINE)
+    return call_if_known(agent, file, "services", verbs.WORKLOAD, *waiting, timeout=wait + STATUS_DEADLINE)
 
 
-def read_workload(cluster: Cluster, survey: Survey) -> _Document | BootstrapError:
+def read_workload(cluster: Cluster, survey: Survey) -> Workload | BootstrapError:
     """Ask the manager that answered the survey. Returns its report, or the error that says why there is none."""
     if not isinstance(survey.view, View):
         return BootstrapError("no manager responds with a quorum", code="no_quorum")
@@ -52,7 +58,7 @@ def read_workload(cluster: Cluster, survey: Survey) -> _Document | BootstrapErro
         return error
 
 
-def with_services(cluster: Cluster, survey: Survey, workload: _Document | BootstrapError) -> dict[str, Any]:
+def with_services(cluster: Cluster, survey: Survey, workload: Workload | BootstrapError) -> Status:
     """Return the status with `services` and the notes about their places, and with the `tasks` and `resources` of each node.
 
     If `workload` is an error, they stay null, and a note has the reason unless the status already says it.
@@ -60,11 +66,11 @@ def with_services(cluster: Cluster, survey: Survey, workload: _Document | Bootst
     document = survey.document
     if isinstance(workload, BootstrapError):
         message = f"services and tasks are unknown: {workload.what}"
-        note = {"code": "unseen", "node": workload.where or None, "message": message, "fix": workload.fix}
+        note: ProblemEntry = {"code": "unseen", "node": workload.where or None, "message": message, "fix": workload.fix}
         return {**document, "notes": [*document["notes"], note]} if document["nodes"] else document
     nodes = _with_tasks(document["nodes"], workload)
     names = {node["id"]: node["hostname"] for node in nodes}
-    judge = _Judge(cluster, {**document, "nodes": nodes}, survey.control or {})
+    judge = _Judge(cluster, {**document, "nodes": nodes}, survey.control or NO_CONTROL)
     services = [
         {
             **{key: value for key, value in one.items() if key not in _INTERNAL},
@@ -74,10 +80,15 @@ def with_services(cluster: Cluster, survey: Survey, workload: _Document | Bootst
         for one in workload["services"]
     ]
     piles = (one.as_json() for one in pile_notes(cluster, nodes, workload["services"]))
-    return {**document, "nodes": nodes, "services": services, "notes": [*document["notes"], *piles]}
+    return {
+        **document,
+        "nodes": nodes,
+        "services": cast("list[ServiceStatus]", services),
+        "notes": [*document["notes"], *piles],
+    }
 
 
-def with_pile_notes(cluster: Cluster, survey: Survey) -> dict[str, Any]:
+def with_pile_notes(cluster: Cluster, survey: Survey) -> Status:
     """Return the status with only these notes. The manager is not asked again unless a service has several replicas."""
     if not isinstance(survey.view, View) or not has_services(survey.view, "replicated"):
         return survey.document
@@ -87,7 +98,7 @@ def with_pile_notes(cluster: Cluster, survey: Survey) -> dict[str, Any]:
     return {**survey.document, "notes": with_services(cluster, survey, workload)["notes"]}
 
 
-def _with_tasks(nodes: list[dict[str, Any]], workload: _Document) -> list[dict[str, Any]]:
+def _with_tasks(nodes: list[NodeStatus], workload: Workload) -> list[NodeStatus]:
     tasks: dict[str, list[dict[str, Any]]] = {}
     held: dict[str, tuple[int, int]] = {}
     for service in workload["services"]:
@@ -98,10 +109,10 @@ def _with_tasks(nodes: list[dict[str, Any]], workload: _Document) -> list[dict[s
             before = held.get(node, (0, 0))
             held[node] = (before[0] + cpus, before[1] + memory)
 
-    def resources(node: str) -> dict[str, Any] | None:
+    def resources(node: str) -> dict[str, float] | None:
         cpus, memory = held.get(node, (0, 0))
         size = workload["nodes"].get(node)
-        return size and {**size, "reserved_cpus": cpus / 1e9, "reserved_memory_bytes": memory}
+        return {**size, "reserved_cpus": cpus / 1e9, "reserved_memory_bytes": memory} if size else None
 
     return [{**node, "resources": resources(node["id"]), "tasks": tasks.get(node["id"], [])} for node in nodes]
 
@@ -116,7 +127,7 @@ def format_cpus(amount: float) -> str:
     return f"{round(amount, 2):g} CPU{'s' * (amount != 1)}"
 
 
-def describe_reservation(reserved: _Document) -> str:
+def describe_reservation(reserved: Mapping[str, float]) -> str:
     """`0.5 CPUs and 2 GiB`; "" if nothing is reserved."""
     cpus, memory = reserved["cpus"], reserved["memory_bytes"]
     return " and ".join([*([format_cpus(cpus)] if cpus else []), *([format_bytes(memory)] if memory else [])])
@@ -125,42 +136,42 @@ def describe_reservation(reserved: _Document) -> str:
 class _Judge:
     """Decides whether a service needs a person. `document` is the status with the resources of its nodes."""
 
-    def __init__(self, cluster: Cluster, document: _Document, control: _Document) -> None:
+    def __init__(self, cluster: Cluster, document: Status, control: Control) -> None:
         self._cluster, self._document, self._control = cluster, document, control
 
-    def judge(self, service: _Document) -> _Verdict:
-        name, late = service["name"], service["late"] or {}
+    def judge(self, service: ServiceSummary) -> _Verdict:
+        name, late = service["name"], service["late"]
         runs = f"service {name} runs {service['running']} of {service['desired']} tasks"
-        if late.get("paused"):
+        if late and late["paused"]:
             resume = f"correct the cause, then deploy it again, or run `{self._docker('update', '--detach', name)}`"
             return "paused", f"swarm has paused the update of service {name}: {late['error']}", resume
         if service["waiting"]:
             return self._judge_waiting(service)
-        if late.get("ended") or (service["mode"] == "job" and not service["desired"]):
+        if (late and late["ended"]) or (service["mode"] == "job" and not service["desired"]):
             return "ended", None, None
-        if late.get("error") or (service["looping"] and service["desired"]):
+        if (late and late["error"]) or (service["looping"] and service["desired"]):
             return self._judge_failing(service, runs)
         if service["update"] in {"updating", "rollback_started"}:
             does = "updating" if service["update"] == "updating" else "rolling back"
             return "updating", f"swarm is {does} service {name}", None
         return ("starting", runs, None) if late else ("running", None, None)
 
-    def _judge_failing(self, service: _Document, runs: str) -> _Verdict:
-        name, late = service["name"], service["late"] or {}
-        if late.get("rejected"):
+    def _judge_failing(self, service: ServiceSummary, runs: str) -> _Verdict:
+        name, late = service["name"], service["late"]
+        if rejected := late and late["rejected"]:
             login = f"add it to `registries` in the inventory, then run `bootstrap up {self._cluster.file}`"
             fix = f"check its image and mounts; if the registry requires a login, {login}"
         else:
             fix = f"run `{self._docker('logs', '--tail', '50', name)}` to see the cause"
-        error = late.get("error") or service["failures"][-1]["error"]
-        what = runs if late.get("rejected") or not service["looping"] else f"tasks of service {name} fail repeatedly"
+        error = (late and late["error"]) or service["failures"][-1]["error"]
+        what = runs if rejected or not service["looping"] else f"tasks of service {name} fail repeatedly"
         return "failing", f"{what}: {error}", fix
 
-    def _judge_waiting(self, service: _Document) -> _Verdict:
+    def _judge_waiting(self, service: ServiceSummary) -> _Verdict:
         name, count = service["name"], service["waiting"]
         waits = f"1 task of service {name} waits" if count == 1 else f"{count} tasks of service {name} wait"
         following = [pool.name for pool in self._cluster.pools if self._grows(pool.name)]
-        stuck = (self._control.get("stuck") or {}).get(name) if following else None
+        stuck = self._control["stuck"].get(name) if following else None
         suited = [node for node in self._document["nodes"] if node["id"] in service["suited"] and node["resources"]]
         message = f"{waits}: {stuck or _describe_shortage(service, suited) or service['waiting_for']}"
         if following and not stuck and service["mode"] != "global":
@@ -174,14 +185,18 @@ class _Judge:
 
     def _grows(self, pool: str) -> bool:
         """Whether the leader starts machines of this pool for waiting tasks."""
-        rule = ((self._control.get("pools") or {}).get(pool) or {}).get("scale")
-        failure = ((self._control.get("scaled") or {}).get(pool) or {}).get("failure")
-        return bool(rule) and not failure and self._control.get("reconcile") is not False
+        rule = (self._control["pools"].get(pool) or {}).get("scale")
+        failure = (self._control["scaled"].get(pool) or {}).get("failure")
+        return bool(rule) and not failure and self._control["reconcile"] is not False
 
-    def _find_larger_pool(self, service: _Document, suited: list[_Document]) -> str | None:
+    def _find_larger_pool(self, service: ServiceSummary, suited: list[NodeStatus]) -> str | None:
         """A pool that `scale` can enlarge, and whose machines are large enough for what the service reserves."""
         need = service["reserved"]
-        fitting = {node["pool"] for node in suited if all(node["resources"][key] >= need[key] for key in need)}
+        fitting = {
+            node["pool"]
+            for node in suited
+            if (size := node["resources"]) and all(size[key] >= need[key] for key in need)
+        }
         free = (name for name, one in self._document["pools"].items() if one["size"] < one["max"] and name in fitting)
         return next(free, None) if any(need.values()) and service["mode"] != "global" else None
 
@@ -198,12 +213,16 @@ class _Judge:
         return service_command(self._cluster, self._document, *words)
 
 
-def _describe_shortage(service: _Document, suited: list[_Document]) -> str:
+def _describe_shortage(service: ServiceSummary, suited: list[NodeStatus]) -> str:
     """Why the nodes that meet the service's constraints take no task; "" if the cause is neither these nor room."""
     constraints = ", ".join(service["constraints"])
     if constraints and not suited:
         return f"no node meets its constraints ({constraints})"
-    sizes = [one["resources"] for one in suited if (one["state"], one["availability"]) == ("ready", "active")]
+    sizes = [
+        size
+        for one in suited
+        if (size := one["resources"]) and (one["state"], one["availability"]) == ("ready", "active")
+    ]
     for key, show, unit in (("memory_bytes", format_bytes, " of memory"), ("cpus", format_cpus, "")):
         most = max((one[key] - one[f"reserved_{key}"] for one in sizes), default=None)
         if most is not None and service["reserved"][key] > most + 1e-9:
@@ -213,7 +232,7 @@ def _describe_shortage(service: _Document, suited: list[_Document]) -> str:
     return ""
 
 
-def service_command(cluster: Cluster, document: _Document, *words: str) -> str:
+def service_command(cluster: Cluster, document: Status, *words: str) -> str:
     """The command that runs `docker service WORDS…` on the leader."""
     leader = next((node["hostname"] for node in document["nodes"] if node["leader"]), "MANAGER")
     return f"bootstrap ssh {cluster.file} {shlex.join([leader, '--', 'docker', 'service', *words])}"

@@ -6,9 +6,10 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.agent.protocol.names import LABEL_ZONE
 from bootstrap.core.health import Facts, Note, shorten_list
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.naming import LABEL_ZONE
 from bootstrap.swarm.view import View
 
 ENLARGED = "enlarged"  # the code of a note
@@ -19,10 +20,10 @@ def move_notes(facts: Facts) -> Iterator[Note]:
     """Services whose tasks are being moved, and the nodes that are paused for that."""
     if not isinstance(facts.view, View):
         return
-    if moving := facts.view.document["swarm"].get("moving"):
+    if moving := facts.view.swarm["moving"]:
         message = f"tasks of these services are being moved to other nodes: {shorten_list(moving)}"
         yield Note("tasks_moving", None, message, f"`{facts.command('events')}` lists each move with its reason")
-    for node in (one for one in facts.view.nodes if one.get("emptying")):
+    for node in (one for one in facts.view.nodes if one["emptying"]):
         fix = "if that run was interrupted, the leader returns the node to service a minute after the last move"
         yield Note("emptying", node["hostname"], "it is paused while its tasks are moved to other nodes", fix)
 
@@ -34,7 +35,7 @@ def pool_notes(facts: Facts) -> Iterator[Note]:
             message = f"pool {pool.name} grows with its CPU usage, but its new machines stay empty: swarm moves no running task"
             fix = "add `spread: true` to the pool; `spread: false` only hides this note"
             yield Note("spread_off", None, message, fix)
-    for name, record in ((facts.control or {}).get("enlarged") or {}).items():
+    for name, record in (facts.control or NO_CONTROL)["enlarged"].items():
         message = f"pool {name} has additional machines to replace {shorten_list(record['machines'].values())}"
         yield Note(
             "enlarged",

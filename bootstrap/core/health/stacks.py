@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any
 
+from bootstrap.agent.protocol.report import LateService, StackReport
 from bootstrap.core.health import Facts, Note, Problem
 from bootstrap.model.resource import Change
 from bootstrap.swarm.view import View
@@ -14,7 +14,7 @@ OF_SERVICES = STUCK | {"stack_starting", "stack_failing", "https_starting", "ent
 UPDATING = "service_updating"
 
 
-def _ours(facts: Facts) -> list[Mapping[str, Any]]:
+def _ours(facts: Facts) -> list[StackReport]:
     names = {stack.name for stack in facts.cluster.stacks}
     return [one for one in facts.view.stacks if one["name"] in names] if isinstance(facts.view, View) else []
 
@@ -26,7 +26,7 @@ def _list_tasks(facts: Facts, service: str) -> str:
 
 def drift(facts: Facts) -> Iterator[Problem]:
     """Networks and stacks match the inventory."""
-    foreign = {one["name"] for one in _ours(facts) if one.get("ours") is False}
+    foreign = {one["name"] for one in _ours(facts) if one["ours"] is False}
     for change in (one for one in facts.drift.changes if one.resource.kind in {"network", "stack"}):
         kind, name = change.resource.kind, change.resource.name
         if kind == "stack" and name in foreign:
@@ -43,7 +43,7 @@ def _find_rollbacks(facts: Facts, change: Change) -> Mapping[str, str]:
     """The services of a stack whose update to the inventory's present version was rolled back, with their errors."""
     if change.resource.kind != "stack" or change.old is None or any(one.name == "hash" for one in change.fields):
         return {}
-    return next((one.get("rolled_back") or {} for one in _ours(facts) if one["name"] == change.resource.name), {})
+    return next((one["rolled_back"] for one in _ours(facts) if one["name"] == change.resource.name), {})
 
 
 def _rolled_back(facts: Facts, stack: str, service: str, error: str) -> Problem:
@@ -66,18 +66,18 @@ def repeated_versions(facts: Facts) -> Iterator[Note]:
 def services(facts: Facts) -> Iterator[Problem]:
     """Every service has as many tasks as it should."""
     for stack in _ours(facts):
-        yield from (_waiting(facts, one) for one in stack.get("waiting") or () if not one.get("ended"))
+        yield from (_waiting(facts, one) for one in stack["waiting"] if not one["ended"])
 
 
-def _waiting(facts: Facts, service: Mapping[str, Any]) -> Problem:
+def _waiting(facts: Facts, service: LateService) -> Problem:
     name, error, look = service["name"], service["error"], _list_tasks(facts, service["name"])
     message = f"service {name} runs {service['running']} of {service['desired']} tasks"
     if not error:
         return Problem("stack_starting", None, message, f"{facts.wait}; {look}")
     fix = "correct the cause"
-    if service.get("rejected", "No such image" in error):  # older agents do not report the state
+    if service["rejected"]:
         fix = f"check its image and mounts; if the registry requires a login, add it to `registries` in the inventory, then run `{facts.up}`"
-    if not service.get("paused"):
+    if not service["paused"]:
         return Problem("stack_failing", None, f"{message}: {error}", f"{fix}; {look}")
     message = (
         f"swarm has paused the update of service {name}, which runs {service['running']} of {service['desired']} tasks"
@@ -89,23 +89,23 @@ def _waiting(facts: Facts, service: Mapping[str, Any]) -> Problem:
 def stack_notes(facts: Facts) -> Iterator[Note]:
     """Services that others have scaled, that are being updated, or whose tasks have ended."""
     for stack in _ours(facts):
-        scaled = stack.get("scaled") or {}
+        scaled = stack["scaled"]
         for name, (written, present) in scaled.items():
             message = f"service {name} was scaled to {present} replica{'s' * (present != 1)}; its stack has {written}"
             yield Note(
                 "service_scaled", None, message, "`up` sets `replicas` only after the number in the file changes"
             )
-        for name in stack.get("updating") or ():
+        for name in stack["updating"]:
             yield Note("service_updating", None, f"swarm is updating service {name}", _list_tasks(facts, name))
         # An end is right for a migration, and for a job that a scheduler has started, but not for a server.
-        for one in (one for one in stack.get("waiting") or () if one.get("ended") and one["name"] not in scaled):
+        for one in (one for one in stack["waiting"] if one["ended"] and one["name"] not in scaled):
             fix = f"if it should run all the time, set `condition: any` in its `restart_policy`, then run `{facts.up}`"
             yield Note("service_ended", None, f"service {one['name']}: {one['error']}", fix)
 
 
 def missing_ipsec(facts: Facts) -> Iterator[Note]:
     """Encrypted networks on a kernel without IPsec. Their tasks run, but cannot reach those on other nodes."""
-    if not isinstance(facts.view, View) or facts.agent.get("ipsec") is not False:
+    if not isinstance(facts.view, View) or facts.view.document["ipsec"] is not False:
         return
     if len(facts.nodes) > 1 and (names := [one["name"] for one in facts.view.networks if one["encrypted"]]):
         message = f"its kernel has no IPsec, so encrypted networks carry no packets between nodes: {', '.join(names)}"

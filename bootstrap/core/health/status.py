@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from bootstrap.agent.guard import can_lose, majority
-from bootstrap.core.health import Facts, Problem, ProblemEntry, nodes, stacks, swarm
-from bootstrap.core.health.background import TargetSurvey
-from bootstrap.core.health.disks import DiskSurvey
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control, last_backup_time
+from bootstrap.agent.protocol.names import LABEL_HOLD, LABEL_POOL, LABEL_ZONE
+from bootstrap.agent.protocol.report import NodeReport
+from bootstrap.core.health import Facts, Problem, nodes, stacks, swarm
 from bootstrap.core.health.notes import notes
 from bootstrap.errors import BootstrapError
-from bootstrap.model import naming
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, Role
 from bootstrap.model.resource import Outdated, Plan
+from bootstrap.model.status import NodeStatus, PoolStatus, ProblemEntry, Quorum, Status, UnjoinedMachine
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 from bootstrap.swarm.view import Silence, View, known_managers
-
-if TYPE_CHECKING:
-    from bootstrap.core.health.https import HttpsSurvey
 
 BOOT = 60.0  # seconds in which a machine that has just started can still join
 AGAIN = 30.0  # seconds for which an answer is reused, because a wait asks every second
@@ -34,11 +32,12 @@ class Survey(NamedTuple):
     have the state `unknown`, or are missing if no manager responds.
     """
 
-    document: dict[str, Any]
+    document: Status
     instances: Sequence[Instance]
     sizes: Mapping[str, int]
     view: View | Silence = Silence()
-    control: Mapping[str, Any] | None = None
+    control: Control | None = None
+    unlisted: Collection[str] = ()  # those zones
 
 
 def status_document(
@@ -46,64 +45,51 @@ def status_document(
     *,
     instances: Sequence[Instance],
     sizes: Mapping[str, int],
-    control: Mapping[str, Any] | None,
+    control: Control | None,
     view: View | Silence,
     outdated: Sequence[Outdated],
     drift: Plan,
     lacking: Callable[[], Mapping[str, str]] = dict,
     reserve: Mapping[str, Mapping[str, int]] | None = None,
     unlisted: Collection[str] = (),
-    disks: DiskSurvey | None = None,
-    https: HttpsSurvey | None = None,
-    targets: TargetSurvey | None = None,
-) -> dict[str, Any]:
-    """The whole document. If no manager responds, `nodes` is empty and `problems` has the reason."""
+) -> Status:
+    """The document without the features. If no manager responds, `nodes` is empty and `problems` has the reason."""
     answered = view if isinstance(view, View) else None
     nodes = _list_nodes(answered, instances)
     late = [one for one in _without_node(instances, nodes) if answered or _may_be_booting(one, control)]
-    document: dict[str, Any] = {
+    document: Status = {
         "cluster": cluster.name,
         "provider": cluster.provider,
-        **{key: (control or {}).get(key) for key in ("swarm_id", "epoch")},
-        "healthy": False, "problems": [], "notes": [],  # see _judge
+        "swarm_id": control["swarm_id"] if control else None,
+        "epoch": control["epoch"] if control else None,
+        "healthy": False, "problems": [], "notes": [],
         "quorum": _quorum(nodes) if answered else _describe_quorum(len(known_managers(control)), 0),
         "zones": _zones(cluster, nodes),
         "pools": {pool.name: _describe_pool(pool, sizes) for pool in cluster.groups},
         "nodes": nodes,
         "services": None,  # see services.py
         "unjoined": [_unjoined(one) for one in late if not _is_for_reserve(one, reserve or {})],
-        "reserve": dict(reserve or {}),
-        "disks": disks.document() if disks else [],
+        "reserve": {pool: dict(counts) for pool, counts in (reserve or {}).items()},
+        "disks": [],
         "outdated": [{"name": one.name, "why": one.why} for one in outdated],
         "tokens": _tokens(control, answered),
-        "last_backup": ((control or {}).get("last_backup") or {}).get("created"),
+        "last_backup": last_backup_time(control or NO_CONTROL),
+        "https": None,
+        "running": None,
     }  # fmt: skip
-    known = dict(control) if control else None
-    facts = Facts(cluster, document, dict(sizes), known, view, drift, instances, lacking, unlisted)
-    return {**_judge(facts, disks, [one for one in (https, targets) if one]), "https": https and https.document()}
+    facts = Facts(cluster, document, dict(sizes), control, view, drift, instances, lacking, unlisted)
+    problem_entries, note_entries = ([entry.as_json() for entry in check(facts)] for check in (problems, notes))
+    return {**document, "healthy": not problem_entries, "problems": problem_entries, "notes": note_entries}
 
 
-def _list_nodes(view: View | None, instances: Sequence[Instance]) -> list[dict[str, Any]]:
-    nodes = [
-        {**node, "resources": None, "tasks": None} for node in describe_nodes(view.nodes if view else (), instances)
-    ]
+def _list_nodes(view: View | None, instances: Sequence[Instance]) -> list[NodeStatus]:
+    nodes = describe_nodes(view.nodes if view else (), instances)
     return sorted(nodes, key=lambda node: (node["role"], node["hostname"], node["id"]))
 
 
-def _without_node(instances: Sequence[Instance], nodes: Sequence[Mapping[str, Any]]) -> list[Instance]:
+def _without_node(instances: Sequence[Instance], nodes: Sequence[NodeStatus]) -> list[Instance]:
     joined = {node["instance"] for node in nodes}
     return [one for one in instances if one.id not in joined]
-
-
-def _judge(facts: Facts, disks: DiskSurvey | None, others: Sequence[HttpsSurvey | TargetSurvey]) -> dict[str, Any]:
-    """The document with its problems and notes. Those of disks come first, since they cause others."""
-    disks = disks if facts.control else None
-    found = [one.as_json() for one in (*(disks.problems() if disks else ()), *problems(facts))]
-    noted = [one.as_json() for one in (*notes(facts), *(disks.notes() if disks else ()))]
-    for survey in others:
-        found += [one.as_json() for one in survey.problems(facts)]
-        noted += [one.as_json() for one in survey.notes(facts)]
-    return {**facts.document, "healthy": not found, "problems": found, "notes": noted}
 
 
 def unlisted_machines(view: View | Silence, listed: Iterable[Instance], zones: Collection[str]) -> list[Instance]:
@@ -111,40 +97,40 @@ def unlisted_machines(view: View | Silence, listed: Iterable[Instance], zones: C
     known, found = {one.id for one in listed}, {}
     for node in view.nodes if isinstance(view, View) and zones else ():
         labels, instance = node["labels"], node["instance"]
-        if instance and instance not in known and labels.get(naming.LABEL_ZONE) in zones:
-            place = (labels.get(naming.LABEL_POOL, ""), labels[naming.LABEL_ZONE], node["address"])
+        if instance and instance not in known and labels.get(LABEL_ZONE) in zones:
+            place = (labels.get(LABEL_POOL, ""), labels[LABEL_ZONE], node["address"])
             found[instance] = Instance(instance, node["hostname"], Role(node["role"]), *place, "unknown", 0.0)
     return list(found.values())
 
 
-def describe_nodes(raws: Sequence[Mapping[str, Any]], instances: Sequence[Instance]) -> list[dict[str, Any]]:
+def describe_nodes(raws: Sequence[NodeReport], instances: Sequence[Instance]) -> list[NodeStatus]:
     """Every node with its machine. If several nodes have the same machine, only one is real, because a wiped machine
     joins again.
     """
     known = {one.id: one for one in instances}
-    owners: dict[str, Mapping[str, Any]] = {}
-    for raw in sorted(raws, key=lambda one: _rank(one, known.get(str(one.get("instance"))))):
-        owners.setdefault(str(raw.get("instance")), raw)
+    owners: dict[str, NodeReport] = {}
+    for raw in sorted(raws, key=lambda one: _rank(one, known.get(str(one["instance"])))):
+        owners.setdefault(str(raw["instance"]), raw)
     mine = {raw["id"]: known.get(instance) for instance, raw in owners.items()}
     return [_node(raw, mine.get(raw["id"])) for raw in raws]
 
 
-def _rank(raw: Mapping[str, Any], machine: Instance | None) -> tuple[bool, bool, bool]:
+def _rank(raw: NodeReport, machine: Instance | None) -> tuple[bool, bool, bool]:
     """A sort key: the smallest value is most likely the node of the machine that is running now."""
     elsewhere = machine is not None and raw["address"] != machine.address
     return raw["state"] == "down", elsewhere, raw["state"] != "ready"
 
 
-def _node(raw: Mapping[str, Any], instance: Instance | None) -> dict[str, Any]:
+def _node(raw: NodeReport, instance: Instance | None) -> NodeStatus:
     """One node. Its name, pool and zone come from the provider's machine, not from the swarm."""
-    labels = dict(raw.get("labels") or {})
+    labels = dict(raw["labels"])
     manager = raw["role"] == "manager"
     return {
         "id": raw["id"],
         "hostname": instance.hostname if instance else raw["hostname"],
         "role": raw["role"],
-        "pool": MANAGERS if manager else (instance.pool if instance else labels.get(naming.LABEL_POOL)),
-        "zone": instance.zone if instance else labels.get(naming.LABEL_ZONE),
+        "pool": MANAGERS if manager else (instance.pool if instance else labels.get(LABEL_POOL)),
+        "zone": instance.zone if instance else labels.get(LABEL_ZONE),
         "instance": instance.id if instance else None,
         "address": raw["address"],
         "state": raw["state"],
@@ -154,8 +140,10 @@ def _node(raw: Mapping[str, Any], instance: Instance | None) -> dict[str, Any]:
         "engine": plain_version(raw["engine"]),
         "arch": raw["arch"],
         "labels": labels,
-        "hold": naming.LABEL_HOLD in labels,
+        "hold": LABEL_HOLD in labels,
         "machine": describe_machine(instance) if instance else None,
+        "resources": None,
+        "tasks": None,
     }
 
 
@@ -171,13 +159,13 @@ def plain_version(version: str) -> str:
     return version.partition("+")[0]
 
 
-def _quorum(nodes: Sequence[Mapping[str, Any]]) -> dict[str, int]:
+def _quorum(nodes: Sequence[NodeStatus]) -> Quorum:
     # After a recovery, former managers can still have the role, but no place in the quorum.
     managers = [node for node in nodes if node["role"] == "manager" and node["reachability"] is not None]
     return _describe_quorum(len(managers), sum(node["reachability"] == "reachable" for node in managers))
 
 
-def _describe_quorum(managers: int, reachable: int) -> dict[str, int]:
+def _describe_quorum(managers: int, reachable: int) -> Quorum:
     return {
         "managers": managers,
         "reachable": reachable,
@@ -186,7 +174,7 @@ def _describe_quorum(managers: int, reachable: int) -> dict[str, int]:
     }
 
 
-def _zones(cluster: Cluster, nodes: Sequence[Mapping[str, Any]]) -> dict[str, dict[str, int]]:
+def _zones(cluster: Cluster, nodes: Sequence[NodeStatus]) -> dict[str, dict[str, int]]:
     zones = {zone: {"managers": 0, "workers": 0} for zone in cluster.zones}
     for node in nodes:
         if node["zone"] in zones:
@@ -194,17 +182,17 @@ def _zones(cluster: Cluster, nodes: Sequence[Mapping[str, Any]]) -> dict[str, di
     return zones
 
 
-def _describe_pool(pool: Pool, sizes: Mapping[str, int]) -> dict[str, Any]:
+def _describe_pool(pool: Pool, sizes: Mapping[str, int]) -> PoolStatus:
     size = sizes.get(pool.name, pool.size.desired)
     return {"size": size, "min": pool.size.minimum, "max": pool.size.maximum, "follows_tasks": pool.follows_tasks}
 
 
-def _may_be_booting(one: Instance, control: Mapping[str, Any] | None) -> bool:
+def _may_be_booting(one: Instance, control: Control | None) -> bool:
     """Whether the machine may not have joined yet, as far as this is known without a manager.
 
     A cloud's machine does not show its boot step. If there is a swarm, it may have joined.
     """
-    unseen = not one.step and (control or {}).get("phase") == "FORMED"
+    unseen = not one.step and (control or NO_CONTROL)["phase"] == FORMED
     return one.state == "pending" or (one.state == "running" and one.step != "joined" and not unseen)
 
 
@@ -213,22 +201,22 @@ def _is_for_reserve(one: Instance, reserve: Mapping[str, Any]) -> bool:
     return one.pool in reserve and one.state == "terminating"
 
 
-def _unjoined(one: Instance) -> dict[str, Any]:
-    fields = {
+def _unjoined(one: Instance) -> UnjoinedMachine:
+    return {
         "instance": one.id,
         "hostname": one.hostname,
         "pool": one.pool,
         "zone": one.zone,
         "state": one.state,
         "age_s": round(one.age),
+        "machine": describe_machine(one),
     }
-    return {**fields, "machine": describe_machine(one)}
 
 
-def _tokens(control: Mapping[str, Any] | None, view: View | None) -> dict[str, Any]:
+def _tokens(control: Control | None, view: View | None) -> dict[str, Any]:
     return {
-        "rotated_at": (control or {}).get("rotated_at"),
-        "published_is_live": view.document.get("published_is_live") if view else None,
+        "rotated_at": (control or NO_CONTROL)["rotated_at"],
+        "published_is_live": view.document["published_is_live"] if view else None,
     }
 
 
@@ -236,7 +224,7 @@ def problems(facts: Facts) -> list[Problem]:
     """Every problem. If the cluster or its control object does not exist, this is the only problem."""
     if facts.control is None:
         return list(swarm.missing(facts))
-    if isinstance(facts.view, Silence) or facts.control.get("phase") != "FORMED":
+    if isinstance(facts.view, Silence) or facts.control["phase"] != FORMED:
         machines = [*nodes.unlisted(facts), *nodes.machines(facts)]
         return [*swarm.unresponsive(facts), *machines, *swarm.refused_machines(facts)]
     return [problem for check in CHECKS for problem in check(facts)]
@@ -269,11 +257,11 @@ def find_cause(agent: Agent, fix: str = "") -> Cause | None:
         document = agent.status()
     except BootstrapError:
         return None  # the managers' message is used instead
-    if document.get("state") == "locked":
+    if document["state"] == "locked":
         fix = ""  # the agent's own advice: to enter the unlock key
-    reason = next((one for one in document.get("problems") or () if one.get("code") == "not_joined"), None)
+    reason = next((one for one in document["problems"] if one["code"] == "not_joined"), None)
     # The text before the colon is the name of the agent's next step.
-    return (str(reason["what"]).partition(": ")[2], fix or str(reason.get("fix") or "")) if reason else None
+    return (str(reason["what"]).partition(": ")[2], fix or str(reason["fix"] or "")) if reason else None
 
 
 def add_causes(
@@ -290,7 +278,7 @@ def add_causes(
     if due:
         known.update({one.hostname: (now, cause) for one, cause in zip(due, ask_all(ask, due), strict=True)})
     causes = {one.hostname: known[one.hostname][1] for one in out}
-    return [_with(one, causes.get(one["node"])) if one["code"] == "node_not_ready" else one for one in problems]
+    return [_with(one, causes.get(one["node"] or "")) if one["code"] == "node_not_ready" else one for one in problems]
 
 
 def _should_be_in(machine: Instance) -> bool:

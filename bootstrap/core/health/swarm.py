@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
 
+from bootstrap.agent.protocol.control import CLAIMED, DESTROYED, EMPTY, FORMED, NO_CONTROL, RECOVERING
 from bootstrap.core.health import Facts, Problem, doing, shorten_list
 from bootstrap.model.cluster import MANAGERS, Role
+from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 from bootstrap.swarm.view import Silence
 
 STEPS = ("boot", "engine", "joining", "joined")
 PHASES = {
-    "EMPTY": "no manager has started to create it",
-    "CLAIMED": "the first manager is creating it",
-    "RECOVERING": "a manager is recovering it",
-    "FORMED": "it was created",
-    "DESTROYED": "a `down` has started",
+    EMPTY: "no manager has started to create it",
+    CLAIMED: "the first manager is creating it",
+    RECOVERING: "a manager is recovering it",
+    FORMED: "it was created",
+    DESTROYED: "a `down` has started",
 }  # of the control object, in words
 
 
@@ -33,18 +34,18 @@ def missing(facts: Facts) -> Iterator[Problem]:
 
 def unresponsive(facts: Facts) -> Iterator[Problem]:
     """The swarm is being created or deleted, or has lost its quorum."""
-    phase = (facts.control or {}).get("phase")
+    phase = (facts.control or NO_CONTROL)["phase"]
     outside = facts.view.outside if isinstance(facts.view, Silence) else frozenset()
-    if phase == "FORMED" and outside and all(one.hostname in outside for one in _managers(facts)):
+    if phase == FORMED and outside and all(one.hostname in outside for one in _managers(facts)):
         message = f"all managers of the swarm are lost, and new ones wait ({facts.view})"
         yield Problem("no_quorum", None, message, facts.command("recover", "--from", "BACKUP"))
-    elif phase == "FORMED":
+    elif phase == FORMED:
         yield Problem("no_quorum", None, f"no manager responds with a quorum ({facts.view})", _restore_quorum(facts))
-    elif phase == "RECOVERING":
-        backup = (facts.control or {}).get("restoring")
+    elif phase == RECOVERING:
+        backup = (facts.control or NO_CONTROL)["restoring"]
         again = facts.command("recover", *(("--from", backup) if backup else ()))
         yield Problem("no_quorum", None, "the quorum is lost, and a `recover` has started and not finished yet", again)
-    elif phase == "DESTROYED":
+    elif phase == DESTROYED:
         yield Problem("going", None, "a `down` has started and not finished yet", facts.command("down"))
     else:
         yield _forming(facts, str(phase))
@@ -65,7 +66,7 @@ def lost_quorum(facts: Facts) -> Iterator[Problem]:
         yield Problem("no_leader", None, what, facts.wait_or(facts.command("doctor")))
 
 
-def _is_lost(facts: Facts, node: dict[str, Any]) -> bool:
+def _is_lost(facts: Facts, node: NodeStatus) -> bool:
     """Whether the manager is lost. The swarm may notice it half a minute later than the provider."""
     machine = facts.machine(node["instance"])
     if node["reachability"] == "unreachable":

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
 
+from bootstrap.agent.protocol.names import LABEL_DISK
 from bootstrap.core.health import Note
 from bootstrap.model.cluster import Availability, Cluster
-from bootstrap.model.naming import LABEL_DISK
 from bootstrap.model.resource import Plan
+from bootstrap.model.status import NodeStatus
 from bootstrap.swarm.moves import Absence, describe_interruptions
 from bootstrap.swarm.node import Node
 from bootstrap.swarm.settings import NodeSettings
@@ -18,7 +18,7 @@ from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
 
 
 def volume_notes(
-    cluster: Cluster, view: View, nodes: Sequence[Mapping[str, Any]], plan: Plan, sizes: Mapping[str, int] | None = None
+    cluster: Cluster, view: View, nodes: Sequence[NodeStatus], plan: Plan, sizes: Mapping[str, int] | None = None
 ) -> Iterator[Note]:
     """A note for each of these nodes of a status that loses its tasks and has data. `sizes` replace those of pools."""
     for fate, emptied in _find_emptied(cluster, nodes, plan, sizes or {}).items():
@@ -27,7 +27,7 @@ def volume_notes(
 
 
 def interruption_notes(
-    cluster: Cluster, view: View, nodes: Sequence[Mapping[str, Any]], plan: Plan, sizes: Mapping[str, int] | None = None
+    cluster: Cluster, view: View, nodes: Sequence[NodeStatus], plan: Plan, sizes: Mapping[str, int] | None = None
 ) -> Iterator[Note]:
     """The same for each service that is interrupted on these nodes, or on those whose engines restart."""
     emptied = _find_emptied(cluster, nodes, plan, sizes or {})
@@ -42,15 +42,15 @@ def interruption_notes(
 
 
 def _find_emptied(
-    cluster: Cluster, nodes: Sequence[Mapping[str, Any]], plan: Plan, sizes: Mapping[str, int]
-) -> dict[Fate, list[Mapping[str, Any]]]:
+    cluster: Cluster, nodes: Sequence[NodeStatus], plan: Plan, sizes: Mapping[str, int]
+) -> dict[Fate, list[NodeStatus]]:
     """The nodes by the fate of their data. A cloud's group chooses by itself which machines it deletes, except with disks."""
     removed = {one.resource.id for one in plan.changes if isinstance(one.resource, Node)}
     staying = Counter(node["pool"] for node in nodes if node["id"] not in removed and node["instance"])
-    found: dict[Fate, list[Mapping[str, Any]]] = {}
+    found: dict[Fate, list[NodeStatus]] = {}
     for node in nodes:
         pool = cluster.pool(node["pool"] or "")
-        disk = (node.get("labels") or {}).get(LABEL_DISK) if pool and pool.data and not cluster.by_hosts else None
+        disk = node["labels"].get(LABEL_DISK) if pool and pool.data and not cluster.by_hosts else None
         if node["id"] in removed or (pool is None and node["instance"]) or (pool and disk and disk not in pool.disks):
             found.setdefault(fate_of_leaving(cluster), []).append(node)
         elif (

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from bootstrap.agent.protocol import answers, verbs
+from bootstrap.agent.protocol.control import NO_CONTROL, RECOVERING, Control, parse_control
+from bootstrap.agent.protocol.requests import Restore
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.lost_quorum import find_loss, restore_quorum
 from bootstrap.core.plan.planning import diff
@@ -58,7 +61,7 @@ class Place:
 def choose_manager(session: Session) -> Place:
     """The manager on which a backup interrupts the least."""
     try:
-        answer = session.ask().agent.call("backup", "--choose")
+        answer = session.ask().agent.call(verbs.CHOOSE_BACKUP)
     except CommandFailed as error:
         if error.result.code != UNKNOWN:
             raise
@@ -72,7 +75,7 @@ def choose_manager(session: Session) -> Place:
     return Place(manager, int(answer["tasks"]), bool(answer["downtime"]), str(answer["node"]))
 
 
-def back_up(session: Session, place: Place, *, read: bool) -> tuple[Mapping[str, Any], bytes]:
+def back_up(session: Session, place: Place, *, read: bool) -> tuple[answers.Backup, bytes]:
     """Make a backup and store it. Returns its description, and with `read` also its content.
 
     Hosts of an inventory that names no folder for backups store nothing, so the content is passed on directly.
@@ -83,15 +86,16 @@ def back_up(session: Session, place: Place, *, read: bool) -> tuple[Mapping[str,
         report_interrupted(moved, agent.where, session.say)
     stored = not session.cluster.by_hosts or bool(session.cluster.backup.folder)
     options = (*(("--downtime",) if place.downtime else ()), *(() if stored else ("--give",)))
-    made = agent.call("backup", *options, "--timeout", f"{STABLE:g}", timeout=STABLE + RESTART)
+    made = agent.call(verbs.BACKUP, *options, "--timeout", f"{STABLE:g}", timeout=STABLE + RESTART)
     content = b64decode(made.pop("content", ""))
     return made, session.provider.read_backup(str(made["name"])) if read and stored else content
 
 
-def record_kept(session: Session, made: Mapping[str, Any], size: int) -> None:
+def record_kept(session: Session, made: answers.Backup, size: int) -> None:
     """Publish the time of a backup that only this machine keeps, now that it is written."""
+    kept: answers.Backup = {**made, "size": size}
     try:
-        session.ask().agent.call("backup", "--kept", document={**made, "size": size})
+        session.ask().agent.call(verbs.RECORD_BACKUP, document=kept)
     except CommandFailed as error:
         if error.result.code != UNKNOWN:  # an older agent has already published it
             raise
@@ -101,7 +105,7 @@ def record_kept(session: Session, made: Mapping[str, Any], size: int) -> None:
 class Backup:
     """A backup of this cluster. `described` is explained in bootstrap/agent/recovery/backup.py."""
 
-    described: Mapping[str, Any]
+    described: answers.Backup
     content: bytes = field(repr=False)
 
     @property
@@ -115,9 +119,9 @@ def read_backup(session: Session, source: str, *, older: bool = False) -> Backup
 
     `older` allows one that is not the newest.
     """
-    control: Mapping[str, Any] = session.control() or _lost_control(session)
+    control = session.control() or _lost_control(session)
     file, every = Path(source), session.provider.backups()
-    known = [name for name in every if _is_ours(session, name, control)]
+    known = [name for name in every if _is_ours(session, name, control["uid"])]
     if source == NEWEST and known:
         source, file = known[-1], Path()
     if not file.is_file() and source not in every:
@@ -129,21 +133,21 @@ def read_backup(session: Session, source: str, *, older: bool = False) -> Backup
     described = describe_backup(content, source)
     ours = {key: described[key] for key in ("cluster", "uid", "swarm_id")}
     if ours != {**ours, **_identity(session, control)}:
-        raise _foreign_error(session, described, source, former=described["uid"] != control.get("uid"))
-    known = [name for name in known if _is_ours(session, name, described)]  # clusters can share a folder
-    newest = max([*known, str((control.get("last_backup") or {}).get("name") or "")])
-    if described["name"] < newest and not older and described["name"] != control.get("restoring"):
+        raise _foreign_error(session, described, source, former=described["uid"] != control["uid"])
+    known = [name for name in known if _is_ours(session, name, described["uid"])]  # clusters can share a folder
+    newest = max([*known, control["last_backup"]["name"] if control["last_backup"] else ""])
+    if described["name"] < newest and not older and described["name"] != control["restoring"]:
         what = f"there is a newer backup, {newest}: what was changed after {described['created']} would be lost"
         raise BootstrapError(what, where=source, fix="use that one, or add --older", code="old_backup")
     return Backup(described, content)
 
 
-def _lost_control(session: Session) -> dict[str, str]:
+def _lost_control(session: Session) -> Control:
     """What is known of a cluster whose control object is lost with its managers."""
-    return {"uid": session.provider.former_uid()} if isinstance(session.provider, Restoring) else {}
+    return parse_control({"uid": session.provider.former_uid()} if isinstance(session.provider, Restoring) else {})
 
 
-def _identity(session: Session, control: Mapping[str, Any]) -> dict[str, Any]:
+def _identity(session: Session, control: Control) -> dict[str, Any]:
     """The fields that a backup of this cluster has. Hosts of the inventory may have lost all but its name."""
     if isinstance(session.provider, Restoring):
         known = {key: control[key] for key in ("uid", "swarm_id") if control.get(key)}
@@ -151,7 +155,7 @@ def _identity(session: Session, control: Mapping[str, Any]) -> dict[str, Any]:
     return {key: control.get(key) for key in ("uid", "swarm_id")}
 
 
-def _foreign_error(session: Session, described: Mapping[str, Any], source: str, *, former: bool) -> BootstrapError:
+def _foreign_error(session: Session, described: answers.Backup, source: str, *, former: bool) -> BootstrapError:
     """The error for a backup of another cluster. With `former`, it was deleted if it has the same name."""
     what = f"the backup is of another cluster: {described['cluster']}, swarm {described['swarm_id']}"
     fix = "use a backup of this cluster"
@@ -164,10 +168,9 @@ def _foreign_error(session: Session, described: Mapping[str, Any], source: str, 
     return BootstrapError(what, where=source, fix=fix, code="bad_backup")
 
 
-def _is_ours(session: Session, name: str, control: Mapping[str, Any]) -> bool:
+def _is_ours(session: Session, name: str, uid: str) -> bool:
     """Whether the name ends with the cluster's UID, which may be lost on hosts of the inventory."""
-    uid = control.get("uid")
-    return name.endswith(f"-{str(uid)[:8]}") or (not uid and isinstance(session.provider, Restoring))
+    return name.endswith(f"-{uid[:8]}") or (not uid and isinstance(session.provider, Restoring))
 
 
 @dataclass(frozen=True)
@@ -188,10 +191,10 @@ class NewManagers:
 
 def check_loss(session: Session, backup: Backup) -> None:
     """BootstrapError if a manager still has the swarm's data."""
-    control = session.control() or {}
-    begun = control.get("phase") == "RECOVERING" and control.get("restoring")  # then this was already checked
+    control = session.control() or NO_CONTROL
+    begun = control["phase"] == RECOVERING and control["restoring"]  # then this was already checked
     # On hosts of the inventory, only the control object from before the swarm's creation may be left.
-    if not begun and (control.get("swarm_id") or not isinstance(session.provider, Restoring)):
+    if not begun and (control["swarm_id"] or not isinstance(session.provider, Restoring)):
         _refuse_survivors(session, backup.described["created"])
 
 
@@ -251,7 +254,7 @@ def _ready_managers(session: Session, lost: str) -> list[Instance]:
     found = []
     for machine in sorted(able, key=lambda one: (one.address != lost, one.hostname)):
         with suppress(BootstrapError):
-            if Agent(session.runner(machine), machine.hostname).call("status", "--local")["state"] != "error":
+            if Agent(session.runner(machine), machine.hostname).status("--local", timeout=60.0)["state"] != "error":
                 found.append(machine)
     return found
 
@@ -260,7 +263,7 @@ def _refuse_survivors(session: Session, created: str) -> None:
     """Raise BootstrapError if a manager still has the swarm's data, or earlier data that is newer than the backup."""
     try:
         found = find_loss(session).survivors
-        names = ", ".join(one.name for one in found if not one.aside or one.seen["aside"]["written"] > created)
+        names = ", ".join(one.name for one in found if not one.aside or (one.seen["aside"] or {})["written"] > created)
     except BootstrapError as error:
         if error.code != "swarm_lost":
             raise
@@ -278,12 +281,12 @@ def restore(
     first, successor = managers.first, managers.successor
     yield Note(f"{first.where}: creates the swarm from the backup {backup.described['name']}")
     content = b64encode(backup.content).decode()
-    document = {"backup": content, "key": key.reveal() if key else ""}
-    made = first.call("restore", "create", document=document, timeout=RESTORE)
+    document = Restore(backup=content, key=key.reveal() if key else "")
+    made = first.call(verbs.RESTORE, document=document, timeout=RESTORE)
     if successor is not None:
         yield Note(f"{successor.where}: continues the swarm, because its managers must have new addresses")
         if session.cluster.by_hosts:  # they have no store from which the successor could read the join token
-            made = {**made, "invitation": first.call("invite", "manager")}
-        successor.call("restore", "inherit", document=made, timeout=RESTORE)
+            made = {**made, "invitation": first.call(verbs.INVITE, "manager")}
+        successor.call(verbs.INHERIT, document=made, timeout=RESTORE)
     loss = find_loss(session)  # this manager is now like one that survived
     yield from restore_quorum(session, loss, loss.survivors[0], parallel=parallel)

@@ -10,9 +10,13 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import ClassVar, NamedTuple, Self
+from typing import Any, ClassVar, NamedTuple, Self
 
 from bootstrap.agent.guard import is_pair
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.control import NO_CONTROL, Control, timer
+from bootstrap.agent.protocol.names import is_suspended
+from bootstrap.agent.protocol.verbs import Verb
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.remove import apply_single, leads
@@ -21,12 +25,12 @@ from bootstrap.core.operations.targets import wait_for_targets
 from bootstrap.core.plan.engine_versions import Engine, refuse_version
 from bootstrap.core.session import Session
 from bootstrap.core.wait.progress import Clock
-from bootstrap.core.wait.ready import POLL, Node, responds
+from bootstrap.core.wait.ready import POLL, responds
 from bootstrap.errors import BootstrapError, FailedTogether, LockedError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.engines import engine_of, parsed
-from bootstrap.model.naming import is_suspended
 from bootstrap.model.resource import Action, Change, Disruption, FieldChange, Plan, Resource
+from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent, run_upgrade
 from bootstrap.remote.runner import CommandFailed, Result, Runner
@@ -142,7 +146,7 @@ class InPlace:
             host.install(session.clock, lambda: None)
         return bool(broken)
 
-    def _member(self, node: Node, machine: Instance) -> OutdatedMember:
+    def _member(self, node: NodeStatus, machine: Instance) -> OutdatedMember:
         """A host with the reason for its upgrade, or "" if there is none."""
         begun = is_suspended(node["labels"])
         why = "its upgrade was interrupted" if begun else self._engines[machine.id].why
@@ -227,7 +231,7 @@ class InPlace:
                 self._engines[one.instance.id] = engine._replace(version=engine.wanted, why="")
         return done
 
-    def _change(self, session: Session, machine: Instance, node: Node, postponed: set[str] | None) -> Change:
+    def _change(self, session: Session, machine: Instance, node: NodeStatus, postponed: set[str] | None) -> Change:
         engine = self._engines[machine.id]
         new = EngineUpgrade(
             machine.hostname, engine.wanted, id=str(node["id"]), host=HostPackages(session, machine), session=session,
@@ -293,7 +297,7 @@ class HostPackages:
             return False
 
 
-def _with_engine(cluster: Cluster, control: Mapping[str, object] | None) -> Cluster:
+def _with_engine(cluster: Cluster, control: Control | None) -> Cluster:
     return replace(cluster, engine=lambda: engine_of(control))
 
 
@@ -328,8 +332,10 @@ class EngineUpgrade(Resource):
         try:
             self._suspend()
             reach("upgrade.suspended")
-            if self.postponed is not None and leads(self.session, {"id": self.id}):  # both steps take minutes
-                self._ask("activate")
+            if self.postponed is not None and leads(
+                self.session, {"id": self.id, "hostname": self.name}
+            ):  # both steps take minutes
+                self._ask(verbs.ACTIVATE)
                 self.postponed.add(self.id)
                 return
             # Until then the engine runs, and if this takes long, another manager may have failed.
@@ -340,18 +346,17 @@ class EngineUpgrade(Resource):
                 reach("upgrade.rebooted")
             self._wait(lambda: not self._is_ready(), float(timeouts.healthy), "the node is not ready after its upgrade")
             reach("upgrade.ready")
-            self._ask("activate")
+            self._ask(verbs.ACTIVATE)
         except BootstrapError as error:
             self._end(error)
             raise
 
     def _suspend(self) -> None:
         """Drain the node. A manager also waits until all others are stable, for several of their time windows."""
-        timers = (self.session.control() or {}).get("timers") or {}
-        timeout = self.host.pool.timeouts.drain + ANSWER + 4 * float(timers.get("stable", 60))
-        self._ask("drain", "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)
+        timeout = self.host.pool.timeouts.drain + ANSWER + 4 * timer(self.session.control() or NO_CONTROL, "stable")
+        self._ask(verbs.DRAIN, "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)
 
-    def _ask(self, verb: str, *options: str, timeout: float = ANSWER) -> None:
+    def _ask(self, verb: Verb[None, Any], *options: str, timeout: float = ANSWER) -> None:
         try:
             answer = self.session.ask().agent.call(verb, self.id, "--upgrade", *options, timeout=timeout)
             report_interrupted(answer, self.name, self.session.say)
@@ -387,7 +392,7 @@ class EngineUpgrade(Resource):
     def _is_ready(self) -> bool:
         """Whether the engine is in the swarm, by its own answer, and the managers see it."""
         try:
-            own = Agent(self.host.find(), self.name).call("status", "--local", timeout=ANSWER)
+            own = Agent(self.host.find(), self.name).status("--local", timeout=ANSWER)
             nodes = self.session.ask().nodes
         except LockedError:  # waiting does not restore a lost lock
             raise
@@ -400,6 +405,6 @@ class EngineUpgrade(Resource):
         stays = f"{self.name} stays drained until the same command succeeds"
         with suppress(BootstrapError):
             if error.code not in {"unreachable", "timeout"} and self._is_ready():
-                self._ask("activate")
+                self._ask(verbs.ACTIVATE)
                 stays = f"{self.name} is in service again"
         error.fix = "; ".join(filter(None, [error.fix, stays]))

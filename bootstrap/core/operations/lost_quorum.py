@@ -12,9 +12,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from dataclasses import replace as changed
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 from bootstrap.agent.guard import majority
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import Recovered, Remains
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, RECOVERING, Control, timer
+from bootstrap.agent.protocol.requests import Recover
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.replace import manager_changes
@@ -49,7 +53,7 @@ class FormerMember:
     name: str
     node_id: str
     machine: Instance | None
-    seen: Mapping[str, Any]
+    seen: Remains
     state: str
     returns: bool = False
     fix: str = ""
@@ -120,7 +124,7 @@ class Loss:
         return len(found) > 1 and not chosen and not all(one.position[1] for one in found)
 
 
-Answers = dict[str, Mapping[str, Any]]
+Answers = dict[str, Remains]
 
 
 def find_loss(session: Session, given_up: Collection[str] = ()) -> Loss:
@@ -129,14 +133,14 @@ def find_loss(session: Session, given_up: Collection[str] = ()) -> Loss:
     `given_up` are hostnames of managers that do not respond and that a person declares lost.
     """
     control = _formed_control(session)
-    if control["phase"] == "RECOVERING" and control.get("restoring"):
+    if control["phase"] == RECOVERING and control["restoring"]:
         fix = f"run `bootstrap recover {session.cluster.file} --from {control['restoring']}` again"
         raise _error(session, "a backup is being restored, and this has not finished", fix, code="restoring")
     first = _look(session, {})
     if unknown := set(given_up) - {one.hostname for one in first.machines}:
         raise _error(session, f"there is no manager {', '.join(sorted(unknown))}", "see `bootstrap status`", "no_node")
     # Longer than between two health reports, and than a machine is off while it reboots.
-    session.clock.sleep(max(WATCHED, float((control.get("timers") or {}).get("stable", 60)) / 4))
+    session.clock.sleep(max(WATCHED, timer(control, "stable") / 4))
     second = _look(session, first.agents)
     loss = _describe_loss(session, control, second, given_up)
     if any(one["quorum"] for one in second.answers.values()):
@@ -144,7 +148,7 @@ def find_loss(session: Session, given_up: Collection[str] = ()) -> Loss:
             return changed(loss, resumes=True)
         raise _error(session, "the managers have a quorum: there is nothing to recover", "see `bootstrap status`")
     _refuse_distant_quorum(session, first.answers, second.answers)
-    _refuse_possible_quorum(session, loss, begun=control["phase"] == "RECOVERING")
+    _refuse_possible_quorum(session, loss, begun=control["phase"] == RECOVERING)
     _require_survivor(session, loss)
     until = session.clock.now() + ELECTION
     while (
@@ -168,22 +172,22 @@ class _Look(NamedTuple):
 def _look(session: Session, known: Mapping[str, Agent]) -> _Look:
     machines = [one for one in session.instances() if one.role is Role.MANAGER]
     agents = {**known, **_connect(session, [one for one in machines if one.hostname not in known])}
-    answers = _ask(agents, "look", timeout=LOOK)
+    answers = _ask(agents, LOOK)
     return _Look(machines, {name: agents[name] for name in answers}, answers)
 
 
-def _describe_loss(session: Session, control: Mapping[str, Any], look: _Look, given_up: Collection[str]) -> Loss:
+def _describe_loss(session: Session, control: Control, look: _Look, given_up: Collection[str]) -> Loss:
     machines = {one.id: one for one in look.machines}
     members = [
         _describe(session, node_id, machines.get(instance), look.answers, given_up)
         for node_id, instance in _members(control).items()
     ]
-    begun = str(control["managers"][0]["node_id"]) if control["phase"] == "RECOVERING" else ""
+    begun = str(control["managers"][0]["node_id"]) if control["phase"] == RECOVERING else ""
     earlier = list(_find_earlier_data(look, control))
     return Loss(sorted(members, key=lambda one: one.name), look.agents, begun, earlier=earlier)
 
 
-def _find_earlier_data(look: _Look, control: Mapping[str, Any]) -> Iterator[FormerMember]:
+def _find_earlier_data(look: _Look, control: Control) -> Iterator[FormerMember]:
     """The managers that kept the swarm's data when it was recovered without them."""
     for machine in look.machines:
         seen = look.answers.get(machine.hostname, {})
@@ -193,19 +197,19 @@ def _find_earlier_data(look: _Look, control: Mapping[str, Any]) -> Iterator[Form
             yield FormerMember(machine.hostname, found["node_id"], machine, seen, what, aside=True)
 
 
-def _formed_control(session: Session) -> Mapping[str, Any]:
+def _formed_control(session: Session) -> Control:
     control = session.control()
-    if control is None or control["phase"] not in {"FORMED", "RECOVERING"}:
+    if control is None or control["phase"] not in {FORMED, RECOVERING}:
         raise _error(session, "there is no swarm to recover", f"run `bootstrap up {session.cluster.file}`")
     return control
 
 
-def _members(control: Mapping[str, Any]) -> dict[str, str]:
+def _members(control: Control) -> dict[str, str]:
     """The instances of the last members by node ID. During a recovery, all others are already listed as removed.
 
     A manager that has just joined is published without its instance, which its seat may have.
     """
-    removed = set(control.get("removed") or ()) if control["phase"] == "FORMED" else set()
+    removed = set(control["removed"]) if control["phase"] == FORMED else set()
     every = {seat["node_id"]: instance for instance, seat in control["seats"].items() if not seat.get("lost")}
     for one in control["managers"]:
         every[one["node_id"]] = one["instance"] or every.get(one["node_id"], "")
@@ -224,12 +228,12 @@ def _connect(session: Session, machines: Sequence[Instance]) -> dict[str, Agent]
     return {one.where: one for one in ask_all(start, able) if one is not None}
 
 
-def _ask(agents: Mapping[str, Agent], step: str, timeout: float) -> Answers:
+def _ask(agents: Mapping[str, Agent], timeout: float) -> Answers:
     """The answers by hostname. Managers that do not respond are left out."""
 
-    def call(agent: Agent) -> Mapping[str, Any] | None:
+    def call(agent: Agent) -> Remains | None:
         with suppress(BootstrapError):
-            return agent.call("recover", step, document={}, timeout=timeout)
+            return agent.call(verbs.RECOVER_LOOK, document=Recover(), timeout=timeout)
         return None
 
     found = dict(zip(agents, ask_all(call, agents.values()), strict=True))
@@ -258,7 +262,7 @@ def _describe(
     return FormerMember(name, node_id, machine, seen, state, returns, fix)
 
 
-def _judge(session: Session, seen: Mapping[str, Any]) -> tuple[str, bool, str]:
+def _judge(session: Session, seen: Remains) -> tuple[str, bool, str]:
     """(state in words, whether it can vote again, command that makes it vote) of a manager that responds."""
     if not seen["has_log"]:
         return "it has lost the swarm's data", False, ""
@@ -329,13 +333,13 @@ def _error(session: Session, what: str, fix: str, code: str = "quorum_possible")
     return BootstrapError(what, where=session.cluster.name, fix=fix, code=code)
 
 
-def check_unlock_key(agent: Agent, key: Secret | None, **data: Any) -> None:
+def check_unlock_key(agent: Agent, key: Secret | None, data: Recover) -> None:
     """Check that an autolocked swarm's data can be decrypted: with this key, or with a stored one if there is none.
 
     `data` is {"node_key"} of a backup or {"aside"} of a survivor. BootstrapError with a code of NO_KEY if no key is right.
     """
-    document = {**data, "key": key.reveal() if key else ""}
-    agent.call("recover", "check-key", document=document, timeout=LOOK)
+    document: Recover = {**data, "key": key.reveal() if key else ""}
+    agent.call(verbs.RECOVER_CHECK_KEY, document=document, timeout=LOOK)
 
 
 def restore_quorum(
@@ -350,28 +354,29 @@ def restore_quorum(
     agent, others = loss.agents[chosen.name], {name: one for name, one in loss.agents.items() if name != chosen.name}
     if not loss.resumes:
         yield Note(f"{chosen.name}: continues the swarm; the other managers are kept out of it")
-        agent.call("recover", "begin", document={"aside": chosen.aside}, timeout=STOP)
+        agent.call(verbs.RECOVER_BEGIN, document=Recover(aside=chosen.aside), timeout=STOP)
         reach("quorum.begun")
         _stop_engines(loss, others)
         _delete_given_up(session, loss)
         reach("quorum.fenced")
-    answer = session.control() or {}
-    if answer.get("phase") == "RECOVERING" or not loss.resumes or _is_alone(session):
-        given = {"gone": _gone(session, loss, chosen), "key": key.reveal() if key else ""}
+    control = session.control() or NO_CONTROL
+    fenced: Recover = {"epoch": control["epoch"], "removed": control["removed"]}
+    if control["phase"] == RECOVERING or not loss.resumes or _is_alone(session):
+        given: Recover = {"gone": _gone(session, loss, chosen), "key": key.reveal() if key else ""}
         answer = _force(agent, others, given)
         reach("quorum.forced")
         yield Note(f"{chosen.name}: the swarm has a quorum again; it has {answer['services']} services")
-    fenced = {key: answer[key] for key in ("epoch", "removed")}
+        fenced = {"epoch": answer["epoch"], "removed": answer["removed"]}
     for one in others.values():
-        _repeat(session, partial(one.call, "recover", "release", document=fenced, timeout=FORCE))
+        _repeat(session, partial(one.call, verbs.RECOVER_RELEASE, document=fenced, timeout=FORCE))
     reach("quorum.released")
     if isinstance(session.provider, Restoring) and (loss.begun or loss.resumes):
         _repeat(session, session.provider.admit_workers)  # after a backup, also if `recover` completes its restoration
     yield from _add_managers(session, loss, parallel)
-    _repeat(session, lambda: session.ask().agent.call("rotate", "--role", "all", timeout=ROTATE))
+    _repeat(session, lambda: session.ask().agent.call(verbs.ROTATE, "--role", "all", timeout=ROTATE))
     reach("quorum.rotated")
     yield from _settle(session, agent)
-    agent.call("recover", "end", document={})
+    agent.call(verbs.RECOVER_END, document=Recover())
 
 
 def _repeat(session: Session, step: Callable[[], T]) -> T:
@@ -388,14 +393,14 @@ def _repeat(session: Session, step: Callable[[], T]) -> T:
             session.clock.sleep(POLL)
 
 
-def _force(agent: Agent, others: Mapping[str, Agent], given: Mapping[str, Any]) -> dict[str, Any]:
+def _force(agent: Agent, others: Mapping[str, Agent], given: Recover) -> Recovered:
     """Create the new cluster. If the managers have a quorum again, start the others that were stopped for it."""
     try:
-        return agent.call("recover", "force", document=given, timeout=FORCE)
+        return agent.call(verbs.RECOVER_FORCE, document=given, timeout=FORCE)
     except BootstrapError as error:
         if error.code == "quorum":
             for one in others.values():
-                one.call("recover", "release", document={"epoch": 0, "removed": []}, timeout=FORCE)
+                one.call(verbs.RECOVER_RELEASE, document=Recover(epoch=0, removed=[]), timeout=FORCE)
         raise
 
 
@@ -408,7 +413,7 @@ def _stop_engines(loss: Loss, others: Mapping[str, Agent]) -> None:
     """Stop the engines of the other managers that have a raft log."""
     members = {one.name for one in loss.members if one.seen.get("has_log")}
     with ThreadPoolExecutor(max(1, len(others)), "stop") as threads:
-        stops = [threads.submit(one.call, "recover", "stop", document={}, timeout=STOP)
+        stops = [threads.submit(partial(one.call, verbs.RECOVER_STOP, document=Recover(), timeout=STOP))
                  for name, one in others.items() if name in members]  # fmt: skip
         for one in stops:
             one.result()
@@ -473,7 +478,7 @@ def _settle(session: Session, agent: Agent) -> Iterator[Event]:
     except BootstrapError as error:
         yield Note(str(error))
     until = session.clock.now() + SETTLING
-    ask = partial(agent.call, "recover", "services", document={})
+    ask = partial(agent.call, verbs.RECOVER_SERVICES, document=Recover())
     while (short := _repeat(session, ask)["services"]) and session.clock.now() < until:
         session.clock.sleep(POLL)
     for name, (running, wanted) in short.items():

@@ -6,15 +6,17 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from bootstrap.agent.protocol.names import LABEL_HOLD
+from bootstrap.agent.protocol.report import NodeFacts, NodeName, NodeReport
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event
 from bootstrap.core.operations.targets import wait_for_targets
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import Node, responds
+from bootstrap.core.wait.ready import responds
 from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun
 from bootstrap.model.cluster import MANAGERS
-from bootstrap.model.naming import LABEL_HOLD
 from bootstrap.model.resource import Action, Change, Plan
+from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 from bootstrap.swarm.node import read_timer, single_node
 
@@ -26,19 +28,19 @@ class Member:
     Both are None for a machine that does not exist yet or any more. Then `place` is its hostname.
     """
 
-    node: Node | None
+    node: NodeStatus | None
     instance: Instance | None
     place: str = ""
 
     @property
     def name(self) -> str:
         """The hostname."""
-        return str(self.instance.hostname if self.instance else (self.node or {}).get("hostname", self.place))
+        return self.instance.hostname if self.instance else self.node["hostname"] if self.node else self.place
 
     @property
     def manager(self) -> bool:
         """Whether it is a manager, according to its machine, else to its node."""
-        return str(self.instance.role if self.instance else (self.node or {}).get("role")) == "manager"
+        return str(self.instance.role if self.instance else self.node and self.node["role"]) == "manager"
 
     @property
     def disk_fate(self) -> str:
@@ -56,7 +58,7 @@ class Member:
         )
 
 
-def leads(session: Session, node: Node | None) -> bool:
+def leads(session: Session, node: NodeName | None) -> bool:
     """Whether the node is the swarm's leader now. It can be elected at any time."""
     return node is not None and any(one["id"] == node["id"] and one["leader"] for one in session.ask().nodes)
 
@@ -199,14 +201,14 @@ def only_deletions(plan: Plan) -> Plan:
     return Plan(plan.cluster, tuple(gone))
 
 
-def _find_node(session: Session, machine: Instance) -> Node | None:
+def _find_node(session: Session, machine: Instance) -> NodeReport | None:
     """The machine's node. None if the swarm does not have it any more, or if this is unknown."""
     with suppress(BootstrapError):
         return next((node for node in session.ask().nodes if node["instance"] == machine.id), None)
     return None
 
 
-def _end_drain(session: Session, node: Node) -> None:
+def _end_drain(session: Session, node: NodeFacts) -> None:
     """Return a drained node to service after a failed removal, since the leader would treat it as drained by hand."""
     if node["availability"] == "drain" and LABEL_HOLD not in node["labels"]:
         with suppress(BootstrapError):

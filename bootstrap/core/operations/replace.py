@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 from functools import partial
 from typing import Any
 
 from bootstrap.agent.guard import is_pair
+from bootstrap.agent.protocol.control import NO_CONTROL, Control, Replacement
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.remove import (
@@ -37,7 +38,6 @@ from bootstrap.model.resource import Action, Plan
 from bootstrap.providers.base import Instance, Templating
 from bootstrap.swarm.node import Node, describe_replacement, is_manager
 
-Replacement = Mapping[str, Any]  # the manager that is being replaced: {"instance", "hostname", "zone", "since"}
 Replacing = Generator[Event, None, bool]  # returns whether the machines were replaced
 
 
@@ -47,8 +47,8 @@ def replace(session: Session, member: Member, *, parallel: int, leader_stays: bo
     With `leader_stays`, a manager that is elected as the leader while the additional one boots is not replaced. Raises
     BootstrapError at the call if the member cannot be replaced now. The rest is done while the events are read.
     """
-    control = session.provider.control() or {}
-    replacing = control.get("surge")
+    control = session.provider.control() or NO_CONTROL
+    replacing = control["surge"]
     _check_allowed(session, member, control)
     if replacing is None and member.manager and member.works and member.instance is not None:
         if session.cluster.by_hosts:
@@ -81,7 +81,7 @@ def refuse_pair(cluster: Cluster, where: str) -> None:
 
 def replace_workers(session: Session, members: Sequence[Member], *, parallel: int) -> Replacing:
     """Replace several workers of one pool at the same time. Otherwise like `replace`."""
-    _check_allowed(session, members[0], session.provider.control() or {})
+    _check_allowed(session, members[0], session.provider.control() or NO_CONTROL)
     return _replace_workers(session, members, parallel)
 
 
@@ -114,12 +114,12 @@ def _plan_deletions(session: Session, members: Sequence[Member], replacing: Repl
     return only_deletions(plan_for(session.plan_replacing(replacing), *(one.name for one in members)))
 
 
-def _check_allowed(session: Session, member: Member, control: Replacement) -> None:
+def _check_allowed(session: Session, member: Member, control: Control) -> None:
     session.ask()
     _check_disk(session, member, control)
     refuse_changed_pool(session, member)
     file = session.cluster.file
-    other = (control.get("surge") or {}).get("hostname", member.name)
+    other = control["surge"]["hostname"] if control["surge"] else member.name
     if other != member.name:
         fix = f"run `bootstrap replace {file} {other}` or `bootstrap up {file}` to complete that first"
         raise BootstrapError(
@@ -128,13 +128,13 @@ def _check_allowed(session: Session, member: Member, control: Replacement) -> No
             fix=fix,
             code="change_in_flight",
         )
-    if not control.get("reconcile", True):
+    if not control["reconcile"]:
         fix = f"run `bootstrap reconcile {file} on` first"
         what = "automatic upkeep is paused, so a new machine would stay drained"
         raise BootstrapError(what, where=member.name, fix=fix, code="upkeep_off")
 
 
-def _check_disk(session: Session, member: Member, control: Replacement) -> None:
+def _check_disk(session: Session, member: Member, control: Control) -> None:
     """Raise BootstrapError if the new machine would not get the data disk that the inventory gives it."""
     pool = session.cluster.pool(member.instance.pool) if member.instance else None
     if member.instance is None or pool is None or not (pool.data or member.instance.disk):
@@ -301,7 +301,7 @@ def _wanted_managers(session: Session, replacing: Replacement) -> list[str]:
 
 def end_replacement(session: Session, *, parallel: int) -> Iterator[Event]:
     """If a replacement is recorded, wait until the new manager is in service, then remove the additional one."""
-    replacing = (session.control() or {}).get("surge")
+    replacing = (session.control() or NO_CONTROL)["surge"]
     if replacing is None:
         return
     yield Note(f"{replacing['hostname']}: completing its replacement")

@@ -10,6 +10,8 @@ from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
+from bootstrap.agent.protocol.control import NO_CONTROL, Held
+from bootstrap.agent.protocol.names import LABEL_HOLD, is_suspended
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.remove import Member
@@ -17,10 +19,10 @@ from bootstrap.core.operations.replace import refuse_pair, replace_workers
 from bootstrap.core.operations.replace import replace as replace_member
 from bootstrap.core.plan.engine_versions import Engine, refuse_upgrade
 from bootstrap.core.session import Session, no_cluster_error
-from bootstrap.core.wait.ready import Node, healthy_timeout
+from bootstrap.core.wait.ready import healthy_timeout
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS
-from bootstrap.model.naming import LABEL_HOLD, is_suspended
+from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 
 RECOVERY = 60.0  # seconds for outdated machines that seem not to work; then they are replaced
@@ -153,7 +155,7 @@ def _check_engines(session: Session, pool: str | None) -> None:
     engines = [
         Engine(machine.hostname, machine.pool, str(node["engine"]), machine.hostname in old)
         for node in view.nodes
-        if node["engine"] and (machine := machines.get(node["instance"])) is not None
+        if node["engine"] and (machine := machines.get(node["instance"] or "")) is not None
     ]
     encrypted = {str(one["name"]) for one in view.networks if one["encrypted"]}
     refuse_upgrade(session.cluster, session.control(), engines, encrypted, pool)
@@ -217,7 +219,7 @@ def _wait_healthy(session: Session, *, broken: bool) -> Generator[Event, None, b
 
 
 def find_successors(
-    steps: Sequence[Step], before: Sequence[Instance], nodes: Sequence[Node], machines: Sequence[Instance]
+    steps: Sequence[Step], before: Sequence[Instance], nodes: Sequence[NodeStatus], machines: Sequence[Instance]
 ) -> list[dict[str, Any]]:
     """For each replaced machine: {"node", "id", "instance", "replaced"}, like the result of `replace`."""
     known, ids = {one.id for one in before}, {node["instance"]: node["id"] for node in nodes}
@@ -270,7 +272,7 @@ def _left(session: Session, pool: str | None, way: Way, seen: set[str], replaced
 
 def keep_availability(session: Session, members: Sequence[Member]) -> None:
     """Let the leader give successors the availability that a person has set, even if this run is killed."""
-    held = {
+    held: dict[str, Held] = {
         one.instance.id: {
             "place": one.name if session.provider.places else one.instance.pool,
             "availability": availability,
@@ -279,20 +281,20 @@ def keep_availability(session: Session, members: Sequence[Member]) -> None:
         if one.instance and one.node and (availability := _set_by_hand(one.node))
     }
     if held:  # see agent/leader/duties.py
-        session.provider.change_control(lambda now: {**now, "held": {**(now.get("held") or {}), **held}})
+        session.provider.change_control(lambda now: {**now, "held": {**now["held"], **held}})
 
 
 def forget_availability(session: Session, members: Sequence[Member]) -> None:
     """Undo `keep_availability` for machines that stay. Otherwise, the next new manager could get it."""
     stay = {one.instance.id for one in members if one.instance}
-    held = (session.control() or {}).get("held") or {}
+    held = (session.control() or NO_CONTROL)["held"]
     if stay & set(held):
         session.provider.change_control(
-            lambda now: {**now, "held": {key: one for key, one in (now.get("held") or {}).items() if key not in stay}}
+            lambda now: {**now, "held": {key: one for key, one in now["held"].items() if key not in stay}}
         )
 
 
-def _set_by_hand(node: Node) -> str:
+def _set_by_hand(node: NodeStatus) -> str:
     """The availability that a person has set, or "". During an upgrade in place, it is in the label."""
     if is_suspended(node["labels"]):
         return str(node["labels"][LABEL_HOLD].partition(":")[2])

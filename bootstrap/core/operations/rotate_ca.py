@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import CaRotation
 from bootstrap.core.events import Event, Note
 from bootstrap.core.health import shorten_list
 from bootstrap.core.session import Session
 from bootstrap.core.wait.ready import POLL
 from bootstrap.errors import BootstrapError
+from bootstrap.model.status import NodeStatus
 from bootstrap.remote.agent import ANSWER
 
 DOWN = 60.0  # seconds in which a node that is down may respond again, for example after a reboot
@@ -43,12 +46,12 @@ def rotate_ca(session: Session, document: dict[str, Any]) -> Iterator[Event]:
     document |= {"rotated": ["ca"], "published_version": state["published_version"]}
 
 
-def _ask(session: Session, *options: str) -> dict[str, Any]:
-    """The state of the rotation from a manager: see bootstrap/agent/leader/swarm_settings.py. Asks again during an election."""
+def _ask(session: Session, *options: str) -> CaRotation:
+    """The state of the rotation from a manager. Asks again during an election."""
     until = session.clock.now() + DOWN
     while True:
         try:
-            return session.ask().current_agent.call("rotate-ca", *options, timeout=ANSWER)
+            return session.ask().current_agent.call(verbs.ROTATE_CA, *options, timeout=ANSWER)
         except BootstrapError as error:
             if error.code not in ELECTING or session.clock.now() >= until:
                 raise
@@ -70,11 +73,11 @@ def _delayed_error(session: Session, late: Sequence[Mapping[str, Any]]) -> Boots
     return BootstrapError(what, where=session.cluster.name, fix=_fix(session, nodes), code="ca_delayed")
 
 
-def _names(nodes: Sequence[Mapping[str, Any]]) -> str:
+def _names(nodes: Sequence[NodeStatus]) -> str:
     return shorten_list(f"{node['hostname']} ({node['state']})" for node in nodes) or "none"
 
 
-def _fix(session: Session, nodes: Sequence[Mapping[str, Any]]) -> str:
+def _fix(session: Session, nodes: Sequence[NodeStatus]) -> str:
     file = session.cluster.file
     name = nodes[0]["hostname"] if nodes else "NODE"
     return f"start them, or remove them with `bootstrap remove {file} {name}`; then run `bootstrap rotate-ca {file}`"

@@ -12,8 +12,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any
 
+from bootstrap.agent.protocol.control import NO_CONTROL, Control, Enlargement
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.remove import Member, apply_single, plan_for, require_known
@@ -53,7 +53,8 @@ def needs_successors(session: Session, members: Sequence[Member]) -> bool:
     if not can_enlarge(session, members):
         return False
     machines = [one.instance for one in members if one.instance]
-    if {one.id for one in machines} == read_enlarged(session).get(machines[0].pool, {}).get("machines", {}).keys():
+    record = read_enlarged(session).get(machines[0].pool)
+    if record and record["machines"].keys() == {machine.id for machine in machines}:
         return True
     absence = Absence([one.node for one in members if one.node])
     return bool(ask_interruptions(session.ask(), [absence])[0]["tasks"]) and not has_changes(session, machines[0].pool)
@@ -89,9 +90,9 @@ def _digest_settings(cluster: Cluster, pool: str) -> str:
     return hashlib.sha256(repr(settings).encode()).hexdigest()[:16]
 
 
-def read_enlarged(session: Session) -> Mapping[str, Mapping[str, Any]]:
+def read_enlarged(session: Session) -> Mapping[str, Enlargement]:
     """The pools that are enlarged now."""
-    return (session.control() or {}).get("enlarged") or {}
+    return (session.control() or NO_CONTROL)["enlarged"]
 
 
 def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> Iterator[Event]:
@@ -99,7 +100,7 @@ def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> It
     provider, pool, old = session.provider, machines[0].pool, {one.id: one.hostname for one in machines}
     if not isinstance(provider, Enlarging):
         raise TypeError(provider)
-    if read_enlarged(session).get(pool, {}).get("machines", old) != old:
+    if (earlier := read_enlarged(session).get(pool)) and earlier["machines"] != old:
         yield from end_enlargement(session, parallel, pool)
     present, known = session.sizes()[pool], [one.id for one in session.instances() if one.pool == pool]
     settings = _digest_settings(session.cluster, pool)
@@ -131,17 +132,17 @@ def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> It
     yield from wait_for_tasks(session)  # such as the proxy of a new entry node
 
 
-def _write_record(session: Session, pool: str, record: Mapping[str, Any] | None) -> None:
+def _write_record(session: Session, pool: str, record: Enlargement | None) -> None:
     """Store the record of a pool, or delete it with None."""
 
-    def edit(control: Mapping[str, Any]) -> dict[str, Any]:
-        records = {name: kept for name, kept in {**(control.get("enlarged") or {}), pool: record}.items() if kept}
-        return {key: value for key, value in {**control, "enlarged": records}.items() if key != "enlarged" or records}
+    def edit(control: Control) -> Control:
+        records = {**control["enlarged"], pool: record}
+        return {**control, "enlarged": {name: kept for name, kept in records.items() if kept}}
 
     session.provider.change_control(edit)
 
 
-def _find_additional(session: Session, pool: str, record: Mapping[str, Any]) -> Wanted:
+def _find_additional(session: Session, pool: str, record: Enlargement) -> Wanted:
     """The machines that the pool gains. Raises BootstrapError if the provider refuses them."""
     began, count = datetime.now(UTC), len(record["machines"])
 
@@ -155,7 +156,7 @@ def _find_additional(session: Session, pool: str, record: Mapping[str, Any]) -> 
     return wanted
 
 
-def _list_additional(machines: Sequence[Instance], pool: str, record: Mapping[str, Any]) -> list[Instance]:
+def _list_additional(machines: Sequence[Instance], pool: str, record: Enlargement) -> list[Instance]:
     """Their age does not identify them, since a machine from the reserve is as old as its first start."""
     return [
         one for one in machines if one.pool == pool and one.state != "terminating" and one.id not in record["known"]
@@ -175,7 +176,7 @@ def end_enlargement(session: Session, parallel: int, only: str | None = None) ->
         _write_record(session, pool, None)
 
 
-def _end_places(session: Session, pool: str, record: Mapping[str, Any], parallel: int) -> Iterator[Event]:
+def _end_places(session: Session, pool: str, record: Enlargement, parallel: int) -> Iterator[Event]:
     """The additional machines have the last places. They keep their tasks until all other places are in service."""
     session.set_size(pool, max(record["size"], session.sizes()[pool] - len(record["machines"])))
     plan = _plan_pool(session, pool)
@@ -188,7 +189,7 @@ def _end_places(session: Session, pool: str, record: Mapping[str, Any], parallel
     yield from wait_for_tasks(session)  # such as the proxy of the new machine
 
 
-def _end_group(session: Session, pool: str, record: Mapping[str, Any], parallel: int) -> Iterator[Event]:
+def _end_group(session: Session, pool: str, record: Enlargement, parallel: int) -> Iterator[Event]:
     """Delete the additional machines beyond the pool's size: the old ones stay, or their group has replaced them.
 
     A group that is only made smaller would choose by itself.

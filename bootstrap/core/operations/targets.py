@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Generator, Iterator, Sequence
 
 from bootstrap.core.events import Event, Note
-from bootstrap.core.health import shorten_list
+from bootstrap.core.health import Problem, shorten_list
 from bootstrap.core.health.background import survey_targets
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
@@ -46,13 +46,13 @@ def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[
                 raise _last_target_error(session, leaving, what)
             yield Note(f"warning: {what}")
             return
-        yield from progress.explain([{"code": "late", "node": name, "message": line} for name, line in lines.items()])
+        yield from progress.explain([Problem("late", name, line, "").as_json() for name, line in lines.items()])
         session.clock.sleep(INTERVAL)
         yield from patience.pause()
 
 
 def _list_others(
-    session: Session, leaving: Collection[str], drained: Collection[str]
+    session: Session, leaving: Collection[str], drained: Collection[str | None]
 ) -> Generator[Event, None, list[Target]]:
     """The targets that stay in the groups in which a leaving machine gets traffic, also if they have not joined yet.
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Unpack
 
+from bootstrap.agent.protocol.answers import SpreadService
+from bootstrap.agent.protocol.requests import Spread
 from bootstrap.core.events import Event, Note
 from bootstrap.core.session import Session
 from bootstrap.core.wait.ready import grouped, wait_in_service
@@ -53,7 +55,7 @@ def wait_for_tasks(session: Session) -> Iterator[Event]:
         raise BootstrapError(f"after {timeout:g} s, {'; '.join(slow)}", fix=fix, code="tasks_lost")
 
 
-def spread_tasks(session: Session, wish: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def spread_tasks(session: Session, wish: Spread) -> list[SpreadService]:
     """Spread tasks once, within the longest `timeouts.drain`: see `moves.spread`."""
     view = session.ask()
     if not wish.get("dry_run") and not moves.moves_tasks(view):  # an older leader would not complete a move
@@ -62,7 +64,7 @@ def spread_tasks(session: Session, wish: Mapping[str, Any]) -> list[Mapping[str,
     return moves.spread(view, wish, float(max(one.timeouts.drain for one in session.cluster.groups)))
 
 
-def describe_spread(service: Mapping[str, Any]) -> str:
+def describe_spread(service: SpreadService) -> str:
     """A result of `spread_tasks` in a line."""
     before, after = (
         ", ".join(f"{node} {count}" for node, count in service[key].items()) for key in ("before", "after")
@@ -85,8 +87,8 @@ def spread_new_stacks(session: Session, plan: Plan) -> Iterator[Event]:
         yield from _spread(session, "its first deployment", stacks=stacks)
 
 
-def _spread(session: Session, work: str, **selection: Sequence[str]) -> Iterator[Event]:
-    wish = {**selection, "reason": f"to spread its tasks after {work}"}
+def _spread(session: Session, work: str, **selection: Unpack[Spread]) -> Iterator[Event]:
+    wish: Spread = {**selection, "reason": f"to spread its tasks after {work}"}
     if moves.moves_tasks(session.ask()):
         yield from (Note(f"tasks of service {describe_spread(one)}") for one in spread_tasks(session, wish))
 

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, ClassVar, Self
+from typing import ClassVar, Self
 
+from bootstrap.agent.protocol.control import NO_CONTROL, Control, DiskEntry
 from bootstrap.core.health import Note, shorten_list
 from bootstrap.core.health.disks import note_successor
 from bootstrap.errors import BootstrapError
@@ -17,8 +18,6 @@ from bootstrap.model.cluster import Cluster, Data, KeptDisks, Pool
 from bootstrap.model.resource import Resource
 from bootstrap.providers.base import Instance, Placing, Provider
 from bootstrap.providers.disks import KIND, Disk, Storing, current_disks, disk_zones
-
-Entry = Mapping[str, Any]  # a disk in the control object
 
 
 @dataclass(frozen=True)
@@ -63,17 +62,17 @@ class DataDisk(Resource):
 
     @property
     def _uid(self) -> str:
-        return str((self.provider.control() or {})["uid"])
+        return str((self.provider.control() or NO_CONTROL)["uid"])
 
-    def _change_entry(self, how: Callable[[Entry], Entry]) -> None:
-        def change(control: dict[str, Any]) -> dict[str, Any]:
-            disks = control.get("disks") or {}
+    def _change_entry(self, how: Callable[[DiskEntry], DiskEntry]) -> None:
+        def change(control: Control) -> Control:
+            disks = control["disks"]
             return {**control, "disks": {**disks, self.name: how(disks.get(self.name, {}))}}
 
         self.provider.change_control(change)
 
 
-def _listed(entry: Entry, disk: Disk, *, ours: bool) -> Entry:
+def _listed(entry: DiskEntry, disk: Disk, *, ours: bool) -> DiskEntry:
     if entry.get("id") == disk.id:
         return entry
     blank = ours and entry.get("creating") == disk.generation and not disk.source
@@ -91,7 +90,7 @@ class DiskPlan:
 
 
 def plan_disks(
-    cluster: Cluster, provider: Provider, control: Mapping[str, Any] | None, instances: Sequence[Instance]
+    cluster: Cluster, provider: Provider, control: Control | None, instances: Sequence[Instance]
 ) -> DiskPlan:
     """The disks of the inventory, and those that exist with their names. The provider is only asked if there are any."""
     plan = DiskPlan()
@@ -101,7 +100,7 @@ def plan_disks(
     if not any(pool.data for pool in cluster.pools):
         return plan
     placed = provider.placed() if isinstance(provider, Placing) else cluster
-    planner = _Planner(placed, provider, control or {}, provider.disks(), plan)
+    planner = _Planner(placed, provider, control or NO_CONTROL, provider.disks(), plan)
     for pool in cluster.pools:
         planner.add_pool(pool)
     planner.refuse_kept()
@@ -130,7 +129,7 @@ class _Planner:
 
     cluster: Cluster
     provider: Storing
-    control: Mapping[str, Any]
+    control: Control
     found: Sequence[Disk]
     plan: DiskPlan
     kept: list[Disk] = field(default_factory=list)
@@ -147,8 +146,8 @@ class _Planner:
                 self._add_existing(pool.data, old)
         self._add_cost(pool, self.plan.desired[before:])
 
-    def _entry(self, name: str) -> Entry:
-        entry: Entry = (self.control.get("disks") or {}).get(name, {})
+    def _entry(self, name: str) -> DiskEntry:
+        entry: DiskEntry = self.control["disks"].get(name, {})
         return entry
 
     def _needs_new(self, name: str, source: str, old: Disk | None) -> bool:
@@ -160,7 +159,7 @@ class _Planner:
             return True
         if lost and source and source != entry["source"]:
             return True
-        foreign = old is not None and old.owner != self.control.get("uid") and entry.get("id") != old.id
+        foreign = old is not None and old.owner != (self.control["uid"] or None) and entry.get("id") != old.id
         if not (lost or foreign) or (choice is KeptDisks.USE and old is not None):
             return False
         if choice is not KeptDisks.NEW and lost:
@@ -186,7 +185,7 @@ class _Planner:
             self._refuse(old, f"it is in zone {old.zone}, which the inventory lacks, and cannot move", fix)
         elif new != old:
             self._check(old, new)
-        used = old.owner == self.control.get("uid") and self._entry(old.name).get("id") == old.id
+        used = old.owner == self.control["uid"] and self._entry(old.name).get("id") == old.id
         self.plan.existing.append(self._resource(old, used=used))
         self.plan.desired.append(self._resource(new, used=True))
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
 
+from bootstrap.agent.protocol.control import Control
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Packages, Pool
 from bootstrap.model.engines import NEWEST, engine_of, packaged_engine, parsed, split_incompatible
@@ -24,7 +25,7 @@ class Engine(NamedTuple):
 
 def refuse_upgrade(
     cluster: Cluster,
-    control: Mapping[str, Any] | None,
+    control: Control | None,
     engines: Sequence[Engine],
     encrypted: Collection[str],
     only: str | None = None,
@@ -55,9 +56,7 @@ def refuse_version(
         raise _separation_error(cluster, old, version, encrypted)
 
 
-def _future_engine(
-    cluster: Cluster, control: Mapping[str, Any] | None, pool: Pool, engines: Sequence[Engine]
-) -> str | None:
+def _future_engine(cluster: Cluster, control: Control | None, pool: Pool, engines: Sequence[Engine]) -> str | None:
     """The version that new machines of the pool get; None if this is not known.
 
     A new machine with the same image and packages shows it. Images can contain another engine than the inventory names.

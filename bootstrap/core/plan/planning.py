@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from graphlib import TopologicalSorter
-from typing import Any
 
+from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, RECOVERING, Control, Replacement
 from bootstrap.core.health import Facts, Note
 from bootstrap.core.health.logs import note_new_containers
 from bootstrap.core.health.notes import mixed_engines, newer_agent, with_notes
@@ -43,14 +43,14 @@ def plan_up(
 
     If a replacement is in progress, the additional manager stays, and a note says that `up` removes it later.
     """
-    control = provider.control() or {}
-    replacing = _needed_replacement(cluster, provider, control.get("surge"), view)
+    control = provider.control() or NO_CONTROL
+    replacing = _needed_replacement(cluster, provider, control["surge"], view)
     return with_notes(plan_replacing(cluster, provider, replacing, say), cluster, control)
 
 
 def _needed_replacement(
-    cluster: Cluster, provider: Provider, replacing: Mapping[str, Any] | None, view: Callable[[], View | Silence]
-) -> Mapping[str, Any] | None:
+    cluster: Cluster, provider: Provider, replacing: Replacement | None, view: Callable[[], View | Silence]
+) -> Replacement | None:
     """The recorded replacement, or None if the old manager still works or the new one is ready.
 
     Always None where groups create the machines, because a group replaces a manager by itself. Also for hosts of the
@@ -69,7 +69,7 @@ def _needed_replacement(
 
 
 def plan_replacing(
-    cluster: Cluster, provider: Provider, replacing: Mapping[str, Any] | None, say: Callable[[str], None]
+    cluster: Cluster, provider: Provider, replacing: Replacement | None, say: Callable[[str], None]
 ) -> Plan:
     """The plan while the manager in `replacing` is being replaced (see Provider.desired), or without a replacement.
 
@@ -111,7 +111,7 @@ def _consequences(cluster: Cluster, view: View | Silence, plan: Plan, instances:
     """Notes about updates that were rolled back before, and about the data and services of nodes that lose their tasks."""
     if not isinstance(view, View) or not plan:
         return
-    yield from repeated_versions(Facts(cluster, {"nodes": []}, {}, None, view, plan))
+    yield from repeated_versions(Facts.of_plan(cluster, None, view, plan))
     yield from note_new_containers(plan)
     nodes = describe_nodes(view.nodes, instances)
     yield from volume_notes(cluster, view, nodes, plan)
@@ -134,7 +134,7 @@ def _outdated(cluster: Cluster, provider: Provider, view: View | Silence, listed
 
 
 def _list_resources(
-    cluster: Cluster, provider: Provider, control: Mapping[str, Any] | None, replacing: Mapping[str, Any] | None
+    cluster: Cluster, provider: Provider, control: Control | None, replacing: Replacement | None
 ) -> _Listed:
     """What the provider lists: everything outside the swarm."""
     existing = list(provider.existing())  # first, since a cloud lists it in parallel, and `desired` reuses the answers
@@ -174,10 +174,10 @@ def _without_hosts(resources: Iterable[Resource], names: Collection[str]) -> lis
     return [one for one in resources if one.kind != "host" or one.name not in names]
 
 
-def _seated(control: Mapping[str, Any] | None, instances: Iterable[Instance]) -> set[str]:
+def _seated(control: Control | None, instances: Iterable[Instance]) -> set[str]:
     """The hostnames of the managers that have joined."""
-    seats = (control or {}).get("seats") or {}
-    return {one.hostname for one in instances if (seats.get(one.id) or {}).get("node_id")}
+    seats = (control or NO_CONTROL)["seats"]
+    return {one.hostname for one in instances if one.id in seats and seats[one.id]["node_id"]}
 
 
 def drift_of(cluster: Cluster, view: View) -> Plan:
@@ -195,14 +195,14 @@ def _inside_existing(cluster: Cluster, view: View) -> list[Resource]:
     return [*existing_networks(cluster, view), *existing_stacks(cluster, view)]
 
 
-def refuse_unfinished_run(cluster: Cluster, control: Mapping[str, Any] | None) -> None:
+def refuse_unfinished_run(cluster: Cluster, control: Control | None) -> None:
     """Raise BootstrapError if a `down` or a `recover` started and did not finish."""
-    if (control or {}).get("phase") == "RECOVERING":
-        backup = (control or {}).get("restoring")
+    if (control or NO_CONTROL)["phase"] == RECOVERING:
+        backup = (control or NO_CONTROL)["restoring"]
         fix = f"run `bootstrap recover {cluster.file}{f' --from {backup}' if backup else ''}` again"
         what = "a `recover` of this cluster started and did not finish"
         raise BootstrapError(what, where=cluster.name, fix=fix, code="no_quorum")
-    if (control or {}).get("phase") == "DESTROYED":
+    if (control or NO_CONTROL)["phase"] == DESTROYED:
         raise BootstrapError(
             "a `down` of this cluster started and did not finish",
             where=cluster.name,

@@ -7,7 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
 from bootstrap.core.events import NodeProgress, Note
-from bootstrap.core.health import ProblemEntry, shorten_list
+from bootstrap.core.health import shorten_list
+from bootstrap.model.status import NodeStatus, ProblemEntry
 from bootstrap.providers.base import Instance
 
 PATIENCE = 15.0  # seconds: a first boot or an election takes this long and needs no message
@@ -115,7 +116,7 @@ def step(machine: Instance) -> str:
     return machine.fault.word if machine.fault is not None else machine.step
 
 
-def steps(machines: Sequence[Instance], nodes: Sequence[Mapping[str, Any]]) -> dict[str, str]:
+def steps(machines: Sequence[Instance], nodes: Sequence[NodeStatus]) -> dict[str, str]:
     """The step of each machine. For nodes, it is their state in the swarm."""
     reported = {one.hostname: step(one) for one in machines}
     for node in nodes:
@@ -135,7 +136,7 @@ def _starts(machine: Instance) -> bool:
     return boots_yet and not (machine.fault is not None and machine.fault.alone)
 
 
-def _in_swarm(node: Mapping[str, Any]) -> str:
+def _in_swarm(node: NodeStatus) -> str:
     if node["state"] == "down":
         return "down"
     return str(node["availability"]) if node["state"] == "ready" and node["availability"] != "drain" else "joined"

@@ -5,15 +5,17 @@ The second half finds these problems: injected faults, paused upkeep, and machin
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any
 
 from bootstrap.agent.guard import majority
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control
+from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.protocol.report import NodeFacts
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Waiting
-from bootstrap.core.health import ProblemEntry, shorten_list
+from bootstrap.core.health import Problem, shorten_list
 from bootstrap.core.health.background import STARTING
 from bootstrap.core.health.disks import UNUSABLE
 from bootstrap.core.health.stacks import OF_SERVICES, STUCK, UPDATING
@@ -22,12 +24,11 @@ from bootstrap.core.wait.progress import Clock, WaitProgress, in_words, step, st
 from bootstrap.core.wait.repair import Recovery
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Role
-from bootstrap.model.naming import LABEL_POOL
+from bootstrap.model.status import NodeStatus, ProblemEntry, Status
 from bootstrap.providers.base import Instance, Provider, Refusing
 from bootstrap.swarm.view import Silence, View, known_managers, observe
 
 POLL = 1.0  # seconds; a poll costs a manager about 0.1 s of one core
-Node = Mapping[str, Any]  # an entry of the status document
 Wanted = Callable[[Sequence[Instance]], Collection[str]]  # from the present machines to the hostnames to wait for
 ELECTION = 30.0  # seconds in which managers that reach each other elect a leader
 LASTING = 30.0  # seconds of a refusal, because a machine that is being terminated still counts towards a quota
@@ -35,8 +36,6 @@ BY_HAND = frozenset({"machine_fault", "disk_full"})  # codes of problems that a 
 # Codes of problems that the leader repairs.
 UPKEEP = frozenset({"ghost", "availability", "token_stale", "manager_demoted"})
 FEWER = frozenset({"pool_short", "zones"})  # codes of problems that follow from a machine that does not join
-
-Document = Mapping[str, Any]  # the status document
 
 
 @dataclass(frozen=True)
@@ -76,13 +75,13 @@ def wait_formed(
     report late machines; afterwards they say why no manager responds.
     """
     progress = patience.start()
-    was_formed = (provider.control() or {}).get("phase") == "FORMED"
+    was_formed = (provider.control() or NO_CONTROL)["phase"] == FORMED
     while True:
         reach("wait.quorum")
         control, machines = provider.control(), provider.instances()
         yield from progress.advance({one.hostname: step(one) for one in machines})
-        phase = (control or {}).get("phase")
-        view = observe(provider, control, machines) if phase == "FORMED" else Silence()
+        phase = (control or NO_CONTROL)["phase"]
+        view = observe(provider, control, machines) if phase == FORMED else Silence()
         if isinstance(view, View):
             return
         managers = [one for one in machines if one.role is Role.MANAGER]
@@ -94,7 +93,7 @@ def wait_formed(
             refusals.check_forming(managers=bool(managers))
         yield from recovery.restore(machines, view.down)
         short = describe_refusals(provider.lacking())
-        missing = [{"code": "pool_short", "node": None, "message": one} for one in short]
+        missing = [Problem("pool_short", None, one, "").as_json() for one in short]
         yield from progress.explain(
             [*missing, *(_no_quorum(view, patience) if was_formed else _late_machines(machines))], machines
         )
@@ -107,11 +106,11 @@ def wait_formed(
 
 
 def wait_healthy(
-    status: Callable[[], dict[str, Any]],
+    status: Callable[[], Status],
     instances: Callable[[], Sequence[Instance]],
     patience: Patience,
     recovery: Recovery | None,
-    seen: Callable[[dict[str, Any]], None],
+    seen: Callable[[Status], None],
 ) -> Iterator[Event]:
     """Wait until the status is healthy. Until the timeout, also wait for updates and targets, which can still fail.
 
@@ -141,16 +140,16 @@ def wait_healthy(
         yield from patience.pause()
 
 
-def is_settled(document: Document) -> bool:
+def is_settled(document: Status) -> bool:
     """Whether the cluster is healthy, swarm updates no service of the inventory, and no target is starting."""
     return bool(document["healthy"]) and not _updates(document)
 
 
-def _updates(document: Document) -> list[ProblemEntry]:
-    return [one for one in document.get("notes") or () if one["code"] in {UPDATING, STARTING}]
+def _updates(document: Status) -> list[ProblemEntry]:
+    return [one for one in document["notes"] or () if one["code"] in {UPDATING, STARTING}]
 
 
-def _stuck_error(document: Document) -> BootstrapError | None:
+def _stuck_error(document: Status) -> BootstrapError | None:
     """The error for updates that swarm has given up, once nothing but services is left to wait for."""
     stuck = [one for one in document["problems"] if one["code"] in STUCK]
     if not stuck or any(one["code"] not in OF_SERVICES for one in document["problems"]):
@@ -159,14 +158,14 @@ def _stuck_error(document: Document) -> BootstrapError | None:
     return BootstrapError(what, where=document["cluster"], fix=fix, code="unhealthy")
 
 
-def _require_disks(document: Document, awaited: Collection[str]) -> None:
+def _require_disks(document: Status, awaited: Collection[str]) -> None:
     """Raise BootstrapError if the engine of one of these machines waits until a person has repaired its data disk."""
     for one in document["problems"]:
         if one["code"] == UNUSABLE and one["node"] in awaited:
-            raise BootstrapError(one["message"], where=one["node"], fix=one["fix"], code="unhealthy")
+            raise BootstrapError(one["message"], where=one["node"] or "", fix=one["fix"], code="unhealthy")
 
 
-def healthy_timeout(cluster: Cluster, document: Document) -> float:
+def healthy_timeout(cluster: Cluster, document: Status) -> float:
     """How long (s) the cluster may need to become healthy, with the longest timeouts of all pools.
 
     On a cloud, machines that have not joined yet first get their time to boot. Machines that leave get their time to
@@ -199,13 +198,13 @@ def _swarm_lost_error(patience: Patience) -> BootstrapError:
 def _no_quorum(view: Silence, patience: Patience) -> list[ProblemEntry]:
     recover = patience.again.replace(" up ", " recover ", 1)
     message = f"no manager responds with a quorum ({view}); if most managers are lost permanently, run `{recover}`"
-    return [{"code": "no_quorum", "node": None, "message": message}]
+    return [{"code": "no_quorum", "node": None, "message": message, "fix": ""}]
 
 
 def _late_machines(machines: Sequence[Instance]) -> list[ProblemEntry]:
     """One sentence for all machines that have not joined yet."""
     late = [f"{one.hostname} ({step(one) or one.state})" for one in machines if step(one) != "joined"]
-    return [{"code": "late", "node": None, "message": f"not joined yet: {shorten_list(late)}"}] if late else []
+    return [Problem("late", None, f"not joined yet: {shorten_list(late)}", "").as_json()] if late else []
 
 
 def _not_formed_error(what: str, machines: Sequence[Instance], patience: Patience) -> BootstrapError:
@@ -218,7 +217,7 @@ def _not_formed_error(what: str, machines: Sequence[Instance], patience: Patienc
     )
 
 
-def _unhealthy_error(document: dict[str, Any], patience: Patience) -> BootstrapError:
+def _unhealthy_error(document: Status, patience: Patience) -> BootstrapError:
     problems = "; ".join(": ".join(filter(None, (one["node"], one["message"]))) for one in document["problems"])
     stuck = any(one["code"] in STUCK for one in document["problems"])  # another run would repeat that update
     again = "" if stuck else f", then `{patience.again}` to continue"
@@ -230,7 +229,7 @@ def _unhealthy_error(document: dict[str, Any], patience: Patience) -> BootstrapE
     )
 
 
-def responds(node: Node) -> bool:
+def responds(node: NodeFacts) -> bool:
     """Whether the node is ready and, if it is a manager, reachable."""
     return node["state"] == "ready" and node["reachability"] in {None, "reachable"}
 
@@ -250,7 +249,7 @@ def grouped(pool: str, count: int, besides: Collection[str]) -> Wanted:
 
 
 def wait_in_service(
-    status: Callable[[], dict[str, Any]],
+    status: Callable[[], Status],
     instances: Callable[[], Sequence[Instance]],
     wanted: Wanted,
     patience: Patience,
@@ -307,13 +306,13 @@ def _timeout_error(late: Sequence[str], found: Sequence[Instance], patience: Pat
     )
 
 
-def _waiting(document: Node, late: Sequence[str]) -> list[Node]:
+def _waiting(document: Status, late: Sequence[str]) -> list[ProblemEntry]:
     """The reasons for waiting: the problems of these machines in the status, or else that they are not in service."""
     problems = [one for one in document["problems"] if one["node"] in late]
-    return problems or [{"code": "late", "node": name, "message": "it is not in service yet"} for name in late]
+    return problems or [Problem("late", name, "it is not in service yet", "").as_json() for name in late]
 
 
-def serves(machine: Instance, node: Node | None) -> bool:
+def serves(machine: Instance, node: NodeStatus | None) -> bool:
     """Whether the machine's node has the right role and is in service. New nodes stay drained until the leader labels
     them.
     """
@@ -340,7 +339,7 @@ class Blocker:
         )
 
 
-def find_health_blocker(document: Document, machines: Sequence[Instance], lost: float) -> Blocker | None:
+def find_health_blocker(document: Status, machines: Sequence[Instance], lost: float) -> Blocker | None:
     """What prevents a healthy cluster until a person acts. None while something is in progress.
 
     `lost` is how long the quorum has been lost (s).
@@ -357,39 +356,37 @@ def find_health_blocker(document: Document, machines: Sequence[Instance], lost: 
     return _blocker(by_hand, undone, off)
 
 
-def find_quorum_blocker(document: Document, machines: Sequence[Instance], lost: float) -> Blocker | None:
+def find_quorum_blocker(document: Status, machines: Sequence[Instance], lost: float) -> Blocker | None:
     """What prevents a quorum that has been `lost` for this long (s). None if there is one or may be one soon."""
     gone = any(one["code"] == "no_quorum" for one in document["problems"])
     hurt = lacks_managers(machines, document["quorum"]["needed"], lost) if gone else []
-    return _blocker([_fault(one) for one in hurt], [], "") if hurt else None
+    return _blocker(_faults(hurt), [], "") if hurt else None
 
 
-def find_forming_blocker(
-    control: Mapping[str, Any] | None, machines: Sequence[Instance], waited: float
-) -> Blocker | None:
+def find_forming_blocker(control: Control | None, machines: Sequence[Instance], waited: float) -> Blocker | None:
     """What prevents a first quorum. None if there may be one soon. `waited` is `WaitProgress.settled` (s)."""
     needed = majority(len(known_managers(control)))
     hurt = lacks_managers(machines, needed, waited)
-    return _blocker([_fault(one) for one in hurt], [], "") if hurt else None
+    return _blocker(_faults(hurt), [], "") if hurt else None
 
 
-def find_service_blocker(document: Document, late: Sequence[Instance], waited: float) -> Blocker | None:
+def find_service_blocker(document: Status, late: Sequence[Instance], waited: float) -> Blocker | None:
     """What prevents all of these machines from being in service. None if at least one may still succeed.
 
     While upkeep is paused, new nodes stay drained. `waited` is `WaitProgress.settled` (s).
     """
     upkeep = resume_upkeep(document)
-    by_hand = [_fault(one) for one in late if _is_blocked(one, waited)]
+    by_hand = _faults(machine for machine in late if _is_blocked(machine, waited))
     nodes = document["nodes"] if upkeep else ()
     newcomers = {node["instance"] for node in nodes if node["state"] == "ready" and node["availability"] == "drain"}
     drained = [one for one in late if one.fault is None and one.step == "joined" and one.id in newcomers]
-    waiting = [{"node": one.hostname, "message": "it joined, but stays drained"} for one in drained]
+    waiting = [Problem("availability", one.hostname, "it joined, but stays drained", "").as_json() for one in drained]
     return _blocker(by_hand, waiting, upkeep) if late and len(by_hand) + len(waiting) == len(late) else None
 
 
-def resume_upkeep(document: Document) -> str:
+def resume_upkeep(document: Status) -> str:
     """The command that resumes the automatic upkeep, or "" if it is not paused."""
-    return next((str(one["fix"]) for one in document.get("notes") or () if one["code"] == "reconcile_off"), "")
+    return next((str(one["fix"]) for one in document["notes"] or () if one["code"] == "reconcile_off"), "")
 
 
 def lacks_managers(machines: Sequence[Instance], needed: int, waited: float) -> list[Instance]:
@@ -404,7 +401,7 @@ def _is_blocked(machine: Instance, waited: float) -> bool:
     return machine.fault is not None and (machine.fault.alone or waited >= ELECTION)
 
 
-def _follows(problem: ProblemEntry, document: Document, machines: Sequence[Instance], hurt: set[str]) -> bool:
+def _follows(problem: ProblemEntry, document: Status, machines: Sequence[Instance], hurt: set[str]) -> bool:
     """Whether the problem is only a consequence of those that a person must solve."""
     if problem["code"] not in FEWER:
         return problem["node"] in hurt
@@ -413,21 +410,21 @@ def _follows(problem: ProblemEntry, document: Document, machines: Sequence[Insta
     return bool(out) and all(one.hostname in hurt or _has_no_seat(one, document) for one in out)
 
 
-def _has_no_seat(machine: Instance, document: Document) -> bool:
+def _has_no_seat(machine: Instance, document: Status) -> bool:
     """Whether the new manager waits for the seat of a dead one, which only the upkeep removes."""
     dead = any(node["role"] == "manager" and node["instance"] is None for node in document["nodes"])
     off = bool(resume_upkeep(document))
     return off and dead and machine.role is Role.MANAGER and machine.step == "joining"
 
 
-def _fault(machine: Instance) -> ProblemEntry:
-    fault = machine.fault
-    return {"node": machine.hostname, "message": fault.what, "fix": fault.fix} if fault else {}
+def _faults(machines: Iterable[Instance]) -> list[ProblemEntry]:
+    faults = ((machine.hostname, machine.fault) for machine in machines if machine.fault)
+    return [Problem("machine_fault", hostname, fault.what, fault.fix).as_json() for hostname, fault in faults]
 
 
 def _blocker(by_hand: Sequence[ProblemEntry], undone: Sequence[ProblemEntry], upkeep: str) -> Blocker:
     """Only the first clause of each message is used: the second one says that the leader repairs it."""
-    first = [{**one, "message": one["message"].partition(";")[0]} for one in undone]
+    first: list[ProblemEntry] = [{**one, "message": one["message"].partition(";")[0]} for one in undone]
     because = ["automatic upkeep is paused"] if undone else []
     fixes = [*(one["fix"] for one in by_hand), *([upkeep] if undone else [])]
     return Blocker("; ".join([in_words([*by_hand, *first]), *because]), tuple(fixes))
@@ -450,7 +447,7 @@ class Refusals:
         """Raise BootstrapError if there are no `managers` and none can be started. One is enough for a swarm."""
         self._check(only=MANAGERS, waits=managers)
 
-    def check_health(self, document: Mapping[str, Any]) -> None:
+    def check_health(self, document: Status) -> None:
         """Raise BootstrapError once only refused machines are missing. `document` is that of `status`."""
         short = any(one["code"] == "pool_short" for one in document["problems"])
         self._check(only="", waits=not short or bool(document["unjoined"]))

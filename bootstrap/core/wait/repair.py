@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.core.events import Event, Note
 from bootstrap.core.health import shorten_list
 from bootstrap.core.plan.planning import diff
@@ -65,7 +66,7 @@ class Recovery:
 
 def plan_start(provider: Provider, names: Collection[str]) -> Plan:
     """The changes that start these machines. Empty where a group replaces stopped machines."""
-    replacing = (provider.control() or {}).get("surge")
+    replacing = (provider.control() or NO_CONTROL)["surge"]
     wanted, found = (
         [one for one in every if one.kind == "host" and one.name in names]
         for every in (provider.desired(replacing), provider.existing())

@@ -15,12 +15,15 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import Workload
 from bootstrap.core.health.services import OLD_AGENT, ask_workload, call_if_known, read_workload, with_services
 from bootstrap.core.health.status import Survey
 from bootstrap.core.session import Session
 from bootstrap.core.watch.history import HOUR, Change, History, format_time
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
+from bootstrap.model.status import NodeStatus, ProblemEntry, Status
 from bootstrap.providers.base import Contacting, Instance, Provider, Remembering, Starting
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import View
@@ -64,7 +67,7 @@ class Snapshot:
     """
 
     cluster: Cluster
-    document: Mapping[str, Any] | None = None
+    document: Status | None = None
     machines: Sequence[Instance] = ()
     changes: Sequence[Change] = ()
     error: BootstrapError | None = None
@@ -82,7 +85,7 @@ def read_events(session: Session, now: float) -> Sequence[Mapping[str, Any]] | N
 
 def take_snapshot(session: Session, survey: Survey, now: float) -> Snapshot:
     """Complete a survey once, with the services and the changes of the last hour."""
-    survey = session.with_log_notes(survey) if session.cluster.logs else survey
+    survey = session.with_log_notes(survey)
     workload, history = read_workload(session.cluster, survey), History()
     document, error = _complete(session.cluster, survey, workload)
     history.update(document, now)
@@ -91,19 +94,19 @@ def take_snapshot(session: Session, survey: Survey, now: float) -> Snapshot:
 
 
 def _complete(
-    cluster: Cluster, survey: Survey, workload: Mapping[str, Any] | BootstrapError | None
-) -> tuple[Mapping[str, Any], BootstrapError | None]:
+    cluster: Cluster, survey: Survey, workload: Workload | BootstrapError | None
+) -> tuple[Status, BootstrapError | None]:
     """The status with its services if they are known, and the reason if a manager has not reported them."""
-    if isinstance(workload, Mapping):
+    if isinstance(workload, dict):
         return with_services(cluster, survey, workload), None
     return survey.document, workload if survey.document["nodes"] else None
 
 
-def _with_states(survey: Survey, workload: Mapping[str, Any] | BootstrapError | None) -> Survey:
+def _with_states(survey: Survey, workload: Workload | BootstrapError | None) -> Survey:
     """The survey with the nodes' states in a newer report, so that the page need not wait for the next survey."""
-    states = workload.get("states", {}) if isinstance(workload, Mapping) else {}
-    nodes = [
-        {**node, **dict(zip(("state", "availability"), states.get(node["id"], ()), strict=False))}
+    states = workload["states"] if isinstance(workload, dict) else {}
+    nodes: list[NodeStatus] = [
+        {**node, "state": new[0], "availability": new[1]} if (new := states.get(node["id"])) else node
         for node in survey.document["nodes"]
     ]
     return survey._replace(document={**survey.document, "nodes": nodes})
@@ -126,11 +129,11 @@ class Follower:
         self._survey: Survey | None = None
         self._survey_at = 0.0  # when it began
         self._events: Sequence[Mapping[str, Any]] = ()
-        self._workload: Mapping[str, Any] | BootstrapError | None = None
+        self._workload: Workload | BootstrapError | None = None
         self._workload_at, self._follows = 0.0, False  # its time, and whether a manager reports its changes
         self._manager: Agent | None = None  # the one that waits for changes
         self._usage: dict[str, tuple[float, Mapping[str, Any]]] = {}
-        self._log_notes: list[Mapping[str, Any]] = []
+        self._log_notes: list[ProblemEntry] = []
         self._logs_due = 0.0
         self._machines: object = None
         self._wanted_at, self._due, self._earliest, self._machines_due = now(), 0.0, 0.0, 0.0
@@ -177,10 +180,10 @@ class Follower:
 
     def check_workload(self) -> bool:
         """Wait on a manager for the next change. Returns False at once if there is no manager to ask."""
-        manager, known = self._manager, self._workload if isinstance(self._workload, Mapping) else {}
+        manager, known = self._manager, self._workload if isinstance(self._workload, dict) else None
         if manager is None:
             return False
-        after = known["version"] if self._follows else _FIRST
+        after = known["version"] if known and self._follows else _FIRST
         try:
             answer = ask_workload(manager, self._session.cluster.file, after, self.pace.wait)
         except Exception as error:  # noqa: BLE001 - likewise
@@ -188,9 +191,9 @@ class Follower:
             return True
         with self._lock:
             if manager is self._manager:
-                self._workload = workload = answer if "services" in answer else known
+                self._workload = workload = known if known and answer["version"] == after else answer
                 self._workload_at, self._follows = self._now(), True
-                if workload["health"] != known.get("health"):
+                if known is None or workload["health"] != known["health"]:
                     self._due = 0.0
                     self._wake.set()
                 self._update(read_at=self._now())
@@ -204,7 +207,7 @@ class Follower:
         at, usage = self._usage.get(instance, (-math.inf, {}))
         if self._now() - at >= self.pace.usage:
             agent = Agent(self._session.runner(machine), machine.hostname)
-            usage = call_if_known(agent, self._session.cluster.file, "this", "usage", timeout=_USAGE_DEADLINE)
+            usage = call_if_known(agent, self._session.cluster.file, "this", verbs.USAGE, timeout=_USAGE_DEADLINE)
             self._usage[instance] = (self._now(), usage)
         return usage
 
@@ -277,7 +280,7 @@ class Follower:
                 return
             self._due = min(self._due, self._now() + (0.0 if self._follows else self.pace.retry))
             self._manager, self._follows = None, False
-            if error.code == OLD_AGENT or not isinstance(self._workload, Mapping):
+            if error.code == OLD_AGENT or not isinstance(self._workload, dict):
                 self._workload = error
             self._update()
 

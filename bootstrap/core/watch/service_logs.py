@@ -6,8 +6,11 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import Any, Protocol
+from typing import Protocol
 
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import LogPage
+from bootstrap.agent.protocol.requests import LogQuery
 from bootstrap.core.health import shorten_list
 from bootstrap.core.session import Session, no_cluster_error
 from bootstrap.errors import BootstrapError
@@ -119,8 +122,15 @@ class VolumeReader:
             after = hour if page["offset"] >= sizes.setdefault(hour, page["size"]) else after
         self._machine = machine
 
-    def _ask(self, machine: Instance, query: Query, offsets: Mapping[str, int], after: str = "") -> Mapping[str, Any]:
-        wish = {**query._asdict(), "volume": self._logs and self._logs.volume, "offsets": offsets, "after": after}
+    def _ask(self, machine: Instance, query: Query, offsets: Mapping[str, int], after: str = "") -> LogPage:
+        wish: LogQuery = {
+            "service": query.service,
+            "since": query.since,
+            "grep": query.grep,
+            "volume": self._logs.volume if self._logs else None,
+            "offsets": offsets,
+            "after": after,
+        }
         return _ask_node(self._session, machine, wish)
 
     def _find_machine(self) -> Instance:
@@ -164,12 +174,14 @@ class NodeReader:
             self._say("only the last 20,000 lines of each task are read")
         yield [line for one in answers.values() if one for line in _parse_lines(one["lines"])]
 
-    def _ask(self, machine: Instance) -> Mapping[str, Any] | None:
+    def _ask(self, machine: Instance) -> LogPage | None:
         if machine.state == "stopped" or (machine.fault and machine.fault.silent):
             return None
         query = self._query._replace(since=self._since.get(machine.id, self._query.since))
         try:
-            answer = _ask_node(self._session, machine, query._asdict())
+            answer = _ask_node(
+                self._session, machine, {"service": query.service, "since": query.since, "grep": query.grep}
+            )
         except BootstrapError:
             return None
         self._since[machine.id] = answer["since"]
@@ -188,8 +200,8 @@ def _list_machines(session: Session) -> Sequence[Instance]:
     return machines
 
 
-def _ask_node(session: Session, machine: Instance, wish: Mapping[str, Any]) -> Mapping[str, Any]:
-    return Agent(session.runner(machine), machine.hostname).call_or_send("read-logs", document=wish, timeout=ANSWER)
+def _ask_node(session: Session, machine: Instance, wish: LogQuery) -> LogPage:
+    return Agent(session.runner(machine), machine.hostname).call_or_send(verbs.READ_LOGS, document=wish, timeout=ANSWER)
 
 
 def _parse_lines(lines: Iterable[Mapping[str, str]]) -> list[Line]:

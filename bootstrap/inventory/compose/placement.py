@@ -6,13 +6,13 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, partial
 
+from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_POOL, LABEL_ZONE
 from bootstrap.inventory.compose.merged import Merged, Service
 from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.scalars import split_constraint
 from bootstrap.inventory.compose.schema import PER_NODE
 from bootstrap.inventory.redaction import quoted
 from bootstrap.model.cluster import Availability, Cluster, Pool, spread
-from bootstrap.model.naming import LABEL_DISK, LABEL_POOL, LABEL_ZONE
 
 Facts = dict[str, str]  # what constraints compare, by their keys
 Constraint = tuple[str, str, str]  # key, operator and value

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.inventory.draft import Draft
 from bootstrap.inventory.https.caddyfile import LINK, write_caddyfile
 from bootstrap.inventory.https.sites import choose_networks, default_issuer
@@ -25,7 +26,6 @@ from bootstrap.model.https import (
     STACK,
     Https,
 )
-from bootstrap.model.naming import LABEL_POOL
 from bootstrap.model.secret import Secret
 
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from bootstrap.agent.protocol.control import NO_CONTROL, Replacement
 from bootstrap.clouds.aws import Aws
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, spread
@@ -74,7 +75,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         """See Logging."""
         return logs.read_group(self.api, self.cluster.name, query)
 
-    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
         """Network, bucket, control object, keys, roles, launch templates and groups. The groups create the machines."""
         context = self._context
         base = [
@@ -133,7 +134,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
     def _may_have_schedules(self) -> bool:
         """False for a cluster that never had a disk, so that its plans need no further call."""
         try:
-            return self._has_data or bool((self.control() or {}).get("disks"))
+            return self._has_data or bool((self.control() or NO_CONTROL)["disks"])
         except BootstrapError:  # `down` also deletes a cluster whose control object is damaged
             return True
 
@@ -265,9 +266,7 @@ def open_provider(cluster: Cluster, say: Callable[[str], None]) -> AwsProvider:
     return AwsProvider(cluster, say, Aws(block.region, block.profile, block.account))
 
 
-def wanted_prerequisites(
-    cluster: Cluster, context: AwsContext, replacing: Mapping[str, Any] | None = None
-) -> list[Resource]:
+def wanted_prerequisites(cluster: Cluster, context: AwsContext, replacing: Replacement | None = None) -> list[Resource]:
     """What the inventory asks for, without what the user provides. `replacing`: see Provider.desired."""
     scope = Scope.of(cluster, context.aws.account)
     return [

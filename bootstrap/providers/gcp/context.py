@@ -27,7 +27,6 @@ POOL, ROLE, TEMPLATE = (
     "bootstrap-role",
     "bootstrap-script",
 )  # labels of machines; TEMPLATE is a `template_digest`
-LEAVING = "bootstrap-leaving"  # label and metadata of a machine, set by `leave`
 # Google's images switch forwarding off whenever the settings are applied, such as after an upgrade of systemd. Containers
 # would lose their network until the engine restarts.
 FORWARDING = {"net.ipv4.ip_forward": "1"}

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Any
 
+from bootstrap.agent.protocol.control import NO_CONTROL, Control
 from bootstrap.clouds.gcp.api import Gcp
 from bootstrap.clouds.gcp.errors import APIS
 from bootstrap.errors import BootstrapError
@@ -23,7 +23,7 @@ def checks(
     cluster: Cluster,
     gcp: Gcp,
     check_quota: Callable[[], Iterable[Finding]],
-    control: Callable[[], Mapping[str, Any] | None],
+    control: Callable[[], Control | None],
 ) -> Iterator[Finding]:
     """All checks. Without valid credentials, only the first."""
     (access,) = attempt("credentials", lambda: _project(gcp))
@@ -39,11 +39,11 @@ def checks(
     yield from attempt("backups", lambda: check_readers(bucket_of(cluster, gcp)))
 
 
-def check_registry_roles(cluster: Cluster, control: Mapping[str, Any] | None) -> Iterator[Finding]:
+def check_registry_roles(cluster: Cluster, control: Control | None) -> Iterator[Finding]:
     """A warning before registry logins become tokens of an account of the user, to which `up` gives no roles."""
     if not (settings_of(cluster).service_accounts and pulls_with_own_login(cluster)):
         return
-    if (control or {}).get("registry_account") != account_email(cluster, Role.WORKER):
+    if (control or NO_CONTROL).get("registry_account") != account_email(cluster, Role.WORKER):
         what = "registry logins without a password need roles that `up` cannot give to existing service accounts"
         yield warn("registries", what, "give them the roles that `bootstrap iam` prints")
 

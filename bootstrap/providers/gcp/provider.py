@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
+from bootstrap.agent.protocol.control import NO_CONTROL, RECOVERING, Replacement
 from bootstrap.clouds.gcp.api import Gcp
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.gcp import DISK_TYPES
@@ -91,7 +92,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         """See Logging."""
         return read_log(self.api, self.cluster.name, query, self.sleep)
 
-    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
         """Bucket, control object, network, accounts, secrets, templates and groups. The groups create the machines."""
         context = self._context
         refuse_other_accounts(self.cluster, context)
@@ -259,7 +260,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         """Resize the pool's group."""
         found = self.cluster.pool(pool)
         rule = (found.autoscale if found else None) or {}
-        recorded = ((self.control() or {}).get("pools") or {}).get(pool, {})
+        recorded = (self.control() or NO_CONTROL)["pools"].get(pool, {})
         by_leader = rule.get("tasks") or "scale" in recorded  # the inventory may have changed since the last `up`
         groups.set_size(self._context, pool, size, by_load=bool(rule.get("cpu")) and not by_leader)
 
@@ -301,7 +302,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
 
     def _may_have_disks(self) -> bool:
         """Whether the cluster has or had data disks. The control object lists a disk before it has a schedule."""
-        return any(pool.data for pool in self.cluster.pools) or bool((self.control() or {}).get("disks"))
+        return any(pool.data for pool in self.cluster.pools) or bool((self.control() or NO_CONTROL)["disks"])
 
     def _mark(self, instance: Instance, word: str) -> None:
         context = self._context
@@ -354,7 +355,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
 
     def _is_recovering(self) -> bool:
         try:
-            return (self.control() or {}).get("phase") == "RECOVERING"
+            return (self.control() or NO_CONTROL)["phase"] == RECOVERING
         except BootstrapError:  # `down` also deletes a cluster whose control object is damaged
             return False
 

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, ClassVar
 
-from bootstrap.agent.store import ABSENT
+from bootstrap.agent.protocol.control import Control, Replacement
+from bootstrap.agent.store import NO_GENERATION
 from bootstrap.agent.store.directory import DirectoryStore
 from bootstrap.checkpoint import reach
 from bootstrap.errors import BootstrapError
@@ -23,7 +24,7 @@ ADVICE = "run the command again; if the error persists, check the disk of this m
 
 
 @dataclass(frozen=True)
-class Control(shared.Control):
+class LocalControl(shared.ControlResource):
     """The control object, in the cluster's own directory. Its uid is the fabric's."""
 
     advice: ClassVar[str] = ADVICE
@@ -54,7 +55,7 @@ class Control(shared.Control):
         make_store(store_dir(self.name))
         reach("control.folders")
         with shared.translate_store_errors(self.name, advice=ADVICE):
-            self.store.swap(self.first(fabric.uid), ABSENT)
+            self.store.swap(self.first(fabric.uid), NO_GENERATION)
 
     def delete(self) -> None:
         """Remove the store in one step, because a half-deleted store could show an older version of the object.
@@ -75,20 +76,20 @@ class Control(shared.Control):
         records.remove(gone)
 
 
-def wanted_control(cluster: Cluster, replacing: Mapping[str, Any] | None = None) -> Control:
+def wanted_control(cluster: Cluster, replacing: Replacement | None = None) -> LocalControl:
     """Return the control object that the inventory asks for."""
-    return Control(cluster.name, timers={**TIMERS, **cluster.upkeep}, **shared.wanted_fields(cluster, replacing))
+    return LocalControl(cluster.name, timers={**TIMERS, **cluster.upkeep}, **shared.wanted_fields(cluster, replacing))
 
 
-def existing_control(cluster: str, *, purge: bool = False) -> list[Control]:
+def existing_control(cluster: str, *, purge: bool = False) -> list[LocalControl]:
     """Return the control object in the store, if there is one. With `purge`, also if only backups are left."""
     try:
         current = read(cluster)
     except BootstrapError:
-        return [Control(cluster, 0, {}, {}, purge=purge)]  # `up` reports the error, and `down` deletes the object
+        return [LocalControl(cluster, 0, {}, {}, purge=purge)]  # `up` reports the error, and `down` deletes the object
     if current is None:
-        return [Control(cluster, 0, {}, {}, purge=True)] if purge and kept_backups(cluster).exists() else []
-    return [Control(cluster, **shared.existing_fields(current), purge=purge)]
+        return [LocalControl(cluster, 0, {}, {}, purge=True)] if purge and kept_backups(cluster).exists() else []
+    return [LocalControl(cluster, **shared.existing_fields(current), purge=purge)]
 
 
 def kept_backups(cluster: str) -> Path:
@@ -103,7 +104,7 @@ def _keep_backups(cluster: str) -> None:
         backup.replace(kept_backups(cluster) / backup.name)
 
 
-def read(cluster: str) -> dict[str, Any] | None:
+def read(cluster: str) -> Control | None:
     """Return the content of the control object, or None."""
     return shared.read(open_store(cluster), cluster, ADVICE)
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from bootstrap.agent.protocol.control import Change, Control, Replacement
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.inventory.providers.local import DEFAULT_IMAGE, DEFAULT_MEMORY
 from bootstrap.lab import disk, paths, preflight, records, state
@@ -64,7 +65,7 @@ class LocalProvider(LocalDisks):
         """See Provider."""
         return {pool.name: render(self.cluster, pool, TARGET) for pool in self.cluster.groups}
 
-    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
         """Return the fabric, the control object, the groups, and a host for each place in them."""
         name = self.cluster.name
         groups = self._with_templates(self._wanted_groups(replacing["zone"] if replacing else None))
@@ -174,7 +175,7 @@ class LocalProvider(LocalDisks):
         """See Provider."""
         unmark_leaving(self._folder, self._record(instance))
 
-    def control(self) -> Mapping[str, Any] | None:
+    def control(self) -> Control | None:
         """See Provider."""
         _check_access()
         return control.read(self.cluster.name)
@@ -183,7 +184,7 @@ class LocalProvider(LocalDisks):
         """See Provider."""
         control.retire(self.cluster.name)
 
-    def change_control(self, how: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
+    def change_control(self, how: Change) -> None:
         """See Provider."""
         _check_access()
         shared.change_existing(control.open_store(self.cluster.name), self.cluster.name, how, control.ADVICE)

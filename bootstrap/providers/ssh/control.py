@@ -13,8 +13,21 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar, TypeVar
 
 from bootstrap.agent.errors import AgentError
-from bootstrap.agent.store import ABSENT, Event, Generation, StaleWrite, StoreUnavailable
-from bootstrap.agent.store.control import FORMED, TIMERS
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.control import (
+    DEFAULT_TIMERS,
+    FORMED,
+    NO_CONTROL,
+    Control,
+    HostRecord,
+    Replacement,
+    exists,
+    parse_control,
+    stored_form,
+)
+from bootstrap.agent.protocol.report import Generation
+from bootstrap.agent.protocol.requests import Invitation, SwapControl
+from bootstrap.agent.store import NO_GENERATION, Event, StaleWrite, StoreUnavailable
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers import control as shared
@@ -51,7 +64,7 @@ done
 
 
 @dataclass(frozen=True)
-class Control(shared.Control):
+class SshControl(shared.ControlResource):
     """The control object of a cluster on existing hosts.
 
     `machines` has an entry for each host of the inventory, by machine ID. A host that was removed from the inventory
@@ -84,9 +97,9 @@ class Control(shared.Control):
             raise BootstrapError(what, where=self.name, fix=fix, code="E113")
         first = choose_founder(self._find_adopted(state) or state.managers)
         adopting = self.fleet.cluster.foreign == ADOPT and first.reported.swarm
-        adopt = {"adopt": first.reported.swarm} if adopting else {}
+        adopt = first.reported.swarm if adopting else None
         with shared.translate_store_errors(self.name):
-            document = {**self.first(secrets.token_hex(8)), "founder": first.reported.machine, **adopt}
+            document: Control = {**self.first(secrets.token_hex(8)), "founder": first.reported.machine, "adopt": adopt}
             create_control(self.fleet, first, document)
 
     def _find_adopted(self, state: FleetState) -> list[HostState]:
@@ -111,7 +124,7 @@ class Control(shared.Control):
     def delete(self) -> None:
         """Delete the remaining copies. Until now, each run could read in them that the cluster is being deleted."""
         state = self.fleet.inspect(fresh=True)
-        if self.stays and state.control.get("swarm_id"):  # else no swarm has labels
+        if self.stays and state.control["swarm_id"]:  # else no swarm has labels
             self._remove_labels(state)
         for host in state.hosts:
             # Managers have files to delete even without a copy. A host with an identity is in another cluster by now.
@@ -136,14 +149,14 @@ class Control(shared.Control):
         """Return the part of the object that the inventory decides."""
         return {**super().wanted(), "machines": dict(self.machines)}
 
-    def update(self, old: shared.Control) -> None:
+    def update(self, old: shared.ControlResource) -> None:
         """Write the settings of the inventory. Machines that it does not list stay until they have left the swarm."""
         del old
         wanted, places = self.wanted(), self.fleet.state.places
 
-        def merge(now: dict[str, Any]) -> dict[str, Any]:
-            leaving = find_removed(now.get("machines", {}), self.machines, places)
-            return {**now, **wanted, "machines": {**leaving, **self.machines}}
+        def merge(now: Control) -> Control:
+            leaving = find_removed(now["machines"], self.machines, places)
+            return parse_control({**now, **wanted, "machines": {**leaving, **self.machines}})
 
         self.fleet.start_rendering()
         shared.change(self.store, self.name, merge, self.advice)
@@ -151,38 +164,40 @@ class Control(shared.Control):
 
 
 def wanted_control(
-    cluster: Cluster, fleet: Fleet, machines: Mapping[str, dict[str, Any]], replacing: Mapping[str, Any] | None
-) -> Control:
+    cluster: Cluster, fleet: Fleet, machines: Mapping[str, HostRecord], replacing: Replacement | None
+) -> SshControl:
     """Return the control object that the inventory asks for. `machines` are the results of `machine_records`."""
-    timers = {**TIMERS, **cluster.upkeep}
-    return Control(
+    timers = {**DEFAULT_TIMERS, **cluster.upkeep}
+    return SshControl(
         cluster.name, timers=timers, machines=machines, fleet=fleet, **shared.wanted_fields(cluster, replacing)
     )
 
 
-def existing_control(cluster: Cluster, fleet: Fleet) -> list[Control]:
+def existing_control(cluster: Cluster, fleet: Fleet) -> list[SshControl]:
     """Return the control object on the hosts, if there is one, with only those machines that the inventory lists."""
     state = fleet.inspect()
-    if not state.control:
+    if not exists(state.control):
         return []
     listed = {state.machine(host) for host in state.hosts if host.entry is not None}
     machines = {key: record for key, record in state.machines.items() if key in listed}
-    return [Control(cluster.name, machines=machines, fleet=fleet, **shared.existing_fields(state.control))]
+    return [SshControl(cluster.name, machines=machines, fleet=fleet, **shared.existing_fields(state.control))]
 
 
-def machine_records(cluster: Cluster, fleet: Fleet, state: FleetState) -> Iterator[tuple[str, dict[str, Any]]]:
+def machine_records(cluster: Cluster, fleet: Fleet, state: FleetState) -> Iterator[tuple[str, HostRecord]]:
     """Yield machine ID and record of each listed host. A host that does not respond keeps its present record."""
     for host in state.hosts:
         machine = state.machine(host)
         if host.entry is None or not machine:
             continue
         known = state.machines.get(machine, {})
-        rest = {key: value for key, value in known.items() if key != "disk"}
-        yield machine, dict(known) if host.facts is None else {**rest, **_make_record(cluster, fleet, host)}
+        rest = known.copy()
+        rest.pop("disk", None)
+        yield machine, known if host.facts is None else rest | _make_record(cluster, fleet, host)
 
 
-def _make_record(cluster: Cluster, fleet: Fleet, host: HostState) -> dict[str, Any]:
+def _make_record(cluster: Cluster, fleet: Fleet, host: HostState) -> HostRecord:
     pool, own = pool_of(cluster, host), host.listed.availability
+    disk: HostRecord = {"disk": host.name} if pool.data else {}
     return {
         "hostname": host.name,
         "role": str(host.role),
@@ -194,7 +209,7 @@ def _make_record(cluster: Cluster, fleet: Fleet, host: HostState) -> dict[str, A
         "labels": {key: value for key, value in host.listed.labels.items() if pool.labels.get(key) != value},
         "availability": str(own) if own not in {None, pool.availability} else None,
         "ssh": {key: getattr(host.listed, key) for key in ("address", "user", "port", "host_key")},
-        **({"disk": host.name} if pool.data else {}),
+        **disk,
     }
 
 
@@ -204,7 +219,7 @@ class FleetStore:
     def __init__(self, fleet: Fleet) -> None:
         self._fleet, self.cluster = fleet, fleet.cluster.name
 
-    def read(self) -> tuple[dict[str, Any], Generation]:
+    def read(self) -> tuple[Control, Generation]:
         """See Store. The answer is up to date, because it comes from a manager with a quorum or from the founder."""
         if (known := self._fleet.take_control()) is not None:
             return known
@@ -214,35 +229,35 @@ class FleetStore:
                 return self._read_from_manager()
         state = self._fleet.inspect(fresh=True)
         if state.keeper is None:
-            return {}, ABSENT
+            return NO_CONTROL, NO_GENERATION
         if state.control["phase"] != FORMED and not state.keeper.reported.index:
-            return dict(state.control), state.keeper.reported.founding
+            return state.control, state.keeper.reported.founding
         return self._read_from_manager()
 
-    def _read_from_manager(self) -> tuple[dict[str, Any], Generation]:
-        def read(agent: Agent) -> tuple[str, dict[str, Any], int]:
-            answer = agent.call("control")
+    def _read_from_manager(self) -> tuple[Control, Generation]:
+        def read(agent: Agent) -> tuple[str, Control, int]:
+            answer = agent.call(verbs.READ_CONTROL)
             if not isinstance(answer["generation"], int):
                 what = "the host is not a manager any more, and its copy of the control object is old"
                 raise BootstrapError(what, where=agent.where, code="not_manager")
-            return agent.where, answer["control"], answer["generation"]
+            return agent.where, parse_control(answer["control"]), answer["generation"]
 
         name, control, generation = self.ask(read)
         self._fleet.record_control(name, control, index=generation)
         return control, generation
 
-    def swap(self, control: dict[str, Any], generation: Generation) -> Generation:
+    def swap(self, control: Control, generation: Generation) -> Generation:
         """See Store."""
         keeper = self._fleet.state.keeper
         if keeper is None:
             raise StoreUnavailable("the cluster does not exist yet", where=self.cluster)
-        document = {"control": control, "generation": generation}
+        document: SwapControl = {"control": stored_form(control), "generation": generation}
         try:
             if generation == keeper.reported.founding:
-                write(self._fleet, keeper, "control", f"control.{int(generation) + 1}.json", control)
+                write(self._fleet, keeper, "control", f"control.{int(generation) + 1}.json", stored_form(control))
                 self._fleet.record_control(keeper.name, control, founding=int(generation) + 1)
                 return int(generation) + 1
-            name, answer = self.ask(lambda agent: (agent.where, agent.call("control", "--swap", document=document)))
+            name, answer = self.ask(lambda agent: (agent.where, agent.call(verbs.SWAP_CONTROL, document=document)))
             self._fleet.record_control(name, control, index=int(answer["generation"]))
             return int(answer["generation"])
         except AgentError:
@@ -261,14 +276,14 @@ class FleetStore:
                 refusals.append(f"{agent.where}: {error.what}")
         raise StoreUnavailable("; ".join(refusals) or "no manager responds", where=self.cluster)
 
-    def invitation(self, role: str) -> dict[str, Any]:
+    def invitation(self, role: str) -> Invitation:
         """Return what a host needs to join in this role. It is reused for all hosts until `withdraw`."""
         with self._fleet.inviting[role]:
             if role not in self._fleet.invitations:
-                self._fleet.invitations[role] = self.ask(lambda agent: agent.call("invite", role))
+                self._fleet.invitations[role] = self.ask(lambda agent: agent.call(verbs.INVITE, role))
             return self._fleet.invitations[role]
 
-    def withdraw(self, role: str, invitation: Mapping[str, Any]) -> None:
+    def withdraw(self, role: str, invitation: Invitation) -> None:
         """Do not use an invitation any more, because the token was rotated or a seat was taken since."""
         with self._fleet.inviting[role]:
             if self._fleet.invitations.get(role) is invitation:
@@ -295,9 +310,9 @@ class FleetStore:
 
     def _agents(self) -> Iterator[Agent]:
         state = self._fleet.state
-        known = [host for host in state.managers if host.facts is not None and host.facts.control]
+        known = [host for host in state.managers if host.facts is not None and exists(host.facts.control)]
         # A host that has moved to another cluster has the control object of that one.
-        managers = [host for host in known if host.reported.control.get("uid") == state.control.get("uid")]
+        managers = [host for host in known if host.reported.control["uid"] == state.control["uid"]]
         managers.sort(key=lambda host: -host.reported.index)
         for host in managers:
             yield Agent(self._fleet.runner(host.way), host.name)
@@ -319,9 +334,9 @@ def write(fleet: Fleet, host: HostState, folder: str, name: str, document: Mappi
         raise StoreUnavailable(f"cannot write the file: {result.stderr.strip()}", where=host.name)
 
 
-def create_control(fleet: Fleet, founder: HostState, control: dict[str, Any]) -> None:
+def create_control(fleet: Fleet, founder: HostState, control: Control) -> None:
     """Write the control object of a new cluster on the host that will create the swarm."""
-    write(fleet, founder, "control", "control.1.json", control)
+    write(fleet, founder, "control", "control.1.json", stored_form(control))
     fleet.record_control(founder.name, control, founding=1)
 
 

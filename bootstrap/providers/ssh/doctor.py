@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Network, ip_address
 
+from bootstrap.agent.protocol.control import exists
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.model.finding import Finding, fail, find_duplicates, ok, warn
@@ -101,7 +102,7 @@ def _examine(fleet: Fleet, host: HostState) -> HostReport:
 
 def _check_duplicates(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     """Find duplicate machine IDs and hostnames. For an existing cluster, core/doctor/checks does this for all nodes."""
-    if not fleet.inspect().control:
+    if not exists(fleet.inspect().control):
         facts = [(host.seen.name, host.seen.reported) for host in hosts]
         yield from find_duplicates((name, found.machine, found.hostname) for name, found in facts)
 
@@ -135,7 +136,7 @@ def _check_routes(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding
     for host in hosts:
         routes = [IPv4Network(to, strict=False) for to in host.values.get("route", ()) if re.match(r"\d", to)]
         inside = [str(route) for route in routes if any(route.overlaps(overlay) for overlay in overlays)]
-        if inside and not fleet.inspect().control:
+        if inside and not exists(fleet.inspect().control):
             what = f"the host has routes into the address ranges of overlay networks: {', '.join(inside)}"
             fix = (
                 "set `swarm.address_pool` (or the network's `subnet`) to a free range; "

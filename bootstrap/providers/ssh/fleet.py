@@ -8,18 +8,20 @@ import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 from bootstrap.agent.guard import majority
+from bootstrap.agent.protocol.control import NO_CONTROL, Control, HostRecord, exists
+from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.protocol.requests import Invitation
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Cluster, Host, Role
-from bootstrap.model.naming import LABEL_POOL
 from bootstrap.model.secret import Secret
 from bootstrap.providers.base import LockInfo, SshWay
 from bootstrap.providers.secret_source import read_secret
@@ -66,7 +68,7 @@ class Fleet:
         self.write_event: Callable[[str, str, str], bool] = lambda _host, _name, _text: False
         # The whole cluster is deleted, so hosts need not be removed from its list one by one.
         self.deletes_cluster = False
-        self.invitations: dict[str, dict[str, Any]] = {}  # by role; they contain join tokens
+        self.invitations: dict[str, Invitation] = {}  # by role; they contain join tokens
         self.left: set[str] = set()  # names of hosts that this run has removed from the cluster
         self.begun: set[str] = set()  # machine IDs of hosts that this run has started to prepare
         self.founded = threading.Event()  # creating the swarm has ended, successfully or not
@@ -149,7 +151,7 @@ class Fleet:
         status = self._status[1]
         with suppress(BootstrapError):
             status.wait(SOON)
-        nodes = (status.document.get("swarm") or {}).get("nodes", ())
+        nodes = status.nodes
         if not any(one["id"] == node and LABEL_POOL in one["labels"] for one in nodes):
             self._status = None
 
@@ -174,7 +176,7 @@ class Fleet:
         self._last = (-math.inf, FleetState(()) if wholly else self._last[1])
         self._status, self._kept = None, False
 
-    def record_control(self, name: str, control: Mapping[str, Any], *, index: int = 0, founding: int = 0) -> None:
+    def record_control(self, name: str, control: Control, *, index: int = 0, founding: int = 0) -> None:
         """Update the known state after this run has written the control object to a host."""
         self._changes += 1
         self._status = None
@@ -226,16 +228,18 @@ class Fleet:
 
         threading.Thread(target=render, name="render", daemon=True).start()
 
-    def take_control(self) -> tuple[dict[str, Any], int] | None:
+    def take_control(self) -> tuple[Control, int] | None:
         """Return the control object and its version, if the last inspection got them from a manager with a quorum.
 
         It does this once, for the first change after the inspection. A later one needs a new answer.
         """
         (host, status), self._status = self._status or (None, None), None
-        document = status.document if status and self._is_recent() else {}
-        control, generation = document.get("control"), document.get("generation")
+        report = status.document if status and self._is_recent() else None
+        if host is None or report is None or report["swarm"] is None:
+            return None
+        control, generation = report["control"], report["generation"]
         # A manager that could not read the object in time reports none.
-        if host is None or not (document.get("swarm") and control and isinstance(generation, int)):
+        if control is None or not isinstance(generation, int):
             return None
         self.record_control(host.name, control, index=generation)
         return control, generation
@@ -257,10 +261,10 @@ class Fleet:
             rest = asking[1:] if _wants_password(first[0]) else self._ask_all(asking[1:], read)
             hosts = [*first, *rest, *(host for host in hosts if not _wants_password(host))]
         state = combine(hosts)
-        if not state.control and self._skips_workers:
+        if not exists(state.control) and self._skips_workers:
             self._skips_workers = False  # the workers may know managers that the inventory does not list
             return self._inspect(read)
-        if not state.control:
+        if not exists(state.control):
             hosts += self._find_former_managers(hosts)
             state = combine(hosts)
         if removed := self._ask_removed(state):
@@ -294,15 +298,15 @@ class Fleet:
             status.wait(max(0.0, until - self._clock()))
         except (TimeoutError, BootstrapError):
             return None
-        machines = (status.document.get("control") or {}).get("machines", {})
-        nodes = (status.document.get("swarm") or {}).get("nodes", ())  # the control object lacks new managers at first
-        records = [machines.get(one["instance"]) for one in nodes if one["role"] == "manager"]
+        machines = (report["control"] or NO_CONTROL)["machines"] if (report := status.document) else {}
+        nodes = status.nodes  # the control object lacks new managers at first
+        records = [machines.get(one["instance"] or "") for one in nodes if one["role"] == "manager"]
         members = {record["ssh"]["address"] for record in records if record}
         known = [one.listed.address in members for one in listed if one.role is Role.MANAGER]
         if sum(known) < majority(len(known)):
             return None
         state = combine(host if one is first else replace(one, error=self._find_silence(one)) for one in listed)
-        return state if state.control else None
+        return state if exists(state.control) else None
 
     def _find_former_managers(self, hosts: Sequence[HostState]) -> list[HostState]:
         """Find managers through the records of members, if the inventory lists none of the present managers any more.
@@ -314,7 +318,7 @@ class Fleet:
             combine(self._ask_all(replace(host, role=Role.MANAGER) for host in members)) if members else FleetState(())
         )
         found = self._ask_removed(replace(state, hosts=tuple(hosts)), Role.MANAGER)
-        return [host for host in found if host.facts is not None and host.facts.control]
+        return [host for host in found if host.facts is not None and exists(host.facts.control)]
 
     def _ask_removed(self, state: FleetState, *roles: Role) -> list[HostState]:
         """Ask the machines that the inventory does not list any more, or only those with one of these roles.
@@ -333,7 +337,7 @@ class Fleet:
                 way = self.ways.resolve(host)
                 yield HostState(host.name or host.address, pool.name, pool.role, host.zone or "", way, host)
 
-    def _recorded(self, machine: str, record: Mapping[str, Any]) -> HostState:
+    def _recorded(self, machine: str, record: HostRecord) -> HostState:
         way = self.ways.resolve(Host(**record["ssh"]))
         return HostState(
             record["hostname"], record["pool"], Role(record["role"]), record["zone"], way, recorded=machine

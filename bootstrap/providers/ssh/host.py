@@ -13,6 +13,9 @@ from itertools import chain
 from typing import Any, ClassVar
 
 from bootstrap.agent.member.steps import DONE, LOSE_SEAT, TAKE_SEAT
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.control import CLAIMED, EMPTY, FORMED, Control, HostRecord, parse_control
+from bootstrap.agent.protocol.requests import Invitation
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.checkpoint import reach
@@ -119,13 +122,13 @@ class SshHost(Resource):
     def _leave_swarm(self, runner: Runner) -> None:
         agent = Agent(runner, self.name)
         try:
-            agent.call("leave", "--force", timeout=900.0)
+            agent.call(verbs.LEAVE, "--force", timeout=900.0)
         except BootstrapError as error:
             # An engine that fails at each start seems to run while systemd starts it again.
             if error.code not in NO_ANSWER:
                 raise
             if self._revive(runner):
-                agent.call("leave", "--force", timeout=900.0)
+                agent.call(verbs.LEAVE, "--force", timeout=900.0)
 
     def _revive(self, runner: Runner) -> bool:
         """Start the engine with its original configuration, and return whether it runs."""
@@ -134,7 +137,7 @@ class SshHost(Resource):
     def _remove_record(self, machine: str) -> None:
         """Remove the machine from the list in the control object."""
 
-        def without(now: dict[str, Any]) -> dict[str, Any]:
+        def without(now: Control) -> Control:
             return {**now, "machines": {key: record for key, record in now["machines"].items() if key != machine}}
 
         change(FleetStore(self.fleet), self.cluster, without)
@@ -146,7 +149,7 @@ class WantedHost(SshHost):
 
     script: Callable[[], str] = field(compare=False, repr=False, kw_only=True)
     uid: Callable[[], str] = field(compare=False, repr=False, kw_only=True)
-    record: Mapping[str, Any] = field(compare=False, repr=False, kw_only=True)  # its record in the control object
+    record: HostRecord = field(compare=False, repr=False, kw_only=True)  # its record in the control object
     keeps_engine: bool = field(compare=False, repr=False, kw_only=True)  # the engine runs and must not be restarted
     prepared: bool = field(compare=False, repr=False, kw_only=True)  # the present preparation matches the inventory
     patience: tuple[float, float] = field(compare=False, repr=False, kw_only=True)  # seconds to prepare and to join
@@ -157,9 +160,9 @@ class WantedHost(SshHost):
         if self.name in self.fleet.left:
             change(FleetStore(self.fleet), self.cluster, self._restore_record)
         control = self.fleet.state.control
-        founds = control.get("phase") in {rules.EMPTY, rules.CLAIMED} and control.get("founder") == machine
+        founds = control["phase"] in {EMPTY, CLAIMED} and control["founder"] == machine
         self.fleet.begun.add(machine)
-        if control.get("phase") == rules.FORMED:
+        if control["phase"] == FORMED:
             threading.Thread(target=self._get_invitation, name="invite", daemon=True).start()
         if founds:
             try:
@@ -168,7 +171,7 @@ class WantedHost(SshHost):
             finally:
                 self.fleet.founded.set()
         else:
-            if control.get("phase") != rules.FORMED:
+            if control["phase"] != FORMED:
                 self.fleet.founded.wait(HEAD_START)
             self._prepare(machine)
         self._join(machine)
@@ -178,9 +181,9 @@ class WantedHost(SshHost):
         with suppress(BootstrapError, StoreUnavailable):
             FleetStore(self.fleet).invitation(str(self.role))
 
-    def _restore_record(self, now: dict[str, Any]) -> dict[str, Any]:
+    def _restore_record(self, now: Control) -> Control:
         """Add the record that was removed when this run took the host out of the cluster."""
-        return {**now, "machines": {**now["machines"], self.seen.reported.machine: dict(self.record)}}
+        return {**now, "machines": {**now["machines"], self.seen.reported.machine: self.record}}
 
     def _prepare(self, machine: str, then: Sequence[str] = ()) -> Result | None:
         """Prepare the host. Return the result of the command `then` if it ran at once, which saves an exchange."""
@@ -231,23 +234,23 @@ class WantedHost(SshHost):
         If not, its agent continues, and waiting reports errors.
         """
         agent = Agent(self.fleet.runner(self.seen.way), self.name)
-        found = ("found", "--timeout", f"{FOUNDING}")
-        result = self._prepare(machine, [*COMMAND, *found, "--json"])
-        created = agent.read("found", result) if result else agent.call(*found, timeout=self.patience[0])
+        verb, options = verbs.FOUND, ("--timeout", f"{FOUNDING}")
+        result = self._prepare(machine, [*COMMAND, verb, *options, "--json"])
+        created = agent.read(verb, result) if result else agent.call(verb, *options, timeout=self.patience[0])
         self.fleet.forget()
         if created:
-            self.fleet.record_control(self.name, created["control"], index=created["index"])
+            self.fleet.record_control(self.name, parse_control(created["control"]), index=created["index"])
             self.fleet.invitations |= created["invitations"]
         return bool(created)
 
     def _join(self, machine: str) -> None:
         """Join the swarm. If it does not exist and no host is creating it, the next plan contains this host again."""
         control = self.fleet.state.control
-        if control.get("phase") != rules.FORMED and control.get("founder") not in self.fleet.begun:
+        if control["phase"] != FORMED and control["founder"] not in self.fleet.begun:
             return
         agent = Agent(self.fleet.runner(self.seen.way), self.name)
         host = Newcomer(agent, machine, self.address, str(self.role), self._wait_for_swarm)
-        if control.get("phase") == rules.FORMED:
+        if control["phase"] == FORMED:
             self._get_invitation()  # before another command: hosts can have as few as two sessions
         with suppress(NoSwarmError):
             node = join(FleetStore(self.fleet), host, self.patience[1])
@@ -267,9 +270,9 @@ class WantedHost(SshHost):
 
     def _wait_for_swarm(self) -> None:
         """Wait until the swarm exists. Raises NoSwarmError if its first manager did not create it."""
-        if self.fleet.state.control.get("phase") != rules.FORMED:
+        if self.fleet.state.control["phase"] != FORMED:
             self.fleet.founded.wait(self.patience[0])
-        if self.fleet.state.control.get("phase") != rules.FORMED:
+        if self.fleet.state.control["phase"] != FORMED:
             raise NoSwarmError
         self.fleet.guard()  # this run may have lost the lock while it waited
 
@@ -312,9 +315,10 @@ def join(
     Raises BootstrapError if the host is in another swarm, or did not join within `patience` seconds after the first
     attempt.
     """
-    cluster, invitation, until = store.cluster, dict[str, Any](), 0.0
+    cluster, until = store.cluster, 0.0
+    invitation: Invitation = {"control": {}, "token": "", "nodes": []}
 
-    def invite() -> Mapping[str, Any]:
+    def invite() -> Invitation:
         nonlocal invitation
         host.wait()
         with translate_store_errors(cluster, "no manager can invite the host"):
@@ -322,7 +326,7 @@ def join(
         return invitation
 
     while True:
-        answer = host.agent.call_early("admit", invite, ATTEMPT)  # its start takes as long as a round trip
+        answer = host.agent.call_early(verbs.ADMIT, invite, ATTEMPT)  # its start takes as long as a round trip
         until = until or clock() + patience
         if answer["step"] == DONE:
             return str(answer.get("node", ""))
@@ -361,6 +365,6 @@ def record_machine(fleet: Fleet, node: str, machine: str) -> None:
 def _record_machines(fleet: Fleet, pairs: Sequence[tuple[str, str]]) -> bool:
     """Return whether a manager has recorded these pairs of node ID and machine ID."""
     with suppress(StoreUnavailable):
-        FleetStore(fleet).ask(lambda agent: agent.call("record-machine", *chain.from_iterable(pairs)))
+        FleetStore(fleet).ask(lambda agent: agent.call(verbs.RECORD_MACHINE, *chain.from_iterable(pairs)))
         return True
     return False

@@ -249,7 +249,7 @@ class Locks:
 
 def _lacks_hosts(fleet: Fleet, facts: Facts) -> bool:
     """Return whether the inventory has more hosts than a manager's copy of the control object."""
-    return sum(len(pool.hosts) for pool in fleet.cluster.groups) > len(facts.control.get("machines") or ())
+    return sum(len(pool.hosts) for pool in fleet.cluster.groups) > len(facts.control["machines"])
 
 
 def _beat(script: Held) -> None:

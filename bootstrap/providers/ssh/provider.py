@@ -10,7 +10,9 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from bootstrap.agent.store import BACKUP
+from bootstrap.agent.protocol import answers
+from bootstrap.agent.protocol.control import Change, Control, HostRecord, Replacement, exists
+from bootstrap.agent.protocol.names import BACKUP_SUFFIX
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.finding import Finding
@@ -18,7 +20,7 @@ from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import control as shared
 from bootstrap.providers.base import RECOVER, Fault, Instance, LockInfo, SshWay
 from bootstrap.providers.ssh import doctor, lock, restoration
-from bootstrap.providers.ssh.control import Control, FleetStore, existing_control, machine_records, wanted_control
+from bootstrap.providers.ssh.control import FleetStore, SshControl, existing_control, machine_records, wanted_control
 from bootstrap.providers.ssh.fleet import OTHER_MACHINE, Fleet
 from bootstrap.providers.ssh.host import SshHost, WantedHost
 from bootstrap.providers.ssh.requirements import check_engine_settings, check_name, check_ownership
@@ -63,10 +65,10 @@ class SshProvider:
         """See Provider."""
         return {pool.name: render(self.cluster, pool, self._target) for pool in self.cluster.groups}
 
-    def desired(self, replacing: Mapping[str, Any] | None = None) -> Sequence[Resource]:
+    def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
         """Return the control object and every host of the inventory."""
         state = self._inspect()
-        check_ownership(self.cluster, state.hosts, str(state.control.get("uid") or ""))
+        check_ownership(self.cluster, state.hosts, str(state.control["uid"] or ""))
         check_engine_settings(state.hosts)
         records = dict(machine_records(self.cluster, self.fleet, state))
         hosts = [
@@ -86,7 +88,7 @@ class SshProvider:
     def ejected(self) -> Sequence[Resource]:
         """See Ejecting."""
         return [
-            replace(resource, stays=True) if isinstance(resource, SshHost | Control) else resource
+            replace(resource, stays=True) if isinstance(resource, SshHost | SshControl) else resource
             for resource in self.existing()
         ]
 
@@ -98,7 +100,7 @@ class SshProvider:
         """See Restoring."""
         return restoration.find_former_uid(self.fleet)
 
-    def begin_restoration(self, described: Mapping[str, Any]) -> None:
+    def begin_restoration(self, described: answers.Backup) -> None:
         """See Restoring."""
         restoration.begin(self.cluster, self.fleet, described)
 
@@ -139,9 +141,10 @@ class SshProvider:
         """See Provider."""
         self._record_state(instance, "running")
 
-    def control(self) -> Mapping[str, Any] | None:
+    def control(self) -> Control | None:
         """See Provider."""
-        return self._inspect().control or None
+        control = self._inspect().control
+        return control if exists(control) else None
 
     def retire(self) -> None:
         """See Provider."""
@@ -149,16 +152,16 @@ class SshProvider:
         self.fleet.deletes_cluster = True
         self.fleet.forget()
 
-    def change_control(self, how: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
+    def change_control(self, how: Change) -> None:
         """See Provider."""
         check_name(self.cluster, self.fleet.state)
-        if not self.fleet.state.control:
+        if not exists(self.fleet.state.control):
             self._inspect()  # raises if a manager that does not respond may know the cluster
         shared.change_existing(self._store, self.cluster.name, how)
 
     def record(self, event: Mapping[str, Any]) -> bool:
         """See Provider."""
-        if not self.fleet.state.control:
+        if not exists(self.fleet.state.control):
             return False
         with shared.translate_store_errors(self.cluster.name, "the audit trail"):
             self._store.record(dict(event))
@@ -175,11 +178,11 @@ class SshProvider:
         if self.cluster.backup.folder is None:
             return []
         names = self._in_backups("", "sh", "-c", '[ ! -e "$1" ] || ls "$1"')  # new managers may lack the folder
-        return sorted(one.removesuffix(BACKUP) for one in names.split() if one.endswith(BACKUP))
+        return sorted(one.removesuffix(BACKUP_SUFFIX) for one in names.split() if one.endswith(BACKUP_SUFFIX))
 
     def read_backup(self, name: str) -> bytes:
         """See Provider."""
-        return b64decode(self._in_backups(f"{name}{BACKUP}", "base64"))
+        return b64decode(self._in_backups(f"{name}{BACKUP_SUFFIX}", "base64"))
 
     def _in_backups(self, name: str, *program: str) -> str:
         """Run a program with `--` and a path in the folder for backups, on the first manager that responds."""
@@ -229,7 +232,7 @@ class SshProvider:
         state = self.fleet.inspect()
         check_name(self.cluster, state)
         silent = [host for host in state.managers if host.error is not None]
-        if state.control or not silent:
+        if exists(state.control) or not silent:
             return state
         errors = "; ".join(str(host.error) for host in silent)
         what = f"cannot find out whether the cluster exists, because managers do not respond: {errors}"
@@ -252,7 +255,7 @@ class SshProvider:
     def _store(self) -> FleetStore:
         return FleetStore(self.fleet)
 
-    def _wanted_host(self, host: HostState, record: Mapping[str, Any]) -> WantedHost:
+    def _wanted_host(self, host: HostState, record: HostRecord) -> WantedHost:
         pool = pool_for(self.cluster, host)
         runs = host.facts is not None and bool(host.facts.engine)
         keeps_engine = runs and (host.reported.busy or not pool.docker.daemon)  # our own labels need no restart
@@ -289,9 +292,9 @@ class SshProvider:
         return (host.facts.applied, *(host.facts.identity.get(key) for key in ("uid", "pool", "zone", "address")))
 
     def _uid(self) -> str:
-        return str(self.fleet.state.control.get("uid") or "")
+        return str(self.fleet.state.control["uid"] or "")
 
-    def _existing_host(self, host: HostState, record: Mapping[str, Any]) -> SshHost:
+    def _existing_host(self, host: HostState, record: HostRecord) -> SshHost:
         """Return the host as it is. One that does not respond is assumed to match the inventory."""
         leaving = record["state"] != "running"
         if host.facts is None and host.entry is not None:
@@ -305,7 +308,7 @@ class SshProvider:
             role=host.role, seen=host, fleet=self.fleet,
         )  # fmt: skip
 
-    def _instance(self, host: HostState, record: Mapping[str, Any]) -> Instance:
+    def _instance(self, host: HostState, record: HostRecord) -> Instance:
         fault = None
         if host.error is not None:
             fault = Fault("unreachable", str(host.error), host.error.fix, silent=True)
@@ -325,8 +328,8 @@ class SshProvider:
         raise BootstrapError(what, where=instance.hostname, fix="see `bootstrap status`")
 
     def _record_state(self, instance: Instance, state: str) -> None:
-        def change(now: dict[str, Any]) -> dict[str, Any]:
-            record = {**now["machines"][instance.id], "state": state}
+        def change(now: Control) -> Control:
+            record: HostRecord = {**now["machines"][instance.id], "state": state}
             return {**now, "machines": {**now["machines"], instance.id: record}}
 
         shared.change(self._store, self.cluster.name, change)

@@ -57,7 +57,7 @@ def _check_role(cluster: Cluster, host: HostState) -> None:
 
 def check_name(cluster: Cluster, state: FleetState) -> None:
     """Raise BootstrapError if the hosts have the control object of a cluster with another name."""
-    theirs = state.control.get("name", cluster.name)
+    theirs = state.control["name"] or cluster.name
     if state.keeper is not None and theirs != cluster.name:
         fix = (
             f"correct the addresses in this inventory, or use the inventory of {theirs}; if {theirs} was deleted while this "
@@ -81,7 +81,7 @@ def _check_cluster(cluster: Cluster, host: HostState, uid: str) -> None:
         raise BootstrapError(
             f"the host belongs to the cluster {theirs}", where=host.name, fix=fix, code="foreign_cluster"
         )
-    other = str(facts.control.get("uid") or facts.identity.get("uid") or uid)
+    other = str(facts.control["uid"] or facts.identity.get("uid") or uid)
     if other != uid:
         mine = (
             f"the managers of this inventory belong to {uid}" if uid else "no manager of this inventory belongs to it"

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from bootstrap.agent.store.control import RECOVERING
-from bootstrap.agent.store.swarm import COPY
+from bootstrap.agent.protocol import answers
+from bootstrap.agent.protocol.control import RECOVERING, stored_form
+from bootstrap.agent.protocol.names import CONTROL_COPY
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.engines import parsed
@@ -28,7 +29,7 @@ def find_former_uid(fleet: Fleet) -> str:
     return next(filter(None, found), "")
 
 
-def begin(cluster: Cluster, fleet: Fleet, described: Mapping[str, Any]) -> None:
+def begin(cluster: Cluster, fleet: Fleet, described: answers.Backup) -> None:
     """Write a control object for the restoration of this backup on all managers. It says what they restore.
 
     The caller has made sure that none of them has the swarm's data. BootstrapError if a host belongs to another cluster.
@@ -38,7 +39,7 @@ def begin(cluster: Cluster, fleet: Fleet, described: Mapping[str, Any]) -> None:
     check_engine_settings(state.hosts)
     records = dict(machine_records(cluster, fleet, state))
     wanted = wanted_control(cluster, fleet, records, None)
-    if state.control.get("restoring") and state.keeper and state.keeper.reported.index:
+    if state.control["restoring"] and state.keeper and state.keeper.reported.index:
         if records.keys() <= state.machines.keys():
             return  # the restored swarm has the control object already
         with suppress(BootstrapError):  # if the swarm is lost again, only the new control object counts
@@ -47,10 +48,10 @@ def begin(cluster: Cluster, fleet: Fleet, described: Mapping[str, Any]) -> None:
     epoch = 1 + max(_last_epoch(fleet, state), int(described["epoch"]))
     engine = ".".join(map(str, parsed(described["engine"]))) or first["engine"]
     facts = {"swarm_id": described["swarm_id"], "epoch": epoch, "engine": engine, "restoring": described["name"]}
-    control = {**first, **facts, "phase": RECOVERING}
+    control = {**stored_form(first), **facts, "phase": RECOVERING}
     for host in state.managers:
         if host.facts is not None and host.entry is not None:
-            fleet.runner(host.way).run(["rm", "-rf", f"{STORE}/{COPY}", f"{STORE}/control"])
+            fleet.runner(host.way).run(["rm", "-rf", f"{STORE}/{CONTROL_COPY}", f"{STORE}/control"])
             with translate_store_errors(cluster.name):
                 write(fleet, host, "control", "control.1.json", control)
     fleet.forget(wholly=True)
@@ -61,7 +62,7 @@ def _last_epoch(fleet: Fleet, state: FleetState) -> int:
 
     def read(host: HostState) -> int:
         try:
-            return int(fleet.read(replace(host, role=Role.MANAGER)).control.get("epoch") or 0)
+            return int(fleet.read(replace(host, role=Role.MANAGER)).control["epoch"] or 0)
         except BootstrapError:
             return 0
 

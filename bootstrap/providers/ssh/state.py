@@ -13,6 +13,8 @@ from dataclasses import dataclass, field, replace
 from operator import itemgetter
 from typing import Any
 
+from bootstrap.agent.protocol.control import NO_CONTROL, Control, HostRecord, exists, parse_control
+from bootstrap.agent.protocol.names import AGENT_CONFIG
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Host, Pool, Role
 from bootstrap.providers.base import SshWay
@@ -20,7 +22,6 @@ from bootstrap.remote.runner import CommandFailed, Result, Runner
 
 STORE = "/var/lib/bootstrap/store"
 IDENTITY = "/etc/bootstrap/host.json"
-AGENT = "/etc/bootstrap/agent.json"
 APPLIED = "/var/lib/bootstrap/applied"  # written when the host was prepared: a digest of its settings, and the uptime
 DAEMON = "/etc/docker/daemon.json"
 ROOT = "/var/lib/bootstrap/agent/engine-root.json"  # exists if the engine's data is not in /var/lib/docker
@@ -55,7 +56,7 @@ esac
 role=$1; set -- {STORE}/control/control.*.json
 [ "$role" != manager ] || set -- "$@" {STORE}/copy.json
 read -r pid 2>/dev/null <{LOCK}.pid && [ -d "/proc/$pid" ] && set -- "$@" {LOCK}
-grep -asH '' /etc/machine-id /proc/sys/kernel/hostname /proc/uptime {PROGRESS} {APPLIED} {IDENTITY} {AGENT} "$@"
+grep -asH '' /etc/machine-id /proc/sys/kernel/hostname /proc/uptime {PROGRESS} {APPLIED} {IDENTITY} {AGENT_CONFIG} "$@"
 [ -e /var/lib/docker/swarm/certificates ] || [ ! -d /var/lib/docker/swarm ] || [ -e {ROOT} ] || echo outside
 ip -o -4 address show scope global
 [ -r {APPLIED} ] || ! command -v docker >/dev/null || {{
@@ -87,7 +88,7 @@ class Facts:
     runs: bool = True  # the engine runs
     identity: Mapping[str, Any] = field(default_factory=dict)
     lock: Mapping[str, Any] = field(default_factory=dict)
-    control: Mapping[str, Any] = field(default_factory=dict)
+    control: Control = field(default_factory=NO_CONTROL.copy)
     index: int = 0
     founding: int = 0
     addresses: tuple[str, ...] = ()
@@ -163,17 +164,16 @@ class HostState:
 
 @dataclass(frozen=True)
 class FleetState:
-    """All hosts. `control` is the newest control object on any of them, or {}; `keeper` is the host that has it."""
+    """All hosts. `control` is the newest control object on any of them; `keeper` is the host that has it."""
 
     hosts: tuple[HostState, ...]
-    control: Mapping[str, Any] = field(default_factory=dict)
+    control: Control = field(default_factory=NO_CONTROL.copy)
     keeper: HostState | None = None
 
     @property
-    def machines(self) -> Mapping[str, Mapping[str, Any]]:
+    def machines(self) -> Mapping[str, HostRecord]:
         """The cluster's machines according to the control object, by machine ID."""
-        found: Mapping[str, Mapping[str, Any]] = self.control.get("machines") or {}
-        return found
+        return self.control["machines"]
 
     @property
     def managers(self) -> list[HostState]:
@@ -196,21 +196,21 @@ class FleetState:
             return host.recorded or host.reported.machine
         return next((key for key, record in self.machines.items() if record["hostname"] == host.name), "")
 
-    def members(self) -> list[tuple[HostState, Mapping[str, Any]]]:
+    def members(self) -> list[tuple[HostState, HostRecord]]:
         """Return the hosts that are machines of the cluster, each with its record in the control object."""
         return [(host, self.machines[self.machine(host)]) for host in self.hosts if self.machine(host) in self.machines]
 
 
 def find_removed(
-    machines: Mapping[str, Mapping[str, Any]], listed: Collection[str], places: Collection[str]
-) -> dict[str, Mapping[str, Any]]:
+    machines: Mapping[str, HostRecord], listed: Collection[str], places: Collection[str]
+) -> dict[str, HostRecord]:
     """Return the records of machines that are not in the inventory any more, by machine ID.
 
     `listed` has the machine IDs of the inventory's hosts, and `places` is `FleetState.places`. A machine whose name
     another one has got is named after its SSH address, or if that is a DNS name of the other one by now, after its address
     in the swarm. If that is taken too, the host was only reinstalled.
     """
-    found = dict[str, Mapping[str, Any]]()
+    found = dict[str, HostRecord]()
     for machine, record in machines.items():
         names = (record["hostname"], record["ssh"]["address"], record["address"])
         name = next((name for name in names if name not in places), None)
@@ -238,18 +238,18 @@ def combine(hosts: Iterable[HostState]) -> FleetState:
     `down` can have a copy of an earlier cluster with the same name; therefore the UID that most hosts have is used.
     """
     every = tuple(hosts)
-    keepers = [host for host in every if host.facts is not None and host.facts.control]
-    uids = Counter(str(host.reported.control.get("uid")) for host in keepers)
+    keepers = [host for host in every if host.facts is not None and exists(host.facts.control)]
+    uids = Counter(str(host.reported.control["uid"]) for host in keepers)
 
     # Hosts of the inventory decide first, because a removed one may be in another cluster by now.
-    listed = Counter(str(host.reported.control.get("uid")) for host in keepers if host.entry is not None)
+    listed = Counter(str(host.reported.control["uid"]) for host in keepers if host.entry is not None)
 
     def rank(host: HostState) -> tuple[int, int, int, int, int]:
-        facts, uid = host.reported, str(host.reported.control.get("uid"))
-        return listed[uid], uids[uid], int(facts.control.get("epoch") or 0), facts.index, facts.founding
+        facts, uid = host.reported, str(host.reported.control["uid"])
+        return listed[uid], uids[uid], int(facts.control["epoch"] or 0), facts.index, facts.founding
 
     keeper = max(keepers, key=rank, default=None)
-    return FleetState(every, keeper.reported.control if keeper else {}, keeper)
+    return FleetState(every, keeper.reported.control if keeper else NO_CONTROL, keeper)
 
 
 def read_facts(runner: Runner, where: str, role: str = "manager") -> Facts:
@@ -280,9 +280,9 @@ def parse_facts(result: Result, where: str) -> Facts:
         applied=applied,
         runs="runs" in words,
         identity=_mapping(files.get(IDENTITY)),
-        agent=_mapping(files.get(AGENT)),
+        agent=_mapping(files.get(AGENT_CONFIG)),
         lock=_mapping(files.get(LOCK)),
-        control=copy.get("control") or first,
+        control=parse_control(copy.get("control") or first),
         index=copy["index"] if isinstance(copy.get("index"), int) else 0,
         founding=0 if copy else founding,
         addresses=tuple(_addresses(result.stdout)),

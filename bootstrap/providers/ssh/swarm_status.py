@@ -6,13 +6,11 @@ import math
 import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from typing import Any
 
+from bootstrap.agent.protocol.report import NodeReport, Report, parse_report
 from bootstrap.errors import BootstrapError
-from bootstrap.remote.agent import COMMAND, STATUS_DEADLINE, parse_answer
+from bootstrap.remote.agent import STATUS, STATUS_DEADLINE, parse_answer
 from bootstrap.remote.runner import Result, Runner, Stoppable
-
-STATUS = (*COMMAND, "status", "--json")
 
 
 class SwarmStatus:
@@ -31,11 +29,17 @@ class SwarmStatus:
             raise BootstrapError(f"no response within {timeout:g} s", code="timeout") from None
 
     @property
-    def document(self) -> dict[str, Any]:
-        """The answer, or {} if it has not arrived yet or the command failed."""
+    def document(self) -> Report | None:
+        """The answer, or None if it has not arrived yet or the command failed."""
         if not self._answer.done() or self._answer.exception():
-            return {}
-        return parse_answer(self._answer.result()) or {}
+            return None
+        result = self._answer.result()
+        return parse_report(answer) if result.code == 0 and (answer := parse_answer(result)) else None
+
+    @property
+    def nodes(self) -> list[NodeReport]:
+        """The nodes in the answer, as far as it has any."""
+        return report["swarm"]["nodes"] if (report := self.document) and report["swarm"] else []
 
     def stop(self) -> None:
         """End the command."""

@@ -72,8 +72,8 @@ def test_refusals_that_last_are_returned(premises: Premises, cloud: Cloud, machi
 
 def test_the_device_is_found_by_its_id_except_on_xen(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     xen, link = tmp_path / "xvdf", tmp_path / "sdf"
-    monkeypatch.setattr(metadata, "XEN_DEVICE", str(xen))
-    monkeypatch.setattr(metadata, "DEVICE", str(link))
+    monkeypatch.setattr(metadata, "XEN_DATA_DEVICE", str(xen))
+    monkeypatch.setattr(metadata, "DATA_DEVICE", str(link))
     link.symlink_to(tmp_path)
 
     assert leader().disk_device("vol-0a1") == "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_vol0a1"

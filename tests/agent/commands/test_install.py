@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from bootstrap import __version__
-from bootstrap.agent.commands.install import PROGRAM, install, release, version_of
+from bootstrap.agent.commands.install import install, release, version_of
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.protocol.names import AGENT_PROGRAM
 from bootstrap.userdata.agent_zip import agent_version, agent_zipapp, release_number
 from tests.agent.fake_service import FakeService, with_service
 from tests.agent.fakes import Cluster, Host
@@ -23,7 +24,7 @@ def host(tmp_path: Path) -> Host:
     """A host with an agent of release 1 and its unit."""
     one = Cluster(tmp_path / "cluster", managers=1).hosts["i-01"]
     with_service(one)
-    packed(one, "1-old", PROGRAM)
+    packed(one, "1-old", AGENT_PROGRAM)
     at(one, UNIT).parent.mkdir(parents=True)
     at(one, UNIT).write_text("old")
     return one
@@ -53,7 +54,7 @@ def test_only_the_agent_is_restarted(host: Host) -> None:
 
     assert install(host.context, sent, {UNIT: "new", TIMER: "timer"}) == {"agent": "1-new"}
 
-    assert version_of(str(at(host, PROGRAM))) == "1-new"
+    assert version_of(str(at(host, AGENT_PROGRAM))) == "1-new"
     assert (at(host, UNIT).read_text(), at(host, TIMER).read_text()) == ("new", "timer")
     assert service(host).log == ["restart agent 1-new bootstrap-agent.service bootstrap-new.timer"]
 
@@ -72,7 +73,7 @@ def test_a_new_folder_can_be_read_by_services_that_are_not_root(host: Host) -> N
 def test_an_interrupted_installation_is_completed(host: Host) -> None:
     """The program is there, but its service may still run the old one."""
     sent = packed(host, "1-new")
-    packed(host, "1-new", PROGRAM)
+    packed(host, "1-new", AGENT_PROGRAM)
 
     install(host.context, sent, {UNIT: "old"})
 
@@ -80,7 +81,7 @@ def test_an_interrupted_installation_is_completed(host: Host) -> None:
 
 
 def test_the_agent_of_a_newer_release_is_kept(host: Host) -> None:
-    packed(host, "10-new", PROGRAM)
+    packed(host, "10-new", AGENT_PROGRAM)
 
     assert install(host.context, packed(host, "9-mine"), {UNIT: "mine"}) == {"agent": "10-new"}
 
@@ -93,7 +94,7 @@ def test_an_agent_that_does_not_start_is_replaced_by_the_previous_one(host: Host
     with pytest.raises(AgentError, match="the previous one was restored"):
         install(host.context, packed(host, "1-new"), {UNIT: "new", TIMER: "timer"})
 
-    assert version_of(str(at(host, PROGRAM))) == "1-old"
+    assert version_of(str(at(host, AGENT_PROGRAM))) == "1-old"
     assert (at(host, UNIT).read_text(), at(host, TIMER).exists()) == ("old", False)
     assert service(host).log[-1] == "restart agent 1-old bootstrap-agent.service bootstrap-new.timer"
 

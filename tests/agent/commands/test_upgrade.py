@@ -10,7 +10,8 @@ import pytest
 
 from bootstrap.agent.commands import upgrade
 from bootstrap.agent.errors import AgentError
-from bootstrap.agent.store import control as rules
+from bootstrap.agent.protocol.control import timer
+from bootstrap.agent.protocol.names import LABEL_HOLD
 from bootstrap.agent.swarm import nodes
 from tests.agent.fakes import Cluster, formed_cluster
 
@@ -29,7 +30,7 @@ def node_id(cluster: Cluster, instance: str) -> str:
 def spec(cluster: Cluster, instance: str) -> tuple[str, str | None]:
     """Availability and the label HOLD."""
     found = cluster.nodes()[instance]["Spec"]
-    return found["Availability"], found["Labels"].get(nodes.HOLD)
+    return found["Availability"], found["Labels"].get(LABEL_HOLD)
 
 
 def after(cluster: Cluster, seconds: float, happens: Callable[[], object]) -> None:
@@ -112,7 +113,7 @@ def test_a_manager_waits_until_all_others_are_stable(cluster: Cluster) -> None:
 
     upgrade.suspend(context, target, 300)
 
-    assert cluster.clock.now() - began >= 30 + rules.timer(cluster.control, "stable") * 5 / 6
+    assert cluster.clock.now() - began >= 30 + timer(cluster.control, "stable") * 5 / 6
 
 
 def test_no_manager_is_suspended_without_a_quorum(cluster: Cluster) -> None:

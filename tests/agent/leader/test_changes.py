@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from bootstrap.agent.engine.api import EngineError
-from bootstrap.agent.swarm.nodes import POOL
+from bootstrap.agent.protocol.names import LABEL_POOL
 from tests.agent.fakes import Cluster, Host, formed_cluster
 from tests.agent.leader.test_scaling import Cloud, Group
 
@@ -63,7 +63,7 @@ def test_a_new_node_is_labelled_when_its_event_arrives(cluster: Cluster) -> None
     loop.add("node", 0.5)
 
     assert loop.step() == 0.5
-    assert POOL in cluster.nodes()[new.instance]["Spec"]["Labels"]
+    assert LABEL_POOL in cluster.nodes()[new.instance]["Spec"]["Labels"]
 
 
 def test_a_changed_service_lets_its_pool_grow_before_the_next_round(cluster: Cluster) -> None:

@@ -16,7 +16,7 @@ import pytest
 from bootstrap.agent import checkpoint
 from bootstrap.agent.leader import scaling, unjoined
 from bootstrap.agent.metadata import Machine, MetadataUnavailable
-from bootstrap.agent.swarm.nodes import POOL
+from bootstrap.agent.protocol.names import LABEL_POOL
 from tests.agent.fakes import Cluster, FakeClock, formed_cluster
 from tests.agent.gcp_group import GcpGroup
 from tests.agent.interruption import KilledError
@@ -549,7 +549,7 @@ def test_a_pool_that_cannot_grow_does_not_keep_others_from_shrinking(
     else:
         spec = {
             "Resources": {"Reservations": {"MemoryBytes": GIB}},
-            "Placement": {"Constraints": [f"node.labels.{POOL}==web"]},
+            "Placement": {"Constraints": [f"node.labels.{LABEL_POOL}==web"]},
         }
         cloud.swarm.services.append({"ID": "J", "Spec": {"Name": "large", "Mode": {"Replicated": {}}}})
         cloud.swarm.tasks += [{**_task(""), "ServiceID": "J", "Spec": spec}] * 3

@@ -15,6 +15,7 @@ from bootstrap.agent.leader import tokens
 from bootstrap.agent.leader.tokens import Wish, age, rotate
 from bootstrap.agent.leader.upkeep import Upkeep
 from bootstrap.agent.member import enter
+from bootstrap.agent.protocol.control import RECOVERING
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import fingerprint
 from tests.agent.fakes import Cluster, formed_cluster
@@ -164,7 +165,7 @@ def test_the_lease_of_a_dead_rotation_is_taken_over(formed: Cluster) -> None:
 def test_no_token_is_rotated_while_a_recovery_is_incomplete(formed: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """The manager that continues the swarm already leads it, but is not published yet."""
     before, read = live(formed), list[str]()
-    formed.store.control["phase"] = rules.RECOVERING
+    formed.store.control["phase"] = RECOVERING
     real = formed.leader.view.read
 
     def count() -> Any:

@@ -16,7 +16,8 @@ from bootstrap.agent.errors import AgentError
 from bootstrap.agent.member.admit import FOREIGN, REFUSED, admit, create_swarm, invitation
 from bootstrap.agent.member.steps import DONE, LOSE_SEAT, TAKE_SEAT
 from bootstrap.agent.metadata import InventoryMetadata, Machine
-from bootstrap.agent.store import ABSENT
+from bootstrap.agent.protocol.control import FORMED
+from bootstrap.agent.store import NO_GENERATION
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.store.swarm import SwarmStore
 from tests.agent.fake_service import with_service
@@ -42,7 +43,7 @@ POOL = {"DefaultAddrPool": ["10.0.0.0/8"], "SubnetSize": 24, "DataPathPort": 478
 def write_config(host: Any, control: dict[str, Any]) -> None:
     """Write what the command line writes before the agent and the engine run."""
     up, host.engine.up = host.engine.up, False
-    host.store.swap(control, ABSENT)
+    host.store.swap(control, NO_GENERATION)
     host.engine.up = up
 
 
@@ -111,7 +112,7 @@ def test_create_swarm_returns_invitations(tmp_path: Path) -> None:
 
     created = create_swarm(cluster.first.context, 20.0)
 
-    assert created["control"]["phase"] == rules.FORMED
+    assert created["control"]["phase"] == FORMED
     assert created["index"] == cluster.first.store.read()[1]
     assert admit(cluster.hosts["i-02"].context, created["invitations"]["worker"])["step"] == DONE
 

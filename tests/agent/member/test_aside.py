@@ -11,6 +11,7 @@ import pytest
 from bootstrap.agent import this_node
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.member import aside, boot
+from bootstrap.agent.protocol.control import RECOVERING
 from bootstrap.agent.recovery import recover
 from bootstrap.agent.store import control as rules
 from tests.agent.fake_service import with_service
@@ -116,7 +117,7 @@ def test_earlier_data_is_only_used_once_the_control_object_lists_its_node(
 
     assert seen[0] == (before["node_id"], False)
     assert wal.exists()
-    assert (cluster.control["phase"], this_node.recall(context)["epoch"]) == (rules.RECOVERING, 2)
+    assert (cluster.control["phase"], this_node.recall(context)["epoch"]) == (RECOVERING, 2)
 
 
 def test_an_engine_that_systemd_had_to_kill_is_started(host: Host) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from bootstrap.agent.member import hooks, steps
 from bootstrap.agent.member.membership import Membership
+from bootstrap.agent.protocol.control import FORMED
 from bootstrap.agent.store import control as rules
 from tests.agent.fakes import Cluster
 from tests.agent.interruption import KilledError, interrupted, kill
@@ -21,7 +22,7 @@ CALLS = 45  # more than one manager makes to its engine and its store until its 
 def _forms(cluster: Cluster) -> None:
     """One swarm was published, and all machines are in it."""
     cluster.run(120)
-    published = {one["swarm_id"] for one in cluster.store.history if one["phase"] == rules.FORMED}
+    published = {one["swarm_id"] for one in cluster.store.history if one["phase"] == FORMED}
     assert published == {cluster.control["swarm_id"]}
     assert all(host.engine.home and host.engine.home.id in published for host in cluster.hosts.values())
 
@@ -83,7 +84,7 @@ def test_two_processes_of_the_first_manager_can_take_turns(tmp_path: Path) -> No
 
 def _publish_blindly(control: Any, member: Any, swarm: Any, epoch: int) -> Any:
     seat = {"address": member["address"], "node_id": member["node_id"]}
-    formed = {"phase": rules.FORMED, "managers": [dict(member)], "seats": {member["instance"]: seat}}
+    formed = {"phase": FORMED, "managers": [dict(member)], "seats": {member["instance"]: seat}}
     return {**control, **swarm, **formed}
 
 

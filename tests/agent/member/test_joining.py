@@ -10,6 +10,7 @@ import pytest
 from bootstrap.agent import this_node
 from bootstrap.agent.member import enter, steps
 from bootstrap.agent.metadata import Machine
+from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, ca_digests, fingerprint
 from tests.agent.fake_service import FakeService
@@ -51,8 +52,8 @@ def was(local: Local, node_id: str = "", swarm_id: str = "s1") -> Local:
 @pytest.mark.parametrize(
     ("control", "local", "me", "action"),
     [
-        ({}, OUT, MANAGER, steps.WAIT),
-        ({}, ORPHAN, MANAGER, steps.WAIT),
+        (NO_CONTROL, OUT, MANAGER, steps.WAIT),
+        (NO_CONTROL, ORPHAN, MANAGER, steps.WAIT),
         (empty(uid="u2"), ORPHAN, MANAGER, steps.WAIT),
         (empty(), OUT, MANAGER, steps.CLAIM),
         (empty(), OUT, WORKER, steps.WAIT),

@@ -11,6 +11,7 @@ import pytest
 
 from bootstrap.agent.engine import dockerd
 from bootstrap.agent.errors import Refused
+from bootstrap.agent.protocol.control import FORMED, RECOVERING
 from bootstrap.agent.recovery import recover
 from bootstrap.agent.store import control as rules
 from tests.agent import operator_steps
@@ -117,7 +118,7 @@ def test_the_old_majority_cannot_continue_its_swarm(stored: bytes) -> None:
 
 def test_without_the_new_epoch_there_would_be_two_swarms(stored: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     def no_fence(control: dict[str, Any], member: dict[str, str]) -> dict[str, Any]:
-        return {**control, "phase": rules.RECOVERING, "managers": [member]}
+        return {**control, "phase": RECOVERING, "managers": [member]}
 
     monkeypatch.setattr(rules, "begin_recovery", no_fence)
 
@@ -130,7 +131,7 @@ def test_a_swarm_with_a_quorum_is_not_forced(stored: bytes) -> None:
     try:
         with pytest.raises(Refused, match="have a quorum again"):
             operator_steps.force(cluster.hosts[SURVIVOR], [])
-        assert cluster.control["phase"] == rules.FORMED
+        assert cluster.control["phase"] == FORMED
     finally:
         cluster.end()
 
@@ -157,7 +158,7 @@ def test_a_recovery_is_cancelled_if_the_managers_return_after_its_announcement(s
         with pytest.raises(Refused, match="have a quorum again"):
             operator_steps.force(host, [])
 
-        assert (cluster.control["phase"], cluster.control["removed"]) == (rules.FORMED, before["removed"])
+        assert (cluster.control["phase"], cluster.control["removed"]) == (FORMED, before["removed"])
         assert {one["node_id"] for one in cluster.control["managers"]} == set(cluster.published.raft)
         assert not cluster.healed(PATIENCE)
         assert set(cluster.published.nodes) == nodes

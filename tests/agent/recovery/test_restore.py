@@ -15,7 +15,7 @@ import pytest
 from bootstrap.agent.errors import AgentError, Refused
 from bootstrap.agent.member import enter
 from bootstrap.agent.recovery import backup, recover, restore
-from bootstrap.agent.store import ABSENT, StoreUnavailable
+from bootstrap.agent.store import NO_GENERATION, StoreUnavailable
 from tests.agent.fake_service import with_service
 from tests.agent.fakes import Cluster, formed_cluster
 from tests.agent.member.test_admit import BareHosts
@@ -151,7 +151,7 @@ class RestoringHost:
         shutil.rmtree(root / "i-01" / "store")
         (root / "i-01" / "store").mkdir()
         begun = {"phase": "RECOVERING", "restoring": "b1", "epoch": 5, "managers": [], "seats": {}, "backup": None}
-        self.host.store.swap({**self.control, **begun}, ABSENT)
+        self.host.store.swap({**self.control, **begun}, NO_GENERATION)
         monkeypatch.setattr(recover, "create_cluster", self.create_cluster)
 
     def create_cluster(self, *_: Any) -> None:

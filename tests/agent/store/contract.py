@@ -6,40 +6,41 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from bootstrap.agent.store import ABSENT, StaleWrite, Store, StoreUnavailable, new_event
+from bootstrap.agent.protocol.control import NO_CONTROL, parse_control
+from bootstrap.agent.store import NO_GENERATION, StaleWrite, Store, StoreUnavailable, new_event
 
 
 class ControlContract:
     """The control object, the audit trail and health reports."""
 
     def test_an_empty_store_has_no_control_object(self, store: Store) -> None:
-        assert store.read() == ({}, ABSENT)
+        assert store.read() == (NO_CONTROL, NO_GENERATION)
 
     def test_create_then_read(self, store: Store) -> None:
-        generation = store.swap({"phase": "EMPTY"}, ABSENT)
-        assert store.read() == ({"phase": "EMPTY"}, generation)
+        generation = store.swap(parse_control({"phase": "EMPTY"}), NO_GENERATION)
+        assert store.read() == (parse_control({"phase": "EMPTY"}), generation)
 
     def test_create_only_once(self, store: Store) -> None:
-        store.swap({"n": 1}, ABSENT)
+        store.swap(parse_control({"n": 1}), NO_GENERATION)
         with pytest.raises(StaleWrite):
-            store.swap({"n": 2}, ABSENT)
-        assert store.read()[0] == {"n": 1}
+            store.swap(parse_control({"n": 2}), NO_GENERATION)
+        assert store.read()[0] == parse_control({"n": 1})
 
     def test_a_stale_generation_is_refused(self, store: Store) -> None:
-        first = store.swap({"n": 1}, ABSENT)
-        second = store.swap({"n": 2}, first)
-        store.swap({"n": 3}, second)
-        for old in (ABSENT, first, second):
+        first = store.swap(parse_control({"n": 1}), NO_GENERATION)
+        second = store.swap(parse_control({"n": 2}), first)
+        store.swap(parse_control({"n": 3}), second)
+        for old in (NO_GENERATION, first, second):
             with pytest.raises(StaleWrite):
-                store.swap({"n": 9}, old)
-        assert store.read()[0] == {"n": 3}
+                store.swap(parse_control({"n": 9}), old)
+        assert store.read()[0] == parse_control({"n": 3})
 
     def test_one_of_many_writers_succeeds(self, store: Store) -> None:
-        generation = store.swap({"n": -1}, ABSENT)
+        generation = store.swap(parse_control({"n": -1}), NO_GENERATION)
 
         def write(number: int) -> bool:
             try:
-                store.swap({"n": number}, generation)
+                store.swap(parse_control({"n": number}), generation)
             except StaleWrite:
                 return False
             return True
@@ -47,7 +48,7 @@ class ControlContract:
         with ThreadPoolExecutor(10) as pool:
             won = list(pool.map(write, range(10)))
         assert won.count(True) == 1
-        assert store.read()[0] == {"n": won.index(True)}
+        assert store.read()[0] == parse_control({"n": won.index(True)})
 
     def test_events_are_sorted_by_time(self, store: Store) -> None:
         assert store.events() == []

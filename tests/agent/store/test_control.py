@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from bootstrap.agent.errors import Refused
-from bootstrap.agent.store import ABSENT, Control, StoreUnavailable
+from bootstrap.agent.protocol.control import NO_CONTROL, Control
+from bootstrap.agent.store import NO_GENERATION, StoreUnavailable
 from bootstrap.agent.store import control as rules
 from tests.agent.fakes import MemoryStore
 
@@ -26,7 +27,7 @@ def formed() -> Control:
 @pytest.fixture
 def store() -> MemoryStore:
     store = MemoryStore()
-    store.swap(empty(), ABSENT)
+    store.swap(empty(), NO_GENERATION)
     return store
 
 
@@ -108,7 +109,7 @@ def test_only_one_membership_change_at_a_time() -> None:
         (formed(), {**formed(), "epoch": 0}),
         (formed(), {**formed(), "uid": "u2"}),
         (rules.claim(empty(), "i-1", "b"), {**rules.claim(empty(), "i-2", "b")}),
-        ({}, empty()),
+        (NO_CONTROL, empty()),
     ],
 )
 def test_forbidden_changes_are_refused(old: Control, wanted: Control) -> None:

@@ -10,14 +10,16 @@ import pytest
 
 from bootstrap.agent.context import open_store
 from bootstrap.agent.errors import Refused
-from bootstrap.agent.store import ABSENT, StaleWrite, StoreUnavailable, swarm
-from bootstrap.agent.store.swarm import CONTROL, COPY, SwarmStore
+from bootstrap.agent.protocol.control import NO_CONTROL, parse_control
+from bootstrap.agent.protocol.names import CONTROL_COPY
+from bootstrap.agent.store import NO_GENERATION, StaleWrite, StoreUnavailable, swarm
+from bootstrap.agent.store.swarm import CONTROL, SwarmStore
 from tests.agent.fake_engine import FakeEngine
 from tests.agent.fake_swarm import World
 from tests.agent.fakes import SWARM
 from tests.agent.store.contract import ControlContract
 
-FORMED = {"phase": "FORMED", "n": 1}
+FORMED = parse_control({"phase": "FORMED", "n": 1})
 
 
 def engine(world: World, number: int) -> FakeEngine:
@@ -66,7 +68,7 @@ def test_all_managers_share_one_control_object(world: World, tmp_path: Path) -> 
     first = formed(world)
     one = SwarmStore(first, str(tmp_path))
     two = SwarmStore(join(world, first, 2, "Manager"), str(tmp_path))
-    generation = one.swap(FORMED, ABSENT)
+    generation = one.swap(FORMED, NO_GENERATION)
 
     two.swap({**FORMED, "n": 2}, two.read()[1])
 
@@ -78,14 +80,14 @@ def test_all_managers_share_one_control_object(world: World, tmp_path: Path) -> 
 def test_before_the_swarm_exists_the_control_object_is_a_file(world: World, tmp_path: Path) -> None:
     founder = engine(world, 1)
     store = SwarmStore(founder, str(tmp_path))
-    generation = store.swap({"phase": "EMPTY"}, ABSENT)
-    generation = store.swap({"phase": "CLAIMED"}, generation)
+    generation = store.swap(parse_control({"phase": "EMPTY"}), NO_GENERATION)
+    generation = store.swap(parse_control({"phase": "CLAIMED"}), generation)
     founder.request(
         "POST", "/swarm/init",
         {"AdvertiseAddr": "10.0.0.1:2377", "ListenAddr": "10.0.0.1:2377", "Availability": "active", "Spec": SWARM,
          "DefaultAddrPool": ["10.200.0.0/16"], "SubnetSize": 24, "DataPathPort": 4789},
     )  # fmt: skip
-    assert store.read() == ({"phase": "CLAIMED"}, generation)
+    assert store.read() == (parse_control({"phase": "CLAIMED"}), generation)
 
     store.swap(FORMED, generation)
 
@@ -97,7 +99,7 @@ def test_before_the_swarm_exists_the_control_object_is_a_file(world: World, tmp_
 def test_a_new_manager_reads_the_swarm_at_once(world: World, tmp_path: Path) -> None:
     """`recover` and `restore` ask the engine before they create the swarm, and need the control object afterwards."""
     first, new = formed(world), engine(world, 2)
-    SwarmStore(first, str(tmp_path / "first")).swap(FORMED, ABSENT)
+    SwarmStore(first, str(tmp_path / "first")).swap(FORMED, NO_GENERATION)
     assert first.home is not None
     new.info()
     body = {"RemoteAddrs": ["10.0.0.1:2377"], "JoinToken": first.home.tokens["Manager"], "Availability": "active"}
@@ -108,7 +110,7 @@ def test_a_new_manager_reads_the_swarm_at_once(world: World, tmp_path: Path) -> 
 def test_without_the_engine_the_copy_is_read(world: World, tmp_path: Path) -> None:
     first = formed(world)
     store = SwarmStore(first, str(tmp_path))
-    store.swap(FORMED, ABSENT)
+    store.swap(FORMED, NO_GENERATION)
     first.up = False
 
     assert store.read() == (FORMED, "copy")
@@ -122,7 +124,7 @@ def test_a_manager_with_a_full_disk_keeps_the_older_copy(
     """Without any copy, it would later mistake the swarm for one that was never published."""
     first = formed(world)
     store, empty = SwarmStore(first, str(tmp_path)), SwarmStore(first, str(tmp_path / "new"))
-    generation = store.swap(FORMED, ABSENT)
+    generation = store.swap(FORMED, NO_GENERATION)
 
     def refuse(path: str, *_: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device", path)
@@ -139,7 +141,7 @@ def test_a_manager_with_a_full_disk_keeps_the_older_copy(
 def test_without_a_quorum_the_copy_is_not_used(world: World, tmp_path: Path) -> None:
     first = formed(world)
     store = SwarmStore(first, str(tmp_path))
-    store.swap(FORMED, ABSENT)
+    store.swap(FORMED, NO_GENERATION)
     join(world, first, 2, "Manager").up = False
 
     with pytest.raises(StoreUnavailable):
@@ -156,16 +158,16 @@ def test_a_deleted_control_object_is_restored(world: World, tmp_path: Path, beat
     engines = [first, *(join(world, first, number, "Manager") for number in (2, 3))]
     stores = [SwarmStore(one, str(tmp_path / str(number))) for number, one in enumerate(engines)]
     control = {**FORMED, "swarm_id": first.request("GET", "/swarm")["ID"], "managers": [{}, {}, {}]}
-    stores[0].swap(control, ABSENT)
+    stores[0].swap(control, NO_GENERATION)
     assert [one.read()[0] for one in stores] == [control] * 3
     for config in first.labelled("configs", CONTROL):
         first.delete("configs", config["ID"])
-    assert stores[0].read()[0] == {}
+    assert stores[0].read()[0] == NO_CONTROL
 
     for number, one in enumerate(stores[:beats]):
         one.beat(f"m{number}", {})
 
-    assert [one.read()[0] for one in stores] == [control if restored else {}] * 3
+    assert [one.read()[0] for one in stores] == [control if restored else NO_CONTROL] * 3
 
 
 def test_tokens_come_from_the_swarm_and_are_in_no_file(world: World, tmp_path: Path) -> None:
@@ -173,14 +175,14 @@ def test_tokens_come_from_the_swarm_and_are_in_no_file(world: World, tmp_path: P
     store = SwarmStore(first, str(tmp_path))
     assert first.home is not None
     token = first.home.tokens["Worker"]
-    store.swap({**FORMED, "secrets": {"worker": {"version": "6", "fp": "x"}}}, ABSENT)
+    store.swap({**FORMED, "secrets": {"worker": {"version": "6", "fp": "x"}}}, NO_GENERATION)
 
     assert store.write_secret("worker", "join-token", token) == "7"
     assert store.read_secret("worker", "join-token", "7") == token
     worker = SwarmStore(join(world, first, 2, "Worker"), str(tmp_path))
     with pytest.raises(StoreUnavailable, match="bootstrap up"):
         worker.read_secret("worker", "join-token", "7")
-    assert "SWMTKN" not in (tmp_path / COPY).read_text()
+    assert "SWMTKN" not in (tmp_path / CONTROL_COPY).read_text()
 
 
 def test_backups_need_a_mounted_folder(store: SwarmStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -188,12 +190,12 @@ def test_backups_need_a_mounted_folder(store: SwarmStore, tmp_path: Path, monkey
     folder, mounted = tmp_path / "backups", set[str]()
     folder.mkdir()
     monkeypatch.setattr(swarm, "_is_mounted", mounted.__contains__)
-    generation = store.swap(FORMED, ABSENT)
+    generation = store.swap(FORMED, NO_GENERATION)
     assert not store.keeps_backups()
     assert store.backups() == []
     with pytest.raises(StoreUnavailable, match="names no folder"):
         store.save_backup("b1", b"state")
-    store.swap({**FORMED, "backup": {"folder": str(folder)}}, generation)
+    store.swap(parse_control({**FORMED, "backup": {"folder": str(folder)}}), generation)
     assert store.keeps_backups()
     with pytest.raises(StoreUnavailable, match="no file system is mounted"):
         store.save_backup("b1", b"state")

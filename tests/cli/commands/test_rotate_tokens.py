@@ -12,6 +12,7 @@ from bootstrap.remote.runner import Result
 from bootstrap.swarm.view import View
 from tests.cli.conftest import document
 from tests.cli.fake_session import FakeRunner, FakeSession, World
+from tests.fakes.report import report
 
 Invoke = Callable[..., Ended]
 
@@ -20,7 +21,7 @@ Invoke = Callable[..., Ended]
 def manager(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """A manager that gives the answers of the world."""
     agent = Agent(FakeRunner(world, "m1"), "m1")
-    monkeypatch.setattr(FakeSession, "ask", lambda _: View({"swarm": {}}, agent), raising=False)
+    monkeypatch.setattr(FakeSession, "ask", lambda _: View(report(swarm={}), agent), raising=False)
     says(world, rotated=["worker", "manager"], published_version=3)
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap import inventory
-from bootstrap.agent.aws.metadata import ARRIVAL
+from bootstrap.agent.protocol.names import ARRIVAL_HOOK
 from bootstrap.clouds.aws import Aws
 from bootstrap.core.health.notes import costs
 from bootstrap.core.plan.apply import apply
@@ -314,7 +314,7 @@ def test_an_existing_group_gets_the_hook_for_new_machines(cloud: Cloud, write: W
     """Without it, AWS terminates a worker as soon as EC2 considers its successor healthy."""
     list(apply(plan(write(), cloud)))
     one, group = opened(write(), cloud), {"AutoScalingGroupName": "prod-pool-web"}
-    one.api.call("autoscaling", "delete_lifecycle_hook", **group, LifecycleHookName=ARRIVAL)
+    one.api.call("autoscaling", "delete_lifecycle_hook", **group, LifecycleHookName=ARRIVAL_HOOK)
 
     (change,) = (found := plan(write(), cloud)).changes
     assert [(field.name, field.old, field.new) for field in change.fields] == [("arrival", 0, 900)]

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent.store import ABSENT, StaleWrite, StoreUnavailable
+from bootstrap.agent.store import NO_GENERATION, StaleWrite, StoreUnavailable
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Host, Role
@@ -145,7 +145,7 @@ def test_a_status_without_the_control_object_does_not_replace_it(
     world.formed = {"uid": "u1", "phase": "FORMED"}
 
     def run(way: SshWay, argv: Sequence[str], stdin: str) -> Result:
-        busy = {"swarm": {"id": "s1"}, "control": None, "generation": ABSENT}
+        busy = {"swarm": {"id": "s1"}, "control": None, "generation": NO_GENERATION}
         return Result(0, json.dumps(busy)) if "status" in argv else world.run(way, argv, stdin)
 
     monkeypatch.setattr(fleet, "runner", partial(Answers, run))

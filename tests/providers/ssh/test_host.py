@@ -14,11 +14,12 @@ from unittest.mock import Mock
 
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.ssh import host
-from bootstrap.providers.ssh.control import Control
+from bootstrap.providers.ssh.control import SshControl
 from bootstrap.providers.ssh.scripts import DOWN, FORGET, LEAVE, PREPARE, REVIVE
 from bootstrap.providers.ssh.state import Facts, FleetState
 from bootstrap.remote.runner import Result
@@ -179,7 +180,7 @@ def test_a_host_in_another_cluster_is_left_alone():
 def test_eject_does_not_touch_a_manager_of_another_cluster():
     moved, ours, asked = host_state("m1", identity={"cluster": "beta"}), replace(host_state("m2"), way="ours"), []
     fleet = SimpleNamespace(runner=lambda way: asked.append(way) or SimpleNamespace(run=lambda *_, **__: Result(0)))
-    Control("prod", 1, {}, {}, fleet=fleet)._remove_labels(FleetState((moved, ours)))
+    SshControl("prod", 1, {}, {}, fleet=fleet)._remove_labels(FleetState((moved, ours)))
     assert asked == ["ours"]
 
 
@@ -243,10 +244,12 @@ def test_the_data_of_an_earlier_engine_is_not_ours(tmp_path, folder, containerd,
 def test_a_cluster_without_a_swarm_can_be_ejected(swarm, failed):
     """Its hosts may be in another swarm, which has no quorum."""
     runner = SimpleNamespace(run=lambda argv, **_: Result(1 if "docker node ls" in argv[2] else 0))
-    state = FleetState((host_state("m1"),), {"phase": "DESTROYED", "swarm_id": swarm})  # after an unfinished `down`
+    state = FleetState(
+        (host_state("m1"),), parse_control({"phase": "DESTROYED", "swarm_id": swarm})
+    )  # after an unfinished `down`
     fleet = SimpleNamespace(inspect=lambda **_: state, runner=lambda _: runner, forget=lambda **_: None)
     with pytest.raises(BootstrapError) if failed else nullcontext():
-        Control("prod", 1, {}, {}, fleet=fleet, stays=True).delete()
+        SshControl("prod", 1, {}, {}, fleet=fleet, stays=True).delete()
 
 
 @pytest.mark.parametrize("role", [Role.MANAGER, Role.WORKER])
@@ -254,7 +257,7 @@ def test_a_swarm_without_a_leader_is_not_adopted(role):
     """Without one, a manager does not know the swarm's ID, as a worker. A new swarm would be created next to it."""
     member = host_state("m1", engine={"Swarm": {"LocalNodeState": "active", "Cluster": {"ID": ""}}})
     state = FleetState((replace(member, role=role), host_state("m2")))
-    control = Control("prod", 1, {}, {}, fleet=SimpleNamespace(cluster=cluster().taking("adopt"), state=state))
+    control = SshControl("prod", 1, {}, {}, fleet=SimpleNamespace(cluster=cluster().taking("adopt"), state=state))
     with pytest.raises(BootstrapError, match="cannot adopt the swarm"):
         control.create()
 
@@ -271,6 +274,8 @@ def test_local_clusters_on_the_same_machine_stay(tmp_path):
 
 
 def test_a_host_does_not_join_if_the_lock_was_lost_meanwhile():
-    fleet = SimpleNamespace(state=FleetState((), {"phase": "FORMED"}), guard=Mock(side_effect=LockedError("lost")))
+    fleet = SimpleNamespace(
+        state=FleetState((), parse_control({"phase": "FORMED"})), guard=Mock(side_effect=LockedError("lost"))
+    )
     with pytest.raises(LockedError):
         host.WantedHost._wait_for_swarm(SimpleNamespace(fleet=fleet))

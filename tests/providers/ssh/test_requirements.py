@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshNetwork, SshSettings
 from bootstrap.model.cluster import Host
@@ -56,7 +57,7 @@ def test_foreign_hosts_are_refused(hosts: tuple[HostState, ...], code: str, says
 @pytest.mark.parametrize(
     "refuses",
     [
-        lambda: check_name(cluster(), FleetState((), {"name": "other"}, host_state("m1"))),
+        lambda: check_name(cluster(), FleetState((), parse_control({"name": "other"}), host_state("m1"))),
         lambda: check_ownership(cluster(), (host_state("m1", identity={"cluster": "other"}),)),
         lambda: check_ownership(cluster(), (host_state("m1", identity={"uid": "other"}),)),
     ],

@@ -26,9 +26,10 @@ from moto.moto_api._internal.models import moto_api_backend
 from moto.s3.exceptions import MissingBucket
 from moto.s3.models import s3_backends
 
+from bootstrap.agent.protocol.control import DESTROYED, EMPTY, FORMED
+from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.store import control
 from bootstrap.model.cluster import Role
-from bootstrap.model.naming import LABEL_POOL
 from bootstrap.providers.aws.context import CLUSTER, POOL, ROLE, STORE, UID
 from bootstrap.providers.base import Instance
 from tests.fakes.provider import FakeRunner, World, node
@@ -69,7 +70,7 @@ class Members(Imagined):
             world.nodes = {name: one for name, one in world.nodes.items() if name in world.machines}
             now = self._control(tags, found)
             new = [one for one in found if one.id not in self._members and one.pool in now.get("pools", ())]
-            if now["phase"] == control.FORMED:
+            if now["phase"] == FORMED:
                 world.nodes |= {one.id: _joined(one, now["pools"]) for one in new}
                 self._members |= {one.id for one in new}
 
@@ -91,9 +92,9 @@ class Members(Imagined):
             stored = bucket.get_object(tags[STORE], key)
         except MissingBucket:
             stored = None
-        now: dict[str, Any] = json.loads(stored.value) if stored else {"phase": control.DESTROYED}
+        now: dict[str, Any] = json.loads(stored.value) if stored else {"phase": DESTROYED}
         first = next((one for one in found if one.role is Role.MANAGER), None)
-        if now["phase"] == control.EMPTY and first is not None:
+        if now["phase"] == EMPTY and first is not None:
             member = {"instance": first.id, "node_id": f"n-{first.id}", "address": first.address}
             swarm = {"swarm_id": f"swarm-{tags[UID]}", "ca_digest": "sha256:0", "secrets": {}}
             claimed = control.claim(now, first.id, "boot")

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, ClassVar
 
-from bootstrap.agent.aws.metadata import HOOK
+from bootstrap.agent.protocol.names import DRAIN_HOOK
 from bootstrap.clouds.aws import AwsError
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
@@ -160,7 +160,7 @@ class AwsHost(fleet.GroupHost):
         """Complete the group's lifecycle hook. False as long as the hook has not started."""
         if self.name not in _find_terminating(self.context):
             return True
-        given = {"AutoScalingGroupName": self.group, "LifecycleHookName": HOOK, "InstanceId": self.name}
+        given = {"AutoScalingGroupName": self.group, "LifecycleHookName": DRAIN_HOOK, "InstanceId": self.name}
         try:
             self.context.aws.call("autoscaling", "complete_lifecycle_action", LifecycleActionResult="CONTINUE", **given)
         except AwsError as error:

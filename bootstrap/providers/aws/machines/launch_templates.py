@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, ClassVar, Self
 
 from bootstrap.agent.aws.fetch import agent_key
-from bootstrap.agent.aws.metadata import DEVICE, XEN_DEVICE
+from bootstrap.agent.protocol.names import DATA_DEVICE, XEN_DATA_DEVICE
 from bootstrap.clouds import or_none
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.clouds.reads import read_all
@@ -186,7 +186,7 @@ def _refuse_small_disk(pool: Pool, image: Image) -> None:
 
 def _refuse_used_device(pool: Pool, image: Image) -> None:
     """BootstrapError if the image has a disk in the place of the data disk. Machines could mistake it for that one."""
-    if pool.data and (used := image.devices & {DEVICE, XEN_DEVICE}):
+    if pool.data and (used := image.devices & {DATA_DEVICE, XEN_DATA_DEVICE}):
         what = f"the image {image.id} has a disk at {min(used)}, which the data disk needs"
         raise BootstrapError(what, where=pool.name, fix="use an image without this device", code="disk_refused")
 

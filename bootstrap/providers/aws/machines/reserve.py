@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from bootstrap.agent.aws.metadata import ARRIVAL
+from bootstrap.agent.protocol.names import ARRIVAL_HOOK
 from bootstrap.clouds.aws import AwsError
 from bootstrap.providers.aws.context import BUSY, RESERVE, TEMPLATE, AwsContext, list_instances, tags_of
 
@@ -21,7 +21,7 @@ def arrival_time(boot: int) -> int:
 
 def arrival_hook(seconds: int) -> dict[str, Any]:
     """The lifecycle hook for new machines."""
-    return lifecycle_hook(ARRIVAL, "LAUNCHING", seconds)
+    return lifecycle_hook(ARRIVAL_HOOK, "LAUNCHING", seconds)
 
 
 def lifecycle_hook(name: str, event: str, seconds: int) -> dict[str, Any]:
@@ -54,7 +54,9 @@ def end_arrival(context: AwsContext, group: str, instance: str) -> None:
     """End the group's wait for a new machine, if it waits."""
     given = {"InstanceId": instance, "LifecycleActionResult": "CONTINUE"}
     _ignore_missing(
-        context, "complete_lifecycle_action", {"AutoScalingGroupName": group, "LifecycleHookName": ARRIVAL, **given}
+        context,
+        "complete_lifecycle_action",
+        {"AutoScalingGroupName": group, "LifecycleHookName": ARRIVAL_HOOK, **given},
     )
 
 

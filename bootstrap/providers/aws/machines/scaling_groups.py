@@ -7,7 +7,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.aws.metadata import ARRIVAL, HOOK
+from bootstrap.agent.protocol.control import DESTROYED
+from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DRAIN_HOOK
 from bootstrap.clouds.aws import AwsError
 from bootstrap.clouds.reads import call_all
 from bootstrap.errors import BootstrapError
@@ -143,7 +144,7 @@ class ScalingGroup(Resource):
         found, control = find_group(self.context, self.name), self.control()
         if found is None:
             return
-        if control is not None and control["phase"] != "DESTROYED":
+        if control is not None and control["phase"] != DESTROYED:
             drain = float(control["pools"].get(self.pool, {}).get("drain", TERMINATION))
             self._call("update_auto_scaling_group", **EMPTY)
             self._wait_until("its machines are still running", drain + TERMINATION, self._is_empty)
@@ -252,7 +253,7 @@ def departure_time(drain: int) -> int:
 
 def departure_hook(seconds: int) -> dict[str, Any]:
     """The lifecycle hook that keeps a machine running until the leader has drained it."""
-    return lifecycle_hook(HOOK, "TERMINATING", seconds)
+    return lifecycle_hook(DRAIN_HOOK, "TERMINATING", seconds)
 
 
 def _is_temporary(error: AwsError) -> bool:
@@ -342,8 +343,8 @@ def existing_groups(context: AwsContext, control: Callable[[], Mapping[str, Any]
             subnets=tuple(sorted(subnets.get(id_, id_) for id_ in ids)),
             cpu=cpu,
             only_adds=only_adds,
-            departure=timeouts.get(HOOK, 0),
-            arrival=timeouts.get(ARRIVAL, 0),
+            departure=timeouts.get(DRAIN_HOOK, 0),
+            arrival=timeouts.get(ARRIVAL_HOOK, 0),
         )
 
 

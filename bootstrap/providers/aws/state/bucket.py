@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
-from bootstrap.agent.store.control import TIMERS
+from bootstrap.agent.protocol.control import DEFAULT_TIMERS, Control, Replacement
 from bootstrap.clouds import or_none
 from bootstrap.clouds.reads import read_all
 from bootstrap.errors import BootstrapError
@@ -90,7 +90,7 @@ class Bucket(Resource):
         """Change a setting. S3 refuses this while another change is in progress, so it is retried for a minute."""
         self.context.retry(lambda: self.s3.call(operation, **given), is_busy)
 
-    def _cluster(self) -> dict[str, Any] | None:
+    def _cluster(self) -> Control | None:
         """The control object of the cluster of this name, whatever its UID."""
         return read_control(self.s3, self.context.cluster)
 
@@ -171,11 +171,11 @@ LIVING = ("pending", "running", "stopping", "stopped")
 ENDING = 600.0  # seconds for machines to shut down
 
 
-def wanted_control(cluster: Cluster, context: AwsContext, replacing: Mapping[str, Any] | None = None) -> ObjectControl:
+def wanted_control(cluster: Cluster, context: AwsContext, replacing: Replacement | None = None) -> ObjectControl:
     """The control object that the inventory asks for."""
     return ObjectControl(
         cluster.name,
-        timers={**TIMERS, **cluster.upkeep},
+        timers={**DEFAULT_TIMERS, **cluster.upkeep},
         **wanted_fields(cluster, replacing),
         uid=context.uid,
         bucket=cluster_bucket(context.aws, cluster),

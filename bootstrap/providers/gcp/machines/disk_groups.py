@@ -9,7 +9,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.gcp.metadata import DISK
+from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.names import DISK_MARK
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.naming import disk_group
@@ -50,7 +51,7 @@ class DiskGroup(InstanceGroup):
 
     def create(self) -> None:
         """Create it empty, since a machine that it creates for its size would have no disk. Then add the machine."""
-        marks = {DISK: self.disk}
+        marks = {DISK_MARK: self.disk}
         policies = self._policies
         resource = {
             "name": self.name,
@@ -155,12 +156,12 @@ def _refuse_machine_type(cluster: Cluster, context: GcpContext, pool: Pool, zone
             raise BootstrapError(what, where=where, fix=fix, code="disk_refused")
 
 
-def existing_disk_groups(context: GcpContext, control: Callable[[], Mapping[str, Any] | None]) -> list[DiskGroup]:
+def existing_disk_groups(context: GcpContext, control: Callable[[], Control | None]) -> list[DiskGroup]:
     """The groups of the cluster's data disks."""
     return [_existing(context, one, control) for one in find_groups(context) if one.disk]
 
 
-def _existing(context: GcpContext, group: Group, control: Callable[[], Mapping[str, Any] | None]) -> DiskGroup:
+def _existing(context: GcpContext, group: Group, control: Callable[[], Control | None]) -> DiskGroup:
     disks = [one for one in find_disks(context) if one.disk.name == group.disk]
     return DiskGroup(
         group.name, group.pool, (group.zone,), group.size, group.size,

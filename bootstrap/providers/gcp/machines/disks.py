@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
-from bootstrap.agent.gcp.metadata import DISK, GENERATION_MARK
+from bootstrap.agent.protocol.names import DISK_ID_INFIX, DISK_MARK
 from bootstrap.clouds.gcp.errors import GcpError
 from bootstrap.errors import BootstrapError
 from bootstrap.model.naming import disk_group, fit
@@ -64,19 +64,19 @@ def _is_data_disk(context: GcpContext, raw: Mapping[str, Any]) -> bool:
     labels = raw.get("labels") or {}
     if labels.get(CLUSTER) != context.cluster or not labels.get(GENERATION, "").isdigit():
         return False
-    return bool(raw["name"] == _disk_id(context.cluster, labels.get(DISK, ""), int(labels[GENERATION])))
+    return bool(raw["name"] == _disk_id(context.cluster, labels.get(DISK_MARK, ""), int(labels[GENERATION])))
 
 
 def _disk_id(cluster: str, name: str, generation: int) -> str:
     """Google's name of a disk. A repeated creation has the same name, and so creates no second disk."""
-    end = f"{GENERATION_MARK}{generation}"
+    end = f"{DISK_ID_INFIX}{generation}"
     return fit(f"{cluster}-{name}", LONGEST - len(end)) + end
 
 
 def _found(context: GcpContext, raw: Mapping[str, Any]) -> FoundDisk:
     labels, zone = raw["labels"], last_part(raw["zone"])[-1]
     disk = Disk(
-        name=labels[DISK], pool=labels.get(POOL, ""), zone=zone, size=int(raw["sizeGb"]), type=last_part(raw["type"]),
+        name=labels[DISK_MARK], pool=labels.get(POOL, ""), zone=zone, size=int(raw["sizeGb"]), type=last_part(raw["type"]),
         generation=int(labels[GENERATION]), owner=labels.get(UID, ""), source=labels.get(SOURCE, ""), id=raw["name"],
         created=format_disk_time(datetime.fromisoformat(raw["creationTimestamp"])),
     )  # fmt: skip
@@ -98,7 +98,7 @@ def describe_fault(context: GcpContext, found: FoundDisk) -> str:
 def create_disk(context: GcpContext, disk: Disk, tags: Mapping[str, str]) -> str:
     """Create the disk, unless it exists, and return its ID. BootstrapError if its name belongs to something else."""
     disk = replace(disk, id=_disk_id(context.cluster, disk.name, disk.generation))
-    ours = {DISK: disk.name, POOL: disk.pool, GENERATION: str(disk.generation), SOURCE: disk.source}
+    ours = {DISK_MARK: disk.name, POOL: disk.pool, GENERATION: str(disk.generation), SOURCE: disk.source}
     labels = {**context.new_labels({**tags, **ours}), UID: disk.owner}
     zone = context.zone(disk.zone)
     body = {"name": disk.id, "sizeGb": disk.size, "type": f"{zone}/diskTypes/{disk.type}", "labels": labels}

@@ -10,7 +10,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.gcp.metadata import DISK, is_in_reserve
+from bootstrap.agent.gcp.metadata import is_in_reserve
+from bootstrap.agent.protocol.control import DESTROYED, Control
+from bootstrap.agent.protocol.names import DISK_MARK
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, spread
 from bootstrap.model.naming import fit, manager_group, pool_group
@@ -80,7 +82,7 @@ class InstanceGroup(Resource):
     context: GcpContext = field(compare=False, repr=False, kw_only=True)
     desired: int = field(default=0, compare=False, repr=False, kw_only=True)  # initial size
     template: str = field(default="", compare=False, repr=False, kw_only=True)
-    control: Callable[[], Mapping[str, Any] | None] = field(default=dict, compare=False, repr=False, kw_only=True)
+    control: Callable[[], Control | None] = field(default=lambda: None, compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -182,11 +184,11 @@ class InstanceGroup(Resource):
         if not self.zonal:
             self.context.delete(self._autoscaler)
         control = self.control()
-        if control and control["phase"] != "DESTROYED" and self.context.find(self._path):
+        if control and control["phase"] != DESTROYED and self.context.find(self._path):
             if self.reserve:
                 self.context.gcp.change(self._path, "patch", reserve_fields(0, 0))
             self.context.gcp.change(self._path, "resize", size=0)
-            drain = (control.get("pools") or {}).get(self.pool, {}).get("drain", TERMINATION)
+            drain = control["pools"].get(self.pool, {}).get("drain", TERMINATION)
             self._wait_until_empty(float(drain) + TERMINATION)
         self.context.delete(self._path, no_graceful_shutdown=True)
 
@@ -297,7 +299,7 @@ def _pool(cluster: Cluster, context: GcpContext, pool: Pool, zones: tuple[str, .
 
 
 def existing_groups(
-    cluster: Cluster, context: GcpContext, control: Callable[[], Mapping[str, Any] | None]
+    cluster: Cluster, context: GcpContext, control: Callable[[], Control | None]
 ) -> list[InstanceGroup]:
     """The cluster's groups with their current settings, without those of data disks."""
     groups = [one for one in find_groups(context) if not one.disk]
@@ -373,7 +375,7 @@ def zones_by_pool(found: Sequence[Group], cluster: Cluster) -> dict[str, tuple[s
 def _group(context: GcpContext, one: Mapping[str, Any]) -> Group:
     name, zone = str(one["name"]), last_part(str(one.get("zone") or ""))
     pool = MANAGERS if zone else name.removeprefix(pool_group(context.cluster, ""))
-    disk = (((one.get("allInstancesConfig") or {}).get("properties") or {}).get("labels") or {}).get(DISK, "")
+    disk = (((one.get("allInstancesConfig") or {}).get("properties") or {}).get("labels") or {}).get(DISK_MARK, "")
     path = f"{f'zones/{zone}' if zone else context.region}/instanceGroupManagers/{name}"
     return Group(name, disk.rpartition("-")[0] or pool, zone[-1:], int(one.get("targetSize") or 0), path, one, disk)
 

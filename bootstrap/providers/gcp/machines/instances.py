@@ -7,14 +7,14 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, ClassVar
 
-from bootstrap.agent.gcp.metadata import DISK, MARK
+from bootstrap.agent.protocol.names import DISK_MARK, LEAVING_MARK, RESERVE_MARK
 from bootstrap.clouds.gcp.errors import GcpError
 from bootstrap.model.cluster import MANAGERS, Role
 from bootstrap.model.naming import disk_group, manager_group, pool_group
 from bootstrap.providers import fleet
 from bootstrap.providers.base import Instance
 from bootstrap.providers.fleet import REPLACE, Failure, Machine
-from bootstrap.providers.gcp.context import CLUSTER, LEAVING, POOL, ROLE, TEMPLATE, UID, GcpContext, last_part
+from bootstrap.providers.gcp.context import CLUSTER, POOL, ROLE, TEMPLATE, UID, GcpContext, last_part
 from bootstrap.providers.gcp.machines.disk_groups import use_current_disk
 from bootstrap.providers.gcp.machines.groups import Group, find_groups
 from bootstrap.providers.gcp.machines.members import change_members, list_staying
@@ -59,7 +59,7 @@ def find_reserve(context: GcpContext) -> list[Machine]:
 
 
 def _names_in_reserve(context: GcpContext, found: Iterable[Machine]) -> set[str]:
-    groups = {one.group for one in found if MARK in one.raw["labels"]}
+    groups = {one.group for one in found if RESERVE_MARK in one.raw["labels"]}
     return {str(one["name"]) for group in sorted(groups) for one in list_reserve(context, group)}
 
 
@@ -75,7 +75,7 @@ def _find_all(context: GcpContext) -> list[Machine]:
 def _machine(context: GcpContext, raw: Mapping[str, Any]) -> Machine:
     cards: list[dict[str, Any]] = raw.get("networkInterfaces") or [{}]
     labels, launched = raw["labels"], datetime.fromisoformat(raw["creationTimestamp"])
-    leaving, pool, zone = labels.get(LEAVING, ""), labels.get(POOL, ""), last_part(raw["zone"])[-1]
+    leaving, pool, zone = labels.get(LEAVING_MARK, ""), labels.get(POOL, ""), last_part(raw["zone"])[-1]
     started = datetime.fromisoformat(raw.get("lastStartTimestamp") or raw["creationTimestamp"])
     instance = Instance(
         id=str(raw["id"]),  # a recreated machine can keep it, and its creation time
@@ -86,7 +86,7 @@ def _machine(context: GcpContext, raw: Mapping[str, Any]) -> Machine:
         address=str(cards[0].get("networkIP") or ""),
         state="terminating" if leaving else STATES[raw["status"]],
         age=max(0.0, (datetime.now(UTC) - max(launched, started)).total_seconds()),
-        disk=labels.get(DISK, ""),
+        disk=labels.get(DISK_MARK, ""),
     )
     return Machine(
         instance=instance,
@@ -115,10 +115,10 @@ def set_leaving(context: GcpContext, path: str, word: str) -> None:
 
     def mark() -> None:
         found = context.gcp.get(path)
-        labels = {key: value for key, value in (found.get("labels") or {}).items() if key != LEAVING}
-        new = {**labels, **({LEAVING: word} if word else {})}
+        labels = {key: value for key, value in (found.get("labels") or {}).items() if key != LEAVING_MARK}
+        new = {**labels, **({LEAVING_MARK: word} if word else {})}
         context.gcp.change(path, "set_labels", {"labels": new, "labelFingerprint": found["labelFingerprint"]})
-        set_metadata(context, path, found["metadata"], LEAVING, word)
+        set_metadata(context, path, found["metadata"], LEAVING_MARK, word)
 
     try:
         context.retry(mark, lambda error: error.stale)
@@ -184,7 +184,7 @@ def _end_mark(context: GcpContext, group: str, path: str, started: str | None) -
     for _ in range(round(RECREATION / PAUSE)):
         context.gcp.reads.forget()
         found = context.find(path) or {}
-        if LEAVING not in (found.get("labels") or {}) or last_part(path) not in list_staying(context, group):
+        if LEAVING_MARK not in (found.get("labels") or {}) or last_part(path) not in list_staying(context, group):
             return
         if found["status"] == "RUNNING" and found.get("lastStartTimestamp") != started:
             set_leaving(context, path, "")

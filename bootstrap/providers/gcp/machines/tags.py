@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 from urllib.parse import quote
 
+from bootstrap.agent.protocol.control import NO_CONTROL, Control
 from bootstrap.clouds.gcp.errors import AGAIN, GcpError, explain_error
 from bootstrap.clouds.reads import read_all
 from bootstrap.model.cluster import Cluster, Role
@@ -109,7 +110,7 @@ def wanted_tag(cluster: Cluster, context: GcpContext) -> list[Tag]:
     return [Tag(tag_key(cluster.name), RESIZE, _member(cluster), context=context)] if cluster.follows_tasks else []
 
 
-def existing_tag(cluster: Cluster, context: GcpContext, control: Mapping[str, Any] | None) -> list[Tag]:
+def existing_tag(cluster: Cluster, context: GcpContext, control: Control | None) -> list[Tag]:
     """The tag with what exists of it. GcpError if a run has created one, but the user may not list tags."""
     member = _member(cluster)
     has_role = bool(member) and _has_role(context, member)
@@ -127,7 +128,7 @@ def existing_tag(cluster: Cluster, context: GcpContext, control: Mapping[str, An
 
 
 def tagged_groups(
-    cluster: Cluster, context: GcpContext, control: Mapping[str, Any] | None, groups: Iterable[Mapping[str, Any]]
+    cluster: Cluster, context: GcpContext, control: Control | None, groups: Iterable[Mapping[str, Any]]
 ) -> set[str]:
     """The names of those of these groups that have the tag."""
     found = list(groups)
@@ -164,15 +165,15 @@ def set_tag(context: GcpContext, group: Mapping[str, Any], *, on: bool) -> None:
             raise
 
 
-def _is_used(cluster: Cluster, context: GcpContext, control: Mapping[str, Any] | None) -> bool:
+def _is_used(cluster: Cluster, context: GcpContext, control: Control | None) -> bool:
     """Whether there can be a tag. Otherwise tags are not listed, because that needs a role of its own."""
     member = _member(cluster)
     return cluster.follows_tasks or _scales(control) or bool(member and _has_role(context, member))
 
 
-def _scales(control: Mapping[str, Any] | None) -> bool:
+def _scales(control: Control | None) -> bool:
     """Whether the leader may change the size of a pool. `up` records this before it creates the tag."""
-    return any("scale" in one for one in ((control or {}).get("pools") or {}).values())
+    return any("scale" in one for one in (control or NO_CONTROL)["pools"].values())
 
 
 def _member(cluster: Cluster) -> str:

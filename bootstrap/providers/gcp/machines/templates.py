@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from bootstrap.agent.gcp.fetch import agent_key
-from bootstrap.agent.gcp.metadata import MARK
+from bootstrap.agent.protocol.names import RESERVE_MARK
 from bootstrap.clouds.gcp.errors import GcpError
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers import provider_named
@@ -44,7 +44,7 @@ LONGEST_SHUTDOWN = 21_600  # seconds that Google allows for a graceful shutdown
 NOTICE = 120  # seconds before Google reclaims a spot machine; by default, it begins to shut down at once
 RECLAIMED = "STOP"  # Google refuses a group whose spot machines are deleted; the group recreates a stopped one
 SCOPE = "https://www.googleapis.com/auth/cloud-platform"  # the service account's roles decide, not the scope
-MANAGED = frozenset({CLUSTER, UID, POOL, ROLE, TEMPLATE, MARK})
+MANAGED = frozenset({CLUSTER, UID, POOL, ROLE, TEMPLATE, RESERVE_MARK})
 
 
 @dataclass(frozen=True)
@@ -229,7 +229,7 @@ def _said(template: Mapping[str, Any]) -> dict[str, Any]:
 def _properties(cluster: Cluster, context: GcpContext, pool: Pool, script: str) -> dict[str, Any]:
     """The machines' properties for Compute Engine. Google cannot migrate machines with GPUs."""
     kind = machine_type(context.gcp, pool.machines[0], zones_of(context.gcp, cluster, pool)[0])
-    mark = {MARK: "yes"} if reserve_of(pool) else {}
+    mark = {RESERVE_MARK: "yes"} if reserve_of(pool) else {}
     labels = context.new_labels(
         {**pool.tags, POOL: pool.name, ROLE: str(pool.role), TEMPLATE: template_digest(pool, script), **mark}
     )

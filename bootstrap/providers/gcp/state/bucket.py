@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, ClassVar
 
-from bootstrap.agent.store.control import TIMERS
+from bootstrap.agent.protocol.control import DEFAULT_TIMERS, Replacement
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.naming import short_hash
@@ -195,12 +195,12 @@ def _digest(bindings: Sequence[Mapping[str, Any]]) -> str:
 
 
 def wanted_control(
-    cluster: Cluster, context: GcpContext, bucket: GcsBucket, replacing: Mapping[str, Any] | None = None
+    cluster: Cluster, context: GcpContext, bucket: GcsBucket, replacing: Replacement | None = None
 ) -> ObjectControl:
     """The control object that the inventory asks for."""
     return ObjectControl(
         cluster.name,
-        timers={**TIMERS, **cluster.upkeep},
+        timers={**DEFAULT_TIMERS, **cluster.upkeep},
         **wanted_fields(cluster, replacing),
         registry_account=account_email(cluster, Role.WORKER) if pulls_with_own_login(cluster) else None,
         registry_fallback=_needs_fallback(cluster, bucket) or None,
@@ -219,7 +219,7 @@ def _needs_fallback(cluster: Cluster, bucket: GcsBucket) -> bool:
     if not (settings_of(cluster).service_accounts and pulls_with_own_login(cluster)):
         return False
     current = read_control(bucket, cluster.name)
-    return current is not None and ("registry_account" not in current or bool(current.get("registry_fallback")))
+    return current is not None and ("registry_account" not in current or bool(current["registry_fallback"]))
 
 
 def _refuse_machines(context: GcpContext) -> None:

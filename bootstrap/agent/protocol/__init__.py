@@ -1,0 +1,14 @@
+"""What the command line and the agent exchange. Every package may import this folder, and it imports no other.
+
+The two programs can be of different releases. So a key is never removed or given another meaning, a reader keeps keys that
+it does not know, and `parse_control` and `parse_report` fill in the keys that older releases did not write.
+
+control             the control object, which both change
+config              agent.json, which the command line writes into the boot script
+verbs               the commands of the agent, each with the types of its request and answer
+requests, answers   those types; the command line writes the requests, and the agent the answers
+report              the answer of `status`
+names               labels, hooks, secrets and paths that both use
+
+Times are ISO 8601 in UTC. An instance is the provider's ID of a machine; on ssh it is the host's machine ID.
+"""

@@ -1,0 +1,246 @@
+"""What the agent prints as JSON. verbs.py says which verb answers with which; report.py has the answer of `status`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypedDict
+
+from .report import Beat, Generation, LateService
+from .requests import Invitation
+
+if TYPE_CHECKING:
+    from typing import NotRequired
+
+Done = dict[str, bool]  # one word, such as {"removed": true}; false if there was nothing to do
+
+
+class StoredControl(TypedDict):
+    """The control object of this node's store."""
+
+    control: dict[str, Any]  # in its stored form; empty if there is none
+    generation: Generation  # on ssh, a word instead of a number if this is only a copy
+
+
+class Founded(TypedDict, total=False):
+    """A new swarm on ssh. Empty if it is not ready in time."""
+
+    control: dict[str, Any]  # in its stored form
+    index: int  # its generation
+    invitations: dict[str, Invitation]  # by role
+
+
+class Admitted(TypedDict):
+    """How far a host has got with its invitation."""
+
+    step: str  # done, wait, refused or foreign; or what a manager must do first: take seat, lose seat
+    why: str
+    node: NotRequired[str]  # its ID, if it is done
+
+
+class Rotated(TypedDict):
+    """A rotation of join tokens, or of the unlock key."""
+
+    rotated: list[str]  # worker, manager, unlock
+    published_version: int | None  # the highest one of those that were asked for
+
+
+class CaRotation(TypedDict):
+    """The state of the rotation of the root CA."""
+
+    rotating: bool
+    nodes: int
+    late: list[dict[str, str]]  # the `id` and `state` of those that do not use the new CA yet
+    published_version: int  # of the join tokens, which change at the end
+
+
+class Emptied(TypedDict, total=False):
+    """What has become of a node and its tasks."""
+
+    interrupted: dict[str, str]  # by service: why its tasks could not be moved
+    drained: bool
+    removed: bool  # false if it was gone already
+    emptied: bool  # it had no tasks left when it was removed
+
+
+class Interruption(TypedDict):
+    """The effect of one Absence."""
+
+    services: dict[str, str]  # those that are interrupted, each with the reason
+    tasks: int  # how many run on its nodes
+
+
+class SpreadService(TypedDict):
+    """A service whose tasks were uneven."""
+
+    name: str
+    before: dict[str, int]  # its tasks by hostname
+    after: dict[str, int]
+    why: str | None  # the reason if they still are
+    failed: bool  # moves were tried in vain
+
+
+class Deployed(TypedDict):
+    """A deployed stack."""
+
+    deployed: bool
+    remarks: NotRequired[list[str]]  # warnings for the user; not from the first release
+
+
+class Workload(TypedDict):
+    """The services, their tasks and the sizes of the nodes. After a wait without a change, it has only `version`."""
+
+    version: str  # changes with this document
+    health: str  # changes only with what the checks of `status` depend on
+    services: list[ServiceSummary]
+    nodes: dict[str, dict[str, float]]  # `cpus` and `memory_bytes`, by node ID
+    states: dict[str, list[str]]  # state and availability, by node ID
+
+
+class Service(TypedDict):
+    """What `status` shows of a service: see docs/cli.md. Its variables, commands, labels and secrets stay on the node."""
+
+    name: str
+    stack: str | None
+    mode: str
+    image: str
+    running: int
+    desired: int
+    waiting: int
+    waiting_for: str | None
+    reserved: dict[str, float]
+    constraints: list[str]
+    ports: list[dict[str, Any]]
+    update: str | None
+    changed_at: str | None
+    change: str
+    failures: list[dict[str, Any]]
+
+
+class ServiceSummary(Service):
+    """A service with the facts from which the command line judges it."""
+
+    placed: list[list[Any]]  # [node ID, image, state, count] of its tasks; the image is empty if it is the usual one
+    holds: dict[str, list[int]]  # by node ID: the billionths of a CPU and the bytes that its tasks reserve
+    late: LateService | None
+    looping: bool  # its tasks fail again and again, even if they run at this moment
+    piled: dict[str, bool] | None  # `prefers_zones`, if all of its several replicas run in one zone and may be spread
+    suited: list[str]  # if it is piled or tasks wait: the IDs of the nodes that meet its constraints
+
+
+class DataDiskState(TypedDict, total=False):
+    """This machine's data disk. Only a mounted one has the keys after `problem`."""
+
+    problem: dict[str, str] | None  # code, what and fix
+    free: int  # bytes
+    total: int
+    writable: bool
+    growing: bool  # its file system is smaller than the disk
+
+
+class HttpsState(TypedDict, total=False):
+    """The stack that serves the sites. The keys after `entries` exist only if the certificate service answers."""
+
+    error: str  # from the command line, in place of all other keys: why the manager does not answer
+    entries: dict[
+        str, dict[str, Any]
+    ]  # by hostname: the `error` of its proxy, and whether its configuration is `current`
+    sites: dict[str, SiteState]
+    backends: dict[str, str]  # by SERVICE:PORT: answers, silent, or stopped if the service has no replicas
+    copied: bool  # the certificate service would start with its present certificates on another node
+    root: str | None  # the root certificate of `tls: internal`
+    now: float  # the Unix time of this machine
+
+
+class SiteState(TypedDict):
+    """The certificate of a site."""
+
+    tls: str
+    begins: int | None  # Unix time; None without a certificate
+    expires: int | None
+    failure: str  # why the last attempt to obtain one has failed, or empty
+
+
+class LogsState(TypedDict):
+    """Whether this node's logs reach the store."""
+
+    running: bool
+    error: str
+    failing_s: int
+    waiting_bytes: int
+    lost: dict[str, int] | None  # how many `lines` were dropped, and the last ones `ago_s`
+
+
+class LogPage(TypedDict, total=False):
+    """Log lines from the containers, or those of one hour from a volume."""
+
+    lines: list[dict[str, str]]  # time, cluster, stack, service, task, node, stream, id, message
+    cut: bool  # a container has more
+    since: str  # for the next query of the containers
+    found: bool  # this node has the volume
+    file: str  # empty after the last page
+    offset: int  # in that file, for the next query
+    size: int  # of that file
+
+
+class BackupPlace(TypedDict):
+    """The manager that should make a backup."""
+
+    node: str
+    hostname: str
+    tasks: int  # how many are stopped
+    downtime: bool  # the others have no quorum meanwhile
+
+
+class Backup(TypedDict):
+    """The description of a backup, which is also its file backup.json."""
+
+    format: int
+    name: str
+    created: str
+    cluster: str
+    uid: str  # this and the next two: as in the control object
+    swarm_id: str | None
+    epoch: int
+    engine: str  # this and the next three: of the manager that made it
+    node: str
+    node_id: str
+    address: str
+    autolock: bool
+    sha256: str  # of its archive
+    content: NotRequired[str]  # with `--give`: the backup in base64
+    size: NotRequired[int]  # from the command line, with `--kept`: its bytes
+
+
+class Restored(TypedDict, total=False):
+    """A swarm from a backup. Unless it is `done`, the command line passes this on to another manager, which continues it."""
+
+    done: bool
+    node_id: str  # of the manager in the backup
+    lost: str  # its address then
+    address: str  # that of this machine
+    token: str  # the version of the join token for managers
+    invitation: Invitation  # from the command line, on ssh
+
+
+class Remains(TypedDict, total=False):
+    """What a manager still has of a swarm without a quorum."""
+
+    node_id: str
+    state: str  # as in Report, or down or slow
+    expired: bool  # its certificate
+    error: str  # of its swarm node
+    quorum: bool  # a write was committed
+    has_log: bool
+    log: dict[
+        str, Any
+    ]  # the last `term` and `index` of its raft log, until when it was `led`, and when it was `written`
+    aside: dict[str, Any] | None  # the newest log that was set aside: path, node_id, epoch, swarm_id, written
+    recovery: dict[str, Any] | None  # its notes, while it recovers the swarm
+    beats: dict[str, Beat]  # by instance, if the store is outside of the swarm
+
+
+class Recovered(TypedDict):
+    """A swarm that one manager continues."""
+
+    epoch: int
+    removed: list[str]  # the IDs of all nodes that must not return
+    services: int  # how many its raft log has

@@ -1,0 +1,35 @@
+"""agent.json: the settings of one node, without secrets. The command line writes all keys into the boot script."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, TypedDict
+
+from .report import FixedSettings, SwarmOptions
+
+if TYPE_CHECKING:
+    from typing import NotRequired
+
+
+class AgentConfig(TypedDict):
+    """The content of agent.json. A hash of it shows whether a machine is outdated, so unused keys are left out."""
+
+    cluster: str
+    role: str  # manager or worker
+    pool: str
+    availability: str  # with which a manager joins
+    # Its `kind` selects the code. directory has a `path`. swarm has a `path`, and on managers can have `unlock_key`, with the
+    # user's commands. A cloud has `cluster`, and the keys of `open_doors` in its folder.
+    store: Mapping[str, Any]
+    # Likewise: local has a `url`, inventory the `path` of the file that describes this host, and a cloud the keys of its
+    # `open_metadata`, unless `store` has them.
+    metadata: Mapping[str, Any]
+    swarm: SwarmSettings  # for creating it
+    daemon: Mapping[str, Any]  # what the inventory adds to daemon.json; the verb `configure` changes it later
+    mtu: NotRequired[int]  # of the network between the nodes, if the provider knows it
+    socket: NotRequired[str]  # of the engine; only tests set it
+    data: NotRequired[bool]  # the machine has a data disk, for which its engine waits
+
+
+class SwarmSettings(FixedSettings, SwarmOptions):
+    """All settings of a swarm."""

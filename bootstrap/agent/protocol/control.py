@@ -1,0 +1,303 @@
+"""The control object: one JSON document for each cluster, which prevents a second swarm and says how to join the first.
+
+It changes only by compare-and-swap, under the rules in store/control.py. The comment of a key begins with its writer:
+CLI is the command line, founder the manager that creates or recovers the swarm, manager any manager.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, cast
+
+if TYPE_CHECKING:
+    from typing import NotRequired
+
+Phase = Literal["ABSENT", "EMPTY", "CLAIMED", "FORMED", "RECOVERING", "DESTROYED"]
+ABSENT: Final = "ABSENT"  # never stored: there is no control object
+EMPTY: Final = "EMPTY"  # CLI: there is no swarm yet, and a manager may claim the right to create it
+CLAIMED: Final = "CLAIMED"  # founder: `holder` is creating the swarm
+FORMED: Final = "FORMED"  # founder: the swarm is published, and machines may join
+RECOVERING: Final = "RECOVERING"  # founder: the only entry of `managers` continues the swarm alone
+DESTROYED: Final = "DESTROYED"  # CLI: `down` has begun, and no machine joins
+Timer = Literal["stable", "dead", "settle", "takeover"]
+# Seconds until a healthy manager counts as stable, an unhealthy node as dead, a new leader may remove nodes, and another
+# manager may take over a claim that makes no progress.
+DEFAULT_TIMERS: Mapping[str, int] = {"stable": 60, "dead": 300, "settle": 120, "takeover": 180}
+
+
+class Control(TypedDict):
+    """The control object as `parse_control` returns it."""
+
+    # The cluster and its swarm
+    schema: int  # CLI: the number of this format, 1
+    name: str  # CLI: the name of the cluster
+    uid: str  # CLI: random; it distinguishes this cluster from earlier ones of the same name
+    engine: str | None  # CLI: the docker-ce version that the cluster was created with; None means 29.1.3
+    phase: Phase  # see above
+    epoch: int  # founder: increases with each claim and recovery; a manager of an older one sets its raft log aside
+    holder: Holder | None  # founder: the machine that has claimed the right to create the swarm
+    swarm_id: str | None  # founder: the ID of the published swarm, which is never replaced
+    ca_digest: str | None  # founder, leader: the digest of the root CA, by which a worker recognises the swarm
+    established: bool  # leader: a second node has joined, or the swarm was adopted; it never becomes false again
+    ended: bool  # CLI: `down` has finished, and the object stays only because backups do
+    updated_by: str  # each writer: its node ID or instance, or a word such as cli
+    updated_at: str  # each writer: the time of its change
+
+    # What the inventory sets
+    managers_target: int  # CLI: the number of seats, with one more during `surge`
+    pools: dict[str, PoolSettings]  # CLI: by name, including that of the managers
+    timers: dict[str, int]  # CLI: see DEFAULT_TIMERS
+    rotate_every: int | None  # CLI: seconds between two rotations of the join tokens; None means never
+    backup: BackupSettings | None  # CLI: None means DEFAULT_BACKUP
+    # CLI, on GCP: the service account whose tokens are the logins to registries. If the key is missing, an earlier
+    # release has created the cluster.
+    registry_account: NotRequired[str | None]
+    registry_fallback: bool | None  # CLI, on GCP: whether the managers may use their own token instead
+
+    # Members
+    managers: list[Manager]  # founder, leader: the raft members, at whose addresses machines join
+    seats: dict[str, Seat]  # manager, before it joins: by instance; the leader frees them
+    removed: list[str]  # manager: the IDs of the last removed nodes, which must join again as new nodes
+    started: list[str]  # leader: the instances that may join, because they are not for the reserve of their group
+    held: dict[str, Held]  # leader, CLI: by instance, an availability set by hand that a successor must get
+    machines: dict[str, HostRecord]  # CLI, on ssh: all hosts, by instance
+    founder: str | None  # CLI, on ssh: the instance that creates the swarm
+    adopt: str | None  # CLI, on ssh: the ID of an existing swarm to publish; the founder then clears it
+    adopted: list[str]  # founder: the IDs of the nodes of that swarm, which keep their availability
+
+    # Secrets, of which this object has only pointers
+    secrets: dict[str, SecretPointer]  # founder, manager: worker and manager for the join tokens, and unlock
+    rotated_at: str | None  # manager: when it last published a new join token
+    rotation: RotationLease | None  # manager: the lease for rotating secrets
+
+    # Work in progress
+    reconcile: bool  # CLI: false while automatic upkeep is paused
+    change: ChangeLease | None  # manager: the lease for demoting or restarting a manager
+    surge: Replacement | None  # CLI: the manager that is being replaced, for whose successor there is another seat
+    enlarged: dict[str, Enlargement]  # CLI: the pools that have additional machines while workers are replaced
+    restoring: str | None  # founder, on ssh also CLI: the name of the backup that is being restored
+    backup_run: BackupRun | None  # leader, manager: the scheduled backup that is due
+    last_backup: LastBackup | None  # manager: the last backup that it has made
+
+    # Scaling by tasks, and data disks
+    scaled: dict[str, ScalingDecision]  # leader: the last one of each pool
+    types: dict[str, MachineTypes]  # leader: by pool
+    stuck: dict[str, str]  # leader: by service, why no pool can run its tasks
+    disks: dict[str, DiskEntry]  # CLI, leader: the data disks, by name
+    unattached: dict[str, str]  # leader: by instance, the code with which the cloud refuses to attach its disk
+
+
+class Holder(TypedDict):
+    """The machine that has the claim."""
+
+    instance: str
+    boot: str  # the ID of the boot in which it has claimed
+
+
+class Manager(TypedDict):
+    """A raft member."""
+
+    instance: str  # empty until the leader knows the machine
+    node_id: str
+    address: str
+
+
+class Seat(TypedDict):
+    """The permission of one machine to join as a manager."""
+
+    address: str
+    node_id: str | None  # None until it has joined
+    lost: NotRequired[bool]  # the machine has left the swarm, so the leader removes its node without waiting
+
+
+class Held(TypedDict):
+    """An availability that an operator has set."""
+
+    place: str  # the hostname or pool of the successor; empty if only the same machine succeeds
+    availability: str
+
+
+class PoolSettings(TypedDict, total=False):
+    """What the leader must know about a pool."""
+
+    labels: dict[str, str]  # of its nodes
+    availability: str  # of its nodes
+    drain: int  # seconds for emptying a node
+    scale: ScalingRule  # only if its size follows its tasks
+    spread: bool  # whether tasks are spread over new nodes; only if the inventory says
+    follows_cpu: bool  # its size follows its CPU usage, so idle machines get work too
+
+
+class ScalingRule(TypedDict):
+    """The limits within which the leader changes the size of a pool."""
+
+    min: int
+    max: int
+    idle: int  # seconds for which a node must be unneeded before it is removed
+    boot: int  # seconds in which a new machine must join
+    machines: list[str]  # the machine types; only compared with MachineTypes
+
+
+# A change of the size of a pool. `machine` has the "facts" for constraints and the "resources" of a new machine, for the time
+# when the pool has none. `failure` is why the provider refuses the change, or empty.
+ScalingDecision = TypedDict(
+    "ScalingDecision",
+    {"from": int, "size": int, "why": str, "at": str, "machine": "dict[str, Any] | None", "failure": str},
+    total=False,
+)
+
+
+class MachineTypes(TypedDict):
+    """The machine types of a pool, as the leader last saw them in its ScalingRule."""
+
+    machines: list[str]
+    after: str  # only nodes that were created after this time have them
+
+
+class DiskEntry(TypedDict, total=False):
+    """A data disk that the cluster uses."""
+
+    id: str  # of the provider
+    generation: int  # increases if another disk gets the name
+    source: str  # the snapshot from which it was created, or empty
+    blank: bool  # it may be formatted; the leader clears this before its node gets tasks
+    creating: int  # the generation that `up` is creating
+
+
+class HostRecord(TypedDict, total=False):
+    """A host on ssh."""
+
+    hostname: str
+    role: str
+    pool: str
+    zone: str
+    address: str  # that it advertises
+    data_path: str  # the address for overlay networks, or empty
+    state: str  # running, or terminating while it leaves
+    labels: dict[str, str]  # those that differ from the labels of its pool
+    availability: str | None  # if it differs from that of its pool
+    ssh: dict[str, Any]  # address, user, port and host_key, to reach it after it has left the inventory
+    disk: str  # its name, if its pool has `data`
+
+
+class SecretPointer(TypedDict, total=False):
+    """Which version of a secret in the store is valid."""
+
+    version: str
+    fp: str  # the fingerprint of its value
+    at: str  # since when it is valid
+
+
+class RotationLease(TypedDict):
+    """The lease of the manager that rotates secrets."""
+
+    id: str  # random
+    instance: str
+
+
+class ChangeLease(RotationLease):
+    """The lease of the process that changes a manager."""
+
+    node_id: str  # of the manager that is demoted or restarted, or empty
+    renewed: NotRequired[int]  # increases while the holder works
+    broken: NotRequired[bool]  # the holder must stop; the leader fences the node, and then ends the lease
+
+
+class Replacement(TypedDict):
+    """The machine of a manager that is being replaced."""
+
+    instance: str
+    hostname: str
+    zone: str
+    since: str
+
+
+class Enlargement(TypedDict):
+    """A pool with additional machines."""
+
+    size: int  # without them
+    machines: dict[str, str]  # the hostnames of those that are replaced, by instance
+    known: list[str]  # its instances before it was enlarged
+    settings: NotRequired[str]  # a digest of what the inventory had set for it then
+
+
+class BackupSettings(TypedDict):
+    """The `backup` of the inventory."""
+
+    every: int | None  # seconds; None means no schedule
+    keep: int
+    allow_downtime: bool
+    folder: NotRequired[str | None]  # on ssh
+
+
+class BackupRun(TypedDict, total=False):
+    """The manager that the leader has chosen for a backup."""
+
+    node_id: str | None
+    at: str  # when it was chosen
+    why: str  # the reason why there is no backup, or empty
+    begun: bool  # its engine may have been restarted
+
+
+class LastBackup(TypedDict):
+    """A stored backup."""
+
+    name: str
+    created: str
+    node: str  # the hostname of the manager
+
+
+Change = Callable[[Control], Control]
+DEFAULT_BACKUP: BackupSettings = {"every": None, "keep": 28, "allow_downtime": False}
+_ALWAYS_STORED: dict[str, Any] = {
+    **dict.fromkeys(("holder", "swarm_id", "ca_digest", "rotate_every", "rotated_at", "rotation", "change", "surge")),
+    **dict.fromkeys(("backup", "registry_fallback")),
+    **dict.fromkeys(("name", "uid", "updated_by", "updated_at"), ""),
+    **{key: {} for key in ("seats", "secrets", "pools", "timers")},
+    **{key: [] for key in ("managers", "removed")},
+    "schema": 1,
+    "phase": ABSENT,
+    "epoch": 0,
+    "established": False,
+    "managers_target": 0,
+    "reconcile": True,
+}
+_STORED_IF_SET: dict[str, Any] = {
+    **dict.fromkeys(("engine", "founder", "adopt", "restoring", "backup_run", "last_backup")),
+    **{key: {} for key in ("held", "machines", "enlarged", "scaled", "types", "stuck", "disks", "unattached")},
+    **{key: [] for key in ("started", "adopted")},
+    "ended": False,
+}
+
+
+def parse_control(stored: Mapping[str, Any] | None) -> Control:
+    """The control object with all its keys. Without a stored one, its phase is ABSENT."""
+    defaults = copy.deepcopy({**_ALWAYS_STORED, **_STORED_IF_SET})
+    known = {key: value for key, value in (stored or {}).items() if value is not None or key not in defaults}
+    if known.get("backup"):
+        known["backup"] = {**DEFAULT_BACKUP, **known["backup"]}
+    return cast("Control", {**defaults, **known})
+
+
+def stored_form(control: Control) -> dict[str, Any]:
+    """The control object as it is written: without the keys that `parse_control` has only filled in."""
+    return {key: value for key, value in control.items() if _STORED_IF_SET.get(key, ...) != value}
+
+
+def exists(control: Control) -> bool:
+    """Whether a store has this object."""
+    return control["phase"] != ABSENT
+
+
+def last_backup_time(control: Control) -> str | None:
+    """When the last backup was made."""
+    return control["last_backup"]["created"] if control["last_backup"] else None
+
+
+def timer(control: Control, name: Timer) -> float:
+    """The seconds of a timer."""
+    return float(control["timers"].get(name, DEFAULT_TIMERS[name]))
+
+
+NO_CONTROL: Final = parse_control(None)

@@ -1,0 +1,49 @@
+"""The names that both programs use. Running clusters have stored them, so none can change."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+# Labels of nodes, which managers write
+LABEL_POOL = "bootstrap.pool"
+LABEL_ZONE = "bootstrap.zone"
+LABEL_INSTANCE = "bootstrap.instance"
+LABEL_DISK = "bootstrap.disk"
+LABEL_HOLD = "bootstrap.hold"  # the leader keeps the availability, since an operator or an upgrade has set it
+LABEL_AGENT = "bootstrap.agent"  # the versions of its agent, the present one first
+# The value of LABEL_HOLD while the engine is upgraded. An availability that an operator had set follows: `upgrade:pause`.
+HOLD_FOR_UPGRADE = "upgrade"
+
+# Files on a node
+AGENT_PROGRAM = "/usr/local/lib/bootstrap/agent.pyz"
+AGENT_CONFIG = "/etc/bootstrap/agent.json"
+HOOKS_FOLDER = "/etc/bootstrap/hooks"  # with a folder for each moment: pre-join, post-join, pre-drain
+CONTROL_COPY = "copy.json"  # in the store's folder on ssh: {"index", "control"}
+
+# In the store
+JOIN_TOKEN = "join-token"  # noqa: S105 - the name of a secret
+UNLOCK_KEY = "unlock-key"
+BACKUP_SUFFIX = ".tar"
+OPERATOR_LOCK_TTL = 60.0  # seconds; its holder renews it every 15
+
+# On AWS
+DRAIN_HOOK = "bootstrap-drain"  # the lifecycle hook of every group: an instance ends after our answer or a timeout
+ARRIVAL_HOOK = "bootstrap-arrival"  # that of the groups of pools, for new instances
+DATA_DEVICE = "/dev/sdf"  # EC2 refuses a second disk with the same name
+XEN_DATA_DEVICE = "/dev/xvdf"
+
+# On GCP: keys of both a label and the metadata of a machine
+RESERVE_MARK = "bootstrap-reserve"  # its group has a reserve
+DISK_MARK = "bootstrap-disk"  # the name of its data disk
+LEAVING_MARK = "bootstrap-leaving"  # it is about to be deleted
+DISK_ID_INFIX = "-data-"  # the ID of a data disk, which is also the name of its device, ends with this and a number
+
+
+def is_suspended(labels: Mapping[str, str]) -> bool:
+    """Whether the node with these labels is out of service for an upgrade of its engine."""
+    return labels.get(LABEL_HOLD, "").partition(":")[0] == HOLD_FOR_UPGRADE
+
+
+def recorded_versions(labels: Mapping[str, str]) -> list[str]:
+    """The versions of the agent in a node's labels."""
+    return [version for version in labels.get(LABEL_AGENT, "").split(",") if version]

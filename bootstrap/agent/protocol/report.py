@@ -1,0 +1,205 @@
+"""The answer of the agent's `status`: what one node knows about itself and, as a manager, about the swarm."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, TypedDict, Union, cast
+
+from .control import Control, parse_control
+from .names import recorded_versions
+
+Generation = Union[int, str]  # the version of a stored control object; only its store knows the meaning
+Port = tuple[int, str, bool]  # the published number, the protocol, and whether the routing mesh serves it
+
+
+class Report(TypedDict):
+    """A report as `parse_report` returns it. With `--local`, the agent asks neither the store nor other managers."""
+
+    agent: str  # its version
+    instance: str | None
+    hostname: str
+    role: str  # as in agent.json
+    state: str  # of the engine's swarm node: inactive, pending, active, locked or error
+    node_id: str | None
+    leader: bool
+    control_available: bool  # the engine is a manager
+    control: Control | None
+    generation: Generation  # of `control`
+    published_is_live: bool | None  # whether the published join tokens are the valid ones; None if that is unknown
+    swarm: SwarmReport | None  # only from a manager with a quorum
+    ipsec: bool | None  # whether the kernel can encrypt networks; None if that is unknown, or if none is encrypted
+    disk: DiskSpace
+    health: dict[str, Beat]  # the last one of each manager, by instance
+    problems: list[Failure]  # what kept the agent from finding out more, and why this node is not in the swarm
+
+
+class Failure(TypedDict):
+    """An error for people. A verb that fails prints it as {"error": …}, and exits with 1."""
+
+    code: str
+    what: str
+    where: str
+    fix: str
+
+
+class DiskSpace(TypedDict):
+    """Of the disk with the swarm's state, or with containerd's if that has less room."""
+
+    free_bytes: int
+    total_bytes: int
+
+
+class Beat(TypedDict, total=False):
+    """What a manager writes to the store every few seconds."""
+
+    n: int  # increases with each one
+    disk_free: int
+    disk_total: int
+    raft_restarts: int  # in the last minutes
+    serves: bool  # its engine answers as a manager
+    led: str  # its node ID if it has a leader, else empty
+    engine: str  # the version
+    ailing: str | None  # added by the reporting node: why the manager is unhealthy, empty, or None if that is unknown
+
+
+class SwarmReport(TypedDict):
+    """The swarm as the managers see it. A value is None if the agent is too old to report it."""
+
+    id: str
+    created_at: str | None
+    options: SwarmOptions | None
+    fixed: FixedSettings | None
+    nodes: list[NodeReport]
+    networks: list[NetworkReport]  # the overlay networks, except for ingress
+    stacks: list[StackReport]
+    services: list[ServiceReport]  # those that publish ports or use our networks
+    moving: list[str]  # the services whose tasks are being moved
+    counts: dict[str, int] | None  # of all `services`, and of the `replicated` ones with several tasks
+
+
+class SwarmOptions(TypedDict):
+    """The settings of a swarm that can be changed."""
+
+    autolock: bool
+    cert_expiry: int  # seconds
+
+
+class FixedSettings(TypedDict):
+    """The settings that a swarm has for life."""
+
+    address_pool: str
+    subnet_size: int
+    data_path_port: int
+
+
+class NodeName(TypedDict):
+    """Which node is meant."""
+
+    id: str
+    hostname: str
+
+
+class NodeFacts(NodeName):
+    """What the swarm knows about a node."""
+
+    role: str
+    instance: str | None  # None if its machine is unknown
+    address: str
+    state: str  # ready, down, unknown or disconnected
+    availability: str  # active, pause or drain; a pause for moving tasks does not show
+    leader: bool
+    reachability: str | None  # None without a raft seat
+    engine: str  # the version
+    arch: str
+    labels: dict[str, str]
+
+
+class NodeReport(NodeFacts):
+    """A node in a report."""
+
+    daemon: str | None  # the settings of the inventory that its engine runs with, as JSON
+    emptying: str  # not empty while its tasks are moved away
+    described_as: str | None  # the instance that the swarm shows for it, if that is another machine
+    agents: list[str]  # the versions of its agent, the present one first
+
+
+class Network(TypedDict):
+    """The settings of an overlay network."""
+
+    name: str
+    encrypted: bool
+    attachable: bool
+    internal: bool
+    subnet: str | None
+
+
+class NetworkReport(Network):
+    """A network in a report."""
+
+    id: str
+    ours: bool  # bootstrap has created it
+
+
+class StackReport(TypedDict):
+    """A stack, whoever has deployed it."""
+
+    name: str
+    ours: bool  # bootstrap has deployed it
+    hash: str | None  # of its files and variables; None if its last deployment did not finish
+    base: str | None  # the same without the `inherited` variables
+    inherited: list[str]  # the variables from the environment of the command line
+    # Its services are as they were deployed, except for their replicas. If tasks are rejected, this is false after a new
+    # registry login, because another deployment may then succeed.
+    live: bool
+    waiting: list[LateService]
+    updating: list[str]  # the services whose tasks swarm is replacing
+    rolled_back: dict[str, str]  # by service: the error of its task, or empty if a person has asked for it
+    scaled: dict[str, list[int]]  # by service: the replicas in the files, and the present ones
+    registries: dict[str, str]  # those from which it pulls, each with the fingerprint of its login, or empty
+
+
+class LateService(TypedDict):
+    """A service with too few running tasks, or with a paused update. Jobs never count, since their tasks end."""
+
+    name: str
+    running: int
+    desired: int
+    error: str  # empty as long as swarm only starts tasks, or replaces one that was lost
+    rejected: bool  # the task with this error could not be prepared; most often, its image could not be pulled
+    paused: bool  # swarm has stopped an update, and only a person can continue it
+    # The nodes of tasks that have ended without an error and are not started again, if all missing tasks have. This is
+    # intended for a migration, but not for a server that was stopped together with its engine.
+    ended: list[str]
+
+
+class ServiceReport(TypedDict):
+    """What a service could keep from the stacks of the inventory."""
+
+    name: str
+    stack: str
+    ports: list[Port]
+    networks: list[str]  # those that bootstrap has created
+
+
+def parse_report(answer: Mapping[str, Any]) -> Report:
+    """The report with all its keys, whichever release has written it."""
+    control = parse_control(answer["control"]) if answer.get("control") else None
+    swarm = _parse_swarm(answer["swarm"]) if answer.get("swarm") else None
+    return cast("Report", {"ipsec": None, **answer, "control": control, "swarm": swarm})
+
+
+def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
+    nodes = [
+        {"daemon": None, "emptying": "", "agents": recorded_versions(node["labels"]), **node} for node in swarm["nodes"]
+    ]
+    defaults: dict[str, Any] = {"options": None, "fixed": None, "services": [], "moving": [], "counts": None}
+    return {**defaults, **swarm, "nodes": nodes, "stacks": [_parse_stack(stack) for stack in swarm["stacks"]]}
+
+
+def _parse_stack(stack: Mapping[str, Any]) -> dict[str, Any]:
+    waiting = [  # the first release does not report the state of the task
+        {"rejected": "No such image" in late["error"], "paused": False, "ended": [], **late}
+        for late in stack["waiting"]
+    ]
+    defaults: dict[str, Any] = {"inherited": [], "updating": [], "rolled_back": {}, "scaled": {}, "registries": {}}
+    return {"base": None, **defaults, **stack, "waiting": waiting}

@@ -1,0 +1,115 @@
+"""What the command line sends to the agent as JSON on stdin. verbs.py says which verb takes which."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypedDict
+
+from .report import Generation
+
+if TYPE_CHECKING:
+    from typing import NotRequired
+
+
+class SwapControl(TypedDict):
+    """Replace the control object if it still has this generation."""
+
+    control: Mapping[str, Any]  # in its stored form
+    generation: Generation
+
+
+class Invitation(TypedDict):
+    """What a host on ssh needs to join. A manager writes it, and the command line passes it on."""
+
+    control: Mapping[str, Any]  # in its stored form
+    token: str
+    nodes: list[str]  # the IDs of all nodes
+
+
+class Install(TypedDict):
+    """The systemd units of the agent that runs this verb."""
+
+    units: Mapping[str, str]  # their texts by path
+
+
+class Configure(TypedDict):
+    """New settings for the engine."""
+
+    daemon: Mapping[str, Any]  # as in agent.json
+
+
+class Unlock(TypedDict, total=False):
+    """An unlock key that a person has entered. Without one, the stored keys are tried."""
+
+    key: str
+
+
+class Deployment(TypedDict):
+    """A stack to deploy. The first release knows only `files`, `env` and `hash`."""
+
+    files: list[dict[str, str]]  # the compose files, each with its `path` and `text`
+    env: dict[str, str]
+    hash: str  # this and the next two: see StackReport
+    base: NotRequired[str]
+    inherited: NotRequired[list[str]]
+    beside: NotRequired[list[dict[str, str]]]  # the env files to which they refer, each with its `name` and `text`
+    objects: NotRequired[list[dict[str, Any]]]  # configs and secrets: kind, key, variable, name, labels, template, data
+    logins: NotRequired[dict[str, dict[str, str]]]  # by registry: username, fingerprint, and usually password
+    ports: NotRequired[
+        Mapping[str, Sequence[Sequence[Any]]]
+    ]  # each Port by service; other services of our stacks release them first
+    replicas: NotRequired[dict[str, dict[str, Any]]]  # by service: the `count` in the files, and a `variable` for it
+    scalable: NotRequired[list[str]]  # the texts of the files with these variables
+    resolve: NotRequired[str]  # the value of `--resolve-image`
+    https: NotRequired[dict[str, str]]  # a `certificate` and `key` with which the services of `https` verify each other
+
+
+class Absence(TypedDict):
+    """Nodes that are out of service at the same time."""
+
+    nodes: list[str]  # their IDs
+    restart: bool  # only their engines restart
+    successors: bool  # machines like them join first
+
+
+class Absences(TypedDict):
+    """The steps of planned work."""
+
+    steps: list[Absence]
+
+
+class Spread(TypedDict, total=False):
+    """Which tasks to spread. A selection that is empty or missing means all."""
+
+    reason: str  # for the audit trail
+    dry_run: bool
+    services: Collection[str]
+    stacks: Collection[str]
+    pools: Collection[str]  # that tasks leave or enter
+
+
+class LogQuery(TypedDict):
+    """Which lines to read."""
+
+    service: str
+    since: str  # a time, or empty
+    grep: str  # a regular expression
+    volume: NotRequired[str | None]  # read the files that a log server keeps in this volume, instead of the containers
+    offsets: NotRequired[Mapping[str, int]]  # by file: how many bytes were read before
+    after: NotRequired[str]  # skip the files up to this name
+
+
+class Recover(Unlock, total=False):
+    """For the steps of a recovery, each of which reads only some keys."""
+
+    aside: bool  # use the raft log that was set aside last
+    node_key: str  # check the unlock key against this key from a backup
+    gone: Collection[str]  # the node IDs of the fenced managers
+    epoch: int  # this and the next: see Recovered
+    removed: list[str]
+
+
+class Restore(Unlock):
+    """A backup from which to create the swarm."""
+
+    backup: str  # its content in base64

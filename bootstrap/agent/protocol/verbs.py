@@ -1,0 +1,82 @@
+"""The commands of the agent that the command line runs, as `agent.pyz VERB ARGUMENT… --json`.
+
+`agent.pyz --help` describes their arguments. An agent exits with 2 if it is too old for a verb.
+"""
+
+from __future__ import annotations
+
+from typing import Generic, TypeVar
+
+from . import answers, requests
+from .answers import Done
+from .control import LastBackup
+from .report import LateService, Network, Report, SwarmOptions
+
+Request = TypeVar("Request")
+Answer = TypeVar("Answer")
+
+
+class Verb(str, Generic[Request, Answer]):
+    """The first words of a command, with the types of its JSON on stdin, or None, and on stdout."""
+
+    __slots__ = ()
+
+
+# This node
+STATUS: Verb[None, Report] = Verb("status")
+USAGE: Verb[None, dict[str, dict[str, float]]] = Verb("usage")  # cpus, memory_bytes, disk_bytes: used and total
+DATA_DISK: Verb[None, answers.DataDiskState] = Verb("data-disk")
+LOGS_STATE: Verb[None, answers.LogsState] = Verb("logs-state")
+READ_LOGS: Verb[requests.LogQuery, answers.LogPage] = Verb("read-logs")
+INSTALL: Verb[requests.Install, dict[str, str]] = Verb("install")  # agent: the version that is installed now
+CONFIGURE: Verb[requests.Configure, Done] = Verb("configure")
+UNLOCK: Verb[requests.Unlock, Done] = Verb("unlock")
+LEAVE: Verb[None, Done] = Verb("leave")
+
+# Hosts on ssh, which share no store
+FOUND: Verb[None, answers.Founded] = Verb("found")
+INVITE: Verb[None, requests.Invitation] = Verb("invite")
+ADMIT: Verb[requests.Invitation, answers.Admitted] = Verb("admit")
+READ_CONTROL: Verb[None, answers.StoredControl] = Verb("control")
+SWAP_CONTROL: Verb[requests.SwapControl, dict[str, int]] = Verb("control --swap")  # generation: the new one
+RECORD_MACHINE: Verb[None, Done] = Verb("record-machine")
+
+# Nodes and tasks, on a manager
+RECORD_AGENT: Verb[None, Done] = Verb("record-agent")
+DRAIN: Verb[None, answers.Emptied] = Verb("drain")
+VACATE: Verb[None, answers.Emptied] = Verb("vacate")
+REMOVE: Verb[None, answers.Emptied] = Verb("remove")
+ACTIVATE: Verb[None, Done] = Verb("activate")
+INTERRUPTIONS: Verb[requests.Absences, dict[str, list[answers.Interruption]]] = Verb("interruptions")  # steps
+AWAIT_TASKS: Verb[None, dict[str, list[LateService]]] = Verb("await-tasks")  # late
+SPREAD: Verb[requests.Spread, dict[str, list[answers.SpreadService]]] = Verb("spread")  # services
+VOLUMES: Verb[None, dict[str, dict[str, dict[str, list[str]]]]] = Verb("volumes")  # volumes: by node ID and service
+WORKLOAD: Verb[None, answers.Workload] = Verb("workload")
+
+# The swarm, its networks and its stacks, on a manager
+CONFIGURE_SWARM: Verb[SwarmOptions, SwarmOptions] = Verb("configure-swarm")
+ROTATE: Verb[None, answers.Rotated] = Verb("rotate")
+ROTATE_CA: Verb[None, answers.CaRotation] = Verb("rotate-ca")
+CREATE_NETWORK: Verb[Network, Done] = Verb("network-create")
+REMOVE_NETWORK: Verb[None, Done] = Verb("network-remove")
+DEPLOY_STACK: Verb[requests.Deployment, answers.Deployed] = Verb("stack-deploy")
+REMOVE_STACK: Verb[None, Done] = Verb("stack-remove")
+HTTPS: Verb[None, answers.HttpsState] = Verb("https")
+
+# Backups
+CHOOSE_BACKUP: Verb[None, answers.BackupPlace] = Verb("backup --choose")
+BACKUP: Verb[None, answers.Backup] = Verb("backup")
+RECORD_BACKUP: Verb[answers.Backup, dict[str, LastBackup]] = Verb("backup --kept")  # last_backup
+RESTORE: Verb[requests.Restore, answers.Restored] = Verb("restore create")
+INHERIT: Verb[answers.Restored, dict[str, int | None]] = Verb("restore inherit")  # epoch
+
+# The steps of restoring a lost quorum, in their order
+RECOVER_LOOK: Verb[requests.Recover, answers.Remains] = Verb("recover look")
+RECOVER_CHECK_KEY: Verb[requests.Recover, Done] = Verb("recover check-key")
+RECOVER_BEGIN: Verb[requests.Recover, dict[str, int | None]] = Verb("recover begin")  # epoch
+RECOVER_STOP: Verb[requests.Recover, Done] = Verb("recover stop")
+RECOVER_FORCE: Verb[requests.Recover, answers.Recovered] = Verb("recover force")
+RECOVER_RELEASE: Verb[requests.Recover, Done] = Verb("recover release")
+RECOVER_END: Verb[requests.Recover, Done] = Verb("recover end")
+# services: the running and the wanted tasks of those that have too few
+RECOVER_SERVICES: Verb[requests.Recover, dict[str, dict[str, list[int]]]] = Verb("recover services")

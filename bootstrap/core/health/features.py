@@ -1,0 +1,54 @@
+"""The table through which disks, HTTPS, logs and the clouds' background work report their health."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Enum, auto
+from typing import Literal, NamedTuple
+
+from bootstrap.core.health import Facts, FeatureHealth, background, disks, https, logs
+from bootstrap.model.status import Status
+from bootstrap.providers.base import Provider
+
+
+class When(Enum):
+    """When a feature is asked."""
+
+    ALWAYS = auto()  # also in each round of a wait, so its problems keep `up` and `roll` waiting
+    REPORT = auto()  # for `status`, `doctor` and the dashboard
+    REQUEST = auto()  # likewise, but separately and less often, because it takes a call to each node
+
+
+class Feature(NamedTuple):
+    """`check` asks the provider and the nodes. It returns None if the cluster lacks the feature."""
+
+    check: Callable[[Facts, Provider], FeatureHealth | None]
+    when: When
+    key: Literal["disks", "https"] | None = None  # of its document in the status
+    causes_others: bool = False  # its problems are listed first
+
+
+FEATURES = (
+    Feature(disks.check_disks, When.ALWAYS, "disks", causes_others=True),
+    Feature(https.check_https, When.ALWAYS, "https"),
+    Feature(background.check_targets, When.ALWAYS),
+    Feature(background.check_setbacks, When.REPORT),
+    Feature(logs.check_logs, When.REQUEST),
+)
+
+
+def add_features(facts: Facts, provider: Provider, when: When) -> Status:
+    """The status with the documents, problems and notes of these features. Without a cluster, they have no problems."""
+    status = facts.document.copy()
+    for feature in FEATURES:
+        if feature.when is not when or (health := feature.check(facts, provider)) is None:
+            continue
+        if feature.key:
+            status[feature.key] = health.document
+        if facts.control:
+            problems = [problem.as_json() for problem in health.problems]
+            status["problems"] = (
+                problems + status["problems"] if feature.causes_others else status["problems"] + problems
+            )
+            status["notes"] = status["notes"] + [note.as_json() for note in health.notes]
+    return {**status, "healthy": not status["problems"]}

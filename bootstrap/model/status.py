@@ -1,0 +1,91 @@
+"""The document of `status -o json`, which core/health writes. docs/cli.md explains each key to users."""
+
+from __future__ import annotations
+
+from typing import Any, TypedDict
+
+from bootstrap.agent.protocol.answers import Service
+from bootstrap.agent.protocol.report import NodeFacts
+
+
+class ProblemEntry(TypedDict):
+    """A problem or a note."""
+
+    code: str
+    node: str | None
+    message: str
+    fix: str
+
+
+class Quorum(TypedDict):
+    """Numbers of managers."""
+
+    managers: int
+    reachable: int
+    needed: int
+    can_lose: int
+
+
+class PoolStatus(TypedDict):
+    """How many machines a pool should have now, and its limits."""
+
+    size: int
+    min: int
+    max: int
+    follows_tasks: bool
+
+
+class NodeStatus(NodeFacts):
+    """A node with its machine."""
+
+    pool: str | None
+    zone: str | None
+    hold: bool  # its availability was set by a person, or for an upgrade
+    machine: str | None  # its state; None if it is gone
+    resources: dict[str, float] | None  # this and `tasks` are None whenever `services` is
+    tasks: list[dict[str, Any]] | None
+
+
+class ServiceStatus(Service):
+    """A service with its judgement."""
+
+    state: str
+    message: str | None
+    fix: str | None
+
+
+class UnjoinedMachine(TypedDict):
+    """A machine without a node."""
+
+    instance: str
+    hostname: str
+    pool: str
+    zone: str
+    state: str
+    age_s: int
+    machine: str
+
+
+class Status(TypedDict):
+    """The whole document."""
+
+    cluster: str
+    provider: str
+    swarm_id: str | None
+    epoch: int | None
+    healthy: bool  # there are no problems
+    problems: list[ProblemEntry]
+    notes: list[ProblemEntry]
+    quorum: Quorum
+    zones: dict[str, dict[str, int]]  # the numbers of managers and workers
+    pools: dict[str, PoolStatus]
+    nodes: list[NodeStatus]  # empty if no manager responds with a quorum
+    services: list[ServiceStatus] | None  # None if they were not asked for, or are unknown
+    unjoined: list[UnjoinedMachine]
+    reserve: dict[str, dict[str, int]]  # by pool: how many machines are wanted and ready
+    disks: list[dict[str, Any]]  # see health/disks.py
+    outdated: list[dict[str, str]]  # name and why
+    tokens: dict[str, Any]  # rotated_at and published_is_live
+    last_backup: str | None  # its time
+    https: dict[str, Any] | None  # see health/https.py
+    running: dict[str, str] | None  # who, what, since and id of another run that holds the lock
