@@ -227,7 +227,6 @@ class LocalMetadata(Metadata):
         self._timeout = timeout
 
     def identity(self) -> Machine:
-        """See Metadata."""
         return parse(self._get("identity"))
 
     def machines(self, known: Iterable[str] = ()) -> dict[str, Machine]:
@@ -239,28 +238,22 @@ class LocalMetadata(Metadata):
         return {machine.instance: machine for machine in map(parse, found)}
 
     def disk_device(self, disk_id: str) -> str:
-        """See Metadata."""
         del disk_id
         return "/dev/data"
 
     def release(self, machine: Machine) -> None:
-        """See Metadata."""
         self._get("release", {"instance": machine.instance})
 
     def sizes(self) -> dict[str, int]:
-        """See Metadata."""
         return dict(self._get("groups")["sizes"])
 
     def resize(self, pool: str, size: int) -> None:
-        """See Metadata."""
         self._get("resize", {"pool": pool, "size": size})
 
     def terminate(self, machine: Machine) -> None:
-        """See Metadata."""
         self._get("terminate", {"instance": machine.instance})
 
     def is_busy(self) -> bool:
-        """See Metadata."""
         return bool(self._get("groups")["busy"])
 
     def _get(self, path: str, given: dict[str, Any] | None = None) -> dict[str, Any]:
@@ -290,7 +283,6 @@ class InventoryMetadata(Metadata):
         self._path, self._store = path, store
 
     def identity(self) -> Machine:
-        """See Metadata."""
         try:
             return parse(json.loads(read_file(self._path)))
         except ValueError:
@@ -305,6 +297,5 @@ class InventoryMetadata(Metadata):
         return {instance: parse({**one, "instance": instance}) for instance, one in found.items()}
 
     def is_busy(self) -> bool:
-        """See Metadata."""
         holder = read_file(_LOCK_HOLDER).strip()
         return holder.isdigit() and os.path.exists(f"/proc/{holder}")

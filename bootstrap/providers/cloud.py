@@ -36,11 +36,11 @@ class Access(Protocol):
     """The part of `Provider` that connects to machines."""
 
     @property
-    def patience(self) -> float: ...  # noqa: D102
+    def patience(self) -> float: ...
 
-    def runner(self, instance: Instance) -> Runner: ...  # noqa: D102
-    def way(self, instance: Instance) -> SshWay: ...  # noqa: D102
-    def shell(self, instance: Instance, argv: Sequence[str]) -> int: ...  # noqa: D102
+    def runner(self, instance: Instance) -> Runner: ...
+    def way(self, instance: Instance) -> SshWay: ...
+    def shell(self, instance: Instance, argv: Sequence[str]) -> int: ...
 
 
 Context = TypeVar("Context")
@@ -128,7 +128,6 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         return self._access.patience
 
     def one_pass(self) -> AbstractContextManager[None]:
-        """See Remembering."""
         return self.api.reads.one_pass()
 
     def scripts(self) -> Mapping[str, str]:

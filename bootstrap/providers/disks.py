@@ -78,8 +78,8 @@ class Storing(Protocol):
         """What `size` GiB of this type cost, such as `about 4 USD per month at list prices`."""
         ...
 
-    def control(self) -> Control | None: ...  # noqa: D102 - see Provider
-    def change_control(self, how: Change) -> None: ...  # noqa: D102 - likewise
+    def control(self) -> Control | None: ...
+    def change_control(self, how: Change) -> None: ...
 
 
 def disk_key(name: str) -> str:

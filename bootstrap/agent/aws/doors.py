@@ -91,7 +91,6 @@ class NodeDoors:
         self._aws, self._cluster, self._keys = aws, cluster, keys
 
     def get(self, key: str) -> tuple[bytes, str] | None:
-        """See Doors."""
         with translated(StoreUnavailable, key):
             answer = self._s3(Ask("GET", key))
             if answer.status == 404 and code(answer) == "NoSuchKey":  # the code of a missing bucket proves nothing
@@ -109,12 +108,10 @@ class NodeDoors:
             return _tag(answer)
 
     def delete(self, key: str) -> None:
-        """See Doors."""
         with translated(StoreUnavailable, key):
             good(self._s3(Ask("DELETE", key)))
 
     def keys(self, prefix: str) -> list[str]:
-        """See Doors."""
         found, wanted = [], {"list-type": "2", "prefix": prefix}
         with translated(StoreUnavailable, prefix):
             while True:
@@ -125,7 +122,6 @@ class NodeDoors:
                 wanted["continuation-token"] = page.findtext("NextContinuationToken") or ""
 
     def secret(self, role: str, name: str, version: str) -> str:
-        """See Doors."""
         path = f"{parameter_path(self._cluster, role, name)}:{version}"
         return str(self._ssm("GetParameter", "Parameter", Name=path, WithDecryption=True)["Value"])
 

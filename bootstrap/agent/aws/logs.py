@@ -29,7 +29,6 @@ class CloudWatch:
         self._aws, self._group = aws, group_name(cluster)
 
     def send(self, batch: Batch) -> int:
-        """See Sink."""
         streams: dict[str, list[_Event]] = {}
         encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
         for source, entries in batch:

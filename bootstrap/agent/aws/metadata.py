@@ -67,7 +67,6 @@ class AwsMetadata(Metadata):
         return self._aws.metadata("tags/instance/bootstrap:reserve") is not None
 
     def machines(self, known: Iterable[str] = ()) -> dict[str, Machine]:
-        """See Metadata."""
         me = self.identity()
         with translated(MetadataUnavailable, "ec2"):
             items = {one.findtext("instanceId", ""): one for one in self._instances(me)}
@@ -126,19 +125,15 @@ class AwsMetadata(Metadata):
         return ""
 
     def welcome(self, machine: Machine) -> None:
-        """See Metadata."""
         self._answer_arrival(machine, machine.awaited_by)
 
     def keep(self, machine: Machine) -> None:
-        """See Metadata."""
         self._answer(machine, "RecordLifecycleActionHeartbeat", {})
 
     def release(self, machine: Machine) -> None:
-        """See Metadata."""
         self._answer(machine, "CompleteLifecycleAction", {"LifecycleActionResult": "CONTINUE"})
 
     def arrive(self) -> bool:
-        """See Metadata."""
         with translated(MetadataUnavailable, "this machine's metadata"):
             if not self._has_reserve():
                 return True
@@ -150,7 +145,6 @@ class AwsMetadata(Metadata):
         return self._answer_arrival(me, self._group(me.pool))
 
     def sizes(self) -> dict[str, int]:
-        """See Metadata."""
         me = self.identity()
         with translated(MetadataUnavailable, "autoscaling"):
             return {name: int(one.findtext("DesiredCapacity", "")) for name, one in self._groups(me)}
@@ -174,7 +168,6 @@ class AwsMetadata(Metadata):
                     raise
 
     def is_busy(self) -> bool:
-        """See Metadata."""
         key = f"/{self._aws.bucket()}/{self.identity().cluster}/lock/operator.json"
         with translated(MetadataUnavailable, "the operator lock"):
             answer = self._aws.call("s3", Ask("GET", key))

@@ -88,11 +88,9 @@ class SystemdService:
         self._wake = wake
 
     def state(self) -> str:
-        """See Service."""
         return _run("systemctl", "show", "--property=ActiveState", "--value", UNIT).stdout.strip()
 
     def restart(self) -> None:
-        """See Service."""
         _run("systemctl", "daemon-reload")  # the unit may have changed
         _run("systemctl", "reset-failed", *dockerd.FAIL_TOGETHER)
         done = _run("systemctl", "restart", UNIT)
@@ -102,7 +100,6 @@ class SystemdService:
             )
 
     def stop(self) -> None:
-        """See Service."""
         _run("systemctl", "stop", "docker.socket")  # fails if the engine's package has none
         done = _run("systemctl", "stop", UNIT)
         if done.returncode:
@@ -125,7 +122,6 @@ class SystemdService:
             _run("systemctl", "restart", "--no-block", AGENT, *timer)
 
     def restart_agent(self, version: str, units: Sequence[str]) -> None:
-        """See Service."""
         names = [os.path.basename(path) for path in units if not path.endswith(".conf")]  # without settings of units
         if names:
             _run("systemctl", "enable", "--quiet", "--no-reload", *names)  # has an effect on new ones
@@ -150,7 +146,6 @@ class SystemdService:
         return dockerd.refusal_of(text)
 
     def program(self) -> str:
-        """See Service."""
         return dockerd.program()
 
     def failure(self) -> str:
@@ -162,7 +157,6 @@ class SystemdService:
         return dockerd.last_start_error() or "it does not start with this configuration"
 
     def fails_to_start(self) -> bool:
-        """See Service."""
         unit = dockerd.show("ActiveState", "NRestarts")
         return unit.get("ActiveState") != "active" and int(unit.get("NRestarts") or 0) >= _FAILURES
 
@@ -176,7 +170,6 @@ class SystemdService:
         return any(answer in line for line in lines for answer in _REMOVED)
 
     def reaches(self, address: str, port: int) -> bool:
-        """See Service."""
         import socket  # rarely needed
 
         with contextlib.suppress(OSError), socket.create_connection((address, port), _PING):

@@ -31,7 +31,6 @@ class GcpDoors:
         self._google, self._place = google, place
 
     def get(self, key: str) -> tuple[bytes, str] | None:
-        """See Doors."""
         try:
             answer = self._google.call(STORAGE, Ask("GET", self._object(key), "alt=media"))
         except GcpError as error:
@@ -55,7 +54,6 @@ class GcpDoors:
         return str(json.loads(answer.body)["generation"])
 
     def delete(self, key: str) -> None:
-        """See Doors."""
         try:
             self._google.call(STORAGE, Ask("DELETE", self._object(key)))
         except GcpError as error:
@@ -63,7 +61,6 @@ class GcpDoors:
                 raise StoreUnavailable(str(error), where=key) from None
 
     def keys(self, prefix: str) -> list[str]:
-        """See Doors."""
         found: list[str] = []
         page: dict[str, str] = {}
         while True:

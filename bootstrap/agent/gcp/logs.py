@@ -28,7 +28,6 @@ class CloudLogging:
         self._common = json.dumps({"logName": log_name(project, cluster), "resource": resource, "partialSuccess": True})
 
     def send(self, batch: Batch) -> int:
-        """See Sink."""
         return sum(map(self._write, _split(batch)))
 
     def _write(self, entries: list[str]) -> int:

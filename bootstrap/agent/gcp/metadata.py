@@ -171,7 +171,6 @@ class GcpMetadata(Metadata):
         os.system("systemctl poweroff --no-block")  # noqa: S605 - a fixed command
 
     def sizes(self) -> dict[str, int]:
-        """See Metadata."""
         with _translated("compute"):
             return {pool: int(one.get("targetSize") or 0) for pool, one in self._pools(GROUPS, "targetSize")}
 
@@ -204,7 +203,6 @@ class GcpMetadata(Metadata):
         self._change(machine.pool, "deleteInstances", json.dumps(given).encode())
 
     def is_busy(self) -> bool:
-        """See Metadata."""
         path = object_path(self._bucket, f"{self.identity().cluster}/lock/operator.json")
         with _translated("the operator lock"):
             try:

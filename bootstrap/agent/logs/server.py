@@ -63,7 +63,6 @@ class Server:
         self._trust: ssl.SSLContext | None = None
 
     def send(self, batch: Batch) -> int:
-        """See Sink."""
         trust, data = self._load_trust(), b"".join(self._encode(batch))
         with socket.create_connection(self._address, _PATIENCE) as plain, plain.dup() as raw:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -38,7 +38,6 @@ class DirectoryStore(Store):
         self._path = path
 
     def read(self) -> tuple[Control, Generation]:
-        """See Store."""
         latest = self._latest("control", "control", ".json")
         if not latest:
             return parse_control(None), NO_GENERATION
@@ -52,7 +51,6 @@ class DirectoryStore(Store):
         return parse_control(control), latest
 
     def swap(self, control: Control, generation: Generation) -> Generation:
-        """See Store."""
         number = int(generation)
         if number and not os.path.exists(self._file("control", f"control.{number}.json")):
             raise StaleWrite(self._path)
@@ -62,11 +60,9 @@ class DirectoryStore(Store):
         return number + 1
 
     def read_secret(self, role: str, name: str, version: str) -> str:
-        """See Store."""
         return self._text(role, f"{name}.{int(version)}")
 
     def write_secret(self, role: str, name: str, value: str) -> str:
-        """See Store."""
         while True:  # if the file exists, another writer has created that version
             version = self._latest(role, name) + 1
             if self._create(role, f"{name}.{version}", value):
@@ -85,7 +81,6 @@ class DirectoryStore(Store):
             self._forget("audit", old)
 
     def events(self) -> list[Event]:
-        """See Store."""
         return sorted((event for _, event in self._documents("audit")), key=lambda event: str(event.get("time", "")))
 
     def beat(self, instance: str, facts: Beat) -> None:
@@ -102,11 +97,9 @@ class DirectoryStore(Store):
             raise StoreUnavailable(f"cannot write health: {error.strerror}", where=self._path) from None
 
     def beats(self) -> dict[str, Beat]:
-        """See Store."""
         return {name[: -len(".json")]: facts for name, facts in self._documents("health")}
 
     def forget_beat(self, instance: str) -> None:
-        """See Store."""
         try:
             if _NAME.fullmatch(instance):
                 os.unlink(self._file("health", f"{instance}.json"))
@@ -116,23 +109,18 @@ class DirectoryStore(Store):
             raise StoreUnavailable(f"cannot remove from health: {error.strerror}", where=self._path) from None
 
     def keeps_backups(self) -> bool:
-        """See Store."""
         return True
 
     def save_backup(self, name: str, content: bytes) -> None:
-        """See Store."""
         BackupFolder(self._file("backup", "")).save(name, content)
 
     def backups(self) -> list[str]:
-        """See Store."""
         return BackupFolder(self._file("backup", "")).names()
 
     def read_backup(self, name: str) -> bytes:
-        """See Store."""
         return BackupFolder(self._file("backup", "")).read(name)
 
     def delete_backup(self, name: str) -> None:
-        """See Store."""
         BackupFolder(self._file("backup", "")).delete(name)
 
     def _documents(self, folder: str) -> Iterator[tuple[str, Any]]:

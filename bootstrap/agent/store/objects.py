@@ -66,7 +66,6 @@ class ObjectStore(Store):
         return parse_control(self._mapping(found[0], "the control object")), found[1]
 
     def swap(self, control: Control, generation: Generation) -> Generation:
-        """See Store."""
         text = json.dumps(stored_form(control), indent=1, sort_keys=True).encode()
         key = self._key("control", "cluster")
         if generation == NO_GENERATION:
@@ -74,13 +73,11 @@ class ObjectStore(Store):
         return self._doors.put(key, text, match=str(generation))
 
     def read_secret(self, role: str, name: str, version: str) -> str:
-        """See Store."""
         if not _VERSION.fullmatch(version):
             raise StoreUnavailable(f"{version!r} is not a version of a secret", where=f"{role}/{name}")
         return self._doors.secret(role, name, version)
 
     def write_secret(self, role: str, name: str, value: str) -> str:
-        """See Store."""
         return self._doors.set_secret(role, name, value)
 
     def record(self, event: Event) -> None:
@@ -93,46 +90,37 @@ class ObjectStore(Store):
             raise StoreUnavailable("the event already exists", where=key) from None
 
     def events(self) -> list[Event]:
-        """See Store."""
         return sorted(self._documents("audit").values(), key=lambda event: str(event.get("time", "")))
 
     def beat(self, instance: str, facts: Beat) -> None:
-        """See Store."""
         self._doors.put(self._key("health", instance), json.dumps(dict(facts), sort_keys=True).encode())
 
     def beats(self) -> dict[str, Beat]:
-        """See Store."""
         return self._documents("health")
 
     def forget_beat(self, instance: str) -> None:
-        """See Store."""
         self._doors.delete(self._key("health", instance))
 
     def keeps_backups(self) -> bool:
-        """See Store."""
         return True
 
     def save_backup(self, name: str, content: bytes) -> None:
-        """See Store."""
         try:
             self._doors.put(self._key("backup", name, BACKUP_SUFFIX), content, absent=True)
         except StaleWrite:
             raise StoreUnavailable("the backup already exists", where=name) from None
 
     def backups(self) -> list[str]:
-        """See Store."""
         keys = self._doors.keys(f"{self._cluster}/backup/")
         return [key.rsplit("/", 1)[1][: -len(BACKUP_SUFFIX)] for key in keys if key.endswith(BACKUP_SUFFIX)]
 
     def read_backup(self, name: str) -> bytes:
-        """See Store."""
         found = self._doors.get(self._key("backup", name, BACKUP_SUFFIX))
         if found is None:
             raise StoreUnavailable("the backup does not exist", where=name)
         return found[0]
 
     def delete_backup(self, name: str) -> None:
-        """See Store."""
         self._doors.delete(self._key("backup", name, BACKUP_SUFFIX))
 
     def _documents(self, folder: str) -> dict[str, Any]:

@@ -143,7 +143,6 @@ class SwarmStore(Store):
 
     @property
     def place_of_unlock_key(self) -> str:
-        """See Store."""
         return self._commands.place if self._commands is not None else ""
 
     def record(self, event: Event) -> None:
@@ -155,7 +154,6 @@ class SwarmStore(Store):
         return self._files.events()
 
     def beat(self, instance: str, facts: Beat) -> None:
-        """See Store."""
         if not _INSTANCE.fullmatch(instance):
             raise StoreUnavailable(f"{instance!r} is not a valid name for a machine", where="swarm")
         name = f"{NAME}-health-{instance}"
@@ -168,34 +166,27 @@ class SwarmStore(Store):
             self._update(found, HEALTH, dict(facts))
 
     def beats(self) -> dict[str, Beat]:
-        """See Store."""
         begin = f"{NAME}-health-"
         return {one["Spec"]["Name"][len(begin) :]: self._parsed(one, HEALTH) for one in self._objects(HEALTH)}
 
     def forget_beat(self, instance: str) -> None:
-        """See Store."""
         for one in self._objects(HEALTH):
             if one["Spec"]["Name"] == f"{NAME}-health-{instance}":
                 self._call(partial(self._engine.delete, "configs", one["ID"]))
 
     def keeps_backups(self) -> bool:
-        """See Store."""
         return bool(self._backup_folder())
 
     def save_backup(self, name: str, content: bytes) -> None:
-        """See Store."""
         self._backups().save(name, content)
 
     def backups(self) -> list[str]:
-        """See Store."""
         return self._backups().names() if self.keeps_backups() else []
 
     def read_backup(self, name: str) -> bytes:
-        """See Store."""
         return self._backups().read(name)
 
     def delete_backup(self, name: str) -> None:
-        """See Store."""
         self._backups().delete(name)
 
     def _backup_folder(self) -> str | None:

@@ -185,7 +185,6 @@ class InPlace:
             raise FailedTogether(tuple(errors))
 
     def check(self, session: Session, left: Sequence[OutdatedMember], pool: str | None) -> None:
-        """See Way."""
         del pool
         view = session.ask()
         self._refuse_lone_reboot(session, left)
@@ -213,7 +212,6 @@ class InPlace:
             raise BootstrapError(what, where=managers[0], fix=fix, code="guard")
 
     def renew(self, session: Session, step: Step, parallel: int, *, leader_stays: bool) -> Generator[Event, None, Step]:
-        """See Way."""
         yield from wait_for_targets(session, [one.instance for one in step if one.instance])
         self._postponed.clear()
         postponed = self._postponed if leader_stays else None

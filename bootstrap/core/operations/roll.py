@@ -115,17 +115,14 @@ class NewMachines:
     command, doing = "roll", "replacing"
 
     def find(self, session: Session, pool: str | None) -> list[OutdatedMember]:
-        """See Way."""
         return find_outdated(session, pool)
 
     def check(self, session: Session, left: Sequence[OutdatedMember], pool: str | None) -> None:
-        """See Way."""
         if managers := [one.name for one in left if one.manager and one.works]:
             refuse_pair(session.cluster, managers[0])
         _check_engines(session, pool)
 
     def renew(self, session: Session, step: Step, parallel: int, *, leader_stays: bool) -> Generator[Event, None, Step]:
-        """See Way."""
         keep_availability(session, step)
         if len(step) == 1:
             done = yield from replace_member(session, step[0], parallel=parallel, leader_stays=leader_stays)

@@ -181,7 +181,6 @@ class Duration(Notation):
         return seconds
 
     def written(self, value: int) -> str:
-        """See Notation."""
         return _with_unit(value, SECONDS)
 
 
@@ -207,7 +206,6 @@ class Size(Notation):
         return size // unit
 
     def written(self, value: int) -> str:
-        """See Notation."""
         return _with_unit(value * BYTES.get(self.unit, 1), BYTES)
 
 

@@ -68,11 +68,9 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         return account, found | ({"logs": logs.logs_policy(scope)} if scope.logs else {})
 
     def plan_logs(self) -> tuple[Sequence[Resource], Sequence[Resource]]:
-        """See Logging."""
         return logs.plan_group(self._context, self.cluster.logs or Logs())
 
     def read_logs(self, query: Query) -> Iterator[Sequence[Line]]:
-        """See Logging."""
         return logs.read_group(self.api, self.cluster.name, query)
 
     def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
@@ -160,7 +158,6 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         return [one.instance for one in instances.find_machines(self._context)]
 
     def dns_targets(self) -> Sequence[str]:
-        """See Exposing."""
         if balanced_pool(self.cluster):
             found = find_balancer(self._context)
             return [found["DNSName"]] if found else []
@@ -168,11 +165,9 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         return [address for one in machines if (address := one.raw.get("PublicIpAddress"))]
 
     def targets(self) -> Sequence[Target]:
-        """See Watching."""
         return background.find_targets(self.cluster, self._context)
 
     def setbacks(self) -> Sequence[Setback]:
-        """See Watching."""
         failed = background.find_failed_snapshots(self.cluster, self._context, self.disks)
         return [*background.find_suspensions(self._context), *failed]
 
@@ -199,7 +194,6 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         scaling_groups.set_size(self.cluster, self._context, pool, size)
 
     def enlarge(self, pool: str, size: int) -> Sequence[Resource]:
-        """See Enlarging."""
         self.update_template(pool)
         name = pool_group(self.cluster.name, pool)
         for group in (one for one in existing_groups(self._context, self.control) if one.name == name):

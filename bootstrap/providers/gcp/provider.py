@@ -81,7 +81,6 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return doctor.checks(self.cluster, self.api, self._check_quota, self.control)
 
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
-        """See Permitting."""
         return policies(self.cluster)
 
     def plan_logs(self) -> tuple[Sequence[Resource], Sequence[Resource]]:
@@ -89,7 +88,6 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return (), ()
 
     def read_logs(self, query: Query) -> Iterator[Sequence[Line]]:
-        """See Logging."""
         return read_log(self.api, self.cluster.name, query, self.sleep)
 
     def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
@@ -159,7 +157,6 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return list({one.name: one for one in found}.values())  # one reason for each
 
     def disks(self) -> Sequence[Disk]:
-        """See Storing."""
         context = self._context
         if not (found := disks.find_disks(context)):
             return []
@@ -184,11 +181,9 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return disk_id
 
     def change_disk(self, old: Disk, new: Disk) -> None:
-        """See Storing."""
         disks.change_disk(self._context, old, new)
 
     def refuse_disk(self, old: Disk | None, new: Disk) -> tuple[str, str] | None:
-        """See Storing."""
         return disks.refuse_disk(self._context, old, new)
 
     def delete_disk(self, disk: Disk) -> None:
@@ -201,7 +196,6 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
                 snapshots.delete_snapshot(context, snapshot["name"])
 
     def describe_disk_cost(self, kind: str, size: int) -> str:
-        """See Storing."""
         if kind not in DISK_TYPES:
             return "at Google's prices for this type"
         return f"about {max(1, round(size * DISK_TYPES[kind].price))} USD per month at list prices"
@@ -211,7 +205,6 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return [one.instance for one in instances.find_machines(self._context)]
 
     def dns_targets(self) -> Sequence[str]:
-        """See Exposing."""
         if balanced_pool(self.cluster):
             return find_addresses(self._context)
         machines = entry_machines(self.cluster, instances.find_machines(self._context))
@@ -219,12 +212,10 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return [one["natIP"] for card in cards for one in card.get("accessConfigs") or () if one.get("natIP")]
 
     def targets(self) -> Sequence[Target]:
-        """See Watching."""
         balanced = any(backends_of(self.cluster, pool) for pool in self.cluster.groups)
         return list(find_targets(self.cluster, self._context)) if balanced else []
 
     def setbacks(self) -> Sequence[Setback]:
-        """See Watching."""
         found, pools = list[Setback](), self.cluster.pools
         if any(pool.data and pool.data.snapshots for pool in pools):
             found += setbacks.check_snapshots(self.cluster, self._context)
@@ -235,7 +226,6 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return found
 
     def partial_lists(self) -> AbstractContextManager[Collection[str]]:
-        """See Tolerating."""
         return self.api.partial_lists()
 
     def sizes(self) -> Mapping[str, int]:
@@ -265,7 +255,6 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         groups.set_size(self._context, pool, size, by_load=bool(rule.get("cpu")) and not by_leader)
 
     def enlarge(self, pool: str, size: int) -> Sequence[Resource]:
-        """See Enlarging."""
         self.update_template(pool)
         groups.enlarge(self._context, pool, size)
         return ()

@@ -22,7 +22,6 @@ class LocalDisks:
     disk_type = ""
 
     def disks(self) -> Sequence[Disk]:
-        """See Storing."""
         name = self.cluster.name
         found = data_disks.load(name)
         hosts = (records.read_or_none(records.load_hosts, paths.cluster_dir(name)) or []) if found else []
@@ -37,18 +36,15 @@ class LocalDisks:
         return listed
 
     def create_disk(self, disk: Disk) -> str:
-        """See Storing."""
         key, source = f"{disk.name}.{disk.generation}", self._source(disk) if disk.source else None
         data_disks.create(self.cluster.name, key, _record(disk), disk.size << 30, source)
         return key
 
     def change_disk(self, old: Disk, new: Disk) -> None:
-        """See Storing."""
         data_disks.save(self.cluster.name, old.id, _record(new))
         data_disks.enlarge(self.cluster.name, old.id, new.size << 30)
 
     def refuse_disk(self, old: Disk | None, new: Disk) -> tuple[str, str] | None:
-        """See Storing."""
         if not disk.CONTROL.exists():
             return "this machine has no loop devices", "run `modprobe loop`"
         if old is not None or not new.source:
@@ -60,11 +56,9 @@ class LocalDisks:
         return None
 
     def delete_disk(self, disk: Disk) -> None:
-        """See Storing."""
         data_disks.delete(self.cluster.name, disk.id)
 
     def describe_disk_cost(self, kind: str, size: int) -> str:
-        """See Storing."""
         del kind, size
         return "of which only the written part takes space on this machine"
 

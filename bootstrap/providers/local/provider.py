@@ -62,7 +62,6 @@ class LocalProvider(LocalDisks):
         return doctor.checks(self.cluster, off, images)
 
     def scripts(self) -> Mapping[str, str]:
-        """See Provider."""
         return {pool.name: render(self.cluster, pool, TARGET) for pool in self.cluster.groups}
 
     def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
@@ -98,7 +97,6 @@ class LocalProvider(LocalDisks):
         ]
 
     def outdated(self) -> Iterable[Outdated]:
-        """See Provider."""
         hosts = (describe(one, None) for one in records.load_hosts(self._folder) if one.data)
         found = [*self._find_outdated(), *with_former_disks(self.disks(), hosts)]
         return {one.name: one for one in found}.values()  # one reason for each
@@ -123,7 +121,6 @@ class LocalProvider(LocalDisks):
                 yield Outdated(record.hostname, "the disk size in the inventory has changed")
 
     def instances(self) -> Sequence[Instance]:
-        """See Provider."""
         _check_access()
         groups = {group.name: group for group in records.load_groups(self._folder)}
         file = self.cluster.file
@@ -141,11 +138,9 @@ class LocalProvider(LocalDisks):
         return sizes
 
     def lacking(self) -> Mapping[str, str]:
-        """See Provider."""
         return {}
 
     def set_size(self, pool: str, size: int) -> None:
-        """See Provider."""
         for group in records.load_groups(self._folder):
             if group.pool == pool:
                 if size > group.size:  # checked first, because the next `up` would fail with a size that is too large
@@ -168,44 +163,35 @@ class LocalProvider(LocalDisks):
         return [self._host(slot, group, ()) for slot in off]
 
     def leave(self, instance: Instance, *, shrink: bool) -> None:
-        """See Provider."""
         mark_leaving(self._folder, self._record(instance), shrink=shrink)
 
     def stay(self, instance: Instance) -> None:
-        """See Provider."""
         unmark_leaving(self._folder, self._record(instance))
 
     def control(self) -> Control | None:
-        """See Provider."""
         _check_access()
         return control.read(self.cluster.name)
 
     def retire(self) -> None:
-        """See Provider."""
         control.retire(self.cluster.name)
 
     def change_control(self, how: Change) -> None:
-        """See Provider."""
         _check_access()
         shared.change_existing(control.open_store(self.cluster.name), self.cluster.name, how, control.ADVICE)
 
     def record(self, event: Mapping[str, Any]) -> bool:
-        """See Provider."""
         return control.record_event(self.cluster.name, event)
 
     def events(self, since: str = "") -> Sequence[Mapping[str, Any]]:
-        """See Provider."""
         _check_access()
         return [one for one in control.read_events(self.cluster.name) if one.get("time", "") >= since]
 
     def backups(self) -> Sequence[str]:
-        """See Provider."""
         _check_access()
         with shared.translate_store_errors(self.cluster.name, "the backups", control.ADVICE):
             return control.open_store(self.cluster.name).backups()
 
     def read_backup(self, name: str) -> bytes:
-        """See Provider."""
         with shared.translate_store_errors(self.cluster.name, "the backup", control.ADVICE):
             return control.open_store(self.cluster.name).read_backup(name)
 
@@ -214,24 +200,19 @@ class LocalProvider(LocalDisks):
         return HostRunner(self._record(instance))
 
     def way(self, instance: Instance) -> SshWay:
-        """See Provider."""
         return ssh_way(self._record(instance), self.runner(instance))
 
     def shell(self, instance: Instance, argv: Sequence[str]) -> int:
-        """See Provider."""
         return run_shell(self._record(instance), self.runner(instance), argv)
 
     def locked(self, what: str, *, timeout: float = 0.0) -> AbstractContextManager[LockInfo]:
-        """See Provider."""
         _check_access()
         return lock.locked(self.cluster.name, what, timeout)
 
     def holder(self) -> LockInfo | None:
-        """See Provider."""
         return lock.holder(self.cluster.name)
 
     def force_unlock(self, lock_id: str) -> LockInfo:
-        """See Provider."""
         _check_access()
         return lock.force(self.cluster.name, lock_id)
 

@@ -247,7 +247,6 @@ class FleetStore:
         return control, generation
 
     def swap(self, control: Control, generation: Generation) -> Generation:
-        """See Store."""
         keeper = self._fleet.state.keeper
         if keeper is None:
             raise StoreUnavailable("the cluster does not exist yet", where=self.cluster)

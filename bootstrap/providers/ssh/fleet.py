@@ -104,7 +104,6 @@ class Fleet:
 
     @contextmanager
     def managers_only(self) -> Iterator[None]:
-        """See Contacting."""
         self._skips_workers = True
         try:
             yield

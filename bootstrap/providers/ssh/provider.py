@@ -50,19 +50,15 @@ class SshProvider:
         self.fleet.script = partial(self._render, self.cluster.managers)
 
     def one_pass(self) -> AbstractContextManager[None]:
-        """See Remembering."""
         return self.fleet.one_pass()
 
     def managers_only(self) -> AbstractContextManager[None]:
-        """See Contacting."""
         return self.fleet.managers_only()
 
     def checks(self) -> Iterable[Finding]:
-        """See Provider."""
         return doctor.checks(self.fleet)
 
     def scripts(self) -> Mapping[str, str]:
-        """See Provider."""
         return {pool.name: render(self.cluster, pool, self._target) for pool in self.cluster.groups}
 
     def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
@@ -86,26 +82,21 @@ class SshProvider:
         return [*existing_control(self.cluster, self.fleet), *(replace(host, purge=purge) for host in hosts)]
 
     def ejected(self) -> Sequence[Resource]:
-        """See Ejecting."""
         return [
             replace(resource, stays=True) if isinstance(resource, SshHost | SshControl) else resource
             for resource in self.existing()
         ]
 
     def expected(self) -> Mapping[Instance, Runner]:
-        """See Expecting."""
         return doctor.expected(self.fleet)
 
     def former_uid(self) -> str:
-        """See Restoring."""
         return restoration.find_former_uid(self.fleet)
 
     def begin_restoration(self, described: answers.Backup) -> None:
-        """See Restoring."""
         restoration.begin(self.cluster, self.fleet, described)
 
     def admit_workers(self) -> None:
-        """See Restoring."""
         restoration.admit_workers(self.cluster, self.fleet, self.say)
 
     def outdated(self) -> Iterable[Outdated]:
@@ -113,7 +104,6 @@ class SshProvider:
         return ()
 
     def instances(self) -> Sequence[Instance]:
-        """See Provider."""
         state = self._inspect()
         return [self._instance(host, record) for host, record in state.members()]
 
@@ -122,7 +112,6 @@ class SshProvider:
         return {pool.name: len(pool.hosts) for pool in self.cluster.groups}
 
     def lacking(self) -> Mapping[str, str]:
-        """See Provider."""
         return {}
 
     def set_size(self, pool: str, size: int) -> None:
@@ -138,29 +127,24 @@ class SshProvider:
         self._record_state(instance, "terminating")
 
     def stay(self, instance: Instance) -> None:
-        """See Provider."""
         self._record_state(instance, "running")
 
     def control(self) -> Control | None:
-        """See Provider."""
         control = self._inspect().control
         return control if exists(control) else None
 
     def retire(self) -> None:
-        """See Provider."""
         shared.retire(self._store, self.cluster.name)
         self.fleet.deletes_cluster = True
         self.fleet.forget()
 
     def change_control(self, how: Change) -> None:
-        """See Provider."""
         check_name(self.cluster, self.fleet.state)
         if not exists(self.fleet.state.control):
             self._inspect()  # raises if a manager that does not respond may know the cluster
         shared.change_existing(self._store, self.cluster.name, how)
 
     def record(self, event: Mapping[str, Any]) -> bool:
-        """See Provider."""
         if not exists(self.fleet.state.control):
             return False
         with shared.translate_store_errors(self.cluster.name, "the audit trail"):
@@ -168,7 +152,6 @@ class SshProvider:
         return True
 
     def events(self, since: str = "") -> Sequence[Mapping[str, Any]]:
-        """See Provider."""
         self._inspect()  # raises if no manager responds
         with shared.translate_store_errors(self.cluster.name, "the audit trail"):
             return [one for one in self._store.events() if one.get("time", "") >= since]
@@ -181,7 +164,6 @@ class SshProvider:
         return sorted(one.removesuffix(BACKUP_SUFFIX) for one in names.split() if one.endswith(BACKUP_SUFFIX))
 
     def read_backup(self, name: str) -> bytes:
-        """See Provider."""
         return b64decode(self._in_backups(f"{name}{BACKUP_SUFFIX}", "base64"))
 
     def _in_backups(self, name: str, *program: str) -> str:
@@ -201,7 +183,6 @@ class SshProvider:
         )
 
     def runner(self, instance: Instance) -> Runner:
-        """See Provider."""
         return self.fleet.member_runner(self._find(instance).way)
 
     def way(self, instance: Instance) -> SshWay:
@@ -209,19 +190,15 @@ class SshProvider:
         return self.fleet.connections.verified(self._find(instance).way)
 
     def shell(self, instance: Instance, argv: Sequence[str]) -> int:
-        """See Provider."""
         return run_shell(self.fleet, instance.hostname, self.way(instance), argv)
 
     def locked(self, what: str, *, timeout: float = 0.0) -> AbstractContextManager[LockInfo]:
-        """See Provider."""
         return lock.locked(self.fleet, what, timeout, minority=what == RECOVER)
 
     def holder(self) -> LockInfo | None:
-        """See Provider."""
         return lock.holder(self.fleet)
 
     def force_unlock(self, lock_id: str) -> LockInfo:
-        """See Provider."""
         return lock.force(self.fleet, lock_id)
 
     def _inspect(self) -> FleetState:

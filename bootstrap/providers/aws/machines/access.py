@@ -50,7 +50,6 @@ class SsmAccess:
         return SsmRunner(self.aws, instance.id, lambda text: self._upload(instance, text), self.sleep)
 
     def start(self, manager: str, argv: Sequence[str], timeout: float) -> SsmRunner:
-        """See Starting."""
         runner = self.runner(Instance(manager, manager, Role.MANAGER, MANAGERS, "", "", "running", 0.0))
         runner.start(argv, timeout)
         return runner

@@ -113,7 +113,6 @@ class LaunchTemplate(Resource):
         self.add_version()
 
     def describe_added_cost(self, old: Self | None) -> tuple[str, str] | None:
-        """See Billed."""
         if not self.monitoring or (old and old.monitoring):
             return None
         what = f"detailed monitoring of pool {self.pool}: about {MONTHLY:.2f} USD per machine and month at list prices"

@@ -58,7 +58,6 @@ class AwsDisks(ABC):
         return volume
 
     def change_disk(self, old: Disk, new: Disk) -> None:
-        """See Storing."""
         context = self._context
         if new.owner != old.owner:
             context.aws.call("ec2", "create_tags", Resources=[old.id], Tags=tag_list(_owner_tags(new)))
@@ -85,7 +84,6 @@ class AwsDisks(ABC):
         context.wait_for(disk.id, lambda: all(one.id != disk.id for one in find_disks(context)))
 
     def describe_disk_cost(self, kind: str, size: int) -> str:
-        """See Storing."""
         if kind not in DISK_TYPES:
             return f"at AWS's price for {kind}"
         return f"about {DISK_TYPES[kind].price * size:.2f} USD per month at list prices"

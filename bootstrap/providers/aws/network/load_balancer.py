@@ -73,7 +73,6 @@ class LoadBalancer(Resource):
         )
 
     def describe_balancer_cost(self) -> str:
-        """See Balancing."""
         monthly = MONTHLY + ADDRESS * len(self.subnets)
         return f"about {monthly:.0f} USD per month at list prices, and at least {PER_GB} USD per GB"
 

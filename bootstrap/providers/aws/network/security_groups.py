@@ -54,7 +54,6 @@ class SecurityGroup(Ec2Resource):
         )
 
     def public_ports(self, pool: str) -> list[str]:
-        """See Opening."""
         rules = self.rules if self.name == pool_group(self.context.cluster, pool) else ()
         return [one.partition(" ")[0] for one in rules if one.endswith(f" from {INTERNET}")]
 

@@ -73,7 +73,6 @@ class S3Bucket(BucketDoors):
         return replace(self, aws=aws)
 
     def get(self, key: str) -> tuple[bytes, str] | None:
-        """See Doors."""
         with _translate_errors(key):
             found = or_none(lambda: self.call("get_object", Key=key))
             return (found["Body"], found["ETag"]) if found else None
@@ -84,7 +83,6 @@ class S3Bucket(BucketDoors):
             return str(self.call("put_object", Key=key, Body=body, **SEALED, **condition)["ETag"])
 
     def delete(self, key: str) -> None:
-        """See Doors."""
         with _translate_errors(key):
             self.call("delete_object", Key=key)
 
@@ -229,12 +227,10 @@ class S3Lock:
     cluster: str
 
     def read(self) -> StoredLock | None:
-        """See LockFile."""
         answer = or_none(lambda: self.s3.call("get_object", Key=lock_key(self.cluster)))
         return StoredLock(answer["Body"], answer["ETag"], _age(answer, answer)) if answer else self._listed()
 
     def write(self, text: bytes, tag: str | None) -> str:
-        """See LockFile."""
         try:
             return self.s3.put(lock_key(self.cluster), text, match=tag, absent=tag is None)
         except StoreUnavailable as error:
@@ -244,7 +240,6 @@ class S3Lock:
             raise
 
     def delete(self, tag: str) -> bool:
-        """See LockFile."""
         try:
             self.s3.call("delete_object", Key=lock_key(self.cluster), IfMatch=tag)
         except AwsError as error:
@@ -257,7 +252,6 @@ class S3Lock:
         return True
 
     def prepare(self, sleep: Callable[[float], None]) -> None:
-        """See LockFile."""
         if self.s3.owner:
             create_bucket(self.s3, sleep)
 

@@ -130,7 +130,6 @@ def change_disk(context: GcpContext, old: Disk, new: Disk) -> None:
 
 
 def refuse_disk(context: GcpContext, old: Disk | None, new: Disk) -> tuple[str, str] | None:
-    """See Storing."""
     if old is not None and old.type != new.type:
         return f"Google cannot change its type from {old.type} to {new.type}", _advise_on_type(context, old)
     if old is not None or not new.source:

@@ -17,7 +17,6 @@ from bootstrap.providers.gcp.network.load_balancer import backends_of
 
 
 def find_targets(cluster: Cluster, context: GcpContext) -> Iterator[Target]:
-    """See Watching."""
     running = [one for one in find_machines(context) if one.instance.state == "running"]
     for pool in cluster.groups:
         machines = [one for one in running if one.instance.pool == pool.name]

@@ -45,7 +45,6 @@ class FirewallRule(Resource):
         return (f"vpc-network/{self.context.cluster}", f"control/{self.context.cluster}", *accounts)
 
     def public_ports(self, pool: str) -> tuple[str, ...]:
-        """See Opening."""
         return self.ports if INTERNET in self.sources and pool_tag(self.context.cluster, pool) in self.targets else ()
 
     def create(self) -> None:

@@ -88,7 +88,6 @@ class Address(_Part):
     collection = "addresses"
 
     def describe_balancer_cost(self) -> str:
-        """See Balancing."""
         return f"about {MONTHLY} USD per month at list prices, and {PER_GIB} USD per GiB"
 
     @staticmethod

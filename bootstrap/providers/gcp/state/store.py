@@ -63,7 +63,6 @@ class GcsBucket(BucketDoors):
         return or_none(lambda: self.call("GET", projection="noAcl").data)
 
     def get(self, key: str) -> tuple[bytes, str] | None:
-        """See Doors."""
         with _translate_errors(key):
             found = self.read(key)
             return (found.body, found.headers["x-goog-generation"]) if found is not None else None
@@ -75,7 +74,6 @@ class GcsBucket(BucketDoors):
             return str(self.gcp.rest("storage", "POST", path, body, query=query).data["generation"])
 
     def delete(self, key: str) -> None:
-        """See Doors."""
         with _translate_errors(key):
             or_none(lambda: self.call("DELETE", f"/o/{quote(key, safe='')}"))
 
@@ -95,7 +93,6 @@ class GcsBucket(BucketDoors):
         return bool(self.call("GET", "/o", prefix=prefix, maxResults=1).data.get("items"))
 
     def mark(self) -> tuple[str, str] | None:
-        """See Bucket."""
         labels = labels_of(self.describe())
         return (labels[CLUSTER], labels[UID]) if CLUSTER in labels and UID in labels else None
 
@@ -171,11 +168,9 @@ class GcsLock:
 
     @property
     def cluster(self) -> str:
-        """See LockFile."""
         return self.bucket.cluster
 
     def read(self) -> StoredLock | None:
-        """See LockFile."""
         found = self.bucket.describe_object(lock_key(self.cluster))
         if found is None:
             return None
@@ -186,7 +181,6 @@ class GcsLock:
         return StoredLock(content.body if content and is_same else None, tag, (now - written).total_seconds())
 
     def write(self, text: bytes, tag: str | None) -> str:
-        """See LockFile."""
         try:
             return self.bucket.put(lock_key(self.cluster), text, match=tag, absent=tag is None)
         except StoreUnavailable as error:
@@ -196,7 +190,6 @@ class GcsLock:
             raise
 
     def delete(self, tag: str) -> bool:
-        """See LockFile."""
         try:
             self.bucket.delete_version(lock_key(self.cluster), tag)
         except GcpError as error:
@@ -208,7 +201,6 @@ class GcsLock:
         return True
 
     def prepare(self, sleep: Callable[[float], None]) -> None:
-        """See LockFile."""
         del sleep
         if self.bucket.own:
             create_bucket(self.bucket)
