@@ -23,6 +23,8 @@ from bootstrap.providers.base import SshWay  # noqa: E402
 from bootstrap.providers.ssh.control import SshControl  # noqa: E402
 from bootstrap.providers.ssh.host import WantedHost  # noqa: E402
 from bootstrap.remote.runner import Result  # noqa: E402
+from bootstrap.userdata.agent_zip import agent_version
+from tests.fakes.report import report
 from tests.providers.ssh.answers import Answers, seen  # noqa: E402
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIN7/xme85Dm/o60FFYrUfR1Zlyvxr0CPmS+DaRCyUKgk"
@@ -80,7 +82,7 @@ def open_cluster(folder: Path, size: int) -> Session:
         files = {"progress": "joined", "applied": one.settings, "identity": json.dumps(identity)}
         hosts.states[address(n)] = state(n, **files, **({"copy": copy} if n < 3 else {}))
     swarm = {"id": "s1", "nodes": [node(n) for n in range(size)], "networks": [], "stacks": []}
-    hosts.status = {"swarm": swarm, "control": formed, "problems": []}
+    hosts.status = dict(report(swarm, control=formed))
     fleet.forget()
     return session
 
@@ -91,6 +93,7 @@ def node(number: int) -> dict[str, Any]:
     return {
         "id": f"n{number}", "instance": f"{number:032x}", "hostname": f"h{number:04}", "role": role, "state": "ready",
         "availability": "active", "address": address(number), "leader": number == 0, "engine": "26.1.5", "arch": "x86_64",
+        "described_as": None, "agents": [agent_version()],
         "reachability": "reachable" if number < 3 else None, "labels": {"bootstrap.instance": f"{number:032x}"}, "daemon": "{}",
     }  # fmt: skip
 

@@ -175,7 +175,7 @@ def test_objects_on_aws_keep_their_names() -> None:
     )
     store = ObjectStore(doors, "older")  # type: ignore[arg-type]  # nothing is written
 
-    assert store.read()[0] == control
+    assert store.read()[0] == parse_control(control)
     assert store.events() == [event]
     assert store.beats() == {"i-0123456789abcdef0": beat}
 

@@ -145,7 +145,7 @@ def test_replace_leaves_the_enlargement_of_another_pool_alone():
 
     assert (len(workers(world)), list(read_enlarged(session))) == (3, ["web"])
     replace_node(session)
-    assert (len(workers(world)), session.control().get("enlarged")) == (2, None)
+    assert (len(workers(world)), world.control.get("enlarged")) == (2, None)
 
 
 def test_roll_names_the_successors_of_a_group_in_the_order_of_its_steps():

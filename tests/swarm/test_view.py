@@ -191,7 +191,7 @@ def ask(
     monkeypatch.setattr(FakeProvider, "runner", lambda _, one: runners[one.hostname])
     monkeypatch.setattr(view, "TIMES", QUICK)
     monkeypatch.setattr(FakeProvider, "patience", QUICK.patience)
-    return observe(FakeProvider(cluster()), {"swarm_id": "s1"}, machines, leaving=leaving)
+    return observe(FakeProvider(cluster()), parse_control({"swarm_id": "s1"}), machines, leaving=leaving)
 
 
 class SlowDelivery(FakeProvider):
@@ -319,7 +319,7 @@ def test_an_election_needs_a_majority_of_running_engines(
 def test_a_paused_manager_is_not_asked() -> None:
     paused = machine("m1", Fault("paused", "its machine is paused", "resume", silent=True))
 
-    silence = observe(FakeProvider(cluster()), {"swarm_id": "s1"}, [paused])
+    silence = observe(FakeProvider(cluster()), parse_control({"swarm_id": "s1"}), [paused])
 
     assert silence == Silence({"m1": "its machine is paused"})
 
@@ -333,7 +333,9 @@ def test_all_managers_are_asked_at_once_if_one_is_off(monkeypatch: pytest.Monkey
     monkeypatch.setattr(FakeProvider, "patience", 15.0)
 
     found = observe(
-        provider, {"swarm_id": "s1"}, [replace(machine("m1"), state="stopped"), machine("m2"), machine("m3")]
+        provider,
+        parse_control({"swarm_id": "s1"}),
+        [replace(machine("m1"), state="stopped"), machine("m2"), machine("m3")],
     )
 
     assert isinstance(found, View)

@@ -56,7 +56,7 @@ def test_a_reboot_keeps_the_swarm_data(host: Host) -> None:
 
 @pytest.mark.parametrize(
     ("epoch", "managers", "kept"),
-    [(1, [], True), (2, [], False), (2, [{"node_id": "n1"}], True), (0, [], True)],
+    [(1, [], True), (2, [], False), (2, [{"node_id": "n1", "instance": ""}], True), (0, [], True)],
 )
 def test_outdated_swarm_data_is_set_aside(
     cluster: Cluster, host: Host, epoch: int, managers: list[dict[str, str]], kept: bool

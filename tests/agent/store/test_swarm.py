@@ -10,7 +10,7 @@ import pytest
 
 from bootstrap.agent.context import open_store
 from bootstrap.agent.errors import Refused
-from bootstrap.agent.protocol.control import NO_CONTROL, parse_control
+from bootstrap.agent.protocol.control import NO_CONTROL, parse_control, stored_form
 from bootstrap.agent.protocol.names import CONTROL_COPY
 from bootstrap.agent.store import NO_GENERATION, StaleWrite, StoreUnavailable, swarm
 from bootstrap.agent.store.swarm import CONTROL, SwarmStore
@@ -92,7 +92,7 @@ def test_before_the_swarm_exists_the_control_object_is_a_file(world: World, tmp_
     store.swap(FORMED, generation)
 
     (config,) = founder.labelled("configs", CONTROL)
-    assert json.loads(config["Spec"]["Labels"][CONTROL]) == FORMED
+    assert json.loads(config["Spec"]["Labels"][CONTROL]) == stored_form(FORMED)
     assert store.read()[0] == FORMED
 
 

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Plan
 from tests.cli.conftest import INVENTORY, Invoke, document
@@ -127,7 +128,7 @@ def test_write_plans_the_changed_inventory_after_an_election(
         running.formed = True
         running.things[hidden.key] = hidden
 
-    monkeypatch.setattr(FakeSession, "control", lambda _: {"phase": "FORMED"})
+    monkeypatch.setattr(FakeSession, "control", lambda _: parse_control({"phase": "FORMED"}))
     monkeypatch.setattr(FakeSession, "ask", ask, raising=False)
     result = invoke("scale", file, "dmz=4", "--write", terminal=True, answer="y\n")
 

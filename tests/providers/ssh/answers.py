@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.model.cluster import Host, Role
 from bootstrap.providers.base import SshWay
 from bootstrap.providers.ssh.state import APPLIED, IDENTITY, PROGRESS, STORE, Facts, HostState
@@ -35,5 +36,6 @@ def seen(machine: str, **files: str) -> str:
 def host_state(name: str, machine: str = "", host: Host | None = None, **facts: object) -> HostState:
     """Return a host that responds."""
     way = SshWay("root", "10.0.0.11", 22, KEY, None)
+    facts["control"] = parse_control(facts.get("control"))
     found = Facts(machine=machine or name, **facts)  # type: ignore[arg-type]
     return HostState(name, "managers", Role.MANAGER, "a", way, host or Host("10.0.0.11"), found)

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.agent.store import NO_GENERATION, StaleWrite, StoreUnavailable
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
@@ -24,6 +25,7 @@ from bootstrap.providers.ssh.fleet import Fleet
 from bootstrap.providers.ssh.swarm_status import STATUS
 from bootstrap.remote.runner import Result
 from tests.fakes.cluster import cluster
+from tests.fakes.report import report
 from tests.providers.ssh.answers import Answers, seen
 
 ADDRESSES = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
@@ -48,7 +50,7 @@ class World:
         if "control" in argv:
             return self._agent(way, argv, stdin)
         if "status" in argv:
-            return Result(0, json.dumps({"swarm": {"id": "s1"}, "control": self.formed, "generation": self.index}))
+            return Result(0, json.dumps(report({}, control=self.formed, generation=self.index)))
         if argv[-1].startswith("control."):
             self.commands.append("write")
             self.files[argv[-1]] = stdin.strip()
@@ -110,8 +112,8 @@ def test_the_control_object_of_a_formed_cluster_is_read_from_one_manager(fleet: 
     fleet.inspect()
     world.formed, world.index = {**world.formed, "seats": {"m": 1}}, 11
 
-    assert FleetStore(fleet).read() == (world.formed, 11)
-    assert fleet.state.control == world.formed
+    assert FleetStore(fleet).read() == (parse_control(world.formed), 11)
+    assert fleet.state.control == parse_control(world.formed)
     assert world.commands[3:] == ["read"]
 
 
@@ -132,9 +134,9 @@ def test_the_first_change_needs_no_second_question(fleet: Fleet, world: World) -
         first = fleet.inspect().managers[0]
     assert fleet.member_runner(first.way).run(STATUS).code == 0
 
-    assert store.read() == (world.formed, 10)
+    assert store.read() == (parse_control(world.formed), 10)
     assert world.commands == ["look"] * 3
-    assert store.read() == (world.formed, 10)
+    assert store.read() == (parse_control(world.formed), 10)
     assert world.commands[3:] == ["read"]
 
 
@@ -145,7 +147,7 @@ def test_a_status_without_the_control_object_does_not_replace_it(
     world.formed = {"uid": "u1", "phase": "FORMED"}
 
     def run(way: SshWay, argv: Sequence[str], stdin: str) -> Result:
-        busy = {"swarm": {"id": "s1"}, "control": None, "generation": NO_GENERATION}
+        busy = report({}, control=None, generation=NO_GENERATION)
         return Result(0, json.dumps(busy)) if "status" in argv else world.run(way, argv, stdin)
 
     monkeypatch.setattr(fleet, "runner", partial(Answers, run))
@@ -153,7 +155,7 @@ def test_a_status_without_the_control_object_does_not_replace_it(
         first = fleet.inspect().managers[0]
     fleet.member_runner(first.way).run(STATUS)
 
-    assert FleetStore(fleet).read() == (world.formed, 10)
+    assert FleetStore(fleet).read() == (parse_control(world.formed), 10)
 
 
 def test_a_slow_answer_is_not_asked_for_twice(fleet: Fleet, world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -207,7 +209,7 @@ def test_a_manager_that_left_the_swarm_is_skipped(fleet: Fleet, world: World) ->
 
     control, generation = store.read()
 
-    assert (control, generation) == (world.formed, 10)
+    assert (control, generation) == (parse_control(world.formed), 10)
     assert store.swap({**control, "new": True}, generation) == 11
 
 
@@ -328,4 +330,4 @@ def test_a_manager_that_has_moved_to_another_cluster_is_not_asked(
 
     monkeypatch.setattr(fleet, "runner", partial(Answers, run))
     fleet.inspect()
-    assert FleetStore(fleet).read() == (world.formed, 10)
+    assert FleetStore(fleet).read() == (parse_control(world.formed), 10)

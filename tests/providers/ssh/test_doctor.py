@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Cluster
@@ -98,7 +99,9 @@ def test_duplicate_machine_ids_and_hostnames_are_reported() -> None:
 
 def test_expected_hosts_respond_have_an_address_and_no_swarm() -> None:
     silent = replace(host(3), facts=None, error=BootstrapError("no ssh connection", where="m3", fix="see that it runs"))
-    member = host(4, control={"uid": "u", "machines": {"m4": {"hostname": "m4"}}}, machine="m4")
+    member = host(
+        4, control=parse_control({"uid": "u", "phase": "FORMED", "machines": {"m4": {"hostname": "m4"}}}), machine="m4"
+    )
     prepared = host(5, identity={"uid": "u"})
     theirs = host(6, engine={"Swarm": {"LocalNodeState": "active"}})
     fleet = FakeFleet([host(1, machine="x"), host(2, machine="x"), silent, member, prepared, theirs])

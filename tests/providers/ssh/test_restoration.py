@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Cluster, Host, Size
@@ -105,7 +106,7 @@ def test_all_new_managers_know_what_they_restore(spec: Cluster, fleet: Fleet, ho
         "phase": "RECOVERING", "restoring": "b1", "uid": "u1", "swarm_id": "s1", "epoch": 4, "engine": "29.1.3",
     }  # fmt: skip
     assert {one["address"] for one in control["machines"].values()} == {*MANAGERS, WORKER}
-    assert fleet.inspect().control == control
+    assert fleet.inspect().control == parse_control(control)
 
 
 def test_a_manager_that_was_added_after_an_interruption_is_part_of_the_restoration(

@@ -161,12 +161,16 @@ def test_rotating_tokens_needs_only_one_manager(session: Session) -> None:
     assert (rounds.unexpected, rounds.missing) == ([], [])
 
 
-ELSEWHERE = {"managers": [{"instance": "i"}] * 3, "machines": {"i": {"ssh": {"address": "10.9.0.1"}}}}
+ELSEWHERE = {
+    "phase": "FORMED",
+    "managers": [{"instance": "i"}] * 3,
+    "machines": {"i": {"ssh": {"address": "10.9.0.1"}}},
+}
 
 
 @pytest.mark.parametrize(
     "wrong",
-    [{"swarm": None}, {"control": {"managers": [{"node_id": "n0"}]}}, {"control": ELSEWHERE}],
+    [{"swarm": None}, {"control": {"phase": "FORMED", "managers": [{"node_id": "n0"}]}}, {"control": ELSEWHERE}],
     ids=["no quorum", "another swarm", "managers of another inventory"],
 )
 def test_if_one_manager_is_not_enough_all_are_asked(session: Session, wrong: dict[str, object]) -> None:

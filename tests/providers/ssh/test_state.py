@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.ssh_scale import address, measure, open_cluster, state
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.session import Session, open_session
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
@@ -168,7 +169,7 @@ def test_the_output_is_parsed() -> None:
         progress="joined",
         applied="55f0",
         identity={"cluster": "lab", "pool": "managers"},
-        control={"phase": "EMPTY"},
+        control=parse_control({"phase": "EMPTY"}),
         founding=10,
         addresses=("10.0.0.11/24", "192.168.1.5/16"),
         bridges=("10.9.0.1/24",),
@@ -180,7 +181,7 @@ def test_a_managers_copy_has_priority_over_the_founders_files() -> None:
         Shell(SAID + '/var/lib/bootstrap/store/copy.json:{"index": 77, "control": {"phase": "FORMED"}}\n'), "m1"
     )
 
-    assert (facts.control, facts.index, facts.founding) == ({"phase": "FORMED"}, 77, 0)
+    assert (facts.control, facts.index, facts.founding) == (parse_control({"phase": "FORMED"}), 77, 0)
 
 
 @pytest.mark.parametrize(
@@ -243,7 +244,7 @@ def test_the_last_manager_is_found_through_a_worker(
     sight = fleet.inspect()
 
     assert [one.name for one in sight.hosts] == (["new", "old", "w"] if answers else ["new", "w"])
-    assert sight.control == (control if answers else {})
+    assert sight.control == parse_control(control if answers else None)
 
 
 @pytest.mark.parametrize(("took", "pause"), [(0.0, 30.0), (40.0, 120.0)])
@@ -301,8 +302,8 @@ def test_the_benchmark_simulates_hosts_that_need_no_change() -> None:
 
 
 def test_a_removed_host_in_another_cluster_does_not_decide() -> None:
-    ours = host_state("m1", control={"uid": "u1", "epoch": 1}, index=900)
-    moved = replace(host_state("m2", control={"uid": "u2", "epoch": 2}, index=50), entry=None)
+    ours = host_state("m1", control={"uid": "u1", "epoch": 1, "phase": "FORMED"}, index=900)
+    moved = replace(host_state("m2", control={"uid": "u2", "epoch": 2, "phase": "FORMED"}, index=50), entry=None)
     assert combine([moved, ours]).keeper == ours
 
 
