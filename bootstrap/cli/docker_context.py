@@ -38,8 +38,8 @@ def config_folder(environment: Mapping[str, str]) -> str:
     With `sudo -E`, HOME belongs to another user, who could not change what root writes there. Then this is root's own
     folder.
     """
-    given = Path(environment.get("HOME") or home())
-    return environment.get("DOCKER_CONFIG") or str((given if _is_own(given) else home()) / ".docker")
+    folder = Path(environment.get("HOME") or home())
+    return environment.get("DOCKER_CONFIG") or str((folder if _is_own(folder) else home()) / ".docker")
 
 
 def _is_own(folder: Path) -> bool:
@@ -79,12 +79,12 @@ class Contexts:
 
     def host(self, name: str) -> str | None:
         """The address of the context, or None if it does not exist. BootstrapError if it is not ours."""
-        found = self._docker("context", "inspect", name, may_fail=True)
-        if found.code:
-            if _NOT_FOUND in found.stderr or "does not exist" in found.stderr:
+        result = self._docker("context", "inspect", name, may_fail=True)
+        if result.code:
+            if _NOT_FOUND in result.stderr or "does not exist" in result.stderr:
                 return None
-            raise _failed(found)
-        context: dict[str, Any] = json.loads(found.stdout)[0]
+            raise _failed(result)
+        context: dict[str, Any] = json.loads(result.stdout)[0]
         if OURS not in (context.get("Metadata") or {}).get("Description", ""):
             fix = f"remove or rename it: `docker context rm {name}`"
             raise BootstrapError(
@@ -97,10 +97,10 @@ class Contexts:
 
     def put(self, name: str, cluster: str, host: str) -> bool:
         """Create the context or change its address. Returns whether anything changed."""
-        there = self.host(name)
-        if there == host:
+        current = self.host(name)
+        if current == host:
             return False
-        verb = "create" if there is None else "update"
+        verb = "create" if current is None else "update"
         description = f"swarm {cluster}, {OURS}"
         self._docker("context", verb, name, "--description", description, "--docker", f"host={host}")
         return True
@@ -138,7 +138,6 @@ def home() -> Path:
 
 
 def ssh_folder(cluster: str) -> Path:
-    """Our folder in ~/.ssh for one cluster."""
     return home() / ".ssh" / "bootstrap" / cluster
 
 
@@ -174,7 +173,6 @@ def write_ssh_entries(cluster: str, ways: Mapping[str, SshWay], docker: str) -> 
 
 
 def docker_folders(cluster: str) -> list[str]:
-    """The folders of docker's configuration that have a context of this cluster."""
     lines = _read_text(ssh_folder(cluster) / "config").splitlines()
     return [line.removeprefix(FOLDER) for line in lines if line.startswith(FOLDER)]
 

@@ -15,14 +15,7 @@ import click
 from bootstrap.cli.options import read_global_options
 from bootstrap.cli.run import Run, discard
 from bootstrap.core.log_output import redact
-from bootstrap.errors import (
-    EXIT_FAILED,
-    BootstrapError,
-    FailedTogether,
-    InterruptedRun,
-    UsageError,
-    translate_os_error,
-)
+from bootstrap.errors import EXIT_FAILED, BootstrapError, FailedTogether, InterruptedRun, UsageError, translate_os_error
 from bootstrap.inventory import InvalidInventory, Problem
 
 BUG = "this is a bug in bootstrap; run the command again with -v to get the stack trace, and please report it"
@@ -69,14 +62,12 @@ def discard_stdout() -> None:
 
 
 def document(error: BootstrapError, run: Run) -> dict[str, Any]:
-    """The failure as JSON. An invalid inventory adds its problems."""
     if isinstance(error, InvalidInventory):
-        return {"error": facts(error, run), "problems": [asdict(one) for one in error.problems]}
+        return {"error": facts(error, run), "problems": [asdict(problem) for problem in error.problems]}
     return {"error": facts(error, run)}
 
 
 def facts(error: BootstrapError, run: Run) -> dict[str, str]:
-    """The four fields of every error."""
     return {
         "code": error.code,
         "what": run.complete_commands(redact(error.what)),
@@ -86,16 +77,15 @@ def facts(error: BootstrapError, run: Run) -> dict[str, str]:
 
 
 def lines(error: BootstrapError) -> Iterator[str]:
-    """The failure as lines for people."""
     if isinstance(error, InvalidInventory):
         yield str(error)
         yield from hidden_errors(error.problems, error.total)
         return
     if isinstance(error, FailedTogether):
-        for one in error.errors:
-            yield f"error: {one}"
-            if one.fix and one.fix != error.fix:
-                yield f"hint: {one.fix}"
+        for failure in error.errors:
+            yield f"error: {failure}"
+            if failure.fix and failure.fix != error.fix:
+                yield f"hint: {failure.fix}"
     else:
         yield f"error: {error}"
     if error.fix:
@@ -104,7 +94,7 @@ def lines(error: BootstrapError) -> Iterator[str]:
 
 def hidden_errors(shown: Sequence[Problem], total: int) -> Iterator[str]:
     """A line with the number of errors that are not shown, if there are any. `total` counts all errors."""
-    hidden = total - sum(one.severity == "error" for one in shown)
+    hidden = total - sum(problem.severity == "error" for problem in shown)
     if hidden > 0:
         yield f"{shown[0].file}: {hidden} more errors are not shown; correct these first"
 
@@ -115,7 +105,6 @@ def interruption_message(run: Run) -> str:
 
 
 def _translated(error: BaseException, run: Run) -> BootstrapError:
-    """Any exception as a BootstrapError."""
     if isinstance(error, click.Abort | EOFError) and run.signals.received is None:  # the input ended at a prompt
         return BootstrapError("the question was not answered", fix="run the same command again", code="declined")
     if isinstance(error, KeyboardInterrupt | InterruptedRun | click.Abort):
@@ -145,7 +134,7 @@ def _usage(error: click.ClickException) -> UsageError:
 
 def _stacks(error: BaseException, translated: BootstrapError) -> Iterator[str]:
     """The stack traces of all errors that are bugs, including those of steps that failed in parallel."""
-    causes = [one.__cause__ for one in translated.errors] if isinstance(translated, FailedTogether) else [error]
+    causes = [failure.__cause__ for failure in translated.errors] if isinstance(translated, FailedTogether) else [error]
     for cause in causes:
         if cause is not None and not isinstance(cause, BootstrapError | click.ClickException | KeyboardInterrupt):
             yield "".join(traceback.format_exception(cause)).rstrip()

@@ -18,7 +18,7 @@ def find_pool(cluster: Cluster, name: str) -> Pool:
     """The pool with this name, or the managers. UsageError if there is none."""
     if (pool := cluster.pool(name)) is not None:
         return pool
-    names = ", ".join(one.name for one in cluster.groups)
+    names = ", ".join(group.name for group in cluster.groups)
     raise UsageError(f"there is no pool '{name}'", where=cluster.name, fix=f"its pools: {names}")
 
 
@@ -27,20 +27,20 @@ def find_machine(session: Session, word: str) -> Instance:
     needed.
     """
     instances, _ = session.known_instances()
-    found = [one for one in instances if word in {one.hostname, one.id}]
-    if not found:
+    matches = [machine for machine in instances if word in {machine.hostname, machine.id}]
+    if not matches:
         wanted = {node["instance"] for node in session.status()["nodes"] if word and str(node["id"]).startswith(word)}
-        found = [one for one in instances if one.id in wanted]
-    if len(found) == 1:
-        return found[0]
-    raise _ambiguous_node(session, word, found) if found else _unknown_node(session, word, instances)
+        matches = [machine for machine in instances if machine.id in wanted]
+    if len(matches) == 1:
+        return matches[0]
+    raise _ambiguous_node(session, word, matches) if matches else _unknown_node(session, word, instances)
 
 
 def refuse_unknown(session: Session, word: str) -> None:
     """Raise BootstrapError if `word` names nothing. Called before the lock is taken, so such a run is not in the audit
     trail.
     """
-    if any(word in {one.hostname, one.id} for one in session.instances()):
+    if any(word in {machine.hostname, machine.id} for machine in session.instances()):
         return
     try:
         find_member_or_place(session, word)
@@ -57,11 +57,11 @@ def find_member(session: Session, word: str) -> Member:
     A machine that joined again may have left an old node behind. This is a member of its own, named by its node ID.
     """
     machines, nodes = session.instances(), session.status()["nodes"]
-    named = [Member(_current(nodes, one.id), one) for one in machines if word in {one.hostname, one.id}]
+    named = [Member(_current(nodes, host.id), host) for host in machines if word in {host.hostname, host.id}]
     if not named:
-        matching = [one for one in nodes if word in {one["id"], one["hostname"]}]
-        matching = matching or [one for one in nodes if word and str(one["id"]).startswith(word)]
-        named = [Member(one, _machine(one, nodes, machines)) for one in matching]
+        matching = [node for node in nodes if word in {node["id"], node["hostname"]}]
+        matching = matching or [node for node in nodes if word and str(node["id"]).startswith(word)]
+        named = [Member(node, _machine(node, nodes, machines)) for node in matching]
     if len(named) == 1:
         return named[0]
     error = _ambiguous_node(session, word, named) if named else _unknown_node(session, word, machines)
@@ -93,8 +93,8 @@ def find_member_or_place(session: Session, word: str) -> Member:
         replacing = (session.control() or NO_CONTROL)["surge"]
         if replacing and word == replacing["instance"] != replacing["hostname"]:
             return find_member_or_place(session, replacing["hostname"])  # the new machine can have the same name
-        places = {one.resource.name for one in session.plan_up().changes if one.resource.kind == "host"}
-        old = (one for record in read_enlarged(session).values() for one in record["machines"].items())
+        places = {change.resource.name for change in session.plan_up().changes if change.resource.kind == "host"}
+        old = (pair for record in read_enlarged(session).values() for pair in record["machines"].items())
         places |= {name for pair in old for name in pair}
         if word not in {*places, replacing and replacing["hostname"]}:
             raise
@@ -112,21 +112,21 @@ def find_member_to_change(session: Session, word: str) -> Member:
 
 def _current(nodes: Sequence[NodeStatus], instance: str) -> NodeStatus | None:
     """The present node of a machine: if it has several, the one that is ready."""
-    mine = [node for node in nodes if node["instance"] == instance]
-    return next((node for node in mine if node["state"] == "ready"), mine[0] if mine else None)
+    own_nodes = [node for node in nodes if node["instance"] == instance]
+    return next((node for node in own_nodes if node["state"] == "ready"), own_nodes[0] if own_nodes else None)
 
 
 def _machine(node: NodeStatus, nodes: Sequence[NodeStatus], machines: Sequence[Instance]) -> Instance | None:
     """The machine whose present node this is."""
     if _current(nodes, str(node["instance"])) is not node:
         return None
-    return next((one for one in machines if one.id == node["instance"]), None)
+    return next((machine for machine in machines if machine.id == node["instance"]), None)
 
 
 def _unknown_node(session: Session, word: str, instances: Sequence[Instance]) -> BootstrapError:
     if not instances and session.control() is None:
         return no_cluster_error(session.cluster)
-    names = ", ".join(one.hostname for one in instances[:20]) or "none"
+    names = ", ".join(machine.hostname for machine in instances[:20]) or "none"
     more = f" and {len(instances) - 20} more" if len(instances) > 20 else ""
     return BootstrapError(
         f"there is no node '{word}'",
@@ -136,8 +136,8 @@ def _unknown_node(session: Session, word: str, instances: Sequence[Instance]) ->
     )
 
 
-def _ambiguous_node(session: Session, word: str, found: Sequence[Instance | Member]) -> BootstrapError:
-    names = ", ".join(_describe(one) for one in found)
+def _ambiguous_node(session: Session, word: str, matches: Sequence[Instance | Member]) -> BootstrapError:
+    names = ", ".join(_describe(match) for match in matches)
     return BootstrapError(
         f"'{word}' matches several nodes: {names}",
         where=session.cluster.name,
@@ -146,7 +146,7 @@ def _ambiguous_node(session: Session, word: str, found: Sequence[Instance | Memb
     )
 
 
-def _describe(one: Instance | Member) -> str:
-    if isinstance(one, Member):
-        return f"{one.name} ({one.node['id'] if one.node else 'no node'})"
-    return one.hostname
+def _describe(match: Instance | Member) -> str:
+    if isinstance(match, Member):
+        return f"{match.name} ({match.node['id'] if match.node else 'no node'})"
+    return match.hostname

@@ -49,7 +49,6 @@ class Format(click.Choice[str]):
     """A choice that also accepts `-o=json`, as kubectl does."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """The format without the equals sign."""
         return super().convert(value.removeprefix("="), param, ctx)
 
 
@@ -108,8 +107,8 @@ def read_global_options(argv: Sequence[str], run: Run) -> None:
     """Read the global options of an invalid command line, so that its error is reported in the chosen format."""
     words = argv[: argv.index("--")] if "--" in argv else argv
     settings = {"ignore_unknown_options": True, "allow_extra_args": True}
-    for one in global_options():  # each alone, because a mistake in one would hide those after it
-        command = click.Command(None, params=[one], add_help_option=False, context_settings=settings)
+    for param in global_options():  # each alone, because a mistake in one would hide those after it
+        command = click.Command(None, params=[param], add_help_option=False, context_settings=settings)
         command.make_context(None, list(words), obj=run, resilient_parsing=True)
 
 
@@ -148,9 +147,9 @@ class Verb(click.Command):
         if self.examples:
             with formatter.section("Examples"):
                 formatter.write("".join(f"  {example}\n" for example in self.examples))
-        options = [one for one in self.get_params(ctx) if isinstance(one, click.Option)]
-        own = [one.get_help_record(ctx) for one in options if not isinstance(one, Global)]
-        shared = [one.get_help_record(ctx) for one in options if isinstance(one, Global)]
+        options = [param for param in self.get_params(ctx) if isinstance(param, click.Option)]
+        own = [param.get_help_record(ctx) for param in options if not isinstance(param, Global)]
+        shared = [param.get_help_record(ctx) for param in options if isinstance(param, Global)]
         for title, records in (("Options", own), ("Global options", shared)):
             rows = [record for record in records if record]
             with formatter.section(title):
@@ -159,15 +158,15 @@ class Verb(click.Command):
 
 def _given_options(context: click.Context) -> Iterator[str]:
     """The command's own options as the user gave them. `--confirm` is left out: a command that is repeated asks again."""
-    for one in context.command.params:
-        if not isinstance(one, click.Option) or isinstance(one, Global) or one.name == "confirm":
+    for param in context.command.params:
+        if not isinstance(param, click.Option) or isinstance(param, Global) or param.name == "confirm":
             continue
-        value = context.params[str(one.name)]
-        if one.is_flag:
-            yield from [one.opts[0]] if value is True or value == one.flag_value else []
-        elif context.get_parameter_source(str(one.name)) is not ParameterSource.DEFAULT:
-            for each in value if one.multiple else [value]:
-                yield from (one.opts[0], spell_duration(each) if isinstance(one.type, Duration) else str(each))
+        value = context.params[str(param.name)]
+        if param.is_flag:
+            yield from [param.opts[0]] if value is True or value == param.flag_value else []
+        elif context.get_parameter_source(str(param.name)) is not ParameterSource.DEFAULT:
+            for item in value if param.multiple else [value]:
+                yield from (param.opts[0], spell_duration(item) if isinstance(param.type, Duration) else str(item))
 
 
 def spell_duration(seconds: float) -> str:
@@ -231,8 +230,7 @@ def file_argument() -> Callable[[_Decorated], _Decorated]:
 
 def words_argument(metavar: str) -> Callable[[_Decorated], _Decorated]:
     """Decorator: add `[FILE] SOMETHING`. `file_and` splits it."""
-    found = complete_words(metavar)
-    return click.argument("words", nargs=-1, metavar=f"[FILE] {metavar}", shell_complete=found)
+    return click.argument("words", nargs=-1, metavar=f"[FILE] {metavar}", shell_complete=complete_words(metavar))
 
 
 def file_and(words: Sequence[str], what: str) -> tuple[Path, str]:
@@ -274,9 +272,9 @@ def complete_words(metavar: str) -> Complete | None:
         if len(typed) > 1:
             return []
         file = Path(typed[0]) if typed else default_file()
-        found = [name for name in _names(context, file, names) if name.startswith(begun)]
+        matches = [name for name in _names(context, file, names) if name.startswith(begun)]
         files = [] if typed else [CompletionItem(begun, type="file")]
-        return [*files, *map(CompletionItem, found)]  # in this order, because bash discards those before a file
+        return [*files, *map(CompletionItem, matches)]  # in this order, because bash discards those before a file
 
     return complete
 
@@ -291,7 +289,7 @@ def _names(context: click.Context, file: Path, names: Callable[[Session], list[s
 
 
 def _nodes(session: Session) -> list[str]:
-    return [one.hostname for one in session.instances()]
+    return [machine.hostname for machine in session.instances()]
 
 
 def _pools(session: Session) -> list[str]:

@@ -77,11 +77,9 @@ class LazyGroup(click.Group):
     """A group that imports a command only when it is used."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - click passes it
-        """Every command, in the order of COMMANDS."""
         return list(COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
-        """Import and return the command."""
         if cmd_name not in COMMANDS:
             return None
         command: click.Command = import_module(f"bootstrap.cli.commands.{cmd_name.replace('-', '_')}").command

@@ -61,12 +61,10 @@ class Run:
 
     @property
     def json(self) -> bool:
-        """Whether stdout gets one JSON document."""
         return self.output == "json"
 
     @property
     def interactive(self) -> bool:
-        """Whether a person can answer questions."""
         if self.no_input:
             return False
         return sys.stdin.isatty() and sys.stderr.isatty() if self.terminal is None else self.terminal
@@ -82,7 +80,6 @@ class Run:
         return not plain and sys.stderr.isatty()
 
     def colour(self, *, err: bool = False) -> bool:
-        """Whether stdout (or stderr) may be coloured."""
         stream = sys.stderr if err else sys.stdout
         return not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb" and stream.isatty()
 
@@ -110,10 +107,10 @@ class Run:
         reading = inventory.read(path).for_running_cluster()
         if reading.errors:
             raise inventory.InvalidInventory(reading.errors, total=reading.total)
-        for found in reading.problems:
-            if found.severity == "warning":
-                one = replace(found, file=str(name)) if name and found.file == str(path) else found
-                self.say(str(one), level=one.severity, **asdict(one))
+        for problem in reading.problems:
+            if problem.severity == "warning":
+                shown = replace(problem, file=str(name)) if name and problem.file == str(path) else problem
+                self.say(str(shown), level=shown.severity, **asdict(shown))
 
     def resume_with(self, *words: object) -> None:
         """Set the command that continues this run after an interruption. The options of this run are added."""
@@ -211,7 +208,7 @@ class Run:
 
 def complete_commands(text: str, file: str) -> str:
     """The text with the inventory `file` in the commands that lack one."""
-    return _INCOMPLETE.sub(lambda found: f"{found[1]} {file}", text) if file else text
+    return _INCOMPLETE.sub(lambda match: f"{match[1]} {file}", text) if file else text
 
 
 def discard(stream: TextIO) -> None:
@@ -221,5 +218,4 @@ def discard(stream: TextIO) -> None:
 
 
 def declined_error(kept: str = "nothing was changed") -> BootstrapError:
-    """The error of a run whose user answered "no"."""
     return BootstrapError(f"declined: {kept}", code="declined")

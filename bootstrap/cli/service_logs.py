@@ -40,7 +40,7 @@ def show_service(run: Run, file: Path, query: Query, *, follow: bool) -> None:
     reader = open_reader(run.open(file), query, lambda text: run.say(text, level="warning"))
     timeline = Timeline(reader, query.grep)
     if run.json:
-        lines = [one._asdict() for group in timeline.read() for one in group]
+        lines = [line._asdict() for group in timeline.read() for line in group]
         run.emit({"service": query.service, "source": reader.name, "lines": lines}, "")
         return
     if not _print_new(run, timeline) and not follow:
@@ -59,11 +59,11 @@ def show_service(run: Run, file: Path, query: Query, *, follow: bool) -> None:
 
 def _print_new(run: Run, timeline: Timeline) -> bool:
     """Returns whether there were any lines."""
-    found = False
+    printed = False
     for group in timeline.read():
         run.put("\n".join(map(_format, group)))
-        found = True
-    return found
+        printed = True
+    return printed
 
 
 def _format(line: Line) -> str:

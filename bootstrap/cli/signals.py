@@ -23,15 +23,13 @@ class Signals:
     def __init__(self) -> None:
         self.received: int | None = None
         self.on_stop: Callable[[], None] | None = None
-        self.final_message: Callable[[], str] | None = (
-            None  # written to stderr before the process ends, with the same restrictions
-        )
+        # Written to stderr before the process ends, with the same restrictions.
+        self.final_message: Callable[[], str] | None = None
         self._deferred = False
         self._before: dict[int, object] = {}
 
     @property
     def exit_code(self) -> int:
-        """The exit code of an interrupted process."""
         return 128 + (self.received or signal.SIGINT)
 
     def __enter__(self) -> Self:
@@ -41,7 +39,6 @@ class Signals:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        """Restore the previous handlers."""
         for number, handler in self._before.items():
             signal.signal(number, handler)  # type: ignore[arg-type]  # signal() accepts what it returned
 

@@ -49,12 +49,12 @@ def confirm_plan(run: Run, plan: Plan) -> None:
 
 def require_possible(refusals: Sequence[BootstrapError]) -> None:
     """Raise the refusals of a plan as one error, which has the code of the first."""
-    found = list({str(one): one for one in refusals}.values())
-    if len(found) > 1:
-        fix = "; ".join(dict.fromkeys(f"{one.where}: {one.fix}" for one in found))
-        raise BootstrapError("; ".join(map(str, found)), fix=fix, code=found[0].code)
-    if found:
-        raise found[0]
+    errors = list({str(refusal): refusal for refusal in refusals}.values())
+    if len(errors) > 1:
+        fix = "; ".join(dict.fromkeys(f"{refusal.where}: {refusal.fix}" for refusal in errors))
+        raise BootstrapError("; ".join(map(str, errors)), fix=fix, code=errors[0].code)
+    if errors:
+        raise errors[0]
 
 
 def show_plan(run: Run, plan: Plan) -> None:
@@ -68,7 +68,7 @@ def _changes_anything(plan: Plan) -> bool:
 
 
 def _is_enlarged(plan: Plan) -> bool:
-    return any(one["code"] == ENLARGED for one in plan.notes)
+    return any(note["code"] == ENLARGED for note in plan.notes)
 
 
 def apply_plan(run: Run, session: Session, plan: Plan, progress: Progress) -> FailedTogether | None:
@@ -93,11 +93,11 @@ def _can_form_swarm(session: Session, plan: Plan, failure: FailedTogether) -> bo
 
     They cannot if the host failed that creates it. If only its connection failed, its agent continues.
     """
-    if {one.resource.key for one in plan.changes if one.resource.alone} <= failure.keys:
+    if {change.resource.key for change in plan.changes if change.resource.alone} <= failure.keys:
         return False
     control = session.control() or NO_CONTROL
     founder = control["machines"].get(control["founder"] or "", {}).get("hostname")
-    lost = {one.code for one in failure.errors} & {"unreachable", "timeout"}
+    lost = {cause.code for cause in failure.errors} & {"unreachable", "timeout"}
     return control["phase"] == FORMED or f"host/{founder}" not in failure.keys or bool(lost)
 
 
@@ -169,7 +169,7 @@ def apply_inside_swarm(
     if not plan:
         return
     show_plan(run, plan)
-    if not confirmed or any(one.action in _DELETING for one in plan.changes):
+    if not confirmed or any(change.action in _DELETING for change in plan.changes):
         run.confirm("apply this plan?", kept="nothing more was changed" if confirmed else "nothing was changed")
     with progress:
         if wait and not failure and list_new_stacks(plan):
@@ -180,9 +180,9 @@ def apply_inside_swarm(
 
 def _without_failed(plan: Plan, failure: FailedTogether) -> Plan:
     """The plan without what failed, and without removing nodes: a machine that failed may be the successor of one."""
-    members = (one for one in plan.changes if one.resource.kind in {"host", "node"})
-    left_out = failure.keys | {one.resource.key for one in members if one.action in _DELETING}
-    return replace(plan, changes=tuple(one for one in plan.changes if one.resource.key not in left_out))
+    members = (change for change in plan.changes if change.resource.kind in {"host", "node"})
+    left_out = failure.keys | {change.resource.key for change in members if change.action in _DELETING}
+    return replace(plan, changes=tuple(change for change in plan.changes if change.resource.key not in left_out))
 
 
 def apply_stages(run: Run, session: Session, plan: Plan, progress: Progress, *, wait: bool) -> Plan:
@@ -236,14 +236,14 @@ class ScaledPool:
         These are the machines that this run created or started, those of the pool that never were in service, and those
         that the pool's group has not created yet. An autoscaler can change its `size` meanwhile.
         """
-        touched = {one.resource.name for one in self.plan.changes if one.resource.kind == "host"}
+        touched = {change.resource.name for change in self.plan.changes if change.resource.kind == "host"}
         served = {node["instance"] for node in nodes if LABEL_POOL in node["labels"]}
 
         def wanted(machines: Sequence[Instance]) -> list[str]:
-            every = grouped(self.name, size(), ())
-            done = {one.hostname for one in machines if one.id in served} - touched
-            moved = (one.hostname for one in machines if one.hostname in touched and one.state != "terminating")
-            return list(dict.fromkeys([*moved, *(name for name in every(machines) if name not in done)]))
+            members = grouped(self.name, size(), ())
+            done = {machine.hostname for machine in machines if machine.id in served} - touched
+            moved = (host.hostname for host in machines if host.hostname in touched and host.state != "terminating")
+            return list(dict.fromkeys([*moved, *(name for name in members(machines) if name not in done)]))
 
         return wanted
 
@@ -310,12 +310,10 @@ def _wait_for_pool(run: Run, session: Session, progress: Progress, looks: list[S
 
 
 def _count(document: Status, pool: str) -> int:
-    """How many nodes of the pool have a machine."""
     return sum(node["pool"] == pool and bool(node["instance"]) for node in document["nodes"])
 
 
 def report_status(run: Run, document: Status) -> None:
-    """Print the status on stdout."""
     run.emit(document, lambda: status.text(document, width()))
 
 

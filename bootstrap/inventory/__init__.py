@@ -62,7 +62,6 @@ def starter(provider: str) -> str:
 
 
 def provider_names() -> tuple[str, ...]:
-    """The valid values of `provider`."""
     from bootstrap.inventory.providers import NAMES  # noqa: PLC0415 - see the docstring above
 
     return NAMES

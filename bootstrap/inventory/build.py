@@ -16,7 +16,6 @@ from bootstrap.model import cluster as model
 
 
 def build(draft: Draft, path: Path) -> model.Cluster:
-    """The cluster that a valid draft describes."""
     file = draft.file
     groups = {name: _build_pool(draft, name, group) for name, _, group in draft.groups()}
     provider, settings = draft.provider, draft.settings
@@ -31,9 +30,9 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         pools=tuple(groups.values()),
         zones=draft.zones,
         swarm=_build_swarm(file.swarm or SwarmBlock()),
-        networks=tuple(model.Network(name, **one.as_map()) for name, one in (file.networks or {}).items()),
-        stacks=tuple(one.stack for one in draft.stacks),
-        registries={name: one.as_map(written=True) for name, one in (file.registries or {}).items()},
+        networks=tuple(model.Network(name, **block.as_map()) for name, block in (file.networks or {}).items()),
+        stacks=tuple(reading.stack for reading in draft.stacks),
+        registries={name: login.as_map(written=True) for name, login in (file.registries or {}).items()},
         metrics=file.metrics,
         logs=build_logs(draft),
         rotate_every=tokens.rotate_every,
@@ -134,7 +133,7 @@ def _worker_settings(draft: Draft, pool: PoolBlock) -> dict[str, Any]:
         "autoscale": pool.autoscale.rule() if pool.autoscale else None,
         "warm": pool.warm or 0,
         "public": bool(pool.public),
-        "open": tuple(one.rule() for one in pool.open or ()),
+        "open": tuple(port.rule() for port in pool.open or ()),
         "target_groups": pool.target_groups or (),
         **({"max_unavailable": pool.max_unavailable} if pool.max_unavailable else {}),
     }

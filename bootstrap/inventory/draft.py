@@ -135,7 +135,6 @@ class InventoryProvider:
         return bool(getattr(group, "public", None))
 
     def known_image(self, image: str) -> bool:
-        """Whether this is a family or an image ID of the provider."""
         return image in self.families or bool(self.image_id and re.fullmatch(self.image_id, image))
 
 

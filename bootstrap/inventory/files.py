@@ -45,12 +45,8 @@ def _read_stack(draft: Draft, name: str, block: StackBlock) -> None:
 
 def _check_hook(draft: Draft, loc: Loc, path: str) -> Iterator[Finding]:
     if not _HOOK_NAME.fullmatch(Path(path).name):
-        yield Finding(
-            "E023",
-            loc,
-            f"{quoted(Path(path).name)} is not a valid file name for a hook",
-            "use letters, digits, dots and dashes",
-        )
+        what = f"{quoted(Path(path).name)} is not a valid file name for a hook"
+        yield Finding("E023", loc, what, "use letters, digits, dots and dashes")
     yield from read_file(draft, loc, path, MAX_HOOK)
     text = draft.texts.get(path)
     if text is not None and file_looks_secret(text):

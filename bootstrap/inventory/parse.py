@@ -34,11 +34,11 @@ class _Scanner(Scanner):
     """
 
     def scan_to_next_token(self) -> Any:
-        found = super().scan_to_next_token()
-        while found is None and self.reader.peek() == "\t" and not self.allow_simple_key:  # not the indentation
+        line_break = super().scan_to_next_token()
+        while line_break is None and self.reader.peek() == "\t" and not self.allow_simple_key:  # not the indentation
             self.reader.forward()
-            found = super().scan_to_next_token()
-        return found
+            line_break = super().scan_to_next_token()
+        return line_break
 
     def scan_plain_spaces(self, indent: Any, start_mark: Any) -> Any:
         length = 0
@@ -99,7 +99,6 @@ def events(text: str) -> Iterator[Any]:
 
 
 def event_place(event: Any) -> Place:
-    """Line and column of one of the parser's events."""
     mark = event.start_mark
     return mark.line + 1, mark.column + 1
 
@@ -139,7 +138,6 @@ class TreeBuilder:
     aliases: int = 0
 
     def take(self, event: Any, line: int, col: int) -> Node | None:
-        """Process one event."""
         place = (line, col)
         if isinstance(event, ev.AliasEvent):
             return self._attach(self._alias(str(event.anchor), place), place)
@@ -217,13 +215,13 @@ class TreeBuilder:
             return
         place, source = frame.merged
         sources = [item for _, item in source.items] if isinstance(source, Items) else [source]
-        for one in sources:
-            if not isinstance(one, Map):
+        for mapping in sources:
+            if not isinstance(mapping, Map):
                 self._add_problem(
                     "E009", place, "the value of a merge key must be a map or a list of maps", "write `<<: *name`"
                 )
                 continue
-            for key, entry in one.entries.items():
+            for key, entry in mapping.entries.items():
                 frame.node.entries.setdefault(key, entry)
 
     def _alias(self, anchor: str, place: Place) -> Node:

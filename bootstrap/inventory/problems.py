@@ -118,17 +118,14 @@ class Report:
         self._add(finding.elsewhere or (self.file, spot.place), finding.code, spot.labels, what, finding.hint)
 
     def add_all(self, findings: Iterable[Finding]) -> None:
-        """Add several problems."""
-        for one in findings:
-            self.add(one)
+        for finding in findings:
+            self.add(finding)
 
     @property
     def errors(self) -> int:
-        """Number of errors, without warnings."""
-        return sum(one.severity == "error" for one in self.problems.values())
+        return sum(problem.severity == "error" for problem in self.problems.values())
 
     def add_syntax_problem(self, problem: SyntaxProblem) -> None:
-        """Add a problem of the YAML syntax."""
         self._add((self.file, problem.place), problem.code, problem.labels, problem.what, problem.hint)
 
     def ignore(self, loc: Loc) -> None:
@@ -152,7 +149,9 @@ class Report:
 
     def sorted(self) -> list[Problem]:
         """All problems in file order."""
-        return sorted(self.problems.values(), key=lambda one: (one.line, one.col, one.code, one.where))
+        return sorted(
+            self.problems.values(), key=lambda problem: (problem.line, problem.col, problem.code, problem.where)
+        )
 
     def _existing_part(self, loc: Loc) -> Loc:
         """The longest part of a path that exists in the tree."""
@@ -162,7 +161,7 @@ class Report:
 
     def _is_consequence(self, labels: Loc) -> bool:
         return any(labels[:length] in self.ignored for length in range(1, len(labels) + 1)) or any(
-            one[:-1] == labels for one in self.ignored if len(one) == len(labels) + 1 and labels
+            path[:-1] == labels for path in self.ignored if len(path) == len(labels) + 1 and labels
         )
 
     def _add(self, at: tuple[str, Place], code: str, labels: Loc, what: str, hint: str) -> None:
@@ -172,10 +171,11 @@ class Report:
 
 def shown_problems(problems: list[Problem]) -> tuple[Problem, ...]:
     """The first `LIMIT` problems in file order. Errors take precedence over `NOT_SET`, and that over warnings."""
-    errors = sorted((one for one in problems if one.severity == "error"), key=lambda one: one.code == NOT_SET)[:LIMIT]
-    warnings = [one for one in problems if one.severity != "error"][: LIMIT - len(errors)]
-    kept = {id(one) for one in (*errors, *warnings)}
-    return tuple(one for one in problems if id(one) in kept)
+    errors = [problem for problem in problems if problem.severity == "error"]
+    errors = sorted(errors, key=lambda problem: problem.code == NOT_SET)[:LIMIT]
+    warnings = [problem for problem in problems if problem.severity != "error"][: LIMIT - len(errors)]
+    kept = {id(problem) for problem in (*errors, *warnings)}
+    return tuple(problem for problem in problems if id(problem) in kept)
 
 
 # Names that other tools use, for "did you mean".
@@ -196,7 +196,6 @@ SYNONYMS = {
 
 
 def nearest(word: str, known: list[str]) -> str | None:
-    """The known word that is most similar, or None."""
     if SYNONYMS.get(word) in known:
         return SYNONYMS[word]
     from difflib import get_close_matches  # noqa: PLC0415 - only invalid inventories need it

@@ -37,23 +37,23 @@ def json_schema() -> Schema:
 
 
 def _block(kind: type[Block], definitions: dict[str, Schema]) -> Schema:
-    required = [key for key, one in kind.fields.items() if one.default is REQUIRED]
+    required = [key for key, field in kind.fields.items() if field.default is REQUIRED]
     return {
         "description": kind.__doc__,
         "type": "object",
-        "properties": {key: _property(one, definitions) for key, one in kind.fields.items()},
+        "properties": {key: _property(field, definitions) for key, field in kind.fields.items()},
         **({"required": required} if required else {}),
         "additionalProperties": False,
     }
 
 
-def _property(one: Field, definitions: dict[str, Schema]) -> Schema:
-    schema: Schema = {"description": one.description}
-    if one.default is not REQUIRED and one.default is not None and not isinstance(one.default, Block):
-        rules = [rule for rule in get_args(one.kind) if isinstance(rule, Notation)]
-        default = rules[0].written(one.default) if rules else one.default
+def _property(field: Field, definitions: dict[str, Schema]) -> Schema:
+    schema: Schema = {"description": field.description}
+    if field.default is not REQUIRED and field.default is not None and not isinstance(field.default, Block):
+        rules = [rule for rule in get_args(field.kind) if isinstance(rule, Notation)]
+        default = rules[0].written(field.default) if rules else field.default
         schema["default"] = list(default) if isinstance(default, tuple) else default
-    return {**schema, **_value(one.kind, definitions)}
+    return {**schema, **_value(field.kind, definitions)}
 
 
 def _value(kind: Any, definitions: dict[str, Schema]) -> Schema:

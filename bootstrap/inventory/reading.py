@@ -66,16 +66,17 @@ class Reading:
 
     @property
     def errors(self) -> tuple[Problem, ...]:
-        """The problems that are errors."""
-        return tuple(one for one in self.problems if one.severity == "error")
+        return tuple(problem for problem in self.problems if problem.severity == "error")
 
     def for_running_cluster(self) -> Reading:
         """The reading with a warning for each value of a stack that is only invalid because a variable is not set.
 
         The stack may be deployed already, from a shell that had the variable. See `Stack.needed`.
         """
-        problems = tuple(replace(one, severity="warning") if one.code == NOT_SET else one for one in self.problems)
-        return Reading(self.cluster, problems, self.total - sum(one.code == NOT_SET for one in self.problems))
+        problems = tuple(
+            replace(problem, severity="warning") if problem.code == NOT_SET else problem for problem in self.problems
+        )
+        return Reading(self.cluster, problems, self.total - sum(problem.code == NOT_SET for problem in self.problems))
 
 
 def read(path: str | os.PathLike[str], environ: Mapping[str, str] | None = None) -> Reading:
@@ -130,7 +131,7 @@ def _interpret(name: str, path: Path, text: str, environ: Mapping[str, str], *, 
         report.add_all(check_not_implemented(draft))
         cluster = build(draft, path)
     problems = [*report.sorted(), *_stack_problems(draft, cluster)]
-    return Reading(cluster, shown_problems(problems), sum(one.severity == "error" for one in problems))
+    return Reading(cluster, shown_problems(problems), sum(problem.severity == "error" for problem in problems))
 
 
 def _stack_problems(draft: Draft | None, cluster: Cluster | None) -> list[Problem]:
@@ -139,20 +140,20 @@ def _stack_problems(draft: Draft | None, cluster: Cluster | None) -> list[Proble
         return []
     from bootstrap.inventory.compose.checks import check_shared_ports  # noqa: PLC0415 - not always needed
 
-    check_shared_ports({one.stack.name: one.merged for one in draft.stacks})
-    found = dict.fromkeys(one for stack in draft.stacks for one in stack.problems(cluster))
-    return sorted(found, key=lambda one: (one.file, one.line, one.col, one.code))
+    check_shared_ports({stack.stack.name: stack.merged for stack in draft.stacks})
+    problems = dict.fromkeys(problem for stack in draft.stacks for problem in stack.problems(cluster))
+    return sorted(problems, key=lambda problem: (problem.file, problem.line, problem.col, problem.code))
 
 
 def _evaluate(report: Report, environ: Mapping[str, str]) -> None:
     """Set the values of all scalars, and remove the invalid ones from the tree."""
     walk = Evaluation(environ)
     walk.walk(report.root)
-    found = [*walk.findings, *filter(None, (unquoted(*one) for one in walk.ambiguous_texts))]
-    report.add_all([*found, *walk.warnings])
-    report.drop(one.loc for one in found)
+    findings = [*walk.findings, *filter(None, (unquoted(*text) for text in walk.ambiguous_texts))]
+    report.add_all([*findings, *walk.warnings])
+    report.drop(finding.loc for finding in findings)
     convert_daemon_variables(report.root)
-    for key in [one for one in report.root.entries if one.startswith(EXTENSION)]:
+    for key in [name for name in report.root.entries if name.startswith(EXTENSION)]:
         del report.root.entries[key]  # only its anchors are used
 
 

@@ -42,7 +42,7 @@ def without_variables(text: str) -> str:
 def scrub(text: str) -> str:
     """The text as one printable line, with secrets replaced."""
     clean = SECRET.sub("(secret)", text)
-    return "".join(one if one.isprintable() else _escaped(one) for one in clean)
+    return "".join(char if char.isprintable() else _escaped(char) for char in clean)
 
 
 def quoted(value: object) -> str:
@@ -51,5 +51,5 @@ def quoted(value: object) -> str:
     return f"'{text[: LONGEST - 1]}…'" if len(text) > LONGEST else f"'{text}'"
 
 
-def _escaped(one: str) -> str:
-    return one.encode("unicode_escape", "surrogatepass").decode("ascii")
+def _escaped(char: str) -> str:
+    return char.encode("unicode_escape", "surrogatepass").decode("ascii")

@@ -13,7 +13,8 @@ from typing import TextIO
 from bootstrap.encoding import detect_encoding
 
 MAX_BYTES = 1 << 20
-STDIN, STDIN_NAMES = Path("-"), ("-", "/dev/stdin")
+STDIN = Path("-")
+STDIN_NAMES = ("-", "/dev/stdin")
 
 # Control characters except tab and line feed, bidirectional overrides (Trojan Source), line separators, non-characters.
 _UNSEEN = r"\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ufffe\uffff"
@@ -69,7 +70,6 @@ def _read_stdin(stream: TextIO) -> bytes:
 
 
 def read_bytes(path: Path, limit: int) -> bytes:
-    """The content of a regular file of at most `limit` bytes."""
     return _read_bytes(path, limit)[0]
 
 
@@ -124,11 +124,11 @@ def _decode(data: bytes) -> str:
         raise Unreadable(
             "E004", f"byte {start} is not valid {name}", "save the file as UTF-8", line=line, col=col
         ) from None
-    if found := _REFUSED.search(text):
-        before = text[: found.start()]
+    if match := _REFUSED.search(text):
+        before = text[: match.start()]
         line, col = place_after(before)
-        what = f"control character U+{ord(found[0]):04X} at byte {len(encoding.encode(before))}"
-        hint = "save the file with LF line endings" if found[0] == "\r" else "remove it"
+        what = f"control character U+{ord(match[0]):04X} at byte {len(encoding.encode(before))}"
+        hint = "save the file with LF line endings" if match[0] == "\r" else "remove it"
         raise Unreadable("E004", what, hint, line=line, col=col)
     return text.replace("\r\n", "\n")
 
@@ -140,9 +140,9 @@ def place_after(before: str) -> tuple[int, int]:
 
 def misplaced_space(text: str) -> Unreadable | None:
     """The error for the first special space where YAML needs a normal one; None if there is none."""
-    found = _AS_SYNTAX.search(text)
-    if found is None:
+    match = _AS_SYNTAX.search(text)
+    if match is None:
         return None
-    line, col = place_after(text[: found.end() - 1])
-    what = f"special space U+{ord(text[found.end() - 1]):04X}, which YAML does not treat as a space"
+    line, col = place_after(text[: match.end() - 1])
+    what = f"special space U+{ord(text[match.end() - 1]):04X}, which YAML does not treat as a space"
     return Unreadable("E004", what, "replace all such characters with normal spaces", line=line, col=col)

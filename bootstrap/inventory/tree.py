@@ -104,17 +104,17 @@ def where(labels: Loc) -> str:
 
 
 def scalars(node: Node) -> Iterator[Scalar]:
-    """All scalars below the node, or the node itself."""
     if isinstance(node, Scalar):
         yield node
         return
-    below = (entry.node for entry in node.entries.values()) if isinstance(node, Map) else (one for _, one in node.items)
-    for one in below:
-        yield from scalars(one)
+    below = (
+        (entry.node for entry in node.entries.values()) if isinstance(node, Map) else (item for _, item in node.items)
+    )
+    for child in below:
+        yield from scalars(child)
 
 
 def plain(node: Node) -> Any:
-    """The tree as dicts, lists and scalars."""
     if isinstance(node, Map):
         return {key: plain(entry.node) for key, entry in node.entries.items()}
     if isinstance(node, Items):

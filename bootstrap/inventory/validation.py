@@ -42,20 +42,20 @@ def validate(report: Report) -> Inventory | None:
 
 def _report_invalid(report: Report, mistakes: Mistakes) -> bool:
     """Report the mistakes of one round and remove their values. False if another round is useless."""
-    found, converted = list[tuple[Finding, Loc]](), set[int]()
+    findings, converted = list[tuple[Finding, Loc]](), set[int]()
     for loc, error in mistakes[:_PER_ROUND]:
         node = find(report.root, loc).node
         if isinstance(error, WrongScalar) and (id(node) in converted or convert_variable(node)):
             converted.add(id(node))  # aliases share their node
             continue
         finding = Finding(error.code, loc, error.what, error.hint, at_key=error.at_key)
-        found.append((finding, loc[:-1] if isinstance(error, MissingKey) else loc))
-    for problem, loc in found:
+        findings.append((finding, loc[:-1] if isinstance(error, MissingKey) else loc))
+    for problem, loc in findings:
         report.add(problem)
         if problem.code == "E021" and problem.hint.startswith("did you mean"):
             report.ignore_missing((*loc[:-1], problem.hint.split("'")[1]))
     # With so many errors, the user has enough to correct, and further rounds would be slow.
-    return len(mistakes) <= _PER_ROUND and (report.drop(loc for _, loc in found) or bool(converted))
+    return len(mistakes) <= _PER_ROUND and (report.drop(loc for _, loc in findings) or bool(converted))
 
 
 def unquoted(loc: Loc, kind: str) -> Finding | None:
@@ -67,15 +67,15 @@ def unquoted(loc: Loc, kind: str) -> Finding | None:
 
 def _type_at(loc: Loc) -> Any:
     """The declared type at a path through blocks, maps and lists."""
-    found: Any = inventory_block((str(loc[0]),) if loc and loc[0] in NAMES else ())
+    kind: Any = inventory_block((str(loc[0]),) if loc and loc[0] in NAMES else ())
     for step in loc:
-        if isinstance(found, type) and issubclass(found, Block):
-            found = found.fields[str(step)].kind if str(step) in found.fields else None
+        if isinstance(kind, type) and issubclass(kind, Block):
+            kind = kind.fields[str(step)].kind if str(step) in kind.fields else None
         else:
-            arguments = get_args(found)
-            found = arguments[-1 if get_origin(found) is dict else 0] if arguments else None
-        found = _bare(found)
-    return found
+            arguments = get_args(kind)
+            kind = arguments[-1 if get_origin(kind) is dict else 0] if arguments else None
+        kind = _bare(kind)
+    return kind
 
 
 def _bare(kind: Any) -> Any:

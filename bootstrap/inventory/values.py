@@ -50,7 +50,6 @@ class Evaluation:
     ambiguous_texts: list[tuple[Loc, str]] = field(default_factory=list)
 
     def walk(self, node: Node, loc: Loc = ()) -> None:
-        """Set the value of each scalar below `node`."""
         if isinstance(node, Scalar):
             self._set_value(node, loc)
         elif isinstance(node, Map):
@@ -81,8 +80,8 @@ class Evaluation:
             node.substituted = True
         if file_looks_secret(written) if _may_hold_secrets(loc) else looks_secret(text):
             raise InvalidValue("E051", "this looks like a secret, which an inventory must not contain", SECRET_HINT)
-        if found := UNSEEN.search(text):
-            raise InvalidValue("E004", f"control character U+{ord(found[0]):04X}", "remove it")
+        if match := UNSEEN.search(text):
+            raise InvalidValue("E004", f"control character U+{ord(match[0]):04X}", "remove it")
         return parse_scalar(text) if node.plain and not node.substituted else text
 
 
@@ -113,8 +112,8 @@ def _check_key(key: str, loc: Loc) -> Iterator[Finding]:
     elif looks_secret(key):
         what = "this key looks like a secret, which an inventory must not contain"
         yield Finding("E051", place, what, SECRET_HINT, at_key=True)
-    elif found := UNSEEN.search(key):
-        yield Finding("E004", place, f"control character U+{ord(found[0]):04X} in a key", "remove it", at_key=True)
+    elif match := UNSEEN.search(key):
+        yield Finding("E004", place, f"control character U+{ord(match[0]):04X} in a key", "remove it", at_key=True)
     elif not key.strip():
         yield Finding("E020", place, f"expected a key, got {quoted(key)}", "add a name", at_key=True)
 
@@ -156,7 +155,6 @@ def substitute(text: str, environ: Mapping[str, str]) -> str:
 
 
 def has_variable(text: str) -> bool:
-    """Whether the text contains a variable."""
     return "${" in text
 
 
@@ -173,18 +171,18 @@ def _variable(inner: str, closed: bool, environ: Mapping[str, str]) -> str:
         raise InvalidValue(
             "E060", f"the default of {quoted(name)} contains a variable", "use a default without variables"
         )
-    found = environ.get(name) or default
-    if not found and default is None:
+    value = environ.get(name) or default
+    if not value and default is None:
         state = "empty" if name in environ else "not set"
         raise InvalidValue("E060", f"variable {name} is {state}", f"set it, or use ${{{name}:-default}}")
-    found = found or ""
-    if environ.get(name) and "${" in found:
+    value = value or ""
+    if environ.get(name) and "${" in value:
         raise InvalidValue("E060", f"variable {name} contains another variable", "set it to a value without variables")
-    if UNSEEN.search(found) or "\n" in found:
+    if UNSEEN.search(value) or "\n" in value:
         raise InvalidValue(
             "E061", f"variable {name} contains a line break or a control character", "set it to a single line"
         )
-    return found
+    return value
 
 
 def _octal(text: str) -> bool:

@@ -44,17 +44,17 @@ def command(run: Run, file: Path, to: str | None) -> None:
         if place.downtime:
             run.confirm("make the backup?")
         with session.noted("backup", place.manager.hostname):
-            made, content = back_up(session, place, read=target is not None)
-            path = target / f"{made['name']}.tar" if target and target.is_dir() else target
+            backup, content = back_up(session, place, read=target is not None)
+            path = target / f"{backup['name']}.tar" if target and target.is_dir() else target
             if path is not None:
                 _write(path, content)
                 if session.cluster.by_hosts and not session.cluster.backup.folder:
-                    record_kept(session, made, len(content))
+                    record_kept(session, backup, len(content))
         if place.tasks:
             _spread_again(run, session)
-    document = {key: made[key] for key in ("name", "created", "node", "engine", "epoch")}
+    document = {key: backup[key] for key in ("name", "created", "node", "engine", "epoch")}
     where = f", and written to {path}" if path else ""
-    run.emit({**document, "file": str(path) if path else None}, f"backup {made['name']} is saved{where}")
+    run.emit({**document, "file": str(path) if path else None}, f"backup {backup['name']} is saved{where}")
 
 
 def _spread_again(run: Run, session: Session) -> None:

@@ -79,15 +79,15 @@ def _make(session: Session) -> dict[str, Any]:
 
 def _ways(session: Session, instances: Sequence[Instance]) -> dict[str, SshWay]:
     """How to reach each running manager. A manager without a host key has only started to boot and is left out."""
-    ways, why = {}, None
-    for one in instances:
-        if one.role is Role.MANAGER and one.state == "running":
+    ways, failure = {}, None
+    for instance in instances:
+        if instance.role is Role.MANAGER and instance.state == "running":
             try:
-                ways[one.hostname] = session.way(one)
+                ways[instance.hostname] = session.way(instance)
             except BootstrapError as error:
-                why = error
-    if why is not None and why.code == "no_ssh":  # the provider never supports ssh
-        raise why
+                failure = error
+    if failure is not None and failure.code == "no_ssh":  # the provider never supports ssh
+        raise failure
     return ways
 
 
@@ -96,7 +96,8 @@ def _chosen(document: Status, ways: dict[str, SshWay], file: str) -> NodeStatus:
     for node in _candidates(document, ways):
         if answers(ways[node["hostname"]]):
             return node
-    reason = next((one["message"] for one in document["problems"]), "none accepts an ssh connection from this machine")
+    messages = (problem["message"] for problem in document["problems"])
+    reason = next(messages, "none accepts an ssh connection from this machine")
     fix = f"run `bootstrap status {file}`"
     raise BootstrapError(f"no manager can be reached: {reason}", where=document["cluster"], fix=fix, code="no_manager")
 

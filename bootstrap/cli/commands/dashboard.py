@@ -34,7 +34,7 @@ def command(run: Run, files: Sequence[Path], port: int, no_open: bool) -> None:
     board = Board(sessions, partial(_reopen, run), name_program())
     with Server(board, port) as server:
         _read_first(board)
-        run.emit({"url": server.url, "clusters": [one.cluster.name for one in sessions]}, server.url)
+        run.emit({"url": server.url, "clusters": [session.cluster.name for session in sessions]}, server.url)
         run.say("serving the dashboard until Ctrl-C")
         if not no_open:
             threading.Thread(target=_open, args=(run, server), daemon=True).start()

@@ -31,26 +31,25 @@ def command(run: Run, file: Path) -> int:
     warning is not.
     """
     # Completed here, because `as_text` can break a line within a command.
-    found = [replace(one, fix=run.complete_commands(one.fix)) for one in run.open(file).examine()]
-    run.emit({"checks": [one.as_json() for one in found]}, lambda: as_text(found, width()))
-    return EXIT_DIFFERENT if any(one.result is Outcome.FAIL for one in found) else 0
+    findings = [replace(finding, fix=run.complete_commands(finding.fix)) for finding in run.open(file).examine()]
+    run.emit({"checks": [finding.as_json() for finding in findings]}, lambda: as_text(findings, width()))
+    return EXIT_DIFFERENT if any(finding.result is Outcome.FAIL for finding in findings) else 0
 
 
-def as_text(found: Sequence[Finding], room: int) -> str:
-    """Every check with its result, and a summary in the last line."""
-    lines = [line for group in _groups(found) for line in _shown(group, room)]
-    counts = {result: sum(one.result is result for one in found) for result in Outcome}
-    summary = f"{len(found)} checks: {counts[Outcome.FAIL]} failed, {counts[Outcome.WARN]} warnings"
+def as_text(findings: Sequence[Finding], room: int) -> str:
+    lines = [line for group in _groups(findings) for line in _shown(group, room)]
+    counts = {result: sum(finding.result is result for finding in findings) for result in Outcome}
+    summary = f"{len(findings)} checks: {counts[Outcome.FAIL]} failed, {counts[Outcome.WARN]} warnings"
     return "\n".join([*lines, "", summary])
 
 
-def _groups(found: Sequence[Finding]) -> Iterator[list[Finding]]:
+def _groups(findings: Sequence[Finding]) -> Iterator[list[Finding]]:
     """Group passed checks by their ID, and others if they have the same message; in the order of the checks."""
-    for check, here in dict.fromkeys((one.id, one.node is None) for one in found):
-        ours = [one for one in found if (one.id, one.node is None) == (check, here)]
-        messages = dict.fromkeys((one.result, one.what) for one in ours if one.result is not Outcome.OK)
-        yield from ([one for one in ours if (one.result, one.what) == same] for same in messages)
-        if fine := [one for one in ours if one.result is Outcome.OK]:
+    for check, here in dict.fromkeys((finding.id, finding.node is None) for finding in findings):
+        ours = [finding for finding in findings if (finding.id, finding.node is None) == (check, here)]
+        messages = dict.fromkeys((finding.result, finding.what) for finding in ours if finding.result is not Outcome.OK)
+        yield from ([finding for finding in ours if (finding.result, finding.what) == same] for same in messages)
+        if fine := [finding for finding in ours if finding.result is Outcome.OK]:
             yield fine
 
 
@@ -58,7 +57,7 @@ def _shown(group: Sequence[Finding], room: int) -> Iterator[str]:
     first = group[0]
     head = click.style(f"{first.result:<5}", fg=_COLOURS[first.result]) + f"{first.id:<{_LABEL - 5}}"
     yield from _indented(_sentence(group), room, head)
-    fixes = list(dict.fromkeys(one.fix for one in group if one.fix))
+    fixes = list(dict.fromkeys(finding.fix for finding in group if finding.fix))
     for fix in fixes[:MANY]:  # similar problems have different hints, because each command names its node
         yield from _indented(fix, room, " " * (_LABEL + 2))
     if len(fixes) > MANY:
@@ -73,9 +72,9 @@ def _sentence(group: Sequence[Finding]) -> str:
     if len(group) == 1:
         return f"{first.node}: {first.what}"
     if first.result is not Outcome.OK:
-        return f"{', '.join(str(one.node) for one in group)}: {first.what}"
-    message = first.what if len({one.what for one in group}) == 1 else f"passed, for example {first.node}: {first.what}"
-    return f"{len(group)} nodes: {message}"
+        return f"{', '.join(str(finding.node) for finding in group)}: {first.what}"
+    example = "" if len({finding.what for finding in group}) == 1 else f"passed, for example {first.node}: "
+    return f"{len(group)} nodes: {example}{first.what}"
 
 
 def _indented(words: str, room: int, head: str) -> Iterator[str]:

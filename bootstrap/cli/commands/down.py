@@ -70,16 +70,15 @@ def down(run: Run, file: Path, *, confirm: str | None, purge: bool) -> None:
 
 
 def _name_data(run: Run, plan: Plan, disks: Sequence[Disk]) -> None:
-    """Name the disks and the logs that --purge deletes."""
     level = "warning" if run.yes else "question"
     if disks:
         run.say(f"these data disks are deleted with all data and snapshots: {_name(disks)}", level=level)
-    for one in (change.resource for change in plan.changes if change.resource.kind == LOGS):
-        run.say(f"the logs of all services are deleted: {one.name}", level=level)
+    for store in (change.resource for change in plan.changes if change.resource.kind == LOGS):
+        run.say(f"the logs of all services are deleted: {store.name}", level=level)
 
 
 def _name(disks: Sequence[Disk]) -> str:
-    return ", ".join(f"{one.name} ({one.id}, {one.size} GiB)" for one in disks)
+    return ", ".join(f"{disk.name} ({disk.id}, {disk.size} GiB)" for disk in disks)
 
 
 def _remove_context(run: Run, cluster: Cluster) -> None:
@@ -114,6 +113,6 @@ def _confirm_deletion(run: Run, cluster: Cluster, plan: Plan, confirm: str | Non
 
 
 def _document(plan: Plan, kept: Sequence[Disk]) -> dict[str, Any]:
-    deleted = [{"kind": one.resource.kind, "name": one.resource.name} for one in plan.changes]
-    disks = {"kept_disks": [{"name": one.name, "id": one.id, "size_gib": one.size} for one in kept]} if kept else {}
+    deleted = [{"kind": change.resource.kind, "name": change.resource.name} for change in plan.changes]
+    disks = {"kept_disks": [{"name": disk.name, "id": disk.id, "size_gib": disk.size} for disk in kept]} if kept else {}
     return {"cluster": plan.cluster, "deleted": deleted, **disks}

@@ -53,7 +53,7 @@ SOURCES = {
     "disk": ("df", "-h"),
     "memory": ("free", "-m"),
     "kernel": ("dmesg", "--level=err,crit,alert,emerg"),
-}  # fmt: skip
+}
 # Inventory keys whose values are secret.
 PRIVATE = frozenset({"env", "password", "secret", "token", "unlock_key", "registries", "proxy"})
 PRIVATE_ENDS = ("password", "secret", "token")  # such as `splunk-token`, an option of a log driver
@@ -104,7 +104,6 @@ class Archive:
     unreachable: list[dict[str, str]] = field(default_factory=list)
 
     def collect(self, session: Session, path: Path, *, parallel: int) -> None:
-        """Collect all parts."""
         self.add("inventory.yml", inventory_text(path))
         self.add("versions.json", _json(versions(session)))
         for name, look in cluster_parts(session).items():
@@ -114,7 +113,7 @@ class Archive:
         except Exception as error:  # noqa: BLE001 - same reason as in `_try`
             self.missing.append({"part": "nodes", "why": self.redact(_why(error))})
             return
-        ask_all(lambda one: self._node(session, one), instances, parallel)
+        ask_all(lambda instance: self._node(session, instance), instances, parallel)
 
     def add(self, name: str, text: str) -> None:
         """Add a part. It is redacted before it is shortened, so the cut cannot leave half of a secret."""
@@ -145,21 +144,21 @@ class Archive:
         except Exception as error:  # noqa: BLE001 - the bug that is being reported may be in here
             self.missing.append({"part": name, "why": self.redact(_why(error))})
 
-    def _node(self, session: Session, one: Instance) -> None:
+    def _node(self, session: Session, instance: Instance) -> None:
         """Collect every source of one machine until it stops responding."""
         try:
-            for title, text in read_sources(session, one):
-                self.add(f"nodes/{one.hostname}/{title.replace(' ', '-')}.txt", text)
+            for title, text in read_sources(session, instance):
+                self.add(f"nodes/{instance.hostname}/{title.replace(' ', '-')}.txt", text)
         except Exception as error:  # noqa: BLE001 - same reason as in `_try`
-            self.unreachable.append({"node": one.hostname, "why": self.redact(_why(error))})
+            self.unreachable.append({"node": instance.hostname, "why": self.redact(_why(error))})
 
 
-def read_sources(session: Session, one: Instance) -> Iterator[tuple[str, str]]:
+def read_sources(session: Session, instance: Instance) -> Iterator[tuple[str, str]]:
     """(title, text) of each source on a machine.
 
     A source that fails contains its error. BootstrapError if the machine does not run commands.
     """
-    runner = session.runner(one)
+    runner = session.runner(instance)
     runner.run(["true"], timeout=DEADLINE)
     for title, argv in SOURCES.items():
         try:
@@ -171,19 +170,17 @@ def read_sources(session: Session, one: Instance) -> Iterator[tuple[str, str]]:
 
 
 def cluster_parts(session: Session) -> Mapping[str, Callable[[], Any]]:
-    """The parts that describe the whole cluster."""
     return {
         "status.json": session.status,
         "plan.json": lambda: plans.document(session.plan_up()),
         "control.json": lambda: plain(session.control()),
         "events.json": lambda: plain(session.events()),
         "instances.json": lambda: plain(session.known_instances()[0]),
-        "doctor.json": lambda: {"checks": [one.as_json() for one in session.examine()]},
+        "doctor.json": lambda: {"checks": [finding.as_json() for finding in session.examine()]},
     }
 
 
 def versions(session: Session) -> dict[str, Any]:
-    """The versions of bootstrap, Python and the system."""
     return {
         "bootstrap": __version__,
         "provider": session.cluster.provider,
@@ -210,14 +207,14 @@ def _json(value: Any) -> str:
 
 def names(parts: Sequence[Mapping[str, str]], key: str) -> str:
     """`a, b`, for a line on stderr."""
-    return ", ".join(sorted(one[key] for one in parts))
+    return ", ".join(sorted(part[key] for part in parts))
 
 
 class Redactor:
     """Removes the given values, and everything that looks like a secret."""
 
     def __init__(self, values: Iterable[str]) -> None:
-        self._values = sorted({one for one in values if len(one) >= SHORTEST}, key=len, reverse=True)
+        self._values = sorted({value for value in values if len(value) >= SHORTEST}, key=len, reverse=True)
 
     def __call__(self, text: str) -> str:
         """The text with secrets replaced by REDACTED."""
@@ -237,9 +234,9 @@ def _filled(stack: Stack) -> Iterator[str]:
     yield from (*stack.env.values(), *stack.derived.values())
     for _, text in stack.beside:
         yield from (line.partition("=")[2] for line in text.reveal().splitlines())
-    for one in stack.objects:
-        if one.kind == "secrets":
-            yield b64decode(one.data.reveal()).decode(errors="replace").strip()
+    for file in stack.objects:
+        if file.kind == "secrets":
+            yield b64decode(file.data.reveal()).decode(errors="replace").strip()
 
 
 def inventory_text(path: Path) -> str:
@@ -258,8 +255,8 @@ def private_values(raw: Any) -> Iterator[str]:
         for key, value in raw.items():
             yield from _scalars(value) if _is_private(key) else private_values(value)
     elif isinstance(raw, list):
-        for one in raw:
-            yield from private_values(one)
+        for item in raw:
+            yield from private_values(item)
 
 
 def _is_private(key: object) -> bool:
@@ -270,7 +267,7 @@ def _hidden(raw: Any, *, private: bool = False) -> Any:
     if isinstance(raw, Mapping):
         return {key: _hidden(value, private=private or _is_private(key)) for key, value in raw.items()}
     if isinstance(raw, list):
-        return [_hidden(one, private=private) for one in raw]
+        return [_hidden(item, private=private) for item in raw]
     return REDACTED if private else raw
 
 
@@ -278,8 +275,8 @@ def _scalars(raw: Any) -> Iterator[str]:
     if isinstance(raw, Mapping):
         raw = list(raw.values())
     if isinstance(raw, list):
-        for one in raw:
-            yield from _scalars(one)
+        for item in raw:
+            yield from _scalars(item)
     elif raw is not None and not isinstance(raw, bool):
         yield str(raw)
 

@@ -36,5 +36,5 @@ def command(run: Run, file: Path) -> None:
                 session.upkeep(on=False)
             with Progress(run) as progress:
                 progress.follow(session.apply(plan, parallel=run.parallel), finish=True)
-    ejected = sorted(one.resource.name for one in plan.changes if one.resource.kind == "host")
+    ejected = sorted(change.resource.name for change in plan.changes if change.resource.kind == "host")
     run.emit({"cluster": name, "ejected": ejected}, f"{name}: {len(ejected)} hosts are no longer managed")

@@ -46,11 +46,11 @@ def command(run: Run, file: Path, since: float | None, follow: bool) -> None:
     now = datetime.now(UTC)
     start = now - timedelta(seconds=min(since or 0.0, now.timestamp()))  # no date is earlier than the year 1
     oldest = "" if since is None else start.strftime("%Y-%m-%dT%H:%M:%S")
-    found = session.events(oldest)
-    document = {"cluster": session.cluster.name, "events": plain(found)}
-    run.emit(document, lambda: as_table(found, width()))
+    events = session.events(oldest)
+    document = {"cluster": session.cluster.name, "events": plain(events)}
+    run.emit(document, lambda: as_table(events, width()))
     if follow:
-        _follow(run, session, oldest, {_key(one) for one in found})
+        _follow(run, session, oldest, {_key(event) for event in events})
 
 
 def _follow(run: Run, session: Session, oldest: str, shown: set[Any]) -> None:
@@ -70,11 +70,10 @@ def _key(event: Mapping[str, Any]) -> tuple[Any, Any]:
 
 def as_table(events: Sequence[_Event], room: int) -> str:
     """A table, oldest first."""
-    return table(COLUMNS, [_cells(one) for one in events], room, _paint) if events else "no events yet"
+    return table(COLUMNS, [_cells(event) for event in events], room, _paint) if events else "no events yet"
 
 
 def as_line(event: _Event) -> str:
-    """One event as a line, for --follow."""
     time, who, what, node, outcome, _, detail = _cells(event)
     summary = f"{time}  {who}  {what}{f' {node}' if node else ''}: {outcome}"
     return f"{summary}  {detail}" if detail else summary
@@ -84,7 +83,7 @@ def _cells(event: _Event) -> list[str]:
     """The cells in the order of COLUMNS. An epoch of 0 is shown as empty."""
     time = str(event.get("time", ""))[:19].replace("T", " ")
     rest = (event.get(key) for key in ("who", "what", "node", "outcome", "epoch", "detail"))
-    return [time, *(" ".join(str(one or "").split()) for one in rest)]
+    return [time, *(" ".join(str(value or "").split()) for value in rest)]
 
 
 def _paint(title: str, cell: str) -> str:

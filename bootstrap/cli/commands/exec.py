@@ -41,14 +41,14 @@ def command(run: Run, file: Path, role: str | None, pool: str | None) -> int:
         raise click.UsageError("the command is missing; put it after --")
     session = run.open(file)
     chosen, hidden = _chosen(session, role, pool)
-    on = [one for one in chosen if one.state == "running"]
-    answers = [_skipped(run, one) for one in chosen if one not in on]
+    running = [instance for instance in chosen if instance.state == "running"]
+    answers = [_skipped(run, instance) for instance in chosen if instance not in running]
     with run.signals.deferred():
-        for instance, result in ParallelCommand(session, on, argv, parallel=run.parallel, signals=run.signals):
+        for instance, result in ParallelCommand(session, running, argv, parallel=run.parallel, signals=run.signals):
             answers.append(_document(instance, result))
             if not run.json:
                 _print(run, instance, result)
-    answers.sort(key=lambda one: str(one["node"]))
+    answers.sort(key=lambda answer: str(answer["node"]))
     return _end(run, answers, hidden, _advise(session.cluster.file, chosen, hidden))
 
 
@@ -63,9 +63,9 @@ def _chosen(session: Session, role: str | None, pool: str | None) -> tuple[list[
     if not instances and session.control() is None:
         raise no_cluster_error(session.cluster)
     chosen = [
-        one
-        for one in instances
-        if one.state != "terminating" and role in {None, one.role.value} and pool in {None, one.pool}
+        instance
+        for instance in instances
+        if instance.state != "terminating" and role in {None, instance.role.value} and pool in {None, instance.pool}
     ]
     if not chosen and not hidden:
         raise BootstrapError(
@@ -98,7 +98,7 @@ def _document(instance: Instance, result: Result) -> dict[str, Any]:
 
 def _advise(file: str, chosen: Sequence[Instance], hidden: Collection[str]) -> str:
     """What to do after a failure. `up` refuses to run while the cloud does not list a zone."""
-    states = {one.state for one in chosen} - {"running"}
+    states = {instance.state for instance in chosen} - {"running"}
     if hidden or "unknown" in states:
         return f"wait with `bootstrap status {file} --wait 5m`, then run the same command again"
     return f"run `bootstrap up {file}` to start machines that are off" if states else "see the output above"
@@ -106,7 +106,7 @@ def _advise(file: str, chosen: Sequence[Instance], hidden: Collection[str]) -> s
 
 def _end(run: Run, answers: list[dict[str, Any]], hidden: Collection[str], fix: str) -> int:
     """Print the results and return the exit code. With `-o json`, the document contains the failure."""
-    failed = [str(one["node"]) for one in answers if one["code"] != 0]
+    failed = [str(answer["node"]) for answer in answers if answer["code"] != 0]
     document: dict[str, Any] = {"results": answers}
     what = [f"failed on {len(failed)} of {len(answers)}: {', '.join(failed)}"] if failed else []
     if hidden:
@@ -150,7 +150,6 @@ class ParallelCommand:
             yield self._next()
 
     def _next(self) -> tuple[Instance, Result]:
-        """Wait for the next result."""
         while True:
             if self._signals.received is not None:
                 self._stop()

@@ -20,8 +20,9 @@ CLUSTER_NAME = re.compile(r"[a-z]([a-z0-9-]{0,30}[a-z0-9])?")  # the same rule a
 
 @verb(examples=["bootstrap init --provider aws prod.yml"])
 @file_argument()
-@option("--provider", type=click.Choice(NAMES), default="local", show_default=True,
-        help="The provider of the machines.")  # fmt: skip
+@option(
+    "--provider", type=click.Choice(NAMES), default="local", show_default=True, help="The provider of the machines."
+)
 @click.pass_obj
 def command(run: Run, file: Path, provider: str) -> None:
     """Write a starter inventory.

@@ -107,14 +107,14 @@ def heal(run: Run, words: tuple[str, ...]) -> None:
 
 def _remaining(session: Session, hostname: str | None) -> Iterator[str]:
     """The faults that remain on that host, or on any, with the command that ends each."""
-    for one in session.instances():
-        if hostname not in {None, one.hostname}:
+    for host in session.instances():
+        if hostname not in {None, host.hostname}:
             continue
-        if one.state == "stopped":
-            start = f"bootstrap local start {session.cluster.file} {one.hostname}"
-            yield f"{one.hostname} is still off: run `{start}`"
-        elif one.fault is not None:
-            yield f"{one.hostname} is still {one.fault.word}: run `{one.fault.fix}`"
+        if host.state == "stopped":
+            start = f"bootstrap local start {session.cluster.file} {host.hostname}"
+            yield f"{host.hostname} is still off: run `{start}`"
+        elif host.fault is not None:
+            yield f"{host.hostname} is still {host.fault.word}: run `{host.fault.fix}`"
 
 
 @verb(
@@ -127,34 +127,33 @@ def partition(run: Run, words: tuple[str, ...]) -> None:
 
     A node that is in no group reaches all others. Every node still reaches the metadata service.
     """
-    file, wish = file_and(words, "GROUPS")
+    file, spec = file_and(words, "GROUPS")
     session = _opened(run, file)
-    groups = [[find_machine(session, word).hostname for word in group] for group in _parsed(wish)]
-    others = [one.hostname for one in session.instances() if not any(one.hostname in group for group in groups)]
+    groups = [[find_machine(session, word).hostname for word in group] for group in _parsed(spec)]
+    others = [host.hostname for host in session.instances() if not any(host.hostname in group for group in groups)]
     if len(groups) == 1:
         groups, others = [groups[0], others], []
-    _check(wish, groups)
+    _check(spec, groups)
     open_faults(run, session).part(groups)
     text = " | ".join(",".join(group) for group in groups)
     text += f"; in no group, reaches all: {', '.join(others)}" if others else ""
     run.emit({"fault": "partition", "groups": groups, "others": others}, text)
 
 
-def _parsed(wish: str) -> list[list[str]]:
-    """The names in each group."""
-    groups = [[word.strip() for word in group.split(",")] for group in wish.split("|")]
+def _parsed(spec: str) -> list[list[str]]:
+    groups = [[word.strip() for word in group.split(",")] for group in spec.split("|")]
     if not all(word for group in groups for word in group):
-        raise click.UsageError(f"'{wish}' is not A,B|C: a group, or a name in one, is empty")
+        raise click.UsageError(f"'{spec}' is not A,B|C: a group, or a name in one, is empty")
     return groups
 
 
-def _check(wish: str, groups: Sequence[Sequence[str]]) -> None:
+def _check(spec: str, groups: Sequence[Sequence[str]]) -> None:
     """Raise UsageError if a name occurs twice or if no node is left for the other side."""
     names = [name for group in groups for name in group]
     if len(set(names)) < len(names):
-        raise click.UsageError(f"'{wish}' names a node twice")
+        raise click.UsageError(f"'{spec}' names a node twice")
     if not all(groups):
-        raise click.UsageError(f"'{wish}' names every node, so no node is left for the other side")
+        raise click.UsageError(f"'{spec}' names every node, so no node is left for the other side")
 
 
 command.add_command(heal)

@@ -106,9 +106,9 @@ def _show_machine(run: Run, file: Path, node: str, *, boot: bool) -> None:
 
 def _read(runner: Runner, sources: dict[str, tuple[str, ...]]) -> dict[str, str]:
     """The redacted text of each source. Files and units that do not exist yet are left out."""
-    found = {}
+    sections = {}
     for title, argv in sources.items():
         text = redact(runner.run(argv).stdout).strip()
         if text:
-            found[title] = text
-    return found
+            sections[title] = text
+    return sections

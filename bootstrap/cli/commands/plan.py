@@ -31,7 +31,7 @@ def command(
     session = run.open(file, foreign, disks=choose_disks(use_disks, new_disks))
     run.warn(file)
     plan = session.plan_up()
-    require_possible([one for one in plan.refusals if one.code not in OF_THE_SHELL])
+    require_possible([refusal for refusal in plan.refusals if refusal.code not in OF_THE_SHELL])
     for error in plan.refusals:
         run.say(f"warning: `up` refuses this plan in this shell: {error}", level="warning")
     run.emit(plans.document(plan), lambda: plans.text(plan, every=bool(run.verbose)))

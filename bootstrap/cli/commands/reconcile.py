@@ -18,13 +18,13 @@ def command(run: Run, words: tuple[str, ...]) -> None:
     new node stays drained. Running nodes and their tasks are not affected. Machines that a cloud's group stops are not drained
     first: AWS terminates them after 10 minutes.
     """
-    file, wish = file_and(words, "on|off")
-    if wish not in {"on", "off"}:
-        raise click.UsageError(f"'{wish}' is not `on` or `off`")
+    file, state = file_and(words, "on|off")
+    if state not in {"on", "off"}:
+        raise click.UsageError(f"'{state}' is not `on` or `off`")
     session = run.open(file)
-    with session.noted(f"reconcile {wish}"):
-        session.upkeep(wish == "on")
+    with session.noted(f"reconcile {state}"):
+        session.upkeep(state == "on")
     run.emit(
-        {"cluster": session.cluster.name, "reconcile": wish == "on"},
-        f"{session.cluster.name}: automatic upkeep is {wish}",
+        {"cluster": session.cluster.name, "reconcile": state == "on"},
+        f"{session.cluster.name}: automatic upkeep is {state}",
     )

@@ -78,9 +78,9 @@ def restore_backup(run: Run, file: Path, source: str, *, older: bool, confirm: s
         backup = read_backup(session, source, older=older)
         run.say("asking all managers whether one of them still has the swarm's data")
         check_loss(session, backup)
-        made = f"the backup was made at {backup.described['created']}: all later changes of the swarm are lost"
+        warning = f"the backup was made at {backup.described['created']}: all later changes of the swarm are lost"
         old = "; the old managers must never start again with their present disks" if session.cluster.by_hosts else ""
-        run.say(f"new managers will continue the swarm; {made}{old}", level="info" if confirm else "question")
+        run.say(f"new managers will continue the swarm; {warning}{old}", level="info" if confirm else "question")
         if confirm is None:
             run.confirm_by_name(name)
         with Progress(run) as progress:
@@ -132,7 +132,7 @@ def _find_key(run: Run, agent: Agent, data: Recover) -> Secret | None:
 
 def _choose(run: Run, loss: Loss, survivor: str | None) -> FormerMember:
     """The manager whose data are used: the wanted one, or the one that the user chooses, or the one with the newest."""
-    names = [one.name for one in loss.survivors]
+    names = [member.name for member in loss.survivors]
     if survivor is not None and survivor not in names:
         fix = f"choose one of {', '.join(names)}"
         raise BootstrapError(f"{survivor} is not a surviving manager", fix=fix, code="no_node")
@@ -144,21 +144,18 @@ def _choose(run: Run, loss: Loss, survivor: str | None) -> FormerMember:
         default = None if loss.is_unclear else names[0]
         survivor = click.prompt("continue from the data of", default=default, type=click.Choice(names), err=True)
     if survivor is None and loss.is_unclear:
-        found = "; ".join(map(str, loss.survivors))
+        survivors = "; ".join(map(str, loss.survivors))
         older = loss.survivors[0].aside
-        what = (
-            f"{'only earlier data is left' if older else 'cannot find out which manager has the newest data'}: {found}"
-        )
+        what = f"{'only earlier data is left' if older else 'cannot find out which manager has the newest data'}: {survivors}"
         raise BootstrapError(what, fix=f"choose one with --survivor {'|'.join(names)}", code="unclear_survivor")
-    return next(one for one in loss.survivors if one.name == (survivor or names[0]))
+    return next(member for member in loss.survivors if member.name == (survivor or names[0]))
 
 
 def _consequence(loss: Loss, chosen: FormerMember) -> str:
-    """What was found, and what will happen."""
     if loss.resumes:
         return f"{chosen.name} already continues the swarm: completing an interrupted recovery"
-    found = "\n".join(f"  {one}" for one in loss.members)
-    off = [one.name for one in loss.members if one.machine and one.machine.state == "stopped"]
+    members = "\n".join(f"  {member}" for member in loss.members)
+    off = [member.name for member in loss.members if member.machine and member.machine.state == "stopped"]
     hint = f"\nif {' and '.join(off)} can be started again, do that instead: then nothing is lost" if off else ""
     others = "the other managers lose their data of the swarm and join it again"
-    return f"the quorum is lost:\n{found}{hint}\n{chosen.name} will continue the swarm; {others}"
+    return f"the quorum is lost:\n{members}{hint}\n{chosen.name} will continue the swarm; {others}"

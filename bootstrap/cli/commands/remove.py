@@ -53,7 +53,6 @@ def remove_member(run: Run, file: Path, word: str) -> None:
 
 
 def _consequence(session: Session, member: Member) -> str:
-    """What the removal does, in a sentence."""
     if session.cluster.by_hosts:
         return f"{member.name}: leaves the swarm; its engine and data stay. While the inventory lists it, `up` adds it again"
     if member.instance is None and member.node is None:

@@ -45,7 +45,7 @@ def replace_member(run: Run, file: Path, word: str) -> None:
         member = find_member_to_change(session, word)
         events = replace(session, member, parallel=run.parallel)  # raises here if the node cannot be replaced now
         lines = [_consequence(session, member), *describe_removal(session, member)]
-        enlarges, known = needs_successors(session, [member]), {one.id for one in session.instances()}
+        enlarges, known = needs_successors(session, [member]), {machine.id for machine in session.instances()}
         absence = describe_absence(session, [member])
         lines += list_interruptions(session, [absence if member.manager else absence._replace(successors=enlarges)])
         run.say("\n".join(lines), level="info" if run.yes else "question")
@@ -58,12 +58,11 @@ def replace_member(run: Run, file: Path, word: str) -> None:
             progress.follow(events, finish=True)
             progress.follow(spread_after(session, "`replace`", pools=[member.instance.pool] if member.instance else []))
         document = _document(session, member, known)
-    now = f", now {document['instance']}" if document["instance"] else ""
-    run.emit(document, f"{member.name}: replaced{now}")
+    successor = f", now {document['instance']}" if document["instance"] else ""
+    run.emit(document, f"{member.name}: replaced{successor}")
 
 
 def _consequence(session: Session, member: Member) -> str:
-    """What the replacement does, in a sentence."""
     if session.cluster.by_hosts:
         return f"{member.name}: leaves the swarm and joins it again; its engine and other data stay"
     if member.instance is None:
@@ -73,11 +72,11 @@ def _consequence(session: Session, member: Member) -> str:
 
 def _document(session: Session, member: Member, known: Collection[str]) -> dict[str, Any]:
     """`known` are the IDs of the machines before. One from the reserve is new, but not young."""
-    machines = [one for one in session.instances() if one.state != "terminating"]
+    machines = [machine for machine in session.instances() if machine.state != "terminating"]
     pool = member.instance.pool if member.instance else ""
-    same_name = (one for one in machines if one.hostname == member.name)
-    own = (one for one in machines if one.pool == pool)
-    youngest = min(own, key=lambda one: (one.id in known, one.age), default=None)
+    same_name = (machine for machine in machines if machine.hostname == member.name)
+    own = (machine for machine in machines if machine.pool == pool)
+    youngest = min(own, key=lambda machine: (machine.id in known, machine.age), default=None)
     new = next(same_name, youngest)  # a group gives its new machine another hostname
     instance = new.id if new else None
     nodes = session.status()["nodes"]

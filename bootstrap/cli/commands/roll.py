@@ -14,15 +14,7 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import apply_stages, confirm_plan, make_plan, wait_until_healthy
 from bootstrap.core.operations.in_place import InPlace
-from bootstrap.core.operations.roll import (
-    NEW_MACHINES,
-    Step,
-    Way,
-    find_successors,
-    plan_roll,
-    require_cluster,
-    roll,
-)
+from bootstrap.core.operations.roll import NEW_MACHINES, Step, Way, find_successors, plan_roll, require_cluster, roll
 from bootstrap.core.operations.successors import describe_absence
 from bootstrap.core.operations.tasks import list_interruptions, spread_after
 from bootstrap.core.session import Session
@@ -100,10 +92,10 @@ def roll_cluster(run: Run, session: Session, file: Path, pool: str | None, way: 
         status = wait_until_healthy(run, session, progress, wait=True)
         in_place = isinstance(way, InPlace)  # machines that an autoscaler has added meanwhile are no successors
         replaced = [] if in_place else find_successors(steps, before, status["nodes"], session.instances())
-    found = document(session, steps, replaced, way)
-    lines = [f"{one['node']}: {one['replaced']} was replaced by {one['instance']}" for one in replaced]
-    lines += [f"{one['node']}: upgraded {_versions(one)}" for one in found["upgraded"]]
-    run.emit(found, "\n".join(lines) or describe(steps))
+    result = document(session, steps, replaced, way)
+    lines = [f"{entry['node']}: {entry['replaced']} was replaced by {entry['instance']}" for entry in replaced]
+    lines += [f"{entry['node']}: upgraded {_versions(entry)}" for entry in result["upgraded"]]
+    run.emit(result, "\n".join(lines) or describe(steps))
 
 
 def _versions(upgraded: dict[str, str]) -> str:
@@ -143,25 +135,23 @@ def renew_outdated(
         )
     with progress:
         progress.follow(roll(session, pool, parallel=run.parallel, way=way), finish=True)
-        progress.follow(spread_after(session, "`roll`", pools={one.pool for step in steps for one in step}))
+        progress.follow(spread_after(session, "`roll`", pools={member.pool for step in steps for member in step}))
     return steps, before
 
 
 def _consequences(session: Session, steps: Sequence[Step], way: Way) -> list[str]:
     """What happens to the data on the machines of the steps, and which services are interrupted."""
-    names = {one.name for step in steps for one in step}
+    names = {member.name for step in steps for member in step}
     nodes = [node for node in session.nodes() if node["hostname"] in names] if names else []
     volumes = session.describe_volumes(nodes, Fate.DELETED if way is NEW_MACHINES else Fate.STAYS)
     absences = [describe_absence(session, step) for step in steps]
-    return [
-        *volumes,
-        *list_interruptions(session, absences if way is NEW_MACHINES else [Absence(one.nodes) for one in absences]),
-    ]
+    if way is not NEW_MACHINES:
+        absences = [Absence(absence.nodes) for absence in absences]
+    return [*volumes, *list_interruptions(session, absences)]
 
 
 def document(session: Session, steps: Sequence[Step], replaced: Sequence[dict[str, Any]], way: Way) -> dict[str, Any]:
-    """The command's JSON."""
-    names = [[{"name": one.name, "why": one.why} for one in step] for step in steps]
+    names = [[{"name": member.name, "why": member.why} for member in step] for step in steps]
     upgraded = way.upgraded if isinstance(way, InPlace) else []
     return {"cluster": session.cluster.name, "steps": names, "replaced": list(replaced), "upgraded": upgraded}
 
@@ -169,7 +159,7 @@ def document(session: Session, steps: Sequence[Step], replaced: Sequence[dict[st
 def describe(steps: Sequence[Step]) -> str:
     """One line for each step."""
     lines = (
-        f"step {number}: {', '.join(map(str, step))}: {'; '.join(dict.fromkeys(one.why for one in step))}"
+        f"step {number}: {', '.join(map(str, step))}: {'; '.join(dict.fromkeys(member.why for member in step))}"
         for number, step in enumerate(steps, 1)
     )
     return "\n".join(lines) or "no machine is outdated"

@@ -23,14 +23,7 @@ from bootstrap.cli.nodes import find_pool
 from bootstrap.cli.options import file_and, option, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
-from bootstrap.cli.stages import (
-    ScaledPool,
-    apply_stages,
-    confirm_plan,
-    make_plan,
-    report_status,
-    wait_until_healthy,
-)
+from bootstrap.cli.stages import ScaledPool, apply_stages, confirm_plan, make_plan, report_status, wait_until_healthy
 from bootstrap.core.operations.remove import require_known
 from bootstrap.core.operations.successors import end_enlargement, read_enlarged
 from bootstrap.core.session import Session
@@ -166,7 +159,8 @@ def _require_manager(session: Session, plan: Plan) -> Plan:
 def _plan_of_pool(session: Session, pool: str) -> Plan:
     """What `up` would change in this pool, including what an interrupted `scale` left undone."""
     plan = _require_manager(session, session.plan_up())
-    return Plan(plan.cluster, tuple(one for one in plan.changes if _belongs_to(one.resource, pool, plan.cluster)))
+    changes = tuple(change for change in plan.changes if _belongs_to(change.resource, pool, plan.cluster))
+    return Plan(plan.cluster, changes)
 
 
 def _belongs_to(resource: Resource, pool: str, cluster: str) -> bool:
@@ -181,7 +175,9 @@ def _open_draft(run: Run, new: Path, file: Path) -> Session:
     try:
         return run.open(new, name=file)
     except InvalidInventory as error:
-        problems = [replace(one, file=str(file)) if one.file == str(new) else one for one in error.problems]
+        problems = [
+            replace(problem, file=str(file)) if problem.file == str(new) else problem for problem in error.problems
+        ]
         raise InvalidInventory(problems, total=error.total) from None
 
 

@@ -28,11 +28,11 @@ def command(run: Run, words: tuple[str, ...], *, dry_run: bool) -> None:
     session = run.open(file)
     run.resume_with("spread", file, *named)
     with nullcontext() if dry_run else session.locked(" ".join(["spread", *named]), run.lock_timeout):
-        found = spread_tasks(session, {"services": named, "dry_run": dry_run, "reason": "`bootstrap spread`"})
-        if failed := [describe_spread(one) for one in found if one["failed"]]:
-            run.say("\n".join(describe_spread(one) for one in found if not one["failed"]))
+        results = spread_tasks(session, {"services": named, "dry_run": dry_run, "reason": "`bootstrap spread`"})
+        if failed := [describe_spread(result) for result in results if result["failed"]]:
+            run.say("\n".join(describe_spread(result) for result in results if not result["failed"]))
             fix = "correct the cause, then run the same command again"
             raise BootstrapError("; ".join(failed), where=session.cluster.name, fix=fix, code="move_failed")
-    services = [{key: value for key, value in one.items() if key != "failed"} for one in found]
-    text = "\n".join(map(describe_spread, found)) or "no task has to move"
+    services = [{key: value for key, value in result.items() if key != "failed"} for result in results]
+    text = "\n".join(map(describe_spread, results)) or "no task has to move"
     run.emit({"cluster": session.cluster.name, "dry_run": dry_run, "services": services}, text)

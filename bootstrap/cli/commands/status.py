@@ -94,8 +94,8 @@ def _wait(run: Run, look: Callable[[], Survey], seconds: float) -> Survey:
 
 def _first(document: Status) -> str:
     """The first problem as one line."""
-    for one in document["problems"]:
-        return f"{one['node']}: {one['message']}" if one["node"] else str(one["message"])
+    for problem in document["problems"]:
+        return f"{problem['node']}: {problem['message']}" if problem["node"] else str(problem["message"])
     return "not healthy"
 
 

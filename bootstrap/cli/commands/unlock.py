@@ -24,7 +24,8 @@ from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
 
 ANSWER = 300.0  # seconds: several keys may be tried, and over SSH a command of the user loads them
-UNLOCKED, OPEN = "unlocked", "was not locked"
+UNLOCKED = "unlocked"
+OPEN = "was not locked"
 
 
 @verb(examples=["bootstrap unlock prod.yml", "pass swarm/prod | bootstrap unlock prod.yml"])
@@ -45,8 +46,8 @@ def command(run: Run, words: tuple[str, ...]) -> None:
         if (locked := _without_key(machines, results)) and (key := _find_key(session, locked)):
             results |= _unlock(session, locked, key)
         if locked := _without_key(machines, results):  # one that was off during a rotation needs an earlier key
-            for one in locked:
-                run.say(str(results[one.hostname]), level="warning")
+            for machine in locked:
+                run.say(str(results[machine.hostname]), level="warning")
             results |= _unlock(session, locked, read_key(run))
         if errors := [result for result in results.values() if isinstance(result, BootstrapError)]:
             raise errors[0] if len(errors) == 1 else FailedTogether(tuple(errors))
@@ -57,14 +58,13 @@ def command(run: Run, words: tuple[str, ...]) -> None:
 
 
 def _choose_managers(session: Session, node: str | None) -> Sequence[Instance]:
-    """The running managers, or the named one."""
     if node is not None:
         return [find_machine(session, node)]
-    found = [one for one in session.instances() if one.role is Role.MANAGER and one.state == "running"]
-    if not found:
+    managers = [host for host in session.instances() if host.role is Role.MANAGER and host.state == "running"]
+    if not managers:
         fix = f"run `bootstrap up {session.cluster.file}`"
         raise BootstrapError("no manager is running", where=session.cluster.name, fix=fix, code="no_node")
-    return found
+    return managers
 
 
 def _unlock(session: Session, machines: Iterable[Instance], key: Secret | None) -> dict[str, str | BootstrapError]:
@@ -79,15 +79,15 @@ def _unlock(session: Session, machines: Iterable[Instance], key: Secret | None) 
         try:
             results = list(threads.map(partial(_unlock_one, key), agents))
         except KeyboardInterrupt:
-            for one in agents:  # otherwise Ctrl-C would have no effect for minutes
-                one.stop()
+            for agent in agents:  # otherwise Ctrl-C would have no effect for minutes
+                agent.stop()
             raise
-    return refused | dict(zip((one.where for one in agents), results, strict=True))
+    return refused | dict(zip((agent.where for agent in agents), results, strict=True))
 
 
 def _without_key(machines: Sequence[Instance], results: dict[str, str | BootstrapError]) -> list[Instance]:
     """The managers that none of the tried keys has unlocked."""
-    return [one for one in machines if getattr(results[one.hostname], "code", "") in NO_KEY]
+    return [machine for machine in machines if getattr(results[machine.hostname], "code", "") in NO_KEY]
 
 
 def _unlock_one(key: Secret | None, agent: Agent) -> str | BootstrapError:
@@ -105,10 +105,10 @@ def _find_key(session: Session, locked: Sequence[Instance]) -> Secret | None:
     Clouds are not asked: the managers store the key there, and Systems Manager would keep the command's output.
     """
     others = _choose_managers(session, None) if session.cluster.by_hosts else ()
-    for one in others:
-        if one not in locked:
+    for machine in others:
+        if machine not in locked:
             with suppress(BootstrapError):
-                answer = session.runner(one).run(["docker", "swarm", "unlock-key", "--quiet"])
+                answer = session.runner(machine).run(["docker", "swarm", "unlock-key", "--quiet"])
                 if answer.code == 0 and answer.stdout.strip():
                     return Secret(answer.stdout.strip())
     return None

@@ -25,14 +25,14 @@ def command(run: Run, files: tuple[Path, ...], strict: bool) -> int:
     """
     chosen = files or (default_file(),)
     readings = [inventory.read(file) for file in chosen]
-    problems = [one.as_error() if strict else one for reading in readings for one in reading.problems]
+    problems = [problem.as_error() if strict else problem for reading in readings for problem in reading.problems]
     if run.json:
-        run.emit({"problems": [asdict(one) for one in problems]}, "")
-    for one in problems:
-        run.say(str(one), level=one.severity, **asdict(one))
-    for line in (line for one in readings for line in hidden_errors(one.problems, one.total)):
+        run.emit({"problems": [asdict(problem) for problem in problems]}, "")
+    for problem in problems:
+        run.say(str(problem), level=problem.severity, **asdict(problem))
+    for line in (line for reading in readings for line in hidden_errors(reading.problems, reading.total)):
         run.say(line, level="error")
-    wrong = any(one.severity == "error" for one in problems)
+    wrong = any(problem.severity == "error" for problem in problems)
     if not wrong and not run.json:
         run.emit(None, "\n".join(f"{file}: valid" for file in chosen))
     return EXIT_USAGE if wrong else 0

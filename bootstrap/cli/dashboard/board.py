@@ -26,7 +26,7 @@ class Board:
         self._changed, self._version = threading.Condition(), 0
         self._contents = [Content(program) for _ in sessions]
         self._described: dict[int, dict[str, Any]] = {}
-        self.followers = [Follower(one, reopen, partial(self._publish, at)) for at, one in enumerate(sessions)]
+        self.followers = [Follower(session, reopen, partial(self._publish, at)) for at, session in enumerate(sessions)]
         for at, follower in enumerate(self.followers):
             self._publish(at, follower.snapshot)
 

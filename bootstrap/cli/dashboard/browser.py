@@ -55,14 +55,14 @@ def find_sudo_user() -> pwd.struct_passwd | None:
 
 def _describe_session(user: pwd.struct_passwd) -> dict[str, str]:
     """The variables of the user's desktop. `sudo` removes most, so they are derived from systemd's folder of the user."""
-    found = {name: os.environ[name] for name in _KEPT if name in os.environ}
-    found |= {"HOME": user.pw_dir, "USER": user.pw_name, "LOGNAME": user.pw_name}
+    variables = {name: os.environ[name] for name in _KEPT if name in os.environ}
+    variables |= {"HOME": user.pw_dir, "USER": user.pw_name, "LOGNAME": user.pw_name}
     runtime = Path(f"/run/user/{user.pw_uid}")
     if runtime.is_dir():
-        found |= {"XDG_RUNTIME_DIR": str(runtime), "DBUS_SESSION_BUS_ADDRESS": f"unix:path={runtime}/bus"}
+        variables |= {"XDG_RUNTIME_DIR": str(runtime), "DBUS_SESSION_BUS_ADDRESS": f"unix:path={runtime}/bus"}
         for screen in sorted(runtime.glob("wayland-?")):
-            found.setdefault("WAYLAND_DISPLAY", screen.name)
-    return found
+            variables.setdefault("WAYLAND_DISPLAY", screen.name)
+    return variables
 
 
 def _choose_opener(environment: Mapping[str, str]) -> list[str]:

@@ -19,11 +19,10 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.status import Status
 from bootstrap.providers.base import Instance
 
-PERSON, ITSELF, NOTE = (
-    "person",
-    "itself",
-    "note",
-)  # what ends an entry: a person, the cluster itself, or it only informs
+# What ends an entry: a person, the cluster itself, or it only informs.
+PERSON = "person"
+ITSELF = "itself"
+NOTE = "note"
 PATIENCE = 300.0  # seconds after which a problem that should end by itself needs a person
 _SLOW = {"updating", "waiting"}  # states of services that may take longer
 # Text in backticks. In a command, a backtick between quotes belongs to a name.
@@ -46,21 +45,21 @@ class Content:
         self._began: float | None = None
 
     def describe(self, snapshot: Snapshot) -> dict[str, Any]:
-        """Everything that the page shows of this cluster."""
         cluster, document = snapshot.cluster, snapshot.document
         self._file = cluster.file
         known = {
-            "name": cluster.name, "provider": cluster.provider,
+            "name": cluster.name,
+            "provider": cluster.provider,
             "read_at": format_time(snapshot.read_at) if document else None,
             "error": snapshot.error and self.describe_error(snapshot.error),
-        }  # fmt: skip
+        }
         if document is None:
             return {**known, "entries": [], "nodes": [], "services": None, "changes": []}
         services = document["services"]
         return {
             **known, "quorum": document["quorum"], "zones": list(document["zones"]), "pools": document["pools"],
             "entries": self._describe_entries(snapshot, document), "nodes": self._describe_nodes(snapshot, document),
-            "services": None if services is None else [self._describe_service(snapshot, document, one) for one in services],
+            "services": None if services is None else [self._describe_service(snapshot, document, service) for service in services],
             "services_at": snapshot.services_at and format_time(snapshot.services_at),
             "exists": document["swarm_id"] is not None, "last_backup": document["last_backup"],
             "services_error": snapshot.services_error and self.describe_error(snapshot.services_error),
@@ -76,12 +75,12 @@ class Content:
         if _PLAIN.fullmatch(fix):
             return [self._command(fix)]
         fix, parts, end = complete_commands(fix, self._file), [], 0
-        if all(_PLAIN.fullmatch(one) for one in fix.split("; ")):
-            fix = "; ".join(f"`{one}`" for one in fix.split("; "))
-        for found in _MARKED.finditer(fix):
-            parts += [{"text": fix[end : found.start()]}, self._command(found[1]) if found[1] else {"code": found[2]}]
-            end = found.end()
-        return [one for one in (*parts, {"text": fix[end:]}) if any(one.values())]
+        if all(_PLAIN.fullmatch(piece) for piece in fix.split("; ")):
+            fix = "; ".join(f"`{piece}`" for piece in fix.split("; "))
+        for match in _MARKED.finditer(fix):
+            parts += [{"text": fix[end : match.start()]}, self._command(match[1]) if match[1] else {"code": match[2]}]
+            end = match.end()
+        return [part for part in (*parts, {"text": fix[end:]}) if any(part.values())]
 
     def _command(self, command: str) -> dict[str, str]:
         ours = command.startswith("bootstrap ")
@@ -92,17 +91,18 @@ class Content:
         now, entries, seen = snapshot.read_at, dict[tuple[str, ...], dict[str, Any]](), {}
         if self._began is None and (document["services"] is not None or self._first_seen):
             self._began = now
-        for kind, one in _list_entries(snapshot, document):
-            key = (one.get("code"), one.get("node"), one.get("service") or re.sub(r"\d+|:.*", "", one["message"]))
+        for kind, problem in _list_entries(snapshot, document):
+            subject = problem.get("service") or re.sub(r"\d+|:.*", "", problem["message"])
+            key = (problem.get("code"), problem.get("node"), subject)
             seen[key] = since = self._first_seen.get(key, now)
-            overdue = kind == ITSELF and one.get("code") not in _SLOW and now - since > PATIENCE
+            overdue = kind == ITSELF and problem.get("code") not in _SLOW and now - since > PATIENCE
             entry = {
-                "kind": PERSON if overdue else kind, "message": one["message"], "fix": self.split(one["fix"] or ""),
+                "kind": PERSON if overdue else kind, "message": problem["message"], "fix": self.split(problem["fix"] or ""),
                 "since": format_time(since) if self._began is not None and since > self._began else None,
-                "service": one.get("service"), "nodes": [],
+                "service": problem.get("service"), "nodes": [],
             }  # fmt: skip
-            names = entries.setdefault((one["message"], one["fix"]), entry)["nodes"]
-            names += [one["node"]] if one.get("node") else []
+            names = entries.setdefault((problem["message"], problem["fix"]), entry)["nodes"]
+            names += [problem["node"]] if problem.get("node") else []
         self._first_seen = seen
         return list(entries.values())
 
@@ -113,21 +113,22 @@ class Content:
         return {
             **service, "kind": _kind_of(service), "fix": self.split(service["fix"] or ""), "ports": format_ports(service),
             "reserved": describe_reservation(service["reserved"]),
-            "commands": {key: [self._command(one)] for key, one in commands.items() if document["nodes"]},
+            "commands": {key: [self._command(command)] for key, command in commands.items() if document["nodes"]},
         }  # fmt: skip
 
     def _describe_nodes(self, snapshot: Snapshot, document: Status) -> list[dict[str, Any]]:
         """The nodes, and machines without one: those that have not joined, or all if no manager responds."""
-        coming = {one["instance"] for one in document["unjoined"]}
-        others = (one for one in snapshot.machines if one.id in coming or not document["nodes"])
-        machines = [_describe_bare_machine(one, joins=one.id in coming) for one in others]
+        coming = {entry["instance"] for entry in document["unjoined"]}
+        others = (machine for machine in snapshot.machines if machine.id in coming or not document["nodes"])
+        machines = [_describe_bare_machine(machine, joins=machine.id in coming) for machine in others]
         return [
             {
-                **node, "disks": [one for one in document["disks"] if one["machine"] == node["hostname"]],
+                **node,
+                "disks": [disk for disk in document["disks"] if disk["machine"] == node["hostname"]],
                 "commands": self._list_node_commands(node) if node["instance"] else {},
             }
             for node in (*document["nodes"], *machines)
-        ]  # fmt: skip
+        ]
 
     def _list_node_commands(self, node: _Document) -> dict[str, Parts]:
         verbs = {"Shell": "ssh", "Agent's log": "logs"}
@@ -146,30 +147,23 @@ def _list_entries(snapshot: Snapshot, document: Status) -> Iterator[tuple[str, _
     """Each problem and note with its kind. The checks advise to wait exactly if a problem should end by itself."""
     current = snapshot.services_at is None
     status = without_repeats(document) if current else document
-    for one in status["problems"]:
-        yield ITSELF if re.match(r"wait\b", one["fix"]) and one["code"] != "no_quorum" else PERSON, one
+    for problem in status["problems"]:
+        yield ITSELF if re.match(r"wait\b", problem["fix"]) and problem["code"] != "no_quorum" else PERSON, problem
     for service in document["services"] or () if current else ():
         if kind := _kind_of(service):
-            yield (
-                kind,
-                {
-                    "code": service["state"],
-                    "message": service["message"],
-                    "fix": service["fix"],
-                    "service": service["name"],
-                },
-            )
+            entry = {"code": service["state"], "message": service["message"], "fix": service["fix"]}
+            yield kind, {**entry, "service": service["name"]}
     if running := document["running"]:
         message = f"{running['who']} is running bootstrap {running['what']}"
         yield NOTE, {"message": message, "fix": ""}
-    yield from ((NOTE, one) for one in status["notes"])
-    yield from ((NOTE, one) for one in _describe_outdated(document["outdated"]))
+    yield from ((NOTE, note) for note in status["notes"])
+    yield from ((NOTE, note) for note in _describe_outdated(document["outdated"]))
 
 
 def _describe_outdated(outdated: Sequence[_Document]) -> Iterator[_Document]:
-    for one in outdated:
-        fix = "" if "`bootstrap up`" in one["why"] else ROLL
-        yield {"node": one["name"], "message": f"outdated: {one['why']}", "fix": fix}
+    for machine in outdated:
+        fix = "" if "`bootstrap up`" in machine["why"] else ROLL
+        yield {"node": machine["name"], "message": f"outdated: {machine['why']}", "fix": fix}
 
 
 def _describe_bare_machine(machine: Instance, *, joins: bool) -> dict[str, Any]:

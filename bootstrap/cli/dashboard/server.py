@@ -52,7 +52,6 @@ class Server(ThreadingTCPServer):
 
     @property
     def url(self) -> str:
-        """The address of the page, with its key."""
         return f"{self._origin}/{self.key}/"
 
     def issue_ticket(self) -> str:

@@ -118,10 +118,11 @@ def picture(document: Status, instances: Iterable[Instance], sizes: Mapping[str,
         zones=zones,
         rows=[_row(pool, cards, zones, sizes.get(pool)) for pool in pools],
         problems=[
-            f"{one['node']}: {one['message']}" if one["node"] else one["message"] for one in document["problems"]
+            f"{problem['node']}: {problem['message']}" if problem["node"] else problem["message"]
+            for problem in document["problems"]
         ],
         seen=bool(document["nodes"]) or document["swarm_id"] is None,
-        reasons=[one["message"] for one in document["notes"] if one["code"] in {"scaled", "tasks_wait"}],
+        reasons=[note["message"] for note in document["notes"] if note["code"] in {"scaled", "tasks_wait"}],
         disks=document["disks"],
     )
 
@@ -145,8 +146,8 @@ def _natural(name: str) -> tuple[tuple[int, int | str], ...]:
 
 
 def _nodes(document: Status, machines: Iterable[Instance]) -> Iterator[Card]:
-    troubles = {one["node"]: one["code"] for one in document["problems"] if one["node"]}
-    owners = {one.id: one for one in machines}
+    troubles = {problem["node"]: problem["code"] for problem in document["problems"] if problem["node"]}
+    owners = {machine.id: machine for machine in machines}
     for node in document["nodes"]:
         machine = owners.get(node["instance"] or "")
         off = machine is not None and (machine.fault is not None or machine.state == "stopped")
@@ -184,21 +185,21 @@ def _node_word(node: _Document, trouble: str) -> tuple[str, Level]:
 def _machines(document: Status, instances: Iterable[Instance]) -> Iterator[Card]:
     """Cards for machines without a node: still booting, off, or not visible because no manager responds."""
     joined = {node["instance"] for node in document["nodes"]}
-    for one in instances:
-        if one.id not in joined:
-            word, level = _machine_word(one)
-            name = _short(document["cluster"], one.hostname)
-            yield Card(name, word, level, one.pool, one.zone, address=one.address)
+    for machine in instances:
+        if machine.id not in joined:
+            word, level = _machine_word(machine)
+            name = _short(document["cluster"], machine.hostname)
+            yield Card(name, word, level, machine.pool, machine.zone, address=machine.address)
 
 
-def _machine_word(one: Instance) -> tuple[str, Level]:
-    if one.state == "stopped":
+def _machine_word(machine: Instance) -> tuple[str, Level]:
+    if machine.state == "stopped":
         return "off", Level.BAD
-    if one.fault is not None:
-        return one.fault.word, Level.BAD
-    if one.state == "terminating":
+    if machine.fault is not None:
+        return machine.fault.word, Level.BAD
+    if machine.state == "terminating":
         return "leaving", Level.WARN
-    return ("not seen" if one.step == "joined" else STEPS.get(one.step) or one.state), Level.WARN
+    return ("not seen" if machine.step == "joined" else STEPS.get(machine.step) or machine.state), Level.WARN
 
 
 def _short(cluster: str, hostname: str) -> str:
@@ -206,7 +207,6 @@ def _short(cluster: str, hostname: str) -> str:
 
 
 def as_json(drawn: Picture, svg: str | None) -> dict[str, Any]:
-    """The content of the picture as JSON."""
     cards = [card for row in drawn.rows for cell in row.cells.values() for card in cell]
     shown = [
         {"name": card.name, "pool": card.pool, "zone": card.zone, "state": card.word, "level": str(card.level),
@@ -250,12 +250,11 @@ PLAIN = Glyphs(
 
 
 def text(drawn: Picture, room: int, glyphs: Glyphs = PRETTY) -> str:
-    """The whole picture, `room` characters wide."""
     parts = [[drawn.headline]]
     if drawn.exists:
         parts += [*_boxes(drawn, room, glyphs), [_quorum(drawn, glyphs)], list(_pools(drawn))]
-    problems = [line for one in drawn.problems for line in _entry(one, room, click.style("!", fg="red"))]
-    problems += [line for one in drawn.remarks for line in _entry(one, room, click.style("i", fg="cyan"))]
+    problems = [line for message in drawn.problems for line in _entry(message, room, click.style("!", fg="red"))]
+    problems += [line for message in drawn.remarks for line in _entry(message, room, click.style("i", fg="cyan"))]
     return "\n\n".join("\n".join(lines) for lines in [*parts, problems] if lines)
 
 
@@ -308,8 +307,10 @@ def _quorum(drawn: Picture, glyphs: Glyphs) -> str:
 
 def _pools(drawn: Picture) -> Iterator[str]:
     """`pools  managers 3 of 3, web 2 of 3`; with `?` if no manager responds."""
-    counts = [f"{row.pool} {row.have if drawn.seen else '?'}" + (f" of {row.wanted}" if row.wanted is not None else "")
-            for row in drawn.rows]  # fmt: skip
+    counts = [
+        f"{row.pool} {row.have if drawn.seen else '?'}" + (f" of {row.wanted}" if row.wanted is not None else "")
+        for row in drawn.rows
+    ]
     yield f"pools  {', '.join(counts)}"
 
 

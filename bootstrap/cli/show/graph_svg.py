@@ -12,9 +12,14 @@ import click
 from bootstrap.cli.show.graph import Card, Level, Picture, Row
 from bootstrap.cli.show.tables import cut
 
-EDGE, GAP, GUTTER = 24, 10, 112  # pixels: the margin, the space between parts, the column of pool names
-CARD_WIDE, CARD_HIGH, TALLEST = 208, 44, 6  # a cell with more cards than TALLEST gets more columns of them
-TOP, HEAD = 122, 34  # where the grid begins; the height of a zone's heading
+EDGE = 24  # pixels, like the following sizes
+GAP = 10
+GUTTER = 112  # the column of pool names
+CARD_WIDE = 208
+CARD_HIGH = 44
+TOP = 122  # where the grid begins
+HEAD = 34  # the height of a zone's heading
+TALLEST = 6  # a cell with more cards gets more columns of them
 MAX_PROBLEMS = 8  # problems that are listed; the others are counted
 LETTER = 6.7  # pixels of one letter of the text at 12 pixels, on average
 FONT = "system-ui, -apple-system, 'Segoe UI', Roboto, 'DejaVu Sans', Arial, sans-serif"
@@ -58,7 +63,6 @@ class Grid:
 
 
 def svg(drawn: Picture) -> str:
-    """The whole SVG document."""
     grid = _grid(drawn)
     wide = max(EDGE * 2 + GUTTER + len(drawn.zones) * (grid.column + GAP) - GAP, 720)
     body = [*_head(drawn, wide), *_zones(drawn, grid), *_rows(drawn, grid)]
@@ -159,9 +163,9 @@ def _notes(drawn: Picture, wide: int) -> Iterator[str]:
     room = int((wide - 2 * EDGE - 22) / LETTER)
     shown = list(drawn.problems[:MAX_PROBLEMS])
     more = len(drawn.problems) - len(shown)
-    entries = [("bad", "!", one) for one in [*shown, *([f"and {more} more problems"] if more else [])]]
-    for level, sign, one in [*entries, *(("rest", "i", one) for one in drawn.remarks)]:
-        for number, line in enumerate(textwrap.wrap(one, room) or [""]):
+    entries = [("bad", "!", message) for message in [*shown, *([f"and {more} more problems"] if more else [])]]
+    for level, sign, message in [*entries, *(("rest", "i", message) for message in drawn.remarks)]:
+        for number, line in enumerate(textwrap.wrap(message, room) or [""]):
             mark = "" if number else f'<text x="{EDGE}" y="{{y}}" class="{level}" font-weight="700">{sign}</text>'
             yield mark + f'<text x="{EDGE + 16}" y="{{y}}">{_safe(line).replace("{", "{{").replace("}", "}}")}</text>'
 
@@ -180,4 +184,4 @@ def _text(x: int, y: int, words: str, kind: str = "") -> str:
 
 def _safe(words: str) -> str:
     """The text escaped for XML, without colours and other characters that XML does not allow."""
-    return escape("".join(one for one in click.unstyle(words) if one.isprintable()))
+    return escape("".join(char for char in click.unstyle(words) if char.isprintable()))

@@ -13,12 +13,7 @@ from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, Chang
 from bootstrap.model.resource import Action, Change
 
 STOPPING = "stopping after the current steps (press Ctrl-C again to stop at once)"
-DONE = {
-    Action.CREATE: "created",
-    Action.UPDATE: "updated",
-    Action.REPLACE: "replaced",
-    Action.DELETE: "deleted",
-}
+DONE = {Action.CREATE: "created", Action.UPDATE: "updated", Action.REPLACE: "replaced", Action.DELETE: "deleted"}
 
 
 class Lines:
@@ -34,7 +29,6 @@ class Lines:
         pass
 
     def show(self, event: Shown) -> None:
-        """Print the event's line."""
         if isinstance(event, ChangeStarted) and not self._run.verbose:
             return
         level = "warning" if isinstance(event, ChangeFailed | ChangeSkipped) else "info"
@@ -85,7 +79,6 @@ def facts(event: Shown) -> dict[str, Any]:
 
 
 def resource_name(change: Change) -> str:
-    """The resource's kind and name."""
     return f"{change.resource.kind} {change.resource.name}"
 
 

@@ -35,7 +35,6 @@ class Machine:
 
     @property
     def in_service(self) -> bool:
-        """Whether the machine is a node that is in service."""
         return bool(LAST & self.steps.keys())
 
 
@@ -59,12 +58,10 @@ class _Screen:
         self._stopped = threading.Event()
 
     def start(self) -> None:
-        """Show the display, and draw it until `stop`."""
         self._display.start()
         threading.Thread(target=self._draw, daemon=True).start()
 
     def stop(self) -> None:
-        """Erase the display."""
         with self._lock:
             self._stopped.set()
             self._display.stop()
@@ -113,7 +110,6 @@ class Live:
             self.finish()
 
     def finish(self) -> None:
-        """Print the times of the machines."""
         if self._machines:
             self._console.print(self._nodes())
 
@@ -140,7 +136,6 @@ class Live:
         self._stopping = True
 
     def _write(self, text: str) -> None:
-        """Print a message above the display."""
         self._screen.above(Text.from_ansi(text))
 
     def _picture(self) -> RenderableType:
@@ -155,7 +150,6 @@ class Live:
         return Group(*parts)
 
     def _changes(self) -> Iterator[Text]:
-        """The running changes, oldest first."""
         running = list(self._running.values())
         for change, since in running[:ROWS]:
             yield Text(f"  {resource_name(change)}: {change.action.value} ({self._clock() - since:.1f} s)")

@@ -27,20 +27,18 @@ SHORT = 48  # characters of a value in a line of a plan
 
 
 def document(plan: Plan) -> dict[str, Any]:
-    """The plan as JSON."""
     return {
         "cluster": plan.cluster,
-        "changes": [_change(one) for one in plan.changes],
-        "outdated": [{"name": one.name, "why": one.why} for one in plan.outdated],
+        "changes": [_change(change) for change in plan.changes],
+        "outdated": [{"name": machine.name, "why": machine.why} for machine in plan.outdated],
         "unknown": list(plan.unknown),
-        "notes": [dict(one) for one in plan.notes],
-        "agents": [{"name": one.resource.name, **_version(one)} for one in plan.agents],
+        "notes": [dict(note) for note in plan.notes],
+        "agents": [{"name": change.resource.name, **_version(change)} for change in plan.agents],
     }
 
 
 def _version(change: Change) -> dict[str, Any]:
-    """The old and the new version of an agent."""
-    return next({"old": one.old, "new": one.new} for one in change.fields if one.name == "version")
+    return next({"old": field.old, "new": field.new} for field in change.fields if field.name == "version")
 
 
 def _change(change: Change) -> dict[str, Any]:
@@ -48,7 +46,7 @@ def _change(change: Change) -> dict[str, Any]:
         "action": change.action.value,
         "kind": change.resource.kind,
         "name": change.resource.name,
-        "fields": [{"name": one.name, "old": plain(one.old), "new": plain(one.new)} for one in change.fields],
+        "fields": [{"name": field.name, "old": plain(field.old), "new": plain(field.new)} for field in change.fields],
         "disruption": change.disruption.value,
     }
 
@@ -68,9 +66,9 @@ def _lines(plan: Plan, *, every: bool) -> Iterator[str]:
         yield f"{plan.cluster}: no known changes; unknown until a manager responds: {blind}"
     else:
         yield f"{plan.cluster}: {summary(plan)}"
-    yield from _agents([one.resource.name for one in plan.agents], every=every)
-    for one in plan.outdated:
-        yield f"  ! {one.name} is outdated and keeps running: {one.why}"
+    yield from _agents([change.resource.name for change in plan.agents], every=every)
+    for machine in plan.outdated:
+        yield f"  ! {machine.name} is outdated and keeps running: {machine.why}"
     if plan.outdated:
         yield f"      {ROLL}"
     if blind and plan:
@@ -82,7 +80,6 @@ def _lines(plan: Plan, *, every: bool) -> Iterator[str]:
 
 
 def _agents(names: list[str], *, every: bool) -> Iterator[str]:
-    """The nodes that get a new agent."""
     if names:
         yield f"  ~ new agent for {', '.join(names) if every else shorten_list(names)}"
         yield "      `bootstrap up` installs it; engines and tasks keep running"
@@ -90,22 +87,17 @@ def _agents(names: list[str], *, every: bool) -> Iterator[str]:
 
 def summary(plan: Plan) -> str:
     """The number of changes of each kind, or "no changes"."""
-    words = (
-        (Action.CREATE, "create"),
-        (Action.UPDATE, "update"),
-        (Action.REPLACE, "replace"),
-        (Action.DELETE, "delete"),
-    )
-    counts = [(sum(one.action is action for one in plan.changes), word) for action, word in words]
+    actions = (Action.CREATE, Action.UPDATE, Action.REPLACE, Action.DELETE)
+    counts = [(sum(change.action is action for change in plan.changes), action.value) for action in actions]
     return ", ".join(f"{count} to {word}" for count, word in counts if count) or "no changes"
 
 
 def _groups(plan: Plan, *, every: bool) -> dict[_Group, list[Change]]:
     """Changes that do the same to the same kind of resource, in the order of the plan."""
     groups: dict[_Group, list[Change]] = {}
-    for one in plan.changes:
-        shown = "\n".join(_fields(one, every=every))
-        groups.setdefault((one.action, one.resource.kind, one.disruption, shown), []).append(one)
+    for change in plan.changes:
+        shown = "\n".join(_fields(change, every=every))
+        groups.setdefault((change.action, change.resource.kind, change.disruption, shown), []).append(change)
     return groups
 
 
@@ -114,7 +106,7 @@ def _block(group: _Group, changes: list[Change], *, every: bool) -> Iterator[str
     action, kind, disruption, fields = group
     sign, colour = SIGNS[action]
     head = f"{click.style(f'{sign:>3}', fg=colour)} {kind}"
-    names = [one.resource.name for one in changes]
+    names = [change.resource.name for change in changes]
     warning = "" if disruption is Disruption.NONE or action is Action.REPLACE else f"  ({disruption.value}s engines)"
     if len(names) <= 3:
         yield from (f"{head} {name}{warning}" for name in names)
@@ -132,21 +124,23 @@ def _fields(change: Change, *, every: bool) -> Iterator[str]:
     """`size: 2 -> 3`; of a mapping, only the keys that differ. Fields of new resources are shown only with `every`."""
     if change.action is Action.DELETE or (change.action is Action.CREATE and not every):
         return
-    for one in change.fields:
-        remark = "  (replaces it)" if change.action is Action.REPLACE and one.name in change.resource.immutable else ""
-        if change.action is Action.UPDATE and one.name in change.resource.meanings:
-            remark = f"  ({change.resource.meanings[one.name]})"
-        if one.name not in change.resource.digests:
-            yield from (f"        {name}: {_arrow(change, old, new)}{remark}" for name, old, new in _parts(one))
+    for field in change.fields:
+        remark = (
+            "  (replaces it)" if change.action is Action.REPLACE and field.name in change.resource.immutable else ""
+        )
+        if change.action is Action.UPDATE and field.name in change.resource.meanings:
+            remark = f"  ({change.resource.meanings[field.name]})"
+        if field.name not in change.resource.digests:
+            yield from (f"        {name}: {_arrow(change, old, new)}{remark}" for name, old, new in _parts(field))
         elif change.action is not Action.CREATE:
-            yield f"        {one.name}: changed{remark}"
+            yield f"        {field.name}: changed{remark}"
 
 
 def _arrow(change: Change, old: Any, new: Any) -> str:
     if change.action is Action.CREATE:
         return short(new)
     if short(old) == short(new):  # 3 and "3" are different values
-        old, new = (json.dumps(one) if isinstance(one, str) else one for one in (old, new))
+        old, new = (json.dumps(value) if isinstance(value, str) else value for value in (old, new))
     return f"{short(old)} -> {short(new)}"
 
 
@@ -158,8 +152,8 @@ def _parts(field: FieldChange) -> Iterator[tuple[str, Any, Any]]:
 
 def _leaves(name: str, old: Any, new: Any) -> Iterator[tuple[str, Any, Any]]:
     """`pools.web.labels.tier` with its old and new value. A new or deleted mapping is listed value by value."""
-    pair = (old, new)
-    if not (any(isinstance(one, dict) for one in pair) and all(one is None or isinstance(one, dict) for one in pair)):
+    values = [value for value in (old, new) if value is not None]
+    if not values or not all(isinstance(value, dict) for value in values):
         if old != new:
             yield name, old, new
         return
@@ -175,13 +169,13 @@ def plain(value: Any) -> Any:
     if isinstance(value, Enum):
         return plain(value.value)
     if isinstance(value, Mapping):
-        return {str(key): plain(one) for key, one in value.items()}
+        return {str(key): plain(item) for key, item in value.items()}
     if isinstance(value, Set):
-        return sorted((plain(one) for one in value), key=str)
+        return sorted((plain(item) for item in value), key=str)
     if is_dataclass(value) and not isinstance(value, type):
         return plain(asdict(value))
     if isinstance(value, Iterable) and not isinstance(value, str | bytes):
-        return [plain(one) for one in value]
+        return [plain(item) for item in value]
     return f"<{len(value)} bytes>" if isinstance(value, bytes) else str(value)
 
 

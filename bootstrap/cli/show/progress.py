@@ -24,9 +24,7 @@ class Display(Protocol):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None: ...
-    def show(self, event: Shown) -> None:
-        """Show one event."""
-        ...
+    def show(self, event: Shown) -> None: ...
 
     def finish(self) -> None:
         """The run succeeded: keep a summary on the screen."""
@@ -87,7 +85,6 @@ class Progress:
                     raise KeyboardInterrupt
 
     def _show(self, event: Shown) -> None:
-        """Show the event, unless it was shown before."""
         if isinstance(event, Note) and not self._is_new(event):
             return
         if isinstance(event, NodeProgress):

@@ -23,7 +23,7 @@ def text(document: Status, room: int) -> str:
     """The services, the nodes with their tasks, and the problems, `room` characters wide."""
     services, parts = document["services"], []
     if services is not None:
-        rows = [_service_row(one) for one in services]
+        rows = [_service_row(service) for service in services]
         parts += [table(SERVICES, rows, room, _paint) if rows else "no services yet", _nodes(document, room)]
     return "\n\n".join([*parts, "\n".join([*verdict(without_repeats(document)), *_troubles(services or [])])])
 
@@ -44,30 +44,31 @@ def without_repeats(document: Status) -> Status:
 def format_ports(service: _Document) -> list[str]:
     """`80:8080/tcp`, as in a compose file. The engine chooses a missing published port for each task."""
     return [
-        f"{one['published'] or '*'}:{one['target']}/{one['protocol']}{' (host)' * (one['mode'] == 'host')}"
-        for one in service["ports"]
+        f"{port['published'] or '*'}:{port['target']}/{port['protocol']}{' (host)' * (port['mode'] == 'host')}"
+        for port in service["ports"]
     ]
 
 
-def _service_row(one: _Document) -> list[str]:
-    changed = str(one["changed_at"] or "")[:16].replace("T", " ")
-    tasks, reserves = f"{one['running']}/{one['desired']}", describe_reservation(one["reserved"])
-    return [one["name"], one["state"], tasks, one["image"], reserves, ", ".join(format_ports(one)), changed]
+def _service_row(service: _Document) -> list[str]:
+    changed = str(service["changed_at"] or "")[:16].replace("T", " ")
+    tasks, reserves = f"{service['running']}/{service['desired']}", describe_reservation(service["reserved"])
+    ports = ", ".join(format_ports(service))
+    return [service["name"], service["state"], tasks, service["image"], reserves, ports, changed]
 
 
 def _nodes(document: Status, room: int) -> str:
     """A row for each node, and below it all its tasks."""
-    images = {one["name"]: one["image"] for one in document["services"] or ()}
+    images = {service["name"]: service["image"] for service in document["services"] or ()}
     head, *rows = table(NODES, [_node_row(node) for node in document["nodes"]], room).splitlines()
     lines = [head]
     for row, node in zip(rows, document["nodes"], strict=True):
-        tasks = ", ".join(_describe_tasks(one, images[one["service"]]) for one in node["tasks"] or ())
+        tasks = ", ".join(_describe_tasks(group, images[group["service"]]) for group in node["tasks"] or ())
         lines += [row, *textwrap.wrap(tasks, room, initial_indent="  ", subsequent_indent="  ", break_on_hyphens=False)]
     return "\n".join(lines)
 
 
 def _node_row(node: _Document) -> list[str]:
-    size, count = node["resources"], str(sum(one["count"] for one in node["tasks"]))
+    size, count = node["resources"], str(sum(group["count"] for group in node["tasks"]))
     if not size:
         return [node["hostname"], "", "", count]
     memory = f"{format_bytes(size['reserved_memory_bytes'])} of {format_bytes(size['memory_bytes'])}"
@@ -76,20 +77,22 @@ def _node_row(node: _Document) -> list[str]:
 
 def _describe_tasks(tasks: _Document, image: str) -> str:
     """`web x2 (nginx:1.26, stopping)`. The service's own image and the state `running` are left out."""
-    unusual = [one for one in (tasks["image"], tasks["state"]) if one not in {image, "running"}]
+    unusual = [value for value in (tasks["image"], tasks["state"]) if value not in {image, "running"}]
     count = f" x{tasks['count']}" if tasks["count"] > 1 else ""
     return f"{tasks['service']}{count}" + (f" ({', '.join(unusual)})" if unusual else "")
 
 
 def _troubles(services: Sequence[_Document]) -> Iterator[str]:
     """They have a heading of their own, because only the inventory's stacks count for the cluster's health."""
-    if count := sum(bool(one["message"]) for one in services):
-        yield f"services that do not run as they should: {count} of {len(services)}"
+    entries = [
+        ProblemEntry(code=service["state"], node=None, message=service["message"], fix=service["fix"])
+        for service in services
+        if service["message"]
+    ]
+    if entries:
+        yield f"services that do not run as they should: {len(entries)} of {len(services)}"
     for person, mark in ((True, click.style("!", fg="red")), (False, click.style("i", fg="cyan"))):
-        found = (one for one in services if one["message"] and (one["state"] in NEEDS_PERSON) is person)
-        yield from list_entries(
-            (ProblemEntry(code=one["state"], node=None, message=one["message"], fix=one["fix"]) for one in found), mark
-        )
+        yield from list_entries((entry for entry in entries if (entry["code"] in NEEDS_PERSON) is person), mark)
 
 
 def _paint(title: str, cell: str) -> str:

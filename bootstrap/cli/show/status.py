@@ -24,7 +24,7 @@ COLUMNS = (
     Column("MANAGER", 1),
     Column("ID", 7, fold=False),  # every command accepts names; the JSON has the IDs
     Column("INSTANCE", 8, fold=False),
-)  # fmt: skip - as a table
+)
 DISKS = (Column("DISK"), Column("ZONE", 3), Column("SIZE"), Column("FREE", 2), Column("MACHINE"), Column("LAST SNAPSHOT", 1),
          Column("ID", 4, fold=False))  # fmt: skip
 SITES = (Column("SITE"), Column("SERVICES", 1), Column("TLS", 3), Column("CERTIFICATE"), Column("EXPIRES", 2))
@@ -34,7 +34,6 @@ _WELL = {"running", "pending", "terminating"}  # machine states that add nothing
 
 
 def text(document: Status, room: int) -> str:
-    """The whole status, `room` characters wide."""
     parts = []
     if document["nodes"]:
         parts.append(table(COLUMNS, [_row(node) for node in document["nodes"]], room, _paint))
@@ -84,7 +83,7 @@ def _row(node: NodeStatus) -> list[str]:
         manager,
         str(node["id"])[:12],
         node["instance"],
-    )  # fmt: skip - in the order of COLUMNS
+    )
     return [str(cell or "") for cell in cells]
 
 
@@ -125,11 +124,10 @@ def _paint(title: str, cell: str) -> str:
 
 
 def _waiting(document: Status) -> Iterator[str]:
-    """Machines that have not joined yet."""
-    for one in document["unjoined"]:
-        zone = f", zone {one['zone']}" if one["zone"] else ""
-        age = f", {one['age_s']} s old"
-        yield f"not joined yet: {one['hostname'] or one['instance']} (pool {one['pool']}{zone}): {one['machine']}{age}"
+    for machine in document["unjoined"]:
+        zone = f", zone {machine['zone']}" if machine["zone"] else ""
+        age = f", {machine['age_s']} s old"
+        yield f"not joined yet: {machine['hostname'] or machine['instance']} (pool {machine['pool']}{zone}): {machine['machine']}{age}"
 
 
 def verdict(document: Status) -> Iterator[str]:
@@ -145,8 +143,8 @@ def verdict(document: Status) -> Iterator[str]:
 def list_entries(entries: Iterable[ProblemEntry], mark: str) -> Iterator[str]:
     """Each entry with its hint. Equal messages of several nodes are listed once."""
     nodes: dict[tuple[str, str], list[str]] = {}
-    for one in entries:
-        nodes.setdefault((one["message"], one["fix"]), []).append(one["node"] or "")
+    for entry in entries:
+        nodes.setdefault((entry["message"], entry["fix"]), []).append(entry["node"] or "")
     for (message, fix), names in nodes.items():
         hostnames = ", ".join(filter(None, names))
         yield f"  {mark} {hostnames}: {message}" if hostnames else f"  {mark} {message}"
@@ -157,8 +155,8 @@ def list_entries(entries: Iterable[ProblemEntry], mark: str) -> Iterator[str]:
 def _outdated(document: Status) -> Iterator[str]:
     """Outdated machines, one line for each reason."""
     names: dict[str, list[str]] = {}
-    for one in document["outdated"]:
-        names.setdefault(one["why"], []).append(one["name"])
+    for machine in document["outdated"]:
+        names.setdefault(machine["why"], []).append(machine["name"])
     for why, machines in names.items():
         first = ", ".join(machines[:MANY]) + (f" and {len(machines) - MANY} more" if len(machines) > MANY else "")
         yield f"  ~ {first} {'is' if len(machines) == 1 else 'are'} outdated: {why}"

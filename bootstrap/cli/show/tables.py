@@ -60,7 +60,7 @@ def table(columns: Sequence[Column], rows: Sequence[Sequence[str]], room: int, s
 
 def _folded(columns: Sequence[Column], rows: Sequence[Sequence[str]], kept: Sequence[int]) -> list[int]:
     """The removed columns that are shown below each row, without those that have the same value in every row."""
-    out = [at for at, one in enumerate(columns) if at not in kept and one.fold]
+    out = [at for at, column in enumerate(columns) if at not in kept and column.fold]
     return [at for at in out if len(rows) == 1 or len({row[at] for row in rows}) > 1]
 
 
@@ -74,7 +74,7 @@ def _natural(columns: Sequence[Column], rows: Sequence[Sequence[str]], at: int) 
 
 def _kept(columns: Sequence[Column], rows: Sequence[Sequence[str]], room: int) -> list[int]:
     """The columns that stay: empty ones are removed first, then those with the largest `spare` until the rest fits."""
-    kept = [at for at, one in enumerate(columns) if not one.spare or any(row[at] for row in rows)]
+    kept = [at for at, column in enumerate(columns) if not column.spare or any(row[at] for row in rows)]
     while sum(_natural(columns, rows, at) + _GAP for at in kept) - _GAP > room:
         spare = [at for at in kept if columns[at].spare]
         if not spare:

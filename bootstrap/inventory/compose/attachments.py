@@ -30,18 +30,18 @@ class EnvFiles:
 
     def attach(self, document: Document) -> Document:
         """Read the env files of a document, and replace their paths with the names on the node."""
-        services = {name: self._attach(document, one) for name, one in document.services.items()}
+        services = {name: self._attach(document, service) for name, service in document.services.items()}
         return document.with_section("services", services)
 
     def _attach(self, document: Document, service: Node) -> Node:
         if environment := service.get("environment"):  # Docker takes those without a value from its own
-            self.variables.used.update(name for name, one in environment.entries.items() if not one.text)
-            self.variables.used.update(_without_value(one.text for one in environment.items))
+            self.variables.used.update(name for name, entry in environment.entries.items() if not entry.text)
+            self.variables.used.update(_without_value(entry.text for entry in environment.items))
         node = service.get("env_file")
         if node is None:
             return service
         files = node.items if isinstance(node.value, list) else [node]
-        names = [made for one in files if (made := self._read(document, one))]
+        names = [name for file in files if (name := self._read(document, file))]
         return service.with_entry(("env_file",), node.changed(names))
 
     def _read(self, document: Document, node: Node) -> Node | None:
@@ -91,12 +91,12 @@ class Objects:
         """Read the content of a document's configs and secrets, and replace their entries."""
         for kind in LIMITS:
             section = document.root.entries_at(kind)
-            made = {key: self._attach(document, kind, key, one) for key, one in section.items()}
-            document = document.with_section(kind, made)
+            entries = {key: self._attach(document, kind, key, node) for key, node in section.items()}
+            document = document.with_section(kind, entries)
         return document
 
     def _attach(self, document: Document, kind: str, key: str, node: Node) -> Node:
-        sources = [node.entries[one] for one in _SOURCES if one in node.entries]
+        sources = [node.entries[source] for source in _SOURCES if source in node.entries]
         if node.text_at("external") == "true":
             return node.without("content", "environment")
         if len(sources) > 1:
@@ -130,7 +130,6 @@ class Objects:
 
 
 def has_content(node: Node) -> bool:
-    """Whether a config or secret says where its content is."""
     return node.invalid or node.text_at("external") == "true" or any(key in node.entries for key in _SOURCES)
 
 
@@ -146,5 +145,5 @@ def _object(names: tuple[str, str, str], data: bytes, node: Node) -> StackFile:
 
 
 def _labels(node: Node) -> dict[str, str]:
-    pairs = (one.text.partition("=") for one in node.items)
-    return {key: one.text for key, one in node.entries.items()} | {key: value for key, _, value in pairs}
+    pairs = (entry.text.partition("=") for entry in node.items)
+    return {key: entry.text for key, entry in node.entries.items()} | {key: value for key, _, value in pairs}

@@ -33,14 +33,13 @@ _VALUES: dict[str, Rule] = {
 
 
 def check_stack(name: str, stack: Merged) -> None:
-    """Report the problems of the stack with this name."""
     for service in stack.services:
         _check_name(name, service)
         for check in (_check_image, _check_values, _check_restart, _check_conflicts, _check_targets, _check_ports):
             check(service)
         _check_references(service, stack)
     _check_published_ports(stack.services)
-    for node in (one for kind in LIMITS for one in stack.declared.get(kind, {}).values() if not has_content(one)):
+    for node in (entry for kind in LIMITS for entry in stack.declared.get(kind, {}).values() if not has_content(entry)):
         node.refuse("E068", "the content is missing", "add `file: PATH`, or `external: true` if it exists in the swarm")
 
 
@@ -80,17 +79,16 @@ def _check_restart(service: Service) -> None:
 
 
 def _check_conflicts(service: Service) -> None:
-    """Report keys that exclude each other."""
     mode, written = service.get("deploy.mode"), service.text("deploy.mode")
     if written in {"global", "global-job"} and (node := service.get("deploy.replicas")):
         node.refuse("E069", "a global service cannot have a number of replicas", "remove it", other=mode)
     if written.endswith("-job") and (node := service.get("deploy.update_config")):
         node.refuse("E069", "a job cannot have `update_config`", "remove it", other=mode)
-    disable = next((one for one in service.every("healthcheck.disable") if one.text == "true"), None)
+    disable = next((flag for flag in service.every("healthcheck.disable") if flag.text == "true"), None)
     if disable and (node := service.get("healthcheck.test")) and node.value != []:
         node.refuse("E069", "a disabled health check cannot have a `test`", "remove one of the two", other=disable)
     sources = [node for key in ("config", "file", "registry") if (node := service.get(f"credential_spec.{key}"))]
-    if len(used := [one for one in sources if one.text]) > 1:
+    if len(used := [source for source in sources if source.text]) > 1:
         used[1].refuse("E069", "`credential_spec` can have only one source", "remove one of the two", other=used[0])
 
 
@@ -99,7 +97,7 @@ def _check_targets(service: Service) -> None:
         check_mount(mount)
     _check_unique((mount.target, mount.node) for mount in service.mounts)
     for kind in LIMITS:
-        _check_unique((one.text_at("target") or source_of(one).text, one) for one in service.references(kind))
+        _check_unique((item.text_at("target") or source_of(item).text, item) for item in service.references(kind))
 
 
 def _check_unique(targets: Iterable[tuple[str, Node]]) -> None:
@@ -125,7 +123,7 @@ def check_shared_ports(stacks: Mapping[str, Merged]) -> None:
     """Report ports that another stack publishes too, unless both have `mode: host`."""
     seen: dict[tuple[int, str], list[tuple[str, Port]]] = {}
     for name, stack in stacks.items():
-        ports, reported = [port for one in stack.services for port in one.ports if port.published], set[Node]()
+        ports, reported = [port for service in stack.services for port in service.ports if port.published], set[Node]()
         for port in ports:
             earlier = seen.get((port.published, port.protocol), ())
             owner = next((other for other, first in earlier if first.ingress or port.ingress), None)
@@ -141,7 +139,7 @@ def _check_published_ports(services: list[Service]) -> None:
     """Report ports that are published twice. Only different services with `mode: host` can share one."""
     seen: dict[tuple[int, str], tuple[Service, Port]] = {}
     reported: set[tuple[str, Node]] = set()  # a range is reported once
-    for service, port in ((one, port) for one in services for port in one.ports if port.published):
+    for service, port in ((publisher, port) for publisher in services for port in publisher.ports if port.published):
         owner, first = seen.get((port.published, port.protocol), (None, port))
         seen[port.published, port.protocol] = service, port
         if owner and (owner is service or first.ingress or port.ingress) and (service.name, port.node) not in reported:
@@ -167,13 +165,13 @@ def _references(service: Service) -> Iterator[tuple[str, str, Node]]:
     if not service.get("networks"):
         yield "networks", "default", service.parts[0]
     for networks in service.every("networks"):
-        yield from (("networks", one.text, one) for one in networks.items)
-        yield from (("networks", name, one) for name, one in networks.entries.items())
+        yield from (("networks", item.text, item) for item in networks.items)
+        yield from (("networks", name, item) for name, item in networks.entries.items())
     for mount in service.mounts:
         if mount.type in {"volume", "cluster"} and mount.source and not mount.source.startswith("group:"):
             yield "volumes", mount.source, mount.node
     for kind in LIMITS:
-        yield from ((kind, source_of(one).text, source_of(one)) for one in service.references(kind))
+        yield from ((kind, source_of(item).text, source_of(item)) for item in service.references(kind))
     if (config := service.get("credential_spec.config")) and config.text:
         yield "configs", config.text, config
 
@@ -181,7 +179,7 @@ def _references(service: Service) -> Iterator[tuple[str, str, Node]]:
 def _subnets(network: Node) -> list[Node]:
     """The subnets of a network that the stack creates."""
     config = network.get("ipam", "config") if network.text_at("external") != "true" else None
-    return [subnet for one in (config.items if config else ()) if (subnet := one.get("subnet")) and subnet.text]
+    return [subnet for item in (config.items if config else ()) if (subnet := item.get("subnet")) and subnet.text]
 
 
 def _subnet(node: Node) -> Node:

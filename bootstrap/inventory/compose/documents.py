@@ -27,12 +27,11 @@ class Document:
 
     def find(self, path: str) -> Path:
         """The full path of a file. If it does not exist, the path in the first folder."""
-        every = [folder / path for folder in self.folders]
-        return next((one for one in every if os.path.exists(one)), every[0])  # noqa: PTH110 - Path.exists can fail
+        paths = [folder / path for folder in self.folders]
+        return next((candidate for candidate in paths if os.path.exists(candidate)), paths[0])  # noqa: PTH110 - Path.exists can fail
 
     @property
     def services(self) -> dict[str, Node]:
-        """The services by name."""
         return self.root.entries_at("services")
 
     def with_section(self, key: str, entries: dict[str, Node]) -> Document:
@@ -64,14 +63,14 @@ class Extensions:
 
         `home` is the root of the document's file. Aborted if an extended service does not exist.
         """
-        extending = {name: one for name, one in document.services.items() if "extends" in one.entries}
+        extending = {name: service for name, service in document.services.items() if "extends" in service.entries}
         for name, service in extending.items():
             extends = service.entries["extends"]
             if depth > _DEEPEST:
                 extends.report("E064", f"service {quoted(name)} extends itself", "remove one `extends`")
                 raise Aborted
             yield from self.split(*self._base(document, home, name, extends), depth + 1)
-        kept = {name: one.without("extends") for name, one in extending.items()}
+        kept = {name: service.without("extends") for name, service in extending.items()}
         yield document.with_section("services", document.services | kept) if kept else document
 
     def _base(self, document: Document, home: Node, name: str, extends: Node) -> tuple[Document, Node]:
@@ -80,12 +79,12 @@ class Extensions:
         if (file := extends.get("file")) and file.text:
             path = document.find(self.variables.expand(file))
             home, folders = self._read(file, path), (path.parent,)
-        found = home.get("services", wanted)
-        if found is None:
+        base = home.get("services", wanted)
+        if base is None:
             what = f"service {quoted(name)} extends {quoted(wanted)}, which is not in {Path(home.file.name).name}"
             extends.report("E064", what, "correct the service's name")
             raise Aborted
-        return Document(home.changed({}).with_entry(("services", name), found), folders), home
+        return Document(home.changed({}).with_entry(("services", name), base), folders), home
 
     def _read(self, node: Node, path: Path) -> Node:
         if path not in self._files:
@@ -107,13 +106,13 @@ def apply_profiles(documents: list[Document], variables: Substitution) -> list[D
     profiles: dict[str, set[str]] = {}
     for name, service in (entry for document in documents for entry in document.services.items()):
         if (node := service.get("profiles")) and node.items:
-            profiles.setdefault(name, set()).update(one.text for one in node.items)
+            profiles.setdefault(name, set()).update(item.text for item in node.items)
     if not profiles:
         return documents
     variables.used.add(PROFILES)
-    active = {one.strip() for one in variables.values.get(PROFILES, "").split(",")} - {""}
+    active = {name.strip() for name in variables.values.get(PROFILES, "").split(",")} - {""}
     inactive = {name for name, own in profiles.items() if "*" not in active and own.isdisjoint(active)}
     return [
-        document.with_section("services", {key: one for key, one in document.services.items() if key not in inactive})
+        document.with_section("services", {key: node for key, node in document.services.items() if key not in inactive})
         for document in documents
     ]

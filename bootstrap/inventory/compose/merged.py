@@ -28,8 +28,8 @@ class Service:
 
     def get(self, path: str) -> Node | None:
         """The value that applies. An empty text does not replace an earlier value."""
-        found = self.every(path)
-        return next((node for node in reversed(found) if node.value != ""), found[0] if found else None)
+        nodes = self.every(path)
+        return next((node for node in reversed(nodes) if node.value != ""), nodes[0] if nodes else None)
 
     def text(self, path: str) -> str:
         """The text that applies; empty if there is none."""
@@ -37,7 +37,7 @@ class Service:
 
     def items(self, path: str) -> list[Node]:
         """The items of a list to which each part adds."""
-        return [one for node in self.every(path) for one in node.items]
+        return [item for node in self.every(path) for item in node.items]
 
     @cached_property
     def ports(self) -> list[Port]:
@@ -51,14 +51,14 @@ class Service:
 
     def references(self, kind: str) -> list[Node]:
         """The items of `configs` or `secrets`. A later part replaces those with the same source."""
-        return self._merge(kind, lambda one: [] if one.invalid else [one], lambda one: source_of(one).text)
+        return self._merge(kind, lambda item: [] if item.invalid else [item], lambda item: source_of(item).text)
 
     def _merge(
         self, key: str, read: Callable[[Node], Iterable[_Item]], identify: Callable[[_Item], Hashable]
     ) -> list[_Item]:
         merged: list[_Item] = []
         for node in (part.get(key) for part in self.parts):
-            own = [item for one in (node.items if node else ()) for item in read(one)]
+            own = [item for entry in (node.items if node else ()) for item in read(entry)]
             merged = list({identify(item): item for item in (*merged, *own)}.values()) if merged else own
         return merged
 

@@ -31,11 +31,11 @@ class Mount:
 
 def read_mounts(node: Node) -> tuple[Mount, ...]:
     """The mount of an item of `volumes` that the rule has returned; nothing if it is invalid."""
-    if found := _SHORT.fullmatch(node.text):
-        source, flags = found["source"] or "", set((found["options"] or "").split(","))
+    if match := _SHORT.fullmatch(node.text):
+        source, flags = match["source"] or "", set((match["options"] or "").split(","))
         options = ("bind",) * (not flags.isdisjoint(_PROPAGATIONS)) + ("volume",) * ("nocopy" in flags)
-        return (Mount("bind" if _PATH.match(source) else "volume", source, found["target"], options, node),)
-    if not node.entries or any(one.invalid for one in node.entries.values()):
+        return (Mount("bind" if _PATH.match(source) else "volume", source, match["target"], options, node),)
+    if not node.entries or any(child.invalid for child in node.entries.values()):
         return ()
     options = tuple(key for key in _OPTIONS if key in node.entries)
     return (Mount(node.text_at("type") or "volume", node.text_at("source"), node.text_at("target"), options, node),)
@@ -44,7 +44,7 @@ def read_mounts(node: Node) -> tuple[Mount, ...]:
 def check_mount(mount: Mount) -> None:
     """Report a mount that Docker refuses, or that does not work as with `docker compose`."""
     node = mount.node
-    if wrong := [one for one in mount.options if one != mount.type and (one, mount.type) != ("bind", "npipe")]:
+    if wrong := [kind for kind in mount.options if kind != mount.type and (kind, mount.type) != ("bind", "npipe")]:
         node.refuse("E069", f"a mount of type {mount.type} cannot have options of type {wrong[0]}", "remove them")
     elif mount.type == "tmpfs" and mount.source:
         node.refuse("E069", "a mount of type tmpfs cannot have a `source`", "remove it")

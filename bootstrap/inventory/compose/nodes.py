@@ -50,7 +50,6 @@ class File:
             problems[key] = problem_at(self.name, place, code, where(path) if path else "file", what=what, hint=hint)
 
     def abort(self, code: str, place: Place, what: str, hint: str, path: Loc = ()) -> NoReturn:
-        """Add a problem, and raise Aborted."""
         self.report(code, place, what, hint, path)
         raise Aborted
 
@@ -99,8 +98,8 @@ class Node:
         if not self.plain or not self.text or self.text[0] not in "+-.0123456789":
             return None
         digits = self.text.replace("_", "")
-        if found := _INTEGER.fullmatch(digits):
-            return int(digits, 8 if found[1] else 0)
+        if match := _INTEGER.fullmatch(digits):
+            return int(digits, 8 if match[1] else 0)
         return float(digits) if _DECIMAL.fullmatch(digits) and math.isfinite(float(digits)) else None
 
     @property
@@ -145,7 +144,7 @@ class Node:
 
     def without(self, *keys: str) -> Node:
         """A copy of the map without these keys."""
-        return self.changed({key: one for key, one in self.entries.items() if key not in keys})
+        return self.changed({key: child for key, child in self.entries.items() if key not in keys})
 
     def walk(self) -> Iterator[Node]:
         """The node and all below it, in the order of the file."""
@@ -165,7 +164,7 @@ class Node:
         """Add an error about this value, or its conflict with `other`. It can be right once a variable is set."""
         if other:
             what += f", see line {other.place[0]}" + ("" if other.file is self.file else f" of {other.file.name}")
-        missing = {name for one in (self, other) if one for below in one.walk() for name in below.missing}
+        missing = {name for node in (self, other) if node for below in node.walk() for name in below.missing}
         if missing:
             self.file.findings.needed |= missing
             code, what = NOT_SET, f"without a value for {', '.join(sorted(missing))}: {what}"

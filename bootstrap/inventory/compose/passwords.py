@@ -10,9 +10,9 @@ from bootstrap.inventory.values import SECRET_HINT
 
 def check_tokens(file: File, text: str) -> None:
     """Report the first token or private key, also in a comment."""
-    if found := TOKEN.search(text):
+    if match := TOKEN.search(text):
         what = "this looks like a secret, which would be sent unencrypted"
-        file.report("E051", place_after(text[: found.start()]), what, SECRET_HINT)
+        file.report("E051", place_after(text[: match.start()]), what, SECRET_HINT)
 
 
 def check_urls(file: File, text: str) -> None:
@@ -21,7 +21,7 @@ def check_urls(file: File, text: str) -> None:
         if "://" not in line or line.lstrip().startswith("#"):
             continue
         literal = without_variables(without_variables(line))  # a default can be a variable too
-        if found := URL_PASSWORD.search(literal):
-            after = line.split("://", literal.count("://", 0, found.start()) + 1)[-1]
+        if match := URL_PASSWORD.search(literal):
+            after = line.split("://", literal.count("://", 0, match.start()) + 1)[-1]
             hint = "write ${VARIABLE} in its place, and set that in the environment"
             file.report("W068", (number, len(line) - len(after) + 1), "this URL contains a password", hint)

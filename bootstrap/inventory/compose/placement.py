@@ -16,19 +16,20 @@ from bootstrap.model.cluster import Availability, Cluster, Pool, spread
 
 Facts = dict[str, str]  # what constraints compare, by their keys
 Constraint = tuple[str, str, str]  # key, operator and value
-_HOSTNAME, _POOL, _ZONE = "node.hostname", f"node.labels.{LABEL_POOL}", f"node.labels.{LABEL_ZONE}"
+_HOSTNAME = "node.hostname"
+_POOL = f"node.labels.{LABEL_POOL}"
+_ZONE = f"node.labels.{LABEL_ZONE}"
 _DISK = f"node.labels.{LABEL_DISK}"
 _SELECTING = ("node.id", "node.ip", _HOSTNAME, "node.role", "node.labels.", "engine.labels.")
 _ON_A_DISK = frozenset({"", "none", "bind", "btrfs", "ext2", "ext3", "ext4", "xfs", "zfs"})  # `type` of a local volume
 
 
 def check_placement(stack: Merged, cluster: Cluster) -> None:
-    """Warn about each such service."""
     volumes = stack.declared.get("volumes", {})
-    advise = cache(partial(_advise, [one for pool in cluster.groups for one in _machines(pool, cluster.zones)]))
+    advise = cache(partial(_advise, [machine for pool in cluster.groups for machine in _machines(pool, cluster.zones)]))
     for service in stack.services:
-        named = [one for one in service.mounts if one.type == "volume" and one.source in volumes]
-        local = next((one for one in named if _is_on_node(volumes[one.source])), None)
+        named = [mount for mount in service.mounts if mount.type == "volume" and mount.source in volumes]
+        local = next((mount for mount in named if _is_on_node(volumes[mount.source])), None)
         if local is None or service.text("deploy.mode").startswith("global"):
             continue
         if fix := advise(_constraints(service)):
@@ -42,7 +43,7 @@ def check_placement(stack: Merged, cluster: Cluster) -> None:
 
 def _check_pinned(service: Service, cluster: Cluster) -> None:
     """Warn if the disk of a service does not exist, or would be used by two of its containers."""
-    names = [name for pool in cluster.pools if pool.data for name in (*pool.disks, *(one.name for one in pool.hosts))]
+    names = [name for pool in cluster.pools if pool.data for name in (*pool.disks, *(host.name for host in pool.hosts))]
     for node in service.items("deploy.placement.constraints"):
         key, operator, name = split_constraint(node) or ("", "", "")
         if (key, operator) != (_DISK, "=="):
@@ -61,7 +62,7 @@ def _is_on_node(volume: Node) -> bool:
 
 
 def _constraints(service: Service) -> tuple[Constraint, ...]:
-    return tuple(found for one in service.items("deploy.placement.constraints") if (found := split_constraint(one)))
+    return tuple(parts for node in service.items("deploy.placement.constraints") if (parts := split_constraint(node)))
 
 
 def _machines(pool: Pool, zones: Sequence[str]) -> Iterator[tuple[Facts, int]]:
@@ -85,7 +86,7 @@ def _labels(labels: Mapping[str, str]) -> Facts:
 
 def _advise(machines: list[tuple[Facts, int]], constraints: tuple[Constraint, ...]) -> str | None:
     """A constraint that leaves one node; None if these constraints leave at most one."""
-    possible = [(facts, count) for facts, count in machines if all(_meets(facts, *one) for one in constraints)]
+    possible = [(facts, count) for facts, count in machines if all(_meets(facts, *rule) for rule in constraints)]
     disks = [facts[_DISK] for facts, _ in possible if _DISK in facts]
     if disks:  # even with one machine: its pool may get more
         pinned = any(key in {_DISK, _HOSTNAME} and operator == "==" for key, operator, _ in constraints)

@@ -35,14 +35,14 @@ class Port:
 
 def read_ports(node: Node) -> tuple[Port, ...]:
     """The ports of an item of `ports` that the rule has returned."""
-    if found := _SHORT.fullmatch(node.text):
-        published, targets = _numbers(found["published"] or "0"), _numbers(found["target"])
-        count, protocol = max(len(published), len(targets)), (found["protocol"] or "tcp").lower()
+    if match := _SHORT.fullmatch(node.text):
+        published, targets = _numbers(match["published"] or "0"), _numbers(match["target"])
+        count, protocol = max(len(published), len(targets)), (match["protocol"] or "tcp").lower()
         return tuple(
             Port(published[at % len(published)], targets[at % len(targets)], protocol, True, node)
             for at in range(count)
         )
-    if not node.entries or any(one.invalid for one in node.entries.values()):
+    if not node.entries or any(child.invalid for child in node.entries.values()):
         return ()
     protocol, ingress = node.text_at("protocol").lower(), node.text_at("mode").lower() != "host"
     numbers = int(node.text_at("published") or 0), int(node.text_at("target") or 0)
@@ -57,19 +57,19 @@ def _numbers(text: str) -> range:
 def _short(node: Node) -> Node:
     """`[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`, without the address."""
     text = node.text if node.number is None else scalars.number(node).text
-    found = _SHORT.fullmatch(text)
-    if found is None:
+    match = _SHORT.fullmatch(text)
+    if match is None:
         raise expected(node, "a port", 'write "PUBLISHED:TARGET", such as "8080:80" or "53:53/udp"')
-    published, targets = _numbers(found["published"] or "0"), _numbers(found["target"])
+    published, targets = _numbers(match["published"] or "0"), _numbers(match["target"])
     if not published or not targets or max(published[-1], targets[-1]) > _HIGHEST:
         raise expected(node, f"ports up to {_HIGHEST}", "correct the numbers, with the lower one first in a range")
-    if found["published"] and len(targets) not in {1, len(published)}:
+    if match["published"] and len(targets) not in {1, len(published)}:
         raise expected(node, "two ranges of the same length", "correct the numbers")
     node.file.count(node.place, VALUE * max(len(published), len(targets)))
-    if not found["address"]:
+    if not match["address"]:
         return node.changed(text)
-    _check_address(node, found["address"])
-    return node.changed(text[found.end("address") + 1 :].removeprefix(":"))
+    _check_address(node, match["address"])
+    return node.changed(text[match.end("address") + 1 :].removeprefix(":"))
 
 
 def _check_address(node: Node, text: str) -> None:

@@ -49,7 +49,7 @@ def read_stack(
     merged, findings, variables = merge(roots), reader.findings, reader.variables
     check_stack(name, merged)
     named = variables.used - OF_THE_NODE.keys()
-    inherited = {one: environ[one] for one in sorted(named) if one in environ and one not in env}
+    inherited = {key: environ[key] for key in sorted(named) if key in environ and key not in env}
     roots = [root.with_entry(("version",), root.changed(f"3.{findings.version}")) for root in roots]
     replicas = _read_replicas(merged)
     stack = Stack(
@@ -63,7 +63,7 @@ def read_stack(
         beside=tuple(reader.env_files.collected),
         objects=tuple(reader.objects.collected.values()),
         extended=tuple(reader.extensions.texts),
-        ports={one.name: ports for one in merged.services if (ports := _published_ports(one))},
+        ports={service.name: ports for service in merged.services if (ports := _published_ports(service))},
         replicas=replicas,
         scalable=tuple(write(_with_variables(root, replicas)) for root in roots),
         needed=frozenset(findings.needed),
@@ -72,13 +72,13 @@ def read_stack(
 
 
 def _published_ports(service: Service) -> tuple[tuple[int, str, bool], ...]:
-    return tuple((one.published, one.protocol, one.ingress) for one in service.ports if one.published)
+    return tuple((port.published, port.protocol, port.ingress) for port in service.ports if port.published)
 
 
 def _read_replicas(merged: Merged) -> dict[str, tuple[int, str]]:
     """The number of replicas of each replicated service, and a variable for it."""
-    replicated = (one for one in merged.services if one.text("deploy.mode") in {"", "replicated"})
-    written = {one.name: one.text("deploy.replicas") for one in replicated}
+    replicated = (service for service in merged.services if service.text("deploy.mode") in {"", "replicated"})
+    written = {service.name: service.text("deploy.replicas") for service in replicated}
     return {
         name: (int(count) if count.isdecimal() else 1, f"BOOTSTRAP_REPLICAS_{number}")
         for number, (name, count) in enumerate(written.items())
@@ -104,12 +104,12 @@ class _Reader:
     def read(self, files: Sequence[tuple[Path, str]]) -> list[Node]:
         """The corrected documents. Empty if a file is unreadable, because the rest would seem to be incomplete."""
         # Docker resolves all relative paths from the folder of the first file.
-        found = [self._split(path, text, (files[0][0].parent, path.parent)) for path, text in files]
-        documents = [document for some in found for document in some]
+        per_file = [self._split(path, text, (files[0][0].parent, path.parent)) for path, text in files]
+        documents = [document for group in per_file for document in group]
         with suppress(Aborted):
-            roots = [self._correct(one).root for one in apply_profiles(documents, self.variables)]
-            if all(found):
-                _check_empty(found[0][-1].root.file, documents, roots)
+            roots = [self._correct(document).root for document in apply_profiles(documents, self.variables)]
+            if all(per_file):
+                _check_empty(per_file[0][-1].root.file, documents, roots)
                 return roots
         return []
 
@@ -137,5 +137,5 @@ def _check_empty(file: File, documents: list[Document], roots: list[Node]) -> No
     what = "the stack has no services, so `up` removes those that are running"
     if not any(root.get("services") for root in roots):
         file.report("W062", (1, 1), what, "add services, or write `services: {}` if there are none")
-    elif any(one.services for one in documents) and not any(root.entries_at("services") for root in roots):
+    elif any(document.services for document in documents) and not any(root.entries_at("services") for root in roots):
         file.report("W062", (1, 1), what, f"name one of their `profiles` in the variable {PROFILES}")

@@ -33,7 +33,6 @@ def expected(node: Node, what: str, hint: str) -> InvalidValue:
 
 
 def anything(node: Node) -> Node:
-    """Accept every value."""
     return node
 
 
@@ -54,7 +53,7 @@ def either(otherwise: Rule, *, a_list: Rule | None = None, a_map: Rule | None = 
 
 def then(rule: Rule, step: Rule) -> Rule:
     """Apply a second rule to the result of the first."""
-    return lambda node: (made := rule(node)) and step(made)
+    return lambda node: (checked := rule(node)) and step(checked)
 
 
 def since(version: int, rule: Rule) -> Rule:
@@ -83,7 +82,6 @@ def ignored(rule: Rule = anything, hint: str = "remove it") -> Rule:
 
 
 def report_ignored(node: Node, hint: str) -> None:
-    """Warn that this key has no effect."""
     node.report("W065", f"swarm ignores {quoted(node.path[-1])}", hint, at_key=True)
 
 
@@ -98,12 +96,11 @@ def refused(hint: str) -> Rule:
 
 
 def list_of(rule: Rule) -> Rule:
-    """A list of values."""
 
     def check(node: Node) -> Node:
         if not isinstance(node.value, list):
             raise expected(node, "a list", "start each value with `- ` on a line of its own")
-        return node.changed([made for one in node.value if (made := apply(rule, one))])
+        return node.changed([checked for item in node.value if (checked := apply(rule, item))])
 
     return check
 
@@ -112,13 +109,12 @@ def set_of(rule: Rule, identify: Callable[[Node], Hashable] = lambda node: node.
     """A list in which Docker refuses repetitions. They are removed."""
 
     def remove_repetitions(node: Node) -> Node:
-        return node.changed(list({one if one.invalid else identify(one): one for one in node.items}.values()))
+        return node.changed(list({item if item.invalid else identify(item): item for item in node.items}.values()))
 
     return then(list_of(rule), remove_repetitions)
 
 
 def map_of(rule: Rule) -> Rule:
-    """A map with any keys."""
     return lambda node: _check_entries(node, lambda _: rule)
 
 
@@ -149,10 +145,10 @@ def block(rules: Mapping[str, Rule], *, required: tuple[str, ...] = (), strict: 
         return node
 
     def check(node: Node) -> Node:
-        made = _check_entries(node, lambda key: rules.get(key, unknown))
+        checked = _check_entries(node, lambda key: rules.get(key, unknown))
         if missing := [key for key in required if key not in node.entries]:
             raise InvalidValue("E068", f"`{missing[0]}` is missing", "add it")
-        return made
+        return checked
 
     return check
 
@@ -160,4 +156,4 @@ def block(rules: Mapping[str, Rule], *, required: tuple[str, ...] = (), strict: 
 def _check_entries(node: Node, rule_for: Callable[[str], Rule]) -> Node:
     if not isinstance(node.value, dict):
         raise expected(node, "a map", "write `key: value`, without a dash in front")
-    return node.changed({key: made for key, one in node.value.items() if (made := apply(rule_for(key), one))})
+    return node.changed({key: checked for key, child in node.value.items() if (checked := apply(rule_for(key), child))})

@@ -62,9 +62,9 @@ def option(node: Node) -> Node:
 
 def boolean(node: Node) -> Node:
     """A boolean, also in quotes or as `yes`."""
-    if (found := _WORDS.get(node.text.lower())) is None:
+    if (value := _WORDS.get(node.text.lower())) is None:
         raise expected(node, "a boolean", "write true or false")
-    return node.changed(found, plain=True)
+    return node.changed(value, plain=True)
 
 
 def _number(node: Node, what: str) -> float:
@@ -84,12 +84,12 @@ def integer(least: int = -(1 << 63), most: int = 1 << 63, *, cut: bool = False) 
     """A whole number, also in quotes. With `cut`, Docker accepts a fraction and drops it."""
 
     def check(node: Node) -> Node:
-        found = _number(node, "a whole number")
-        if found != int(found) and not cut:
+        value = _number(node, "a whole number")
+        if value != int(value) and not cut:
             raise expected(node, "a whole number", "remove the fraction")
-        if not least <= found <= most:
-            raise expected(node, f"at least {least}" if found < least else f"at most {most}", "correct the number")
-        return node.changed(str(int(found)), plain=True)
+        if not least <= value <= most:
+            raise expected(node, f"at least {least}" if value < least else f"at most {most}", "correct the number")
+        return node.changed(str(int(value)), plain=True)
 
     return check
 
@@ -107,18 +107,17 @@ def duration(node: Node) -> Node:
     """A duration. Only `docker compose` knows days and weeks."""
     if node.number is not None or not _DURATION.fullmatch(node.text):
         raise expected(node, "a duration", "write a number with its unit, such as 30s or 1m30s")
-    hours = _DAYS.sub(lambda found: f"{float(found[1]) * (24 if found[2] == 'd' else 168):f}h", node.text)
+    hours = _DAYS.sub(lambda match: f"{float(match[1]) * (24 if match[2] == 'd' else 168):f}h", node.text)
     return node.changed(hours.replace(".000000h", "h"))
 
 
 def amount(written: str) -> float | None:
     """The value of a number that may have a unit of size; None for other text."""
-    found = _SIZE.fullmatch(written)
-    return found and float(found[1]) * 1024 ** " kmgtp".index((found[2] or " ").lower())
+    match = _SIZE.fullmatch(written)
+    return match and float(match[1]) * 1024 ** " kmgtp".index((match[2] or " ").lower())
 
 
 def size(node: Node) -> Node:
-    """A size as text."""
     if amount(node.text) is None:
         raise expected(node, "a size", "write a number with the unit K, M or G, such as 512M")
     return word(node)
@@ -126,8 +125,8 @@ def size(node: Node) -> Node:
 
 def size_in_bytes(node: Node) -> Node:
     """A size as a number."""
-    found = node.number if node.number is not None and node.number >= 0 else amount(size(node).text)
-    return node.changed(str(int(found or 0)), plain=True)
+    count = node.number if node.number is not None and node.number >= 0 else amount(size(node).text)
+    return node.changed(str(int(count or 0)), plain=True)
 
 
 def enough_memory(node: Node) -> Node:
@@ -146,7 +145,6 @@ def cpus(node: Node) -> Node:
 
 
 def ratio(node: Node) -> Node:
-    """A number from 0 to 1."""
     if not 0 <= _number(node, "a number") <= 1:
         raise expected(node, "a number from 0 to 1", "write 0.2 for 20%")
     return node
@@ -172,14 +170,12 @@ def command(node: Node) -> Node:
 
 
 def image(node: Node) -> Node:
-    """The name of an image."""
     if not _IMAGE.fullmatch(node.text):
         raise expected(node, "the name of an image", "write NAME or NAME:TAG, with the name in lower case")
     return node
 
 
 def restart(node: Node) -> Node:
-    """The value of `restart`."""
     if not _RESTART.fullmatch(node.text):
         raise expected(node, "no, always, unless-stopped or on-failure", "write one of these")
     return node
@@ -187,12 +183,11 @@ def restart(node: Node) -> Node:
 
 def split_constraint(node: Node) -> tuple[str, str, str] | None:
     """Key, operator and value of a constraint; None if it is invalid."""
-    found = _CONSTRAINT.fullmatch(node.text)
-    return (found[1], found[2], found[3].strip()) if found else None
+    match = _CONSTRAINT.fullmatch(node.text)
+    return (match[1], match[2], match[3].strip()) if match else None
 
 
 def constraint(node: Node) -> Node:
-    """A constraint for the placement of tasks."""
     if not split_constraint(text(node)):
         raise expected(node, "a constraint", "write KEY == VALUE or KEY != VALUE, without quotes around VALUE")
     return node

@@ -46,7 +46,7 @@ def _or_empty(rule: Rule) -> Rule:
 
 def _keep_last(node: Node) -> Node:
     """Remove repetitions from a list of `NAME=value`, in which the last value of a name applies."""
-    return node.changed(list({one.text or one: one for one in reversed(node.items)}.values())[::-1])
+    return node.changed(list({item.text or item: item for item in reversed(node.items)}.values())[::-1])
 
 
 _SETTINGS = either(map_of(scalars.setting), a_list=then(list_of(text), _keep_last))
@@ -54,11 +54,11 @@ _SETTINGS = either(map_of(scalars.setting), a_list=then(list_of(text), _keep_las
 
 def _list_hosts(node: Node) -> Node:
     """`extra_hosts` as a list of `NAME:ADDRESS`. Docker 20.10 knows neither `=` nor brackets."""
-    pairs = [(re.split("=" if "=" in one.text else ":", one.text, maxsplit=1), one) for one in node.items]
+    pairs = [(re.split("=" if "=" in item.text else ":", item.text, maxsplit=1), item) for item in node.items]
     for name, addresses in sorted(node.entries.items(), key=lambda entry: f"{entry[0]}:"):
-        pairs += [([name, one.text], one) for one in addresses.items or [addresses] if one.value is not None]
-    lines = {":".join(part.strip("[]") for part in parts): one for parts, one in pairs}
-    return node.changed([one if one.invalid else one.changed(line) for line, one in lines.items()])
+        pairs += [([name, item.text], item) for item in addresses.items or [addresses] if item.value is not None]
+    lines = {":".join(part.strip("[]") for part in parts): item for parts, item in pairs}
+    return node.changed([item if item.invalid else item.changed(line) for line, item in lines.items()])
 
 
 def _check_order(node: Node) -> None:

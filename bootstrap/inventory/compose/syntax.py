@@ -138,31 +138,32 @@ def _fill_scalar(node: Node, event: Any, tag: str) -> None:
 
 def _merge(node: Node, own: dict[str, Node], merges: list[Node]) -> None:
     """Set the entries of a map. Its own take precedence, then those of the first map after `<<`."""
-    sources = [one for merge in merges for one in _sources(merge)]
-    entries, overridden = dict[str, Node](), [hidden for one in sources for hidden in one.overridden]
-    for found in (*(one.entries for one in reversed(sources)), own):
-        overridden += [entries[key] for key in found if key in entries]
-        entries.update(found)
+    sources = [source for merge in merges for source in _sources(merge)]
+    entries, overridden = dict[str, Node](), [hidden for source in sources for hidden in source.overridden]
+    for layer in (*(source.entries for source in reversed(sources)), own):
+        overridden += [entries[key] for key in layer if key in entries]
+        entries.update(layer)
     node.value, node.overridden = entries, tuple(overridden)
     for merge in merges[1:]:
-        keys = ((key, one) for source in _sources(merge) for key, one in source.entries.items() if key not in own)
-        _report_duplicate(MERGE, merges[0], merge, same=all(_same(entries[key], one) for key, one in keys))
+        keys = ((key, value) for source in _sources(merge) for key, value in source.entries.items() if key not in own)
+        _report_duplicate(MERGE, merges[0], merge, same=all(_same(entries[key], value) for key, value in keys))
 
 
 def _sources(merge: Node) -> list[Node]:
     sources = merge.items if isinstance(merge.value, list) else [merge]
-    if not all(isinstance(one.value, dict) for one in sources):
+    if not all(isinstance(source.value, dict) for source in sources):
         merge.report("E009", "the value of a merge key must be a map or a list of maps", "write `<<: *name`")
     return sources
 
 
-def _same(one: Node, other: Node) -> bool:
+def _same(node: Node, other: Node) -> bool:
     """Whether two nodes have the same content. The work is limited by the smaller one."""
-    if isinstance(one.value, dict) and isinstance(other.value, dict):
-        return one.value.keys() == other.value.keys() and all(_same(v, other.value[k]) for k, v in one.value.items())
-    if isinstance(one.value, list) and isinstance(other.value, list):
-        return len(one.value) == len(other.value) and all(map(_same, one.value, other.value))
-    return one.value == other.value
+    left, right = node.value, other.value
+    if isinstance(left, dict) and isinstance(right, dict):
+        return left.keys() == right.keys() and all(_same(child, right[key]) for key, child in left.items())
+    if isinstance(left, list) and isinstance(right, list):
+        return len(left) == len(right) and all(map(_same, left, right))
+    return left == right
 
 
 def _report_duplicate(key: str, first: Node, second: Node, *, same: bool) -> None:
@@ -184,13 +185,13 @@ def _pieces(node: Node, indent: str) -> Iterator[str]:
     elif not node.value:
         yield f" {json.dumps(node.value)}"
     elif isinstance(node.value, dict):
-        for key, one in node.value.items():
+        for key, child in node.value.items():
             yield f"{indent}{_in_quotes(key)}:"
-            yield from _pieces(one, f"{indent}  ")
+            yield from _pieces(child, f"{indent}  ")
     else:
-        for one in node.value:
+        for child in node.value:
             yield f"{indent}-"
-            yield from _pieces(one, f"{indent}  ")
+            yield from _pieces(child, f"{indent}  ")
 
 
 def _has_type(node: Node) -> bool:
@@ -199,4 +200,4 @@ def _has_type(node: Node) -> bool:
 
 
 def _in_quotes(text: str) -> str:
-    return UNSEEN.sub(lambda found: f"\\u{ord(found[0]):04x}", json.dumps(text, ensure_ascii=False))
+    return UNSEEN.sub(lambda match: f"\\u{ord(match[0]):04x}", json.dumps(text, ensure_ascii=False))

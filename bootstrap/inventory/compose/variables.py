@@ -53,33 +53,33 @@ class Substitution:
         return Variables(self.values).expand(node.written, default=True) if node and node.text else ""
 
     def _replace(self, node: Node) -> None:
-        found = Variables(self.values)
+        variables = Variables(self.values)
         try:
-            text = found.expand(node.written)
+            text = variables.expand(node.written)
         except Malformed as error:
             hint = "use $$ for a dollar sign, or ${NAME} for a variable"
             node.report("E060", f"{quoted(error)} is not a valid variable", hint)
             node.invalid = True
             return
-        node.value, node.plain, node.sent, node.invalid = text, False, node.written, bool(found.required)
-        node.missing = frozenset(name for name in found.used if name not in self.values)
-        self.used |= found.used
-        self._report_absent(found, node)
+        node.value, node.plain, node.sent, node.invalid = text, False, node.written, bool(variables.required)
+        node.missing = frozenset(name for name in variables.used if name not in self.values)
+        self.used |= variables.used
+        self._report_absent(variables, node)
         if not read_alike(node.written):
             name = self.derived.setdefault(text, f"BOOTSTRAP_TEXT_{len(self.derived)}")
             node.sent = f"${{{name}}}"
 
-    def _report_absent(self, found: Variables, node: Node) -> None:
+    def _report_absent(self, variables: Variables, node: Node) -> None:
         """Report each variable without a value once."""
-        for name in sorted(found.required.keys() - self._required):
-            message = found.required[name]
+        for name in sorted(variables.required.keys() - self._required):
+            message = variables.required[name]
             what = f"variable {name} is required, but has no value" + (f": {message}" if message else "")
             node.report("E060", what, SET_IT)
-        self._required.update(found.required)
-        for name in sorted(found.unset - self._unset - self._required):
+        self._required.update(variables.required)
+        for name in sorted(variables.unset - self._unset - self._required):
             what = f"variable {name} is not set, so it is replaced with an empty text"
             node.report("W060", what, f"{SET_IT}, or use ${{{name}:-}}")
-        self._unset |= found.unset
+        self._unset |= variables.unset
 
 
 class Malformed(ValueError):  # noqa: N818 - the name says what is wrong
@@ -124,7 +124,7 @@ class Variables:
     def _braced(self, inner: str) -> str:
         match = _NAME.match(inner)
         rest = inner[match.end() :] if match else inner
-        operator = next((one for one in _OPERATORS if rest.startswith(one)), None)
+        operator = next((sign for sign in _OPERATORS if rest.startswith(sign)), None)
         if match is None or (rest and operator is None):
             raise Malformed("${" + inner[:20])
         if operator is None:
@@ -141,10 +141,10 @@ class Variables:
         """The value of `${NAME<operator>other}`. With `:`, an empty value counts as not set."""
         self.used.add(name)
         value = self.values.get(name)
-        there = bool(value) if operator.startswith(":") else value is not None
+        is_set = bool(value) if operator.startswith(":") else value is not None
         if operator.endswith("+"):
-            return self.expand(other, default=True) if there else ""
-        if there:
+            return self.expand(other, default=True) if is_set else ""
+        if is_set:
             return value or ""
         if operator.endswith("-"):
             return self.expand(other, default=True)
@@ -160,9 +160,9 @@ def read_alike(text: str) -> bool:
 def _closing(text: str, start: int) -> int:
     """The index of the closing brace. Defaults can contain variables with braces too, or a `${` that is not closed."""
     depth, last = 1, None
-    for found in _BRACE.finditer(text, start):
-        depth += -1 if found[0] == "}" else 1
-        last = found.start() if found[0] == "}" else last
+    for brace in _BRACE.finditer(text, start):
+        depth += -1 if brace[0] == "}" else 1
+        last = brace.start() if brace[0] == "}" else last
         if not depth or depth > _DEEPEST:
             break
     if last is None or depth > _DEEPEST:

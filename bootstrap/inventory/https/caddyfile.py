@@ -65,13 +65,12 @@ def write_caddyfile(sites: Sequence[Site], own: str, *, stop_delay: int = 0) -> 
     options = _OWN_OPTIONS.match(own)
     head = f"{{\n{ours}{own[options.end() :]}" if options else f"{{\n{ours}}}\n{own}"
     snippets = find_snippets(own)
-    blocks = ["\n".join(_site(one, imports=one.name in snippets)) for one in sites]
-    backends = dict.fromkeys(backend for one in sites for backend in one.backends)
+    blocks = ["\n".join(_site(site, imports=site.name in snippets)) for site in sites]
+    backends = dict.fromkeys(backend for site in sites for backend in site.backends)
     return "\n".join([head, _HTTP, *blocks, *_managers_site(backends), ""])
 
 
 def find_snippets(own: str) -> set[str]:
-    """The names of the snippets in a Caddyfile."""
     return set(re.findall(r"^[ \t]*\(([^\s()]+)\)[ \t]+\{", own, re.MULTILINE))
 
 
@@ -115,8 +114,8 @@ def _managers_site(backends: Iterable[Backend]) -> Iterator[str]:
     yield '@others not header Authorization "Bearer BOOTSTRAP_TOKEN"\nroute {\nabort @others'
     yield "respond /version BOOTSTRAP_VERSION"
     yield _REPORT
-    for one in backends:
-        yield f"handle /probe/{one.service}:{one.port} {{\nreverse_proxy {{\n{_upstreams(one)}"
+    for backend in backends:
+        yield f"handle /probe/{backend.service}:{backend.port} {{\nreverse_proxy {{\n{_upstreams(backend)}"
         yield "method OPTIONS\nrewrite /\nheader_up -Authorization\nheader_up Host {upstream_hostport}\nlb_retries 2"
         yield "transport http {\ndial_timeout 1s\nresponse_header_timeout 2s\nkeepalive off\n}"
         yield "handle_response {\nrespond 204\n}\n}\n}"

@@ -14,13 +14,11 @@ from bootstrap.inventory.tree import Loc
 
 
 def check_root(loc: Loc, text: str) -> Iterator[Finding]:
-    """Check a file with root certificates."""
     if _load_first(text) is None or "PRIVATE KEY" in text:
         yield Finding("E135", loc, "the file must contain certificates, and no key", "use the root certificate as PEM")
 
 
 def check_pair(loc: Loc, name: str, chain: str, key: str) -> Iterator[Finding]:
-    """Check the certificate and the key of the site at `loc`."""
     leaf, at = _load_first(chain), (*loc, "certificate")
     if leaf is None:
         yield Finding("E135", at, "the file contains no certificate", "use a PEM file, with the site's one first")
@@ -51,5 +49,5 @@ def _load_first(text: str) -> x509.Certificate | None:
 
 
 def _list_names(leaf: x509.Certificate) -> set[str]:
-    found = (one.value for one in leaf.extensions if isinstance(one.value, x509.SubjectAlternativeName))
-    return {name.lower() for one in found for name in one.get_values_for_type(x509.DNSName)}
+    alt_names = (ext.value for ext in leaf.extensions if isinstance(ext.value, x509.SubjectAlternativeName))
+    return {name.lower() for entry in alt_names for name in entry.get_values_for_type(x509.DNSName)}

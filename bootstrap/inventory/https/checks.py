@@ -14,7 +14,8 @@ from bootstrap.inventory.schema.https import HttpsBlock, SiteBlock
 from bootstrap.inventory.tree import Loc
 from bootstrap.model.https import ACME, ENTRY_PORTS, PROXY, STACK, Site
 
-_MAX_PEM, _MAX_CONFIG = 32 << 10, 128 << 10
+_MAX_PEM = 32 << 10
+_MAX_CONFIG = 128 << 10
 _MAX_OWN = 400 << 10  # bytes of all own certificates and keys, which share one swarm secret
 _PRIVATE = (".example", ".internal", ".invalid", ".local", ".localhost", ".test", ".home.arpa")
 
@@ -64,7 +65,7 @@ def _check_name(loc: Loc, site: Site, block: HttpsBlock) -> Iterator[Finding]:
 
 def _check_certificates(draft: Draft, block: HttpsBlock) -> Iterator[Finding]:
     root = block.acme.root if block.acme else None
-    own = {name: (one.certificate, one.key) for name, one in block.sites.items() if one.certificate and one.key}
+    own = {name: (site.certificate, site.key) for name, site in block.sites.items() if site.certificate and site.key}
     if not (root or own):
         return
     from bootstrap.inventory.https import certificates  # noqa: PLC0415 - its library is slow to import
@@ -87,18 +88,18 @@ def _list_services(block: HttpsBlock) -> Iterator[tuple[Loc, str]]:
     for name, site in block.sites.items():
         if site.service:
             yield ("https", "sites", name, "service"), parse_backend(site.service).service
-        for path, one in (site.paths or {}).items():
-            yield ("https", "sites", name, "paths", path), parse_backend(one).service
+        for path, backend in (site.paths or {}).items():
+            yield ("https", "sites", name, "paths", path), parse_backend(backend).service
 
 
 def _check_services(draft: Draft, block: HttpsBlock) -> Iterator[Finding]:
     """The services of a stack whose files cannot be read are unknown, and that problem is reported already."""
     chosen, members, alias = choose_networks(draft), map_networks(draft), PROXY.removeprefix(f"{STACK}_")
-    readable = {one.stack.name for one in draft.stacks if one.stack.texts}
+    readable = {stack.stack.name for stack in draft.stacks if stack.stack.texts}
     unknown = tuple(f"{name}_" for name in draft.file.stacks or {} if name not in readable)
     for loc, service in _list_services(block):
         if service not in chosen and not service.startswith(unknown):
-            guess = next((one for one in chosen if one.endswith(f"_{service}")), None) or nearest(service, list(chosen))
+            guess = next((key for key in chosen if key.endswith(f"_{service}")), None) or nearest(service, list(chosen))
             hint = f"did you mean '{guess}'?" if guess else "write STACK_SERVICE, and add the stack to `stacks`"
             yield Finding("E132", loc, f"service {quoted(service)} is in no stack of the inventory", hint)
         elif chosen.get(service) == "":
@@ -106,7 +107,7 @@ def _check_services(draft: Draft, block: HttpsBlock) -> Iterator[Finding]:
                 "E132", loc, f"service {quoted(service)} is in no overlay network", "add one to its `networks`"
             )
         elif other := next(
-            (key for key, one in members.get(chosen.get(service, ""), {}).items() if one == alias), None
+            (key for key, short in members.get(chosen.get(service, ""), {}).items() if short == alias), None
         ):
             what = f"the proxies join the network of {quoted(other)}, and have the same short name there"
             yield Finding("E136", loc, what, f"rename the service '{alias}'")
@@ -118,12 +119,12 @@ def _check_stacks(draft: Draft) -> Iterator[Finding]:
         yield Finding("E136", ("stacks", STACK), what, "rename this stack", at_key=True)
     for stack in draft.stacks:
         for service in stack.merged.services:
-            ports = [one for one in service.ports if (one.published, one.protocol) in ENTRY_PORTS]
+            ports = [port for port in service.ports if (port.published, port.protocol) in ENTRY_PORTS]
             if not ports:
                 continue
             loc: Loc = ("stacks", stack.stack.name)
             what = f"service {quoted(service.name)} publishes port {ports[0].published}, which the entry nodes need"
-            if any(one.ingress for one in ports):
+            if any(port.ingress for port in ports):
                 yield Finding("E136", loc, what, "remove the port: a site needs no published port", at_key=True)
             elif not service.items("deploy.placement.constraints"):
                 yield Finding("W091", loc, what, "remove the port, or keep the service off these nodes", at_key=True)

@@ -9,9 +9,8 @@ from bootstrap.model.https import ACME, OWN, Backend, Https, Site
 
 
 def build_https(draft: Draft, block: HttpsBlock) -> Https:
-    """The block with its defaults."""
     default = default_issuer(draft, block)
-    sites = tuple(_build_site(name, one, default) for name, one in block.sites.items())
+    sites = tuple(_build_site(name, site, default) for name, site in block.sites.items())
     return Https(block.pool, block.load_balancer, sites)
 
 
@@ -25,25 +24,24 @@ def _build_site(name: str, block: SiteBlock, default: str) -> Site:
         name,
         tls=OWN if block.certificate or block.key else block.tls or default,
         backend=parse_backend(block.service) if block.service else None,
-        paths={path: parse_backend(one) for path, one in (block.paths or {}).items()},
+        paths={path: parse_backend(backend) for path, backend in (block.paths or {}).items()},
         redirect=block.redirect,
     )
 
 
 def parse_backend(text: str) -> Backend:
-    """The service and port in a valid `STACK_SERVICE:PORT`."""
     service, _, port = text.partition(":")
     return Backend(service, int(port))
 
 
 def map_networks(draft: Draft) -> dict[str, dict[str, str]]:
     """{network: {name of a service in the swarm: its short name}} for all services of the stacks."""
-    found: dict[str, dict[str, str]] = {}
+    members: dict[str, dict[str, str]] = {}
     for stack in draft.stacks:
         for service in stack.merged.services:
             for network in _list_networks(stack.stack.name, stack.merged, service):
-                found.setdefault(network, {})[f"{stack.stack.name}_{service.name}"] = service.name
-    return found
+                members.setdefault(network, {})[f"{stack.stack.name}_{service.name}"] = service.name
+    return members
 
 
 def choose_networks(draft: Draft) -> dict[str, str]:
@@ -63,14 +61,14 @@ def choose_networks(draft: Draft) -> dict[str, str]:
 
 def _list_networks(stack: str, merged: Merged, service: Service) -> dict[str, bool]:
     """The overlay networks of a service by their names in the swarm, each with whether it is external."""
-    keys = [key for node in service.every("networks") for key in (*(one.text for one in node.items), *node.entries)]
-    found = {}
+    keys = [key for node in service.every("networks") for key in (*(item.text for item in node.items), *node.entries)]
+    networks = {}
     for key in keys or ["default"]:
         node = merged.declared.get("networks", {}).get(key)
         if node is None:
-            found[f"{stack}_{key}"] = False
+            networks[f"{stack}_{key}"] = False
         elif node.text_at("driver") in {"", "overlay"}:
             written = node.text_at("name") or node.text_at("external", "name")
             external = node.text_at("external") == "true" or bool(node.get("external", "name"))
-            found[written or (key if external else f"{stack}_{key}")] = external
-    return {name: external for name, external in found.items() if name not in {"host", "bridge", "none"}}
+            networks[written or (key if external else f"{stack}_{key}")] = external
+    return {name: external for name, external in networks.items() if name not in {"host", "bridge", "none"}}

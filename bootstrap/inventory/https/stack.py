@@ -15,17 +15,7 @@ from bootstrap.inventory.https.caddyfile import LINK, write_caddyfile
 from bootstrap.inventory.https.sites import choose_networks, default_issuer
 from bootstrap.inventory.schema.https import HttpsBlock
 from bootstrap.model.cluster import MANAGERS, Pool, Stack, StackFile
-from bootstrap.model.https import (
-    ACME,
-    CERTS,
-    ENTRY_PORTS,
-    INTERNAL,
-    MANAGERS_SITE,
-    OWN,
-    PROXY,
-    STACK,
-    Https,
-)
+from bootstrap.model.https import ACME, CERTS, ENTRY_PORTS, INTERNAL, MANAGERS_SITE, OWN, PROXY, STACK, Https
 from bootstrap.model.secret import Secret
 
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
@@ -39,7 +29,7 @@ def build_stack(draft: Draft, block: HttpsBlock, https: Https, pool: Pool) -> St
     """The stack. A change of the sites replaces only the certificate service, unless the proxies need other networks."""
     configs, secrets = _collect_configs(draft, block, https), _collect_secrets(draft, block, https)
     chosen = choose_networks(draft)
-    joined = sorted({chosen.get(one.service, "") for site in https.sites for one in site.backends} - {""})
+    joined = sorted({chosen.get(backend.service, "") for site in https.sites for backend in site.backends} - {""})
     objects = (*_describe_objects("configs", configs), *_describe_objects("secrets", secrets))
     document = {
         "version": "3.8",
@@ -142,9 +132,9 @@ def _collect_secrets(draft: Draft, block: HttpsBlock, https: Https) -> dict[str,
         )
     }
     own = {
-        name: {"certificate": draft.texts[one.certificate], "key": draft.texts[one.key]}
-        for name, one in block.sites.items()
-        if one.certificate and one.key
+        name: {"certificate": draft.texts[site.certificate], "key": draft.texts[site.key]}
+        for name, site in block.sites.items()
+        if site.certificate and site.key
     }
     return {**texts, "own.json": json.dumps(own)}
 
@@ -166,10 +156,10 @@ def _describe_settings(draft: Draft, block: HttpsBlock, https: Https) -> dict[st
     return {
         "admin": _admin("1s"),
         "default": default_issuer(draft, block),
-        "sites": {MANAGERS_SITE: OWN, **{one.name: one.tls for one in https.sites}},
+        "sites": {MANAGERS_SITE: OWN, **{site.name: site.tls for site in https.sites}},
         "issuers": {ACME: acme, INTERNAL: {"module": "internal", "lifetime": "90d"}},
         "folders": {ACME: _storage_folder(directory), INTERNAL: "local"},
-        "backends": sorted({f"{one.service}:{one.port}" for site in https.sites for one in site.backends}),
+        "backends": sorted({f"{backend.service}:{backend.port}" for site in https.sites for backend in site.backends}),
     }
 
 

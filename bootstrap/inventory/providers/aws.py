@@ -17,7 +17,8 @@ from bootstrap.model.cluster import Packages
 
 DEFAULT_CIDR = "10.20.0.0/16"
 # Prefixes of a new VPC. It is split into 16 subnets, two for each zone, and AWS needs a /28 or larger for each.
-LARGEST_VPC, SMALLEST_VPC = 16, 24
+LARGEST_VPC = 16
+SMALLEST_VPC = 24
 ZONES = "abcdefgh"
 RESERVED_ADDRESSES = 5  # addresses that AWS reserves in each subnet
 OTHER_DISK = r"(io|sc|st)\d.*|.*-.*"  # types that need a number of IOPS, are no root disks, or belong to another cloud
@@ -195,15 +196,14 @@ class Aws(InventoryProvider):
         """The settings with the network's defaults and short zone names."""
         net, region = block.network, block.region
         if net.vpc:
-            made = {
+            subnets = {
                 key: {short_zone(zone, region): subnet for zone, subnet in (getattr(net, key) or {}).items()}
                 for key in ("subnets", "public_subnets")
             }
-            return block.changed(network=net.changed(**made))
+            return block.changed(network=net.changed(**subnets))
         return block.changed(network=net.filled(region))
 
     def check(self, draft: Draft, block: AwsSettings) -> Iterator[Finding]:
-        """Check the network and everything in `RULES`."""
         loc = ("aws", "network")
         yield from check_network(block.network, loc, existing=("vpc", "subnets"), new=("cidr", "zones", "egress"))
         for key in ("zones", "subnets", "public_subnets"):
@@ -220,7 +220,6 @@ class Aws(InventoryProvider):
         return _is_public(group, block)
 
     def ranges(self, draft: Draft) -> Iterator[Range]:
-        """The range of a new VPC."""
         block = draft.settings
         if isinstance(block, AwsSettings) and not block.network.vpc:
             yield Range(block.network.cidr or DEFAULT_CIDR, "the VPC", ("aws", "network", "cidr"))
@@ -232,7 +231,6 @@ def default_zones(region: str) -> tuple[str, ...]:
 
 
 def check_aws_tags(draft: Draft, settings: AwsSettings) -> Iterator[Finding]:
-    """Check `aws.tags` and the tags of machines."""
     everything, machines = [(("aws", "tags"), settings.tags or {})], list(tag_layers(draft))
     for loc, tags in (*everything, *machines):
         for name in filter(_TAKEN.match, tags):
@@ -252,13 +250,8 @@ def check_subnets(draft: Draft, settings: AwsSettings) -> Iterator[Finding]:
         for zone, subnet in (getattr(settings.network, key) or {}).items():
             place = (*NETWORK, key, zone)
             if subnet in seen:
-                yield Finding(
-                    "E034",
-                    place,
-                    f"duplicate subnet '{subnet}'",
-                    "use a different subnet for each zone",
-                    other=seen[subnet],
-                )
+                what = f"duplicate subnet '{subnet}'"
+                yield Finding("E034", place, what, "use a different subnet for each zone", other=seen[subnet])
             seen.setdefault(subnet, place)
     private = {short_zone(zone, settings.region) for zone in settings.network.subnets or ()}
     for zone in settings.network.public_subnets or () if private else ():
@@ -344,8 +337,8 @@ def check_open(draft: Draft, settings: AwsSettings) -> Iterator[Finding]:
     for name, loc, pool in draft.groups():
         if not isinstance(pool, PoolBlock) or _is_public(pool, settings) or pool.target_groups:
             continue
-        for index, one in enumerate(pool.open or ()):
-            if "0.0.0.0/0" in one.from_:
+        for index, port in enumerate(pool.open or ()):
+            if "0.0.0.0/0" in port.from_:
                 what = f"0.0.0.0/0 has no effect because machines of '{name}' have only private addresses"
                 hint = "set public: true, add target_groups, or use ranges of your own network"
                 yield Finding("W021", (*loc, "open", index, "from"), what, hint)
@@ -355,11 +348,11 @@ def check_target_groups(draft: Draft, settings: AwsSettings) -> Iterator[Finding
     """Check that target groups are in the region and account of the cluster."""
     for _, loc, pool in draft.groups():
         for index, arn in enumerate(getattr(pool, "target_groups", None) or ()):
-            place, found = (*loc, "target_groups", index), _TARGET_GROUP.fullmatch(arn)
-            if not found:
+            place, match = (*loc, "target_groups", index), _TARGET_GROUP.fullmatch(arn)
+            if not match:
                 yield Finding("E035", place, f"{quoted(arn)} is not the ARN of a target group", "copy the ARN from AWS")
-            elif found.groups() != (settings.region, settings.account or found[2]):
-                what = f"the target group is in {found[1]} of account {found[2]}, but the cluster is not"
+            elif match.groups() != (settings.region, settings.account or match[2]):
+                what = f"the target group is in {match[1]} of account {match[2]}, but the cluster is not"
                 yield Finding("E035", place, what, "use a target group in the cluster's region and account")
 
 
@@ -380,7 +373,7 @@ def check_prices(draft: Draft, settings: AwsSettings) -> Iterator[Finding]:
     default = (draft.provider and draft.provider.default_machine) or ""
     for name, _, group in draft.groups() if settings.prices else ():
         machines = getattr(group, "machines", None) or (group.machine or default,)
-        missing = [one for one in machines if one not in (settings.prices or {})]
+        missing = [machine for machine in machines if machine not in (settings.prices or {})]
         if missing:
             what = f"no price for {', '.join(missing)}, so `plan` cannot show the cost of '{name}'"
             yield Finding("W035", ("aws", "prices"), what, "add the price per hour")
@@ -391,9 +384,9 @@ def entrance(opened: Iterable[Mapping[str, Any]], *, public: bool) -> str:
 
     Clients in private ranges, such as a VPN, reach only a machine's private address.
     """
-    given = (one["from"] for one in opened if (one["port"], one["protocol"]) == (SSH, "tcp"))
-    ranges = [found for sources in given for one in sources if isinstance(found := ip_network(one), IPv4Network)]
-    outside = [one for one in ranges if not any(one.subnet_of(own) for own in PRIVATE_RANGES)]
+    allowed = (rule["from"] for rule in opened if (rule["port"], rule["protocol"]) == (SSH, "tcp"))
+    ranges = [net for sources in allowed for cidr in sources if isinstance(net := ip_network(cidr), IPv4Network)]
+    outside = [net for net in ranges if not any(net.subnet_of(own) for own in PRIVATE_RANGES)]
     if outside and public:
         return "public"
     return "private" if len(ranges) > len(outside) else ""
@@ -427,7 +420,7 @@ def _has_authorized_keys(draft: Draft, group: Group) -> bool:
 def _accepts_ssh(group: Group, settings: AwsSettings) -> bool:
     if not isinstance(group, PoolBlock):
         return False
-    opened = (one.rule() for one in group.open or ())
+    opened = (rule.rule() for rule in group.open or ())
     return bool(entrance(opened, public=_is_public(group, settings)))
 
 

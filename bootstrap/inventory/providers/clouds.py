@@ -13,7 +13,6 @@ from bootstrap.inventory.tree import Loc
 
 
 def short_zone(zone: str, region: str) -> str:
-    """The zone's name without its region."""
     return zone.removeprefix(region).removeprefix("-") if zone != region else zone
 
 
@@ -38,15 +37,15 @@ def check_zones(zones: Sequence[str] | Mapping[str, str], region: str, loc: Loc,
 
 def check_network(network: Block, loc: Loc, *, existing: Sequence[str], new: Sequence[str]) -> Iterator[Finding]:
     """Check that a network is either new or existing, and that all keys of an existing one are set."""
-    given = [key for key in existing if getattr(network, key)]
-    for key in new if given else ():
+    set_keys = [key for key in existing if getattr(network, key)]
+    for key in new if set_keys else ():
         if getattr(network, key, None) is not None:
-            what = f"'{key}' is for a new network, but '{given[0]}' selects an existing one"
+            what = f"'{key}' is for a new network, but '{set_keys[0]}' selects an existing one"
             yield Finding("E022", (*loc, key), what, f"remove '{key}', or remove {' and '.join(existing)}")
     for key in existing:
-        if given and not getattr(network, key):
-            yield Finding("E020", (*loc, key), f"'{key}' is missing: '{given[0]}' requires it", f"add '{key}'")
-    if getattr(network, "public_subnets", None) and not given:
+        if set_keys and not getattr(network, key):
+            yield Finding("E020", (*loc, key), f"'{key}' is missing: '{set_keys[0]}' requires it", f"add '{key}'")
+    if getattr(network, "public_subnets", None) and not set_keys:
         what = "'public_subnets' is only for an existing network"
         yield Finding("E022", (*loc, "public_subnets"), what, f"add {' and '.join(existing)}")
 

@@ -79,8 +79,7 @@ class GcpNetwork(Block):
         default=None, description="Name of the existing network's subnetwork in the region."
     )
     mtu: Annotated[int, Within(1300, 8896)] | None = field(
-        default=None,
-        description="MTU of the network, 1300 to 8896. Default: 1500 if new, 1460 if existing.",
+        default=None, description="MTU of the network, 1300 to 8896. Default: 1500 if new, 1460 if existing."
     )
     firewall: Literal["managed", "existing"] = field(
         default="managed",
@@ -145,27 +144,22 @@ class Gcp(InventoryProvider):
         """The settings with the network's defaults and short zone names."""
         net = block.network
         zones = tuple(short_zone(zone, block.region) for zone in net.zones or _default_zones(block.region))
-        made = {"zones": zones, "mtu": net.mtu or (1460 if net.name else 1500)}
+        defaults = {"zones": zones, "mtu": net.mtu or (1460 if net.name else 1500)}
         if not net.name:
-            made["cidr"] = net.cidr or DEFAULT_CIDR
-        return block.changed(network=net.changed(**made))
+            defaults["cidr"] = net.cidr or DEFAULT_CIDR
+        return block.changed(network=net.changed(**defaults))
 
     def check(self, draft: Draft, block: GcpSettings) -> Iterator[Finding]:
-        """Check the network, the zones and the labels."""
         loc = ("gcp", "network")
         yield from check_network(block.network, loc, existing=("name", "subnetwork"), new=("cidr",))
         yield from check_zones(block.network.zones or (), block.region, (*loc, "zones"), f"{block.region}-a")
         layers = [(("gcp", "tags"), block.tags or {}), *tag_layers(draft)]
-        name, value, hint = (
-            "[a-z][a-z0-9_-]{0,62}",
-            "[a-z0-9_-]{0,63}",
-            "use lowercase letters, digits, _ and -, with a letter first",
-        )
+        name, value = "[a-z][a-z0-9_-]{0,62}", "[a-z0-9_-]{0,63}"
+        hint = "use lowercase letters, digits, _ and -, with a letter first"
         yield from check_tags(layers, name=name, value=value, most=50, hint=hint)
         yield from _check_pools(draft)
 
     def ranges(self, draft: Draft) -> Iterator[Range]:
-        """The range of a new subnetwork."""
         block = draft.settings
         if isinstance(block, GcpSettings) and not block.network.name:
             yield Range(block.network.cidr or DEFAULT_CIDR, "the subnetwork", ("gcp", "network", "cidr"))

@@ -8,7 +8,8 @@ from bootstrap.inventory.schema.blocks import Block, field
 from bootstrap.inventory.schema.value_types import Memory, SomeOf, ZoneName
 from bootstrap.model.cluster import Packages
 
-DEFAULT_IMAGE, DEFAULT_MEMORY = "debian-13", 1 << 30  # memory in bytes
+DEFAULT_IMAGE = "debian-13"
+DEFAULT_MEMORY = 1 << 30  # bytes
 FABRICS = "10.91.0.0/16"  # local clusters use this range first, and others if it is not free
 
 
@@ -16,8 +17,7 @@ class LocalSettings(Block):
     """The block `local` of an inventory."""
 
     zones: SomeOf[ZoneName] = field(
-        default=("a", "b", "c"),
-        description="Names of the simulated zones. Default: [a, b, c].",
+        default=("a", "b", "c"), description="Names of the simulated zones. Default: [a, b, c]."
     )
     memory: Memory = field(default=DEFAULT_MEMORY, description="Memory of each host. Default: 1GiB.")
 
@@ -36,11 +36,9 @@ class Local(InventoryProvider):
     data_keys = frozenset({"size", "from"})
 
     def zones(self, draft: Draft, block: LocalSettings) -> tuple[str, ...]:
-        """The zones from the file, or a, b and c."""
         return block.zones
 
     def check(self, draft: Draft, block: LocalSettings) -> Iterator[Finding]:
-        """Check that no zone is listed twice, and that no pool depends on the CPU usage."""
         seen: dict[str, int] = {}
         for index, zone in enumerate(block.zones):
             if zone in seen:
@@ -55,5 +53,4 @@ class Local(InventoryProvider):
                 yield Finding("W021", ("pools", name, *place), f"'{place[-1]}' has no effect on local", "remove it")
 
     def ranges(self, draft: Draft) -> Iterator[Range]:
-        """The network of the local hosts."""
         yield Range(FABRICS, "the local hosts")

@@ -12,15 +12,7 @@ from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.schema.blocks import Block, Within, field
 from bootstrap.inventory.schema.document import SecretReference
 from bootstrap.inventory.schema.groups import Port
-from bootstrap.inventory.schema.value_types import (
-    Cidr,
-    FilePath,
-    HostAddress,
-    HostKey,
-    ListOf,
-    TextPattern,
-    UserName,
-)
+from bootstrap.inventory.schema.value_types import Cidr, FilePath, HostAddress, HostKey, ListOf, TextPattern, UserName
 from bootstrap.inventory.source import Unreadable, read_text, reason
 from bootstrap.inventory.tree import Loc
 
@@ -109,7 +101,6 @@ class Ssh(InventoryProvider):
         return tuple(dict.fromkeys(host.zone for _, host in draft.hosts() if host.zone))
 
     def check(self, draft: Draft, block: SshSettings) -> Iterator[Finding]:
-        """Check the key, the known hosts, the jump hosts and the way to root."""
         yield from check_key(block.key, draft.directory, ("ssh", "key"))
         pinned = all(host.host_key for _, host in draft.hosts())
         if block.host_keys == "strict" and "known_hosts" in block.written and not pinned:
@@ -127,7 +118,6 @@ class Ssh(InventoryProvider):
             yield Finding("E053", ("ssh", "become", "method"), what, "use method: sudo, or user: root")
 
     def ranges(self, draft: Draft) -> Iterator[Range]:
-        """The ranges of the hosts' networks."""
         block = draft.settings
         if not isinstance(block, SshSettings):
             return
@@ -167,10 +157,10 @@ def check_key(written: str, directory: Path, loc: Loc) -> Iterator[Finding]:
 def check_known_hosts(written: str, directory: Path, loc: Loc) -> Iterator[Finding]:
     """Check that the file exists: with `strict`, no connection is possible without it."""
     try:
-        found = _path(written, directory).is_file()
+        exists = _path(written, directory).is_file()
     except (OSError, RuntimeError, ValueError):
-        found = False
-    if not found:
+        exists = False
+    if not exists:
         hint = "create it with `ssh-keyscan` and verify the keys, or set host_key for each host"
         yield Finding("E055", loc, f"known_hosts {quoted(written)} is not a file", hint)
 

@@ -18,7 +18,6 @@ _EXCLUDED = {"min": _FIXED, "autoscale": _FIXED, "warm": _FIXED, "spot": "the cl
 
 
 def check_data(draft: Draft) -> Iterator[Finding]:
-    """Check each pool with `data`."""
     for name, pool in (draft.file.pools or {}).items():
         if pool.data is None or draft.provider is None:
             continue
@@ -35,8 +34,8 @@ def check_data(draft: Draft) -> Iterator[Finding]:
 
 
 def _check_keys(provider: InventoryProvider, loc: Loc, data: DataBlock) -> Iterator[Finding]:
-    for key, one in DataBlock.fields.items():
-        if one.name in data.written and key not in provider.data_keys:
+    for key, field in DataBlock.fields.items():
+        if field.name in data.written and key not in provider.data_keys:
             hint = "write `data: true`: hosts keep their own disks" if provider.by_hosts else "remove it"
             yield Finding("W021", (*loc, key), f"'{key}' has no effect on {provider.name}", hint)
     if data.size is None and not provider.by_hosts:
@@ -67,7 +66,7 @@ def _check_values(provider: InventoryProvider, loc: Loc, data: DataBlock) -> Ite
             what = f"a disk of type {kind} cannot have {data.size} GiB"
             yield Finding("E022", (*loc, "size"), what, f"write {least}GiB to {most}GiB")
     if data.snapshots and provider.snapshot_hours and data.snapshots.every / 3600 not in provider.snapshot_hours:
-        hint = f"use one of {', '.join(f'{one}h' for one in provider.snapshot_hours)}"
+        hint = f"use one of {', '.join(f'{hours}h' for hours in provider.snapshot_hours)}"
         yield Finding("E058", (*loc, "snapshots", "every"), f"{provider.name} has no schedule with this interval", hint)
 
 

@@ -47,7 +47,6 @@ def check_empty_managers(root: Map, report: Report) -> None:
 
 
 def check_document(draft: Draft) -> Iterator[Finding]:
-    """Check the top level, and run the checks of the provider."""
     yield from _check_provider(draft)
     if draft.file.cluster is None:
         yield Finding("E023", ("cluster",), "'cluster' is missing", "add a name, for example `cluster: prod`")
@@ -137,9 +136,9 @@ def check_address_ranges(draft: Draft) -> Iterator[Finding]:
     taken.append(pool)
     for name, network in (draft.file.networks or {}).items():
         if network.subnet:
-            one = Range(network.subnet, f"network '{name}'", ("networks", name, "subnet"))
-            yield from _check_overlap(one, taken)
-            taken.append(one)
+            subnet = Range(network.subnet, f"network '{name}'", ("networks", name, "subnet"))
+            yield from _check_overlap(subnet, taken)
+            taken.append(subnet)
     yield from _check_host_addresses(draft, pool)
 
 
@@ -150,12 +149,12 @@ def _check_address_pool(swarm: SwarmBlock) -> Iterator[Finding]:
         yield Finding("E040", POOL, what, "use a larger range, or a larger subnet_size")
 
 
-def _check_overlap(one: Range, taken: list[Range]) -> Iterator[Finding]:
-    mine = _network(one.cidr)
+def _check_overlap(subnet: Range, taken: list[Range]) -> Iterator[Finding]:
+    network = _network(subnet.cidr)
     for other in taken:
-        if mine.overlaps(_network(other.cidr)):
-            what = f"{one.cidr} ({one.owner}) overlaps {other.cidr} ({other.owner})"
-            yield Finding("E040", one.loc or other.loc or POOL, what, "use ranges that do not overlap")
+        if network.overlaps(_network(other.cidr)):
+            what = f"{subnet.cidr} ({subnet.owner}) overlaps {other.cidr} ({other.owner})"
+            yield Finding("E040", subnet.loc or other.loc or POOL, what, "use ranges that do not overlap")
 
 
 def _check_host_addresses(draft: Draft, pool: Range) -> Iterator[Finding]:

@@ -20,7 +20,6 @@ Layered = tuple[Loc, Mapping[str, Any]]  # the path of a block and its settings
 
 
 def check_engine(draft: Draft) -> Iterator[Finding]:
-    """Check `docker` at every level, then the merged settings of each group and host."""
     for loc, layer in draft.layers():
         written = layer.settings().get("docker", {})
         if version := written.get("version"):
@@ -41,7 +40,7 @@ def _check_mix(draft: Draft) -> Iterator[Finding]:
     """Report versions of two groups between which the encrypted networks do not work."""
     versions = {loc: draft.merged(group)["docker"].get("version") or "" for _, loc, group in draft.groups()}
     other, usual = split_incompatible(versions.values())
-    if other and usual and any(one.encrypted for one in (draft.file.networks or {}).values()):
+    if other and usual and any(network.encrypted for network in (draft.file.networks or {}).values()):
         loc, layer = next((loc, layer) for loc, layer in draft.layers() if versions.get(loc) in other)
         place = loc if "version" in layer.settings().get("docker", {}) else ()
         what = f"encrypted networks do not work between engine {' and '.join(other)} and {' and '.join(usual)}"
@@ -114,7 +113,11 @@ FLAGS = {
 }
 
 # The types that dockerd expects. With another type, it does not start. Other keys are not checked.
-BOOL, NUMBER, TEXT, LIST, MAP = "true or false", "a whole number", "a string", "a list of strings", "a map"
+BOOL = "true or false"
+NUMBER = "a whole number"
+TEXT = "a string"
+LIST = "a list of strings"
+MAP = "a map"
 _TYPES = {
     BOOL: "debug experimental icc ip-forward ip-masq ip6tables iptables ipv6 live-restore no-new-privileges raw-logs "
     "selinux-enabled userland-proxy",
@@ -164,7 +167,6 @@ OWN_FILES = {None, "json-file", "local"}  # the log drivers that have these opti
 
 
 def check_daemon(draft: Draft) -> Iterator[Finding]:
-    """Check `docker.daemon` at every level."""
     for loc, layer in draft.layers():
         written = layer.settings().get("docker", {}).get("daemon", {})
         for key, value in written.items():
@@ -180,15 +182,8 @@ def _check_key(loc: Loc, key: str, value: Any) -> list[Finding]:
         why, hint = REFUSED[key]
         return [Finding("E043", loc, f"daemon key '{key}' is not allowed: {why}", hint, at_key=True)]
     if key == "live-restore" and value is not False:
-        return [
-            Finding(
-                "E043",
-                loc,
-                f"daemon key '{key}' is not allowed: swarm mode does not support it",
-                "remove it",
-                at_key=True,
-            )
-        ]
+        what = f"daemon key '{key}' is not allowed: swarm mode does not support it"
+        return [Finding("E043", loc, what, "remove it", at_key=True)]
     if key.startswith(REFUSED_PREFIXES):
         what = f"daemon key '{key}' is not allowed: swarm mode manages this itself"
         return [Finding("E043", loc, what, "remove it", at_key=True)]
@@ -203,7 +198,6 @@ def _check_key(loc: Loc, key: str, value: Any) -> list[Finding]:
 
 
 def _check_type(loc: Loc, key: str, value: Any) -> list[Finding]:
-    """Report a value whose type dockerd does not accept."""
     kind = TYPES.get(key)
     if kind is None or value is None or _has_type(kind, value):
         return []
@@ -214,7 +208,7 @@ def _check_type(loc: Loc, key: str, value: Any) -> list[Finding]:
 
 def _has_type(kind: str, value: Any) -> bool:
     if kind == LIST:
-        return isinstance(value, list | tuple) and all(isinstance(one, str) for one in value)
+        return isinstance(value, list | tuple) and all(isinstance(item, str) for item in value)
     if kind == NUMBER:
         return isinstance(value, int) and not isinstance(value, bool)
     return isinstance(value, {BOOL: bool, TEXT: str, MAP: Mapping}[kind])
@@ -253,7 +247,6 @@ def _check_log_options(loc: Loc, written: Mapping[str, Any]) -> Iterator[Finding
 
 
 def _plain(value: float) -> str:
-    """The value as YAML text."""
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 

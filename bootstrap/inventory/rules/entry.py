@@ -13,7 +13,6 @@ from bootstrap.model.https import ENTRY_PORTS, INTERNET
 
 
 def check_entry(draft: Draft) -> Iterator[Finding]:
-    """Check the entry pool on a cloud, and `load_balancer` elsewhere."""
     block, provider = draft.file.https, draft.provider
     if block is None or provider is None or draft.settings is None:
         return
@@ -35,8 +34,8 @@ def check_entry(draft: Draft) -> Iterator[Finding]:
 
 def _check_sources(name: str, pool: PoolBlock) -> Iterator[Finding]:
     """Warn of a rule that looks as if it restricted the access to the sites."""
-    for index, one in enumerate(pool.open or ()):
-        ranges = {str(net) for net in map(ip_network, one.from_) if net.version == 4}
-        if (one.port, one.protocol) in ENTRY_PORTS and ranges and INTERNET not in ranges:
-            what = f"this does not restrict {one.port}/{one.protocol}: https opens it to all addresses"
+    for index, rule in enumerate(pool.open or ()):
+        ranges = {str(net) for net in map(ip_network, rule.from_) if net.version == 4}
+        if (rule.port, rule.protocol) in ENTRY_PORTS and ranges and INTERNET not in ranges:
+            what = f"this does not restrict {rule.port}/{rule.protocol}: https opens it to all addresses"
             yield Finding("W095", ("pools", name, "open", index, "from"), what, "remove this entry of 'open'")

@@ -22,7 +22,6 @@ MAX_MANAGERS = 9
 
 
 def check_sizes(draft: Draft) -> Iterator[Finding]:
-    """Check the sizes of all groups."""
     sizes: list[tuple[int, Loc]] = [(0, ())]
     for name, loc, group in draft.groups():
         yield from _check_size_keys(draft, loc, group)
@@ -65,24 +64,16 @@ def _check_managers(draft: Draft, loc: Loc, group: Group) -> Iterator[Finding]:
     elif count == 0:
         yield Finding("E030", place, "a cluster needs managers", "use 1, 3, 5 or 7")
     elif count > MAX_MANAGERS:
-        yield Finding(
-            "E032",
-            place,
-            f"{count} managers are too many",
-            f"use at most {MAX_MANAGERS}, because more slow down all changes",
-        )
+        what = f"{count} managers are too many"
+        yield Finding("E032", place, what, f"use at most {MAX_MANAGERS}, because more slow down all changes")
     elif count % 2 == 0 and not draft.file.allow_even:
         what = f"{count} managers do not tolerate more failures than {count - 1}"
         yield Finding("E031", place, what, f"use {count - 1} or {count + 1}, or set allow_even: true")
     elif count == 1:
         yield Finding("W031", place, "a single manager tolerates no failure", "use 3 in production")
     elif count > MANY_MANAGERS:
-        yield Finding(
-            "W032",
-            place,
-            f"{count} managers slow down all changes",
-            "use 5 to tolerate two failures, or 7 to tolerate three",
-        )
+        what = f"{count} managers slow down all changes"
+        yield Finding("W032", place, what, "use 5 to tolerate two failures, or 7 to tolerate three")
 
 
 def _check_name(name: str, loc: Loc) -> Iterator[Finding]:
@@ -128,7 +119,6 @@ _ZONES_HINT = "spread them across three zones, or set single_zone: true"
 
 
 def check_zones(draft: Draft) -> Iterator[Finding]:
-    """Check the managers' zones."""
     if draft.provider is None or draft.settings is None or draft.file.managers is None:
         return
     if draft.provider.by_hosts:
@@ -159,7 +149,7 @@ def _check_host_zones(draft: Draft) -> Iterator[Finding]:
 
 def _check_majority(draft: Draft, shares: Counter[str], place: Loc) -> Iterator[Finding]:
     used = {zone: number for zone, number in shares.items() if number}
-    total, (zone, most) = sum(used.values()), max(used.items(), key=lambda one: one[1])
+    total, (zone, most) = sum(used.values()), max(used.items(), key=lambda share: share[1])
     if total == 1 or most < majority(total) or draft.file.single_zone:
         return
     code = "W033" if len(used) == 2 else "E033"
@@ -201,7 +191,6 @@ _INTERNET = ("0.0.0.0/0", "::/0")
 
 
 def check_machines(draft: Draft) -> Iterator[Finding]:
-    """Check all groups, and the shared settings at every level."""
     if draft.provider is None:
         return
     for loc, layer in draft.layers():
@@ -237,7 +226,7 @@ def _check_machine_types(provider: InventoryProvider, loc: Loc, group: Group) ->
     many = getattr(group, "machines", None)
     if group.machine and many:
         yield Finding("E022", (*loc, "machine"), "'machine' and 'machines' are both set", "remove one of the two")
-    places: list[tuple[Loc, str]] = [((*loc, "machines", index), one) for index, one in enumerate(many or ())]
+    places: list[tuple[Loc, str]] = [((*loc, "machines", index), name) for index, name in enumerate(many or ())]
     if group.machine:
         places.append(((*loc, "machine"), group.machine))
     for place, machine in places if provider.machine_type else ():
@@ -248,15 +237,11 @@ def _check_machine_types(provider: InventoryProvider, loc: Loc, group: Group) ->
 
 def _check_open_ports(draft: Draft, loc: Loc, pool: PoolBlock) -> Iterator[Finding]:
     data_path = (draft.file.swarm or SwarmBlock()).data_path_port
-    for index, one in enumerate(pool.open or ()):
+    for index, rule in enumerate(pool.open or ()):
         place = (*loc, "open", index)
-        if one.port in _ENGINE_PORTS or (one.port == data_path and one.protocol == "udp"):
+        if rule.port in _ENGINE_PORTS or (rule.port == data_path and rule.protocol == "udp"):
             hint = "remove it: the ports of the engine and the swarm cannot be opened"
-            yield Finding("E042", (*place, "port"), f"port {one.port} is used by the swarm", hint)
-        elif one.port == 22 and any(cidr in _INTERNET for cidr in one.from_):
-            yield Finding(
-                "E057",
-                (*place, "from"),
-                "SSH is open to the whole internet",
-                "list the address ranges that need access",
-            )
+            yield Finding("E042", (*place, "port"), f"port {rule.port} is used by the swarm", hint)
+        elif rule.port == 22 and any(cidr in _INTERNET for cidr in rule.from_):
+            what = "SSH is open to the whole internet"
+            yield Finding("E057", (*place, "from"), what, "list the address ranges that need access")

@@ -11,7 +11,6 @@ from bootstrap.model.cluster import MANAGERS
 
 
 def check_https(draft: Draft) -> Iterator[Finding]:
-    """Check the block, if the file has one."""
     block, names = draft.file.https, [name for name, _, _ in draft.groups()]
     if block is None:
         return
@@ -28,7 +27,6 @@ def check_https(draft: Draft) -> Iterator[Finding]:
 
 
 def _run_tasks(draft: Draft) -> bool:
-    """Whether a manager may accept tasks."""
     managers = draft.file.managers
     if managers is None or not draft.file.pools or draft.provider is None or draft.provider.managers_run_tasks:
         return True

@@ -18,7 +18,6 @@ _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----E
 
 
 def check_logs(draft: Draft) -> Iterator[Finding]:
-    """Check the store and the engines' log drivers."""
     logs = draft.file.logs
     if not logs or draft.provider is None:
         return
@@ -80,7 +79,7 @@ def _check_ca(draft: Draft, path: str) -> Iterator[Finding]:
 
 def _find_certificates(text: str) -> tuple[str, ...]:
     """Only the certificates, so that a key in the same file is never sent."""
-    return tuple("".join(one.split()) for one in _CERTIFICATE.findall(text))
+    return tuple("".join(body.split()) for body in _CERTIFICATE.findall(text))
 
 
 def build_logs(draft: Draft) -> Logs | None:

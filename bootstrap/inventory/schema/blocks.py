@@ -44,15 +44,15 @@ class Block:
     def __init_subclass__(cls) -> None:
         own = {}
         for name, kind in cls.__annotations__.items():
-            found = cls.__dict__.get(name, REQUIRED)
-            one = found if isinstance(found, Field) else Field(found)
-            one.name, one.key, one.kind = name, one.key or name, kind
-            own[one.key] = one
+            declared = cls.__dict__.get(name, REQUIRED)
+            spec = declared if isinstance(declared, Field) else Field(declared)
+            spec.name, spec.key, spec.kind = name, spec.key or name, kind
+            own[spec.key] = spec
         cls.fields = {**cls.fields, **own}
 
     def __init__(self, **written: Any) -> None:
         self.written = frozenset(written)
-        vars(self).update({one.name: one.default for one in self.fields.values()} | written)
+        vars(self).update({spec.name: spec.default for spec in self.fields.values()} | written)
 
     def __eq__(self, other: object) -> bool:
         return type(self) is type(other) and vars(self) == vars(other)
@@ -75,8 +75,8 @@ class Block:
 
     def as_map(self, *, written: bool = False) -> dict[str, Any]:
         """The values by name, with the blocks among them as maps too. With `written`, only those that the file sets."""
-        values = {name: one for name, one in vars(self).items() if not written or name in self.written}
-        return {name: one.as_map(written=written) if isinstance(one, Block) else one for name, one in values.items()}
+        values = {name: value for name, value in vars(self).items() if not written or name in self.written}
+        return {key: item.as_map(written=written) if isinstance(item, Block) else item for key, item in values.items()}
 
 
 class Notation:
@@ -147,10 +147,10 @@ class _Conversion:
 
     def _annotated(self, parts: tuple[Any, ...], value: object, loc: Loc) -> Any:
         """The value of a type with rules, which are called one after the other."""
-        found = value if isinstance(parts[1], Notation) else self._convert(parts[0], value, loc)
+        result = value if isinstance(parts[1], Notation) else self._convert(parts[0], value, loc)
         for rule in parts[1:]:
-            found = rule(found)
-        return found
+            result = rule(result)
+        return result
 
     def _optional(self, parts: tuple[Any, ...], value: object, loc: Loc) -> Any:
         """The value of a type `X | None`. None is only the default of a missing key."""
@@ -159,7 +159,7 @@ class _Conversion:
     def _list(self, parts: tuple[Any, ...], value: object, loc: Loc) -> tuple[Any, ...]:
         if not isinstance(value, list):
             raise wrong_type("list", value, "write [a, b], or one item per line after a dash")
-        return tuple(self.value(parts[0], one, (*loc, index)) for index, one in enumerate(value))
+        return tuple(self.value(parts[0], item, (*loc, index)) for index, item in enumerate(value))
 
     def _map(self, parts: tuple[Any, ...], value: object, loc: Loc) -> dict[str, Any]:
         for key in (entries := _entries(value)):
@@ -168,10 +168,10 @@ class _Conversion:
             except InvalidValue as error:
                 error.at_key = True
                 self.mistakes.append(((*loc, key), error))
-        return {key: self.value(parts[1], one, (*loc, key)) for key, one in entries.items()}
+        return {key: self.value(parts[1], item, (*loc, key)) for key, item in entries.items()}
 
     def _choice(self, choices: tuple[Any, ...], value: object, _: Loc) -> Any:
-        kind, texts = type(choices[0]), [str(one) for one in choices]
+        kind, texts = type(choices[0]), [str(choice) for choice in choices]
         valid = f"use one of {', '.join(texts)}"
         if type(value) is not kind:
             hint = "write it without quotes" if value in texts else valid
@@ -183,25 +183,25 @@ class _Conversion:
         return value
 
     def _block(self, kind: type[Block], value: object, loc: Loc) -> Block:
-        entries, found = _entries(value), {}
-        for key, one in kind.fields.items():
+        entries, values = _entries(value), {}
+        for key, spec in kind.fields.items():
             if key in entries:
-                found[one.name] = self.value(one.kind, entries[key], (*loc, key))
-            elif one.default is REQUIRED:
+                values[spec.name] = self.value(spec.kind, entries[key], (*loc, key))
+            elif spec.default is REQUIRED:
                 code = "E059" if key in {"region", "project"} else "E020"
                 self.mistakes.append(((*loc, key), MissingKey(code, f"'{key}' is missing", f"add `{key}:`")))
         unknown = [key for key in entries if key not in kind.fields]
         for key in unknown:
             error = _unknown_key(kind, (*loc, key), guesses=len(self.mistakes) < GUESSES)
             self.mistakes.append(((*loc, key), error))
-        return kind(**found)
+        return kind(**values)
 
     def _data(self, value: object, loc: Loc) -> object:
         """The value for a JSON file. Only an empty one is invalid."""
         if isinstance(value, dict):
-            return {key: self.value(Any, one, (*loc, key)) for key, one in value.items()}
+            return {key: self.value(Any, item, (*loc, key)) for key, item in value.items()}
         if isinstance(value, list):
-            return [self.value(Any, one, (*loc, index)) for index, one in enumerate(value)]
+            return [self.value(Any, item, (*loc, index)) for index, item in enumerate(value)]
         if kind_of(value) == "nothing":
             raise wrong_type("a value", value, "add a value or remove the key")
         return value
@@ -263,7 +263,6 @@ _SCALARS: dict[Any, Callable[[object], Any]] = {str: _text, int: _integer, float
 
 
 def wrong_type(wanted: str, value: object, hint: str) -> InvalidValue:
-    """The error for a value of the wrong type."""
     return InvalidValue("E020", f"expected {wanted}, got {kind_of(value)}", hint)
 
 
@@ -273,6 +272,5 @@ def wrong_scalar(wanted: str, value: object, hint: str) -> WrongScalar:
 
 
 def kind_of(value: object) -> str:
-    """The YAML name of a value's type."""
     kinds = ((bool, "boolean"), (int, "integer"), (float, "number"), (str, "string"), (dict, "map"), (list, "list"))
     return next((name for kind, name in kinds if isinstance(value, kind)), "nothing")

@@ -43,7 +43,6 @@ class TextOrNumber(Notation):
         self.wanted, self.hint, self.schema = wanted, hint, schema
 
     def __call__(self, value: object) -> str:
-        """Return the text."""
         if isinstance(value, bool) or not isinstance(value, int | str):
             raise wrong_type(self.wanted, value, self.hint)
         return str(value)
@@ -72,8 +71,7 @@ class DockerBlock(Block):
         "the engine in the machine image. Default: image on local, distro on al2023, otherwise docker-ce.",
     )
     version: EngineVersion | None = field(
-        default=None,
-        description="Exact version of docker-ce. Default: the version that the cluster was created with.",
+        default=None, description="Exact version of docker-ce. Default: the version that the cluster was created with."
     )
     daemon: dict[str, Any] | None = field(
         default=None,
@@ -208,7 +206,6 @@ class OpenBlock(Block):
     from_: SomeOf[AnyCidr] = field(alias="from", description="Address ranges that are allowed to connect.")
 
     def rule(self) -> dict[str, Any]:
-        """The port as in the file."""
         return {"port": self.port, "protocol": self.protocol, "from": list(self.from_)}
 
 
@@ -222,7 +219,6 @@ class SpotBlock(Block):
 
     @classmethod
     def long_form(cls, value: object) -> object:
-        """The map for `true` or a percentage."""
         if isinstance(value, bool):
             return {"percent": 100 if value else 0}
         if isinstance(value, dict):
@@ -284,7 +280,6 @@ class DataBlock(Block):
 
     @classmethod
     def long_form(cls, value: object) -> object:
-        """The map for a size or `true`."""
         if value is False:
             raise InvalidValue("E022", "expected a size, true or a map", "remove the key if the pool has no data disks")
         return {} if value is True else value if isinstance(value, dict) else {"size": value}
@@ -297,7 +292,6 @@ class ShortForms:
         self.forms = forms
 
     def __call__(self, value: Any) -> Any:
-        """Return the value."""
         return value
 
 
@@ -398,7 +392,6 @@ class StackBlock(Block):
 
     @classmethod
     def long_form(cls, value: object) -> object:
-        """The map for the path of a single file."""
         if isinstance(value, list):
             raise wrong_type("map or path", value, "write {files: [a.yml, b.yml]}")
         return {"files": [value]} if isinstance(value, str) else value

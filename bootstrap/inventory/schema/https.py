@@ -20,8 +20,7 @@ SiteName = Annotated[
     ),
 ]
 ServicePort = Annotated[
-    str,
-    TextPattern("E130", f"[A-Za-z0-9][A-Za-z0-9_-]*:{_PORT}", "service and port", "write STACK_SERVICE:PORT", 69),
+    str, TextPattern("E130", f"[A-Za-z0-9][A-Za-z0-9_-]*:{_PORT}", "service and port", "write STACK_SERVICE:PORT", 69)
 ]
 PathPrefix = Annotated[
     str, TextPattern("E130", f"{_SEGMENTS}+", "path", "write a prefix such as /v2, without * or / at the end", 256)
@@ -30,8 +29,7 @@ Redirect = Annotated[
     str, TextPattern("E130", _HOST, "target of a redirect", "write a DNS name, without https:// and path", 253)
 ]
 Email = Annotated[
-    str,
-    TextPattern("E130", r"[A-Za-z0-9._%+-]+@[A-Za-z0-9.-]+", "email address", "write it like ops@example.com", 254),
+    str, TextPattern("E130", r"[A-Za-z0-9._%+-]+@[A-Za-z0-9.-]+", "email address", "write it like ops@example.com", 254)
 ]
 Image = Annotated[
     str, TextPattern("E130", "[a-z0-9][A-Za-z0-9._/:@-]*", "image", "write it like caddy:2.11 or HOST/NAME:TAG", 512)
@@ -61,7 +59,6 @@ class SiteBlock(Block):
 
     @classmethod
     def long_form(cls, value: object) -> object:
-        """The map for a service and port."""
         return {"service": value} if isinstance(value, str) else value
 
 

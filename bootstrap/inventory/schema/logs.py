@@ -56,7 +56,6 @@ class LogsBlock(Block):
 
     @classmethod
     def long_form(cls, value: object) -> object:
-        """The map for `true` or `false`."""
         if not isinstance(value, bool | dict):
             raise wrong_scalar(
                 "true, false or a map", value, "write `logs: true`, or a map with keys such as to and keep"

@@ -49,7 +49,7 @@ def one_line(value: str) -> str:
 
 
 def _no_reserved_label(value: str) -> str:
-    prefix = next((one for one in RESERVED_LABELS if value.startswith(one)), None)
+    prefix = next((start for start in RESERVED_LABELS if value.startswith(start)), None)
     if prefix:
         raise InvalidValue("E050", f"labels that start with '{prefix}' are reserved", "choose another name")
     return value
@@ -70,10 +70,7 @@ PoolName = Annotated[str, TextPattern("E023", _NAME % 20, "pool name", _NAME_HIN
 ZoneName = Annotated[
     str,
     TextPattern(
-        "E034",
-        "[a-z0-9]([a-z0-9-]{0,18}[a-z0-9])?",
-        "zone name",
-        "use up to 20 lowercase letters, digits and dashes",
+        "E034", "[a-z0-9]([a-z0-9-]{0,18}[a-z0-9])?", "zone name", "use up to 20 lowercase letters, digits and dashes"
     ),
 ]
 NetworkName = Annotated[
@@ -211,7 +208,7 @@ class Size(Notation):
 
 def _with_unit(value: int, units: Mapping[str, int]) -> str:
     """The value in the largest unit that needs no fraction."""
-    unit = max((one for one in units if value % units[one] == 0), key=lambda one: units[one])
+    unit = max((name for name in units if value % units[name] == 0), key=lambda name: units[name])
     return f"{value // units[unit]}{unit}"
 
 
@@ -265,7 +262,6 @@ def any_cidr(value: str) -> str:
 
 
 def host_address(value: str) -> str:
-    """Validate an IP address or a DNS name."""
     if _ip(value) is None and (not _DNS.fullmatch(value) or _DIGITS_AND_DOTS.fullmatch(value)):
         raise InvalidValue(
             "E041",
@@ -292,7 +288,6 @@ def node_address(value: str) -> str:
 
 
 def host_key(value: str) -> str:
-    """Validate a public host key or its SHA256 fingerprint."""
     if not _FINGERPRINT.fullmatch(value) and not is_public_key(value):
         hint = "copy a verified line of `ssh-keyscan`, or a fingerprint SHA256:…"
         raise InvalidValue("E055", f"{quoted(value)} is not a valid host key", hint)
@@ -300,7 +295,6 @@ def host_key(value: str) -> str:
 
 
 def authorized_key(value: str) -> str:
-    """Validate a line of authorized_keys."""
     if "\n" in value or not is_public_key(value):
         raise InvalidValue("E055", f"{quoted(value)} is not a valid public key", "copy the line from your .pub file")
     return value
