@@ -54,7 +54,6 @@ class AwsError(CloudError):
 
     @property
     def gone(self) -> bool:
-        """Whether the resource does not exist."""
         return _GONE.search(self.reason) is not None
 
 
@@ -76,51 +75,51 @@ class Aws:
         self._clients: dict[str, Any] = {}
         self._account = ""
 
-    def call(self, service: str, operation: str, **given: Any) -> dict[str, Any]:
+    def call(self, service: str, operation: str, **params: Any) -> dict[str, Any]:
         """The answer of one operation, with the content of its `Body` as bytes. Raises AwsError."""
         if operation in COMMANDS:
-            return self._send(service, operation, given)
+            return self._send(service, operation, params)
         if not operation.startswith(READS):
             self.before_change()
             with self.reads.changing():
-                return self._send(service, operation, given)
-        found: dict[str, Any] = self.reads.ask(
-            (service, operation, repr(sorted(given.items()))), lambda: self._send(service, operation, given)
+                return self._send(service, operation, params)
+        answer: dict[str, Any] = self.reads.ask(
+            (service, operation, repr(sorted(params.items()))), lambda: self._send(service, operation, params)
         )
-        return found
+        return answer
 
-    def _send(self, service: str, operation: str, given: Mapping[str, Any]) -> dict[str, Any]:
+    def _send(self, service: str, operation: str, params: Mapping[str, Any]) -> dict[str, Any]:
         client = self._client(service)
         with translate_errors(service, operation, self.profile):
-            answer: dict[str, Any] = getattr(client, operation)(**given)
+            answer: dict[str, Any] = getattr(client, operation)(**params)
             if (body := answer.get("Body")) is not None:  # read here, so that a lost connection is translated
                 answer["Body"] = body.read()
             return answer
 
-    def list_all(self, service: str, operation: str, key: str, **given: Any) -> list[Any]:
+    def list_all(self, service: str, operation: str, key: str, **params: Any) -> list[Any]:
         """The items under `key` from all pages of the answer. Raises AwsError."""
         client = self._client(service)
         if not client.can_paginate(operation):
-            return list(self.call(service, operation, **given).get(key) or ())
+            return list(self.call(service, operation, **params).get(key) or ())
 
         def read() -> list[Any]:
             with translate_errors(service, operation, self.profile):
-                pages = client.get_paginator(operation).paginate(**given)
-                return [one for page in pages for one in page.get(key) or ()]
+                pages = client.get_paginator(operation).paginate(**params)
+                return [item for page in pages for item in page.get(key) or ()]
 
-        return list(self.reads.ask((service, operation, key, repr(sorted(given.items()))), read))
+        return list(self.reads.ask((service, operation, key, repr(sorted(params.items()))), read))
 
     @property
     def account(self) -> str:
         """The 12-digit ID of the credentials' account. BootstrapError E120 if the inventory expects another one."""
         with self._lock:
             if not self._account:
-                found = str(self.call("sts", "get_caller_identity")["Account"])
-                if self._expected not in {None, found}:
-                    what = f"the credentials belong to account {found}, but the inventory expects {self._expected}"
+                account = str(self.call("sts", "get_caller_identity")["Account"])
+                if self._expected not in {None, account}:
+                    what = f"the credentials belong to account {account}, but the inventory expects {self._expected}"
                     fix = "set AWS_PROFILE or `aws.profile` to a profile of that account; nothing was changed"
                     raise BootstrapError(what, where="aws.account", fix=fix, code="E120")
-                self._account = found
+                self._account = account
             return self._account
 
     def _client(self, service: str) -> Any:

@@ -68,21 +68,21 @@ class Reads:
         """
         with self._lock:
             if not self._passes:
-                mine, answer = None, None
+                pending, answer = None, None
             else:
                 answer = self._answers.get(key)
-                mine = Future[Any]() if answer is None else None
-                if mine is not None:
-                    self._answers[key] = mine
+                pending = Future[Any]() if answer is None else None
+                if pending is not None:
+                    self._answers[key] = pending
         if answer is not None:
             return answer.result()
-        if mine is None:
+        if pending is None:
             return send()
         try:
-            mine.set_result(send())
+            pending.set_result(send())
         except BaseException as error:  # noqa: BLE001 - `result` raises it
             with self._lock:
-                if self._answers.get(key) is mine:
+                if self._answers.get(key) is pending:
                     del self._answers[key]
-            mine.set_exception(error)
-        return mine.result()
+            pending.set_exception(error)
+        return pending.result()

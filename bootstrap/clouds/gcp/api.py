@@ -106,16 +106,16 @@ class Gcp:
             query["returnPartialSuccess"] = "true"  # else the call fails if any zone of the world is down
             if "fields" in query:
                 query["fields"] += ",items/*/warning/code,unreachables"
-        found: list[dict[str, Any]] = []
+        resources: list[dict[str, Any]] = []
         while True:
             page = self._get_page(path, query)
             items = page.get("items") or ()
             if isinstance(items, Mapping):  # {"zones/europe-west3-a": {"instances": […]}}
                 kind = path.rsplit("/", 1)[-1]
-                items = [one for scope in items.values() for one in scope.get(kind) or ()]
-            found += items
+                items = [item for scope in items.values() for item in scope.get(kind) or ()]
+            resources += items
             if not page.get("nextPageToken"):
-                return found
+                return resources
             query["pageToken"] = page["nextPageToken"]
 
     def _get_page(self, path: str, query: Mapping[str, Any]) -> dict[str, Any]:
@@ -137,7 +137,7 @@ class Gcp:
         """Whether a list is good enough without these zones. The first list that lacks one is read again some times."""
         if self._missing is None or self.region in silent:
             return False
-        zones = {one.removeprefix(f"{self.region}-") for one in silent}
+        zones = {scope.removeprefix(f"{self.region}-") for scope in silent}
         if last:
             self._missing |= zones
         return zones <= self._missing
@@ -199,11 +199,11 @@ class Gcp:
         if changes:
             self.before_change()
         raw = isinstance(body, bytes)
-        given = {"data": body, "headers": {"Content-Type": "application/octet-stream"}} if raw else {"json": body}
+        payload = {"data": body, "headers": {"Content-Type": "application/octet-stream"}} if raw else {"json": body}
         session, url, waits = self._authorized(), endpoint(service) + path, path.endswith("/wait")
 
         def send() -> Reply:
-            answer = session.request(method, url, params=query, timeout=WAIT if waits else TIMEOUT, **given)
+            answer = session.request(method, url, params=query, timeout=WAIT if waits else TIMEOUT, **payload)
             if answer.status_code >= 400:
                 raise _rest_error(answer.status_code, answer.content, where, self.project)
             return Reply({name.lower(): value for name, value in answer.headers.items()}, answer.content)
@@ -218,17 +218,17 @@ class Gcp:
         if waits:
             return attempt()
         key = (service, method, path, repr(body), repr(sorted((query or {}).items())))
-        found: Reply = self.reads.ask(key, attempt)
-        return found
+        reply: Reply = self.reads.ask(key, attempt)
+        return reply
 
     def rest_list(self, service: str, path: str, key: str, **query: Any) -> list[dict[str, Any]]:
         """The items under `key` from all pages of a list of any other service. Raises GcpError."""
-        found: list[dict[str, Any]] = []
+        items: list[dict[str, Any]] = []
         while True:
             page = self.rest(service, "GET", path, query=query).data
-            found += page.get(key) or ()
+            items += page.get(key) or ()
             if not page.get("nextPageToken"):
-                return found
+                return items
             query = {**query, "pageToken": page["nextPageToken"]}
 
     def _complete(self, where: str, send: Callable[[], dict[str, Any]]) -> dict[str, Any]:
@@ -243,7 +243,6 @@ class Gcp:
             return done
 
     def _wait_for(self, operation: dict[str, Any], where: str) -> dict[str, Any]:
-        """The operation when it is done."""
         until, path = time.monotonic() + LONGEST, f"projects/{operation['selfLink'].split('/projects/', 1)[1]}/wait"
         while operation.get("status") != "DONE":
             if time.monotonic() > until:
@@ -252,7 +251,7 @@ class Gcp:
         if errors := (operation.get("error") or {}).get("errors"):
             reason, status = str(errors[0].get("code", "")), int(operation.get("httpErrorStatusCode") or 400)
             raise explain_error(
-                "; ".join(str(one.get("message")) for one in errors), where, status, reason, self.project
+                "; ".join(str(cause.get("message")) for cause in errors), where, status, reason, self.project
             )
         return operation
 
@@ -351,12 +350,11 @@ def _translate_call_errors(where: str, project: str) -> Iterator[None]:
 
 
 def _rest_error(status: int, body: bytes, where: str, project: str) -> GcpError:
-    """The error for an answer of a REST call."""
     try:
-        told = json.loads(body)["error"]
-        details = [one.get("reason") for one in (*(told.get("details") or ()), *(told.get("errors") or ()))]
-        reason = next((str(one) for one in details if one), str(told.get("status", "")))
-        return explain_error(str(told.get("message", "")), where, status, reason, project)
+        refusal = json.loads(body)["error"]
+        details = [detail.get("reason") for detail in (*(refusal.get("details") or ()), *(refusal.get("errors") or ()))]
+        reason = next((str(code) for code in details if code), str(refusal.get("status", "")))
+        return explain_error(str(refusal.get("message", "")), where, status, reason, project)
     except (ValueError, KeyError, TypeError, AttributeError):
         return explain_error(body[:200].decode(errors="replace"), where, status, "", project)
 

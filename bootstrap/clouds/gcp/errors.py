@@ -10,7 +10,7 @@ AGAIN = "run the same command again to continue"
 LOGIN = "run `gcloud auth application-default login`, then run the same command again"
 # What a project needs. Each is disabled in a new one.
 APIS = tuple(
-    f"{one}.googleapis.com" for one in ("compute", "secretmanager", "storage", "iam", "cloudresourcemanager", "iap")
+    f"{api}.googleapis.com" for api in ("compute", "secretmanager", "storage", "iam", "cloudresourcemanager", "iap")
 )
 _BUSY = re.compile(r"ateLimitExceeded|RATE_LIMIT_EXCEEDED|resourceNotReady|operationInProgress|backendError")
 _LATER = re.compile(r"RESOURCE_NOT_READY|OPERATION_RATE_EXCEEDED|CONCURRENT_OPERATIONS_QUOTA_EXCEEDED")  # of operations
@@ -41,7 +41,6 @@ class GcpError(CloudError):
 
     @property
     def gone(self) -> bool:
-        """Whether the resource does not exist."""
         return self.status == 404
 
     @property
@@ -71,7 +70,6 @@ class GcpError(CloudError):
 
     @property
     def exists(self) -> bool:
-        """Whether a resource of that name exists already."""
         return self.status == 409 and self.reason in _EXISTS
 
 

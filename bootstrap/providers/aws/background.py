@@ -32,19 +32,19 @@ _ATTACH_POLICY = "attach the policy `load_balancer`, which `bootstrap iam FILE` 
 
 
 def find_targets(cluster: Cluster, context: AwsContext) -> list[Target]:
-    """See `Watching.targets`. A target group that does not exist has none."""
+    """A target group that does not exist has no targets."""
     groups = [(pool.name, group) for pool in cluster.pools for group in targets_of(cluster, pool)]
     if not groups:
         return []
-    machines = [one.instance for one in find_machines(context)]
-    members = (one for group in find_groups(context) for one in group["Instances"])
-    settled = {one["InstanceId"] for one in members if not one["LifecycleState"].startswith("Pending")}
+    machines = [machine.instance for machine in find_machines(context)]
+    members = (member for group in find_groups(context) for member in group["Instances"])
+    settled = {member["InstanceId"] for member in members if not member["LifecycleState"].startswith("Pending")}
     return [
-        _target(one.id, group, health.get(one.id, _UNREGISTERED if one.id in settled else _ARRIVING))
+        _target(machine.id, group, health.get(machine.id, _UNREGISTERED if machine.id in settled else _ARRIVING))
         for pool, group in groups
         if (health := _read_health(context, group)) is not None
-        for one in machines
-        if (one.pool, one.state) == (pool, "running")
+        for machine in machines
+        if (machine.pool, machine.state) == (pool, "running")
     ]
 
 
@@ -64,19 +64,19 @@ def _read_health(context: AwsContext, group: str) -> dict[str, Mapping[str, Any]
             error.fix = _ATTACH_POLICY
         raise
     listed = answer.get("TargetHealthDescriptions") or ()
-    return {one["Target"]["Id"]: one["TargetHealth"] for one in listed} if answer else None
+    return {target["Target"]["Id"]: target["TargetHealth"] for target in listed} if answer else None
 
 
 def find_suspensions(context: AwsContext) -> Iterator[Setback]:
     """AWS itself suspends the processes of a group that has failed to start machines for a day."""
     for group in find_groups(context):
         name = group["AutoScalingGroupName"]
-        suspended = [one for one in group.get("SuspendedProcesses") or () if one["ProcessName"] in _PROCESSES]
+        suspended = [entry for entry in group.get("SuspendedProcesses") or () if entry["ProcessName"] in _PROCESSES]
         if suspended:
-            effect = " and ".join(_PROCESSES[one["ProcessName"]] for one in suspended)
+            effect = " and ".join(_PROCESSES[process["ProcessName"]] for process in suspended)
             why = suspended[0].get("SuspensionReason") or "its processes are suspended"
-            given = f"--region {context.aws.region} --auto-scaling-group-name {name} --scaling-processes"
-            fix = f"aws autoscaling resume-processes {given} {' '.join(one['ProcessName'] for one in suspended)}"
+            options = f"--region {context.aws.region} --auto-scaling-group-name {name} --scaling-processes"
+            fix = f"aws autoscaling resume-processes {options} {' '.join(process['ProcessName'] for process in suspended)}"
             yield Setback("scaling", pool_of(context.cluster, name), f"group {name} {effect}: {why}", fix)
 
 
@@ -97,8 +97,8 @@ def _check_snapshots(file: str, context: AwsContext, policy: Mapping[str, Any], 
         why = str(policy.get("StatusMessage") or "AWS gives no reason").rstrip(".")
         what = f"disk {disk.name} gets no snapshots, because its policy has the state {policy['State']}: {why}"
         return [Setback("snapshot", disk.name, what, f"check that {allowed}, then run `bootstrap up {file}`")]
-    own = (one for one in find_snapshots(context) if one["VolumeId"] == disk.id)
-    last: Mapping[str, Any] = max(own, key=lambda one: one["StartTime"], default={})
+    own = (snapshot for snapshot in find_snapshots(context) if snapshot["VolumeId"] == disk.id)
+    last: Mapping[str, Any] = max(own, key=lambda snapshot: snapshot["StartTime"], default={})
     if last.get("State") == "error":
         what = f"the last snapshot of disk {disk.name} has failed: {last.get('StateMessage') or 'AWS gives no reason'}"
         return [Setback("snapshot", disk.name, what, "check that its KMS key is enabled; AWS tries again on schedule")]

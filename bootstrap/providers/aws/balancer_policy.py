@@ -16,18 +16,18 @@ def balancer_policy(scope: Scope, *, own: bool = True) -> Document:
 
 def _changes(scope: Scope) -> list[Statement]:
     """Only for the load balancer and the target groups with the cluster's names and tag."""
-    name = aws_balancer(scope.cluster)
-    paths = (f"loadbalancer/net/{name}/*", *(f"targetgroup/{one}/*" for one in target_names(scope.cluster).values()))
-    own = [scope.arn(SERVICE, one) for one in paths]
+    name, groups = aws_balancer(scope.cluster), target_names(scope.cluster).values()
+    paths = (f"loadbalancer/net/{name}/*", *(f"targetgroup/{group}/*" for group in groups))
+    own = [scope.arn(SERVICE, path) for path in paths]
     create = ["CreateLoadBalancer", "CreateTargetGroup"]
     change = ["CreateListener", "DeleteLoadBalancer", "DeleteTargetGroup", "ModifyLoadBalancerAttributes",
               "ModifyTargetGroup", "ModifyTargetGroupAttributes", "SetSubnets"]  # fmt: skip
     its_role = {"StringEquals": {"iam:AWSServiceName": f"{SERVICE}.amazonaws.com"}}
     return [
         allow("LookAtVpc", "ec2:GetSecurityGroupsForVpc", "*"),  # CreateLoadBalancer calls it on the caller's behalf
-        allow("NewBalancer", [f"{SERVICE}:{one}" for one in create], own, has_tag(scope, "Request")),
+        allow("NewBalancer", [f"{SERVICE}:{verb}" for verb in create], own, has_tag(scope, "Request")),
         allow("MarkBalancer", f"{SERVICE}:AddTags", own, {"StringEquals": {f"{SERVICE}:CreateAction": create}}),
-        allow("ChangeBalancer", [f"{SERVICE}:{one}" for one in change], own, has_tag(scope)),
+        allow("ChangeBalancer", [f"{SERVICE}:{verb}" for verb in change], own, has_tag(scope)),
         allow("Listeners", f"{SERVICE}:DeleteListener", scope.arn(SERVICE, f"listener/net/{name}/*")),
         allow("BalancerRole", "iam:CreateServiceLinkedRole", "*", its_role),
     ]

@@ -18,9 +18,13 @@ from bootstrap.model.cluster import Cluster, Role
 from bootstrap.providers.aws.names import aws_key
 from bootstrap.userdata import Download, NodeTarget
 
-CLUSTER, UID, NAME = "bootstrap:cluster", "bootstrap:uid", "Name"
+CLUSTER = "bootstrap:cluster"
+UID = "bootstrap:uid"
+NAME = "Name"
 RESOURCE_NAME = "bootstrap:name"  # the resource's name again, since people may change the tag `Name`
-POOL, ROLE, STORE = "bootstrap:pool", "bootstrap:role", "bootstrap:store"  # tags of instances that their agents read
+POOL = "bootstrap:pool"  # of an instance, for its agent
+ROLE = "bootstrap:role"  # likewise
+STORE = "bootstrap:store"  # likewise
 DISK = "bootstrap:disk"  # the name of a data disk: of its volumes, its group and its instance
 TEMPLATE = "bootstrap:template"  # of an instance: the `template_digest` when it was created
 RESERVE = "bootstrap:reserve"  # of an instance whose group has a reserve: changes with the template's settings
@@ -64,7 +68,6 @@ class AwsContext:
     sleep: Callable[[float], None] = time.sleep
 
     def new_tags(self, name: str, more: Mapping[str, str] | None = None) -> Tags:
-        """The tags for a new resource of this cluster."""
         return tag_list({**self.tags, **(more or {}), NAME: name, CLUSTER: self.cluster, UID: self.uid})
 
     def tag_filters(self) -> list[dict[str, Any]]:
@@ -77,8 +80,8 @@ class AwsContext:
         Needed because AWS lists new resources with a delay.
         """
         for _ in range(max(1, round(patience / pause))):
-            if found := look():
-                return found
+            if result := look():
+                return result
             self.sleep(pause)
             self.aws.reads.forget()
         fix = "run the same command again to continue"
@@ -111,11 +114,11 @@ def tag_list(tags: Mapping[str, str]) -> Tags:
     return [{"Key": key, "Value": value} for key, value in sorted(tags.items())]
 
 
-def tags_of(thing: Mapping[str, Any]) -> dict[str, str]:
+def tags_of(resource: Mapping[str, Any]) -> dict[str, str]:
     """The tags of a described resource. Services name the keys differently."""
-    found: Iterable[Mapping[str, str]] = thing.get("Tags") or thing.get("TagSet") or thing.get("TagList") or ()
+    tags: Iterable[Mapping[str, str]] = resource.get("Tags") or resource.get("TagSet") or resource.get("TagList") or ()
     return {
-        str(one.get("Key") or one.get("TagKey")): str(one.get("Value") or one.get("TagValue") or "") for one in found
+        str(tag.get("Key") or tag.get("TagKey")): str(tag.get("Value") or tag.get("TagValue") or "") for tag in tags
     }
 
 
@@ -131,27 +134,27 @@ def find_tagged(context: AwsContext) -> dict[str, dict[str, str]]:
     New ones are missing for some seconds, and deleted ones stay for longer.
     """
     types = ["kms:key", "ssm:parameter", "elasticloadbalancing:loadbalancer", "elasticloadbalancing:targetgroup"]
-    found = context.aws.list_all(
+    resources = context.aws.list_all(
         "resourcegroupstaggingapi", "get_resources", "ResourceTagMappingList", ResourceTypeFilters=types,
         TagFilters=[{"Key": CLUSTER, "Values": [context.cluster]}, {"Key": UID, "Values": [context.uid]}],
     )  # fmt: skip
-    return {str(one["ResourceARN"]): tags_of(one) for one in found}
+    return {str(resource["ResourceARN"]): tags_of(resource) for resource in resources}
 
 
-def call_or_empty(context: AwsContext, service: str, operation: str, *unknown: str, **given: Any) -> dict[str, Any]:
+def call_or_empty(context: AwsContext, service: str, operation: str, *unknown: str, **params: Any) -> dict[str, Any]:
     """The answer of the call, or {} if the resource does not exist. `unknown`: further error codes that mean this."""
     try:
-        return context.aws.call(service, operation, **given)
+        return context.aws.call(service, operation, **params)
     except AwsError as error:
         if error.gone or error.reason in unknown:
             return {}
         raise
 
 
-def call_until_ready(context: AwsContext, service: str, operation: str, *unknown: str, **given: Any) -> dict[str, Any]:
+def call_until_ready(context: AwsContext, service: str, operation: str, *unknown: str, **params: Any) -> dict[str, Any]:
     """Repeat a call until AWS knows the new resource that it refers to. BootstrapError after a minute."""
     answer: dict[str, Any] = context.wait_for(
-        f"{service}:{operation}", lambda: call_or_empty(context, service, operation, *unknown, **given)
+        f"{service}:{operation}", lambda: call_or_empty(context, service, operation, *unknown, **params)
     )
     return answer
 
@@ -163,12 +166,11 @@ def name_taken(what: str, where: str, fix: str) -> BootstrapError:
 
 def own_registries(registries: Mapping[str, Mapping[str, Any]]) -> list[tuple[str, str]]:
     """(account, region) of the inventory's ECR registries without a password, at which nodes log in with their role."""
-    found = (re.fullmatch(ECR, registry) for registry, login in registries.items() if not login.get("password"))
-    return [(one[1], one[2]) for one in found if one]
+    matches = (re.fullmatch(ECR, registry) for registry, login in registries.items() if not login.get("password"))
+    return [(match[1], match[2]) for match in matches if match]
 
 
 def settings_of(cluster: Cluster) -> AwsSettings:
-    """The `aws` block of the inventory."""
     if not isinstance(cluster.settings, AwsSettings):
         raise TypeError("not an AWS cluster")
     return cluster.settings
@@ -220,19 +222,19 @@ def find_resources(
     listed = context.aws.list_all(
         "ec2", ec2_type.operation, ec2_type.answer, **{ec2_type.filters: context.tag_filters()}
     )
-    found = [
-        one
-        for one in listed
-        if owner <= tags_of(one).items()
-        and (not names or resource_name(ec2_type, one) in names)
-        and (include_deleted or str(one.get("State")).lower() not in OVER)
+    own = [
+        raw
+        for raw in listed
+        if owner <= tags_of(raw).items()
+        and (not names or resource_name(ec2_type, raw) in names)
+        and (include_deleted or str(raw.get("State")).lower() not in OVER)
     ]
-    return sorted(found, key=lambda one: str(one[ec2_type.id]))
+    return sorted(own, key=lambda raw: str(raw[ec2_type.id]))
 
 
-def resource_name(ec2_type: Ec2Type, thing: Mapping[str, Any]) -> str:
+def resource_name(ec2_type: Ec2Type, raw: Mapping[str, Any]) -> str:
     """The resource's name within the cluster. Its ID, if it was tagged manually and has no name."""
-    return tags_of(thing).get(RESOURCE_NAME) or str(thing[ec2_type.id])
+    return tags_of(raw).get(RESOURCE_NAME) or str(raw[ec2_type.id])
 
 
 def find_names(context: AwsContext, ec2_type: Ec2Type) -> dict[str, str]:
@@ -240,16 +242,15 @@ def find_names(context: AwsContext, ec2_type: Ec2Type) -> dict[str, str]:
     return names_by_id(ec2_type, find_resources(context, ec2_type))
 
 
-def names_by_id(ec2_type: Ec2Type, things: Iterable[Mapping[str, Any]]) -> dict[str, str]:
-    """The names of these resources, by ID."""
-    return {str(one[ec2_type.id]): resource_name(ec2_type, one) for one in things}
+def names_by_id(ec2_type: Ec2Type, resources: Iterable[Mapping[str, Any]]) -> dict[str, str]:
+    return {str(raw[ec2_type.id]): resource_name(ec2_type, raw) for raw in resources}
 
 
 def find_ids(context: AwsContext, ec2_type: Ec2Type, names: Sequence[str]) -> list[str]:
     """The IDs of the named resources, in that order. Waits until AWS lists them all, else BootstrapError."""
 
     def find() -> list[str] | None:
-        known = {name: one for one, name in reversed(find_names(context, ec2_type).items())}
+        known = {name: id_ for id_, name in reversed(find_names(context, ec2_type).items())}
         return [known[name] for name in names] if known.keys() >= set(names) else None
 
     return list(context.wait_for(f"{ec2_type.tagged} {', '.join(names)}", find)) if names else []
@@ -258,9 +259,9 @@ def find_ids(context: AwsContext, ec2_type: Ec2Type, names: Sequence[str]) -> li
 def list_instances(context: AwsContext) -> list[dict[str, Any]]:
     """EC2's descriptions of the cluster's instances, without those that are shutting down."""
     states = {"Name": "instance-state-name", "Values": ["pending", "running", "stopping", "stopped"]}
-    given = {"Filters": [*context.tag_filters(), states], "PaginationConfig": {"PageSize": PAGE}}
-    found = context.aws.list_all("ec2", "describe_instances", "Reservations", **given)
-    return [one for reservation in found for one in reservation["Instances"]]
+    params = {"Filters": [*context.tag_filters(), states], "PaginationConfig": {"PageSize": PAGE}}
+    reservations = context.aws.list_all("ec2", "describe_instances", "Reservations", **params)
+    return [instance for reservation in reservations for instance in reservation["Instances"]]
 
 
 def profile_of(instance: Mapping[str, Any]) -> str:
@@ -268,20 +269,20 @@ def profile_of(instance: Mapping[str, Any]) -> str:
     return str((instance.get("IamInstanceProfile") or {}).get("Arn", "")).rpartition("/")[2]
 
 
-def call_when_ready(context: AwsContext, operation: str, **given: Any) -> dict[str, Any]:
+def call_when_ready(context: AwsContext, operation: str, **params: Any) -> dict[str, Any]:
     """Repeat a call until AWS knows the new resources that it refers to. {} if its effect already exists."""
     try:
-        return _call_with_retries(_LATE, context, operation, given, VISIBLE)
+        return _call_with_retries(_LATE, context, operation, params, VISIBLE)
     except AwsError as error:
         if _DONE.search(f"{operation}:{error.reason}"):
             return {}
         raise
 
 
-def delete_when_unused(context: AwsContext, operation: str, **given: Any) -> None:
+def delete_when_unused(context: AwsContext, operation: str, **params: Any) -> None:
     """Delete a resource as soon as nothing uses it. Succeeds if it does not exist."""
     try:
-        _call_with_retries(_HELD, context, operation, given, SLOW)
+        _call_with_retries(_HELD, context, operation, params, SLOW)
     except AwsError as error:
         if _HELD.search(f"{operation}:{error.reason}"):
             fix = (
@@ -302,11 +303,11 @@ def delete_endpoint(context: AwsContext, endpoint: str, *, where: str, fix: str)
 
 
 def _call_with_retries(
-    temporary: re.Pattern[str], context: AwsContext, operation: str, given: Mapping[str, Any], patience: float
+    temporary: re.Pattern[str], context: AwsContext, operation: str, params: Mapping[str, Any], patience: float
 ) -> dict[str, Any]:
     """Call EC2 again for `patience` seconds while it refuses the operation for a temporary reason."""
     answer: dict[str, Any] = context.retry(
-        lambda: context.aws.call("ec2", operation, **given),
+        lambda: context.aws.call("ec2", operation, **params),
         lambda error: temporary.search(f"{operation}:{error.reason}") is not None,
         patience,
     )

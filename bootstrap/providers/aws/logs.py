@@ -30,7 +30,6 @@ class LogGroup(Resource):
     context: AwsContext = field(compare=False, repr=False, kw_only=True)
 
     def create(self) -> None:
-        """Create the group unless it exists, and set its retention."""
         tags = {**self.context.tags, CLUSTER: self.context.cluster}
         exists = "ResourceAlreadyExistsException"
         call_or_empty(self.context, "logs", "create_log_group", exists, logGroupName=self.name, tags=tags)
@@ -50,47 +49,46 @@ def plan_group(context: AwsContext, logs: Logs) -> tuple[list[LogGroup], list[Lo
 
 
 def existing_group(context: AwsContext, *, strict: bool = False) -> list[LogGroup]:
-    """The cluster's group; [] if there is none."""
     name = group_name(context.cluster)
     listed = context.aws.list_all("logs", "describe_log_groups", "logGroups", logGroupNamePrefix=name)
-    found = next((one for one in listed if one["logGroupName"] == name), None)
-    if found is None:
+    group = next((entry for entry in listed if entry["logGroupName"] == name), None)
+    if group is None:
         return []
-    tags = call_or_empty(context, "logs", "list_tags_for_resource", resourceArn=found["arn"].removesuffix(":*"))
+    tags = call_or_empty(context, "logs", "list_tags_for_resource", resourceArn=group["arn"].removesuffix(":*"))
     if tags.get("tags", {}).get(CLUSTER) == context.cluster:
-        return [LogGroup(name, found.get("retentionInDays"), context=context)]
+        return [LogGroup(name, group.get("retentionInDays"), context=context)]
     if strict:
         raise name_taken("there is a log group", name, f"delete it, or give it the tag {CLUSTER}={context.cluster}")
     return []
 
 
 def read_group(aws: Aws, cluster: str, query: Query) -> Iterator[Sequence[Line]]:
-    """See `Logging.read_logs`. `interleaved` is always true at AWS, but not at services that imitate it."""
-    given: dict[str, Any] = {"logGroupName": group_name(cluster), "logStreamNamePrefix": f"{query.service}/"}
+    """`interleaved` is always true at AWS, but not at services that imitate it."""
+    params: dict[str, Any] = {"logGroupName": group_name(cluster), "logStreamNamePrefix": f"{query.service}/"}
     if query.since:
-        given["startTime"] = int(datetime.fromisoformat(query.since).timestamp()) * 1000
+        params["startTime"] = int(datetime.fromisoformat(query.since).timestamp()) * 1000
     if texts := "|".join(required_texts(query.grep)):
-        given["filterPattern"] = f"%{texts.replace(' ', '.')}%"  # CloudWatch documents no space in a regular expression
+        params["filterPattern"] = f"%{texts.replace(' ', '.')}%"  # CloudWatch documents no space in a pattern
     while True:
         try:
-            page = aws.call("logs", "filter_log_events", interleaved=True, **given)
+            page = aws.call("logs", "filter_log_events", interleaved=True, **params)
         except AwsError as error:
             if not error.gone:
                 raise
             what, fix = "the log group does not exist", "run `bootstrap up` to create it"
-            raise BootstrapError(what, where=given["logGroupName"], fix=fix, code="no_log_store") from error
-        lines = (_parse_event(one["message"]) for one in page.get("events") or ())
-        yield [one for one in lines if one and one.service == query.service]
+            raise BootstrapError(what, where=params["logGroupName"], fix=fix, code="no_log_store") from error
+        lines = (_parse_event(event["message"]) for event in page.get("events") or ())
+        yield [line for line in lines if line and line.service == query.service]
         if not page.get("nextToken"):
             return
-        given["nextToken"] = page["nextToken"]
+        params["nextToken"] = page["nextToken"]
 
 
 def _parse_event(text: str) -> Line | None:
     """None for an event that no agent has written."""
     try:
-        found = json.loads(text)
-        return Line(*(str(found[key]) for key in Line._fields))
+        event = json.loads(text)
+        return Line(*(str(event[key]) for key in Line._fields))
     except (ValueError, LookupError, TypeError):
         return None
 
@@ -102,5 +100,5 @@ def logs_policy(scope: Scope) -> Document:
              "TagResource")  # fmt: skip
     return document(
         allow("ListLogGroups", "logs:DescribeLogGroups", scope.arn("logs", "log-group:*")),
-        allow("LogGroup", [f"logs:{one}" for one in verbs], [group, f"{group}:*"]),
+        allow("LogGroup", [f"logs:{verb}" for verb in verbs], [group, f"{group}:*"]),
     )

@@ -77,7 +77,6 @@ class Scope:
 
     @property
     def partition(self) -> str:
-        """The second part of the region's ARNs, such as `aws-cn`."""
         return partition(self.region)
 
     @property
@@ -92,7 +91,7 @@ class Scope:
 
     def objects(self, *folders: str) -> list[str]:
         """The ARNs of these folders in the cluster's part of the bucket."""
-        return [f"arn:{self.partition}:s3:::{self.bucket}/{self.cluster}/{one}" for one in folders]
+        return [f"arn:{self.partition}:s3:::{self.bucket}/{self.cluster}/{folder}" for folder in folders]
 
     def parameters(self, *roles: Role) -> list[str]:
         """The ARNs of the parameters that hold these roles' secrets."""
@@ -147,7 +146,7 @@ def manager_policy(scope: Scope) -> Document:
     Managers also get the logins to registries, which swarm passes to the workers. Managers cannot terminate a
     machine, unless the inventory lets the leader change the size of a pool.
     """
-    every, own = scope.parameters(Role.WORKER, Role.MANAGER), scope.own_account()
+    secrets, own = scope.parameters(Role.WORKER, Role.MANAGER), scope.own_account()
     here = {"StringEquals": {"aws:RequestedRegion": scope.region}}
     tagged = {"StringEquals": {f"aws:ResourceTag/{CLUSTER}": scope.cluster}}
     return document(
@@ -159,9 +158,9 @@ def manager_policy(scope: Scope) -> Document:
         allow("Backup", "s3:PutObject", scope.objects("backup/*"), {"Null": {"s3:if-none-match": "false"}, **own}),
         allow("Expire", "s3:DeleteObject", scope.objects("backup/*"), own),
         allow("List", "s3:ListBucket", f"arn:{scope.partition}:s3:::{scope.bucket}",
-              {"StringLike": {"s3:prefix": [f"{scope.cluster}/{one}/*" for one in ("backup", "health")]}, **own}),
-        allow("Publish", "ssm:PutParameter", every),
-        allow("Seal", ["kms:Encrypt", "kms:GenerateDataKey"], scope.arn("kms", "key/*"), through_ssm(scope, every)),
+              {"StringLike": {"s3:prefix": [f"{scope.cluster}/{part}/*" for part in ("backup", "health")]}, **own}),
+        allow("Publish", "ssm:PutParameter", secrets),
+        allow("Seal", ["kms:Encrypt", "kms:GenerateDataKey"], scope.arn("kms", "key/*"), through_ssm(scope, secrets)),
         allow("Look", ["ec2:DescribeInstances", "autoscaling:DescribeAutoScalingGroups",
                        "autoscaling:DescribeAutoScalingInstances"], "*", here),
         allow("Drain", ["autoscaling:CompleteLifecycleAction", "autoscaling:RecordLifecycleActionHeartbeat"],
@@ -209,7 +208,7 @@ def _images(scope: Scope) -> list[Statement]:
 def _node(scope: Scope, *roles: Role) -> list[Statement]:
     """What every machine needs, including the secrets of these roles."""
     secrets = scope.parameters(*roles)
-    versions = [f"{one}:*" for one in secrets]  # a version is requested as `name:3`
+    versions = [f"{secret}:*" for secret in secrets]  # a version is requested as `name:3`
     reached = [allow("Reached", list(SSM_AGENT), "*")] if scope.settings.access == "ssm" else []
     read = ["control/cluster.json", "agent/*", *(f"handed/{role}/*" for role in roles)]
     streams = scope.arn("logs", f"log-group:{group_name(scope.cluster)}:log-stream:*")
@@ -239,14 +238,12 @@ def trust_policy(scope: Scope) -> Document:
 
 
 def partition(region: str) -> str:
-    """The second part of a region's ARNs: aws, aws-cn or aws-us-gov."""
     return {"cn": "aws-cn", "us-gov": "aws-us-gov"}.get(region.rsplit("-", 2)[0], "aws")
 
 
 def allow(sid: str, action: Any, resource: Any, condition: Mapping[str, Any] | None = None) -> Statement:
-    """A statement that allows the action."""
-    made = {"Sid": sid, "Effect": "Allow", "Action": action, "Resource": resource}
-    return {**made, "Condition": dict(condition)} if condition else made
+    statement = {"Sid": sid, "Effect": "Allow", "Action": action, "Resource": resource}
+    return {**statement, "Condition": dict(condition)} if condition else statement
 
 
 def deny(sid: str, action: Any, resource: Any, condition: Mapping[str, Any] | None = None) -> Statement:
@@ -255,7 +252,6 @@ def deny(sid: str, action: Any, resource: Any, condition: Mapping[str, Any] | No
 
 
 def document(*statements: Statement) -> Document:
-    """A policy with these statements."""
     return {"Version": "2012-10-17", "Statement": list(statements)}
 
 
@@ -268,7 +264,7 @@ def _plain(part: Any) -> Any:
     if isinstance(part, Mapping):
         return {key: _plain(value) for key, value in part.items()}
     if isinstance(part, list | tuple):
-        plain = sorted((_plain(one) for one in part), key=lambda one: json.dumps(one, sort_keys=True))
+        plain = sorted((_plain(item) for item in part), key=lambda item: json.dumps(item, sort_keys=True))
         return plain[0] if len(plain) == 1 else plain
     return part
 
@@ -336,21 +332,21 @@ def _bucket(scope: Scope) -> list[Statement]:
 
 def _secrets(scope: Scope) -> list[Statement]:
     """The cluster's parameters are created without a secret and never read, but those with passwords of registries are."""
-    every = scope.arn("ssm", "parameter/bootstrap-*")
-    ours = f"{every}/{scope.cluster}/*"
+    parameters = scope.arn("ssm", "parameter/bootstrap-*")
+    ours = f"{parameters}/{scope.cluster}/*"
     verbs = ["ssm:AddTagsToResource", "ssm:DeleteParameter", "ssm:ListTagsForResource", "ssm:PutParameter"]
     sealed = {"StringLike": {"kms:EncryptionContext:PARAMETER_ARN": ours}}
     statements = [
         allow("Secrets", verbs, ours),
-        deny("ReadNone", "ssm:GetParameter*", every),
+        deny("ReadNone", "ssm:GetParameter*", parameters),
         allow("Images", "ssm:GetParameter", f"arn:{scope.partition}:ssm:{scope.region}::parameter/aws/service/*"),
         allow("Seal", ["kms:Encrypt", "kms:GenerateDataKey"], scope.arn("kms", "key/*"), sealed),
     ]
-    sources = [(one.get("password") or {}).get("ssm") for one in scope.registries.values()]
-    if passwords := [scope.arn("ssm", f"parameter/{one.lstrip('/')}") for one in sources if one]:
+    sources = [(login.get("password") or {}).get("ssm") for login in scope.registries.values()]
+    if passwords := [scope.arn("ssm", f"parameter/{name.lstrip('/')}") for name in sources if name]:
         statements.append(allow("Passwords", "ssm:GetParameter", passwords))
         statements.append(allow("Unseal", "kms:Decrypt", scope.arn("kms", "key/*"), through_ssm(scope, passwords)))
-    keys = [scope.arn("kms", one) for one in ("key/*", *(aws_key(scope.cluster, role) for role in Role))]
+    keys = [scope.arn("kms", key) for key in ("key/*", *(aws_key(scope.cluster, role) for role in Role))]
     return [*statements, allow("Keys", ["kms:*Alias", "kms:EnableKeyRotation"], keys)]
 
 
@@ -365,37 +361,34 @@ def _roles(scope: Scope) -> list[Statement]:
     # Names are unique in an account, so a wildcard can replace the path, which may be long.
     path = "*/" if iam and iam.path not in {None, "/"} else ""
     roles = [scope.arn("iam", f"role/{path}{aws_role(scope.cluster, scope.region, role)}") for role in Role]
-    every = [
-        *roles,
-        *(one.replace(":role/", ":instance-profile/") for one in roles),
-    ]  # IAM allows no wildcard for the type
+    # IAM allows no wildcard for the type.
+    arns = [*roles, *(role.replace(":role/", ":instance-profile/") for role in roles)]
     if iam and iam.profiles:
         theirs = [scope.arn("iam", f"role/*{getattr(iam.profiles, role)}") for role in Role]
         # Not `DeleteRole*`: machines can still have these roles, so their permissions boundary must stay.
         delete = ["iam:DeleteInstanceProfile", "iam:DeleteRole", "iam:DeleteRolePolicy", "iam:DetachRolePolicy",
                   "iam:List*Role*", "iam:RemoveRole*"]  # fmt: skip
-        return [allow("Pass", "iam:PassRole", theirs, to_ec2), allow("Former", delete, every)]
+        return [allow("Pass", "iam:PassRole", theirs, to_ec2), allow("Former", delete, arns)]
     boundary = iam.permissions_boundary if iam else None
     bounded = {"StringEquals": {"iam:PermissionsBoundary": boundary}} if boundary else None
     free = ["iam:*InstanceProfile", "iam:DetachRolePolicy", "iam:List*Role*", "iam:TagRole",
             *(("iam:DeleteRole", "iam:DeleteRolePolicy") if boundary else ("iam:DeleteRole*",))]  # fmt: skip
     return [
         allow("Pass", "iam:PassRole", roles, to_ec2),
-        allow("Roles", free, every),
+        allow("Roles", free, arns),
         allow("Bounded", ["iam:CreateRole", "iam:PutRole*"], roles, bounded),
     ]
 
 
 def _nodes(scope: Scope) -> list[Statement]:
     """Commands and terminals on the cluster's machines through Systems Manager."""
-    documents = [f"arn:{scope.partition}:ssm:{scope.region}::document/AWS-RunShellScript",
-                 scope.arn("ssm", "document/SSM-SessionManagerRunShell")]  # fmt: skip
+    documents = [
+        f"arn:{scope.partition}:ssm:{scope.region}::document/AWS-RunShellScript",
+        scope.arn("ssm", "document/SSM-SessionManagerRunShell"),
+    ]
     ours = {"StringEquals": {f"ssm:resourceTag/{CLUSTER}": scope.cluster}}
     run = ["ssm:SendCommand", "ssm:StartSession"]
-    return [
-        allow("Run", run, scope.arn("ec2", "instance/*"), ours),
-        allow("By", run, documents),
-    ]
+    return [allow("Run", run, scope.arn("ec2", "instance/*"), ours), allow("By", run, documents)]
 
 
 def has_tag(scope: Scope, what: str = "Resource") -> dict[str, dict[str, str]]:

@@ -57,15 +57,15 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         return doctor.checks(self.cluster, self.api, self.placed)
 
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
-        """See Permitting. Operators also need the policies `disks`, `logs` and `load_balancer` if the cluster has these."""
-        account, found = policies(self.cluster)
+        """Operators also need the policies `disks`, `logs` and `load_balancer` if the cluster has these."""
+        account, documents = policies(self.cluster)
         scope = Scope.of(self.cluster, account)
-        found |= {"disks": disks_policy(scope)} if scope.disks else {}
+        documents |= {"disks": disks_policy(scope)} if scope.disks else {}
         if any(pool.data and pool.data.snapshots for pool in self.cluster.pools):
-            found["snapshots"] = snapshot_policy(scope)
+            documents["snapshots"] = snapshot_policy(scope)
         if balanced_pool(self.cluster) or any(pool.target_groups for pool in self.cluster.pools):
-            found["load_balancer"] = balancer_policy(scope, own=bool(balanced_pool(self.cluster)))
-        return account, found | ({"logs": logs.logs_policy(scope)} if scope.logs else {})
+            documents["load_balancer"] = balancer_policy(scope, own=bool(balanced_pool(self.cluster)))
+        return account, documents | ({"logs": logs.logs_policy(scope)} if scope.logs else {})
 
     def plan_logs(self) -> tuple[Sequence[Resource], Sequence[Resource]]:
         return logs.plan_group(self._context, self.cluster.logs or Logs())
@@ -76,25 +76,22 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
     def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
         """Network, bucket, control object, keys, roles, launch templates and groups. The groups create the machines."""
         context = self._context
-        base = [
-            *wanted_network(self._placed, context),
-            *wanted_prerequisites(self.cluster, context, replacing),
-        ]
+        base = [*wanted_network(self._placed, context), *wanted_prerequisites(self.cluster, context, replacing)]
         disks = find_disks(context) if self._has_data else ()
         zones = limits.find_pool_zones(self._placed, context)
         groups = wanted_groups(self._placed, context, zones, replacing["zone"] if replacing else None, disks)
         scaling_groups.refuse_manager_move(context, groups)
         known = list(existing_groups(context, self.control))
-        changed = {one.pool for one in groups if one not in known}
+        changed = {group.pool for group in groups if group not in known}
         templates = wanted_templates(
             self._placed,
             context,
             self.scripts(),
-            tuple(one.key for one in base),
+            tuple(resource.key for resource in base),
             unchanged={pool.name for pool in self.cluster.groups} - changed,
         )
         limits.refuse_unsuitable_zones(self._placed, context, groups)
-        there = Counter(one.pool for one in self.instances() if one.state != "stopped")
+        there = Counter(machine.pool for machine in self.instances() if machine.state != "stopped")
         if fleet.missing_machines(self.cluster, there):
             self._warn(limits.check_quota(self.cluster, self.api))
         surplus = fleet.additional_manager(self._hosts_to_delete(context) if replacing else (), replacing)
@@ -122,7 +119,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         if not purge:
             return snapshots.existing_schedules(context) if self._may_have_schedules() else ()
         disks = purged_disks(self.cluster.name, self)
-        orphans = snapshots.orphaned_snapshots(context, (one.name for one in disks))
+        orphans = snapshots.orphaned_snapshots(context, (disk.name for disk in disks))
         return [*disks, *orphans, *snapshots.existing_schedules(context, disks)]
 
     @property
@@ -143,26 +140,25 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         return ()
 
     def outdated(self) -> Iterable[Outdated]:
-        """Machines that their group would create differently today."""
         machines = instances.find_machines(self._context)
         if not machines:
             return ()
-        found = [*instances.find_former_profiles(self.cluster, machines)]
-        found += fleet.outdated(self._placed, machines, self.scripts())
-        if with_disk := [one.instance for one in machines if one.instance.disk and not one.leaving]:
-            found += with_former_disks(find_disks(self._context), with_disk)
-        return {one.name: one for one in found}.values()  # one reason for each
+        reasons = [*instances.find_former_profiles(self.cluster, machines)]
+        reasons += fleet.outdated(self._placed, machines, self.scripts())
+        if with_disk := [machine.instance for machine in machines if machine.instance.disk and not machine.leaving]:
+            reasons += with_former_disks(find_disks(self._context), with_disk)
+        return {reason.name: reason for reason in reasons}.values()  # one reason for each
 
     def instances(self) -> Sequence[Instance]:
         """All machines, sorted by hostname, which is the instance ID."""
-        return [one.instance for one in instances.find_machines(self._context)]
+        return [machine.instance for machine in instances.find_machines(self._context)]
 
     def dns_targets(self) -> Sequence[str]:
         if balanced_pool(self.cluster):
-            found = find_balancer(self._context)
-            return [found["DNSName"]] if found else []
+            balancer = find_balancer(self._context)
+            return [balancer["DNSName"]] if balancer else []
         machines = entry_machines(self.cluster, instances.find_machines(self._context))
-        return [address for one in machines if (address := one.raw.get("PublicIpAddress"))]
+        return [address for machine in machines if (address := machine.raw.get("PublicIpAddress"))]
 
     def targets(self) -> Sequence[Target]:
         return background.find_targets(self.cluster, self._context)
@@ -172,7 +168,6 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         return [*background.find_suspensions(self._context), *failed]
 
     def sizes(self) -> Mapping[str, int]:
-        """The size of each pool's group, without machines that leave permanently."""
         context = self._context
         groups = scaling_groups.group_sizes(context)
         return fleet.sizes(self.cluster, groups, instances.find_machines(context) if groups else ())
@@ -182,21 +177,18 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         return fleet.describe_reserve(self.cluster, instances.find_reserve(self._context))
 
     def lacking(self) -> Mapping[str, str]:
-        """Why the groups could not start machines."""
-        return {pool: one.why for pool, one in limits.find_failures(self._context).items()}
+        return {pool: failure.why for pool, failure in limits.find_failures(self._context).items()}
 
     def refused(self) -> Mapping[str, Refusal]:
-        """The reasons that do not pass by themselves."""
         return fleet.find_refusals(limits.find_failures(self._context), LASTING)
 
     def set_size(self, pool: str, size: int) -> None:
-        """Set the desired capacity of the pool's group."""
         scaling_groups.set_size(self.cluster, self._context, pool, size)
 
     def enlarge(self, pool: str, size: int) -> Sequence[Resource]:
         self.update_template(pool)
         name = pool_group(self.cluster.name, pool)
-        for group in (one for one in existing_groups(self._context, self.control) if one.name == name):
+        for group in (group for group in existing_groups(self._context, self.control) if group.name == name):
             group.enlarge(size)
         return ()
 
@@ -204,17 +196,17 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         """Add a version to the pool's launch template, once per run: AWS limits the number of versions."""
         if pool in self._updated:
             return
-        others = {one.name for one in self.cluster.groups} - {pool}  # their images may be gone
-        for one in wanted_templates(self._placed, self._context, self.scripts(), unchanged=others):
-            if one.pool == pool:
-                one.add_version()
+        others = {group.name for group in self.cluster.groups} - {pool}  # their images may be gone
+        for template in wanted_templates(self._placed, self._context, self.scripts(), unchanged=others):
+            if template.pool == pool:
+                template.add_version()
         self._updated.add(pool)
 
     def _mark(self, instance: Instance, word: str) -> None:
         instances.set_leaving(self._context, instance.id, word)
 
     def start(self, manager: str, argv: Sequence[str], timeout: float) -> Runner | None:
-        """See Starting. Only Systems Manager supports it."""
+        """Only Systems Manager supports it."""
         return self._access.start(manager, argv, timeout) if isinstance(self._access, SsmAccess) else None
 
     @property
@@ -251,7 +243,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         if not machines:
             return []
         managers = spread(self.cluster.managers.size.desired, self._placed.zones)
-        return [AwsHost.of(one, context=context) for one in fleet.machines_to_delete(machines, managers)]
+        return [AwsHost.of(machine, context=context) for machine in fleet.machines_to_delete(machines, managers)]
 
 
 def open_provider(cluster: Cluster, say: Callable[[str], None]) -> AwsProvider:

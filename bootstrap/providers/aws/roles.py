@@ -46,7 +46,6 @@ class InstanceRole(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object, and the resources in `depends`."""
         return (f"control/{self.context.cluster}", *self.depends)
 
     def create(self) -> None:
@@ -57,12 +56,12 @@ class InstanceRole(Resource):
         self.context.retry(self._complete, lambda error: error.reason in REPEATED, patience=PAUSE)
 
     def _complete(self) -> None:
-        aws, given = self.context.aws, {"Path": self.path, "Tags": self.context.new_tags(self.name)}
+        aws, params = self.context.aws, {"Path": self.path, "Tags": self.context.new_tags(self.name)}
         bounded = {"PermissionsBoundary": self.boundary} if self.boundary else {}
         if not _found(self.context, "role", self.name):
             trust_document = json.dumps(self.trust_document)
             aws.call(
-                "iam", "create_role", RoleName=self.name, AssumeRolePolicyDocument=trust_document, **given, **bounded
+                "iam", "create_role", RoleName=self.name, AssumeRolePolicyDocument=trust_document, **params, **bounded
             )
         policy = {"PolicyName": POLICY, "PolicyDocument": json.dumps(self.policy_document)}
         call_until_ready(self.context, "iam", "put_role_policy", RoleName=self.name, **policy)
@@ -70,7 +69,7 @@ class InstanceRole(Resource):
             return
         profile = _found(self.context, "instance_profile", self.name)
         if not profile:
-            aws.call("iam", "create_instance_profile", InstanceProfileName=self.name, **given)
+            aws.call("iam", "create_instance_profile", InstanceProfileName=self.name, **params)
         if not profile.get("Roles"):
             names = {"InstanceProfileName": self.name, "RoleName": self.name}
             call_until_ready(self.context, "iam", "add_role_to_instance_profile", **names)
@@ -79,27 +78,26 @@ class InstanceRole(Resource):
         """Update its policy and boundary, and create what is missing."""
         self.create()
         if old.boundary != self.boundary and self.boundary:
-            given = {"RoleName": self.name, "PermissionsBoundary": self.boundary}
-            self.context.aws.call("iam", "put_role_permissions_boundary", **given)
+            params = {"RoleName": self.name, "PermissionsBoundary": self.boundary}
+            self.context.aws.call("iam", "put_role_permissions_boundary", **params)
         elif old.boundary != self.boundary:
             self._drop("delete_role_permissions_boundary", RoleName=self.name)
 
     def delete(self) -> None:
-        """Delete the profile, the role's policies, and the role."""
         if profile := _found(self.context, "instance_profile", self.name):
-            for one in profile["Roles"]:
-                self._drop("remove_role_from_instance_profile", InstanceProfileName=self.name, RoleName=one["RoleName"])
+            for raw in profile["Roles"]:
+                self._drop("remove_role_from_instance_profile", InstanceProfileName=self.name, RoleName=raw["RoleName"])
             self._drop("delete_instance_profile", InstanceProfileName=self.name)
         if _found(self.context, "role", self.name):
             role = {"RoleName": self.name}
             for name in self.context.aws.list_all("iam", "list_role_policies", "PolicyNames", **role):
                 self._drop("delete_role_policy", **role, PolicyName=name)
-            for one in self.context.aws.list_all("iam", "list_attached_role_policies", "AttachedPolicies", **role):
-                self._drop("detach_role_policy", **role, PolicyArn=one["PolicyArn"])
+            for attached in self.context.aws.list_all("iam", "list_attached_role_policies", "AttachedPolicies", **role):
+                self._drop("detach_role_policy", **role, PolicyArn=attached["PolicyArn"])
             self._drop("delete_role", **role)
 
-    def _drop(self, operation: str, **given: Any) -> None:
-        call_or_empty(self.context, "iam", operation, **given)
+    def _drop(self, operation: str, **params: Any) -> None:
+        call_or_empty(self.context, "iam", operation, **params)
 
 
 def wanted_roles(context: AwsContext, scope: Scope) -> list[InstanceRole]:
@@ -112,8 +110,8 @@ def wanted_roles(context: AwsContext, scope: Scope) -> list[InstanceRole]:
         for role in Role:
             find_profile_roles(context, getattr(iam.profiles, role))
         return existing_roles(context)
-    made = {Role.WORKER: worker_policy(scope), Role.MANAGER: manager_policy(scope)}
-    return [wanted_role(context, scope, role, policy, trust_policy(scope)) for role, policy in made.items()]
+    documents = {Role.WORKER: worker_policy(scope), Role.MANAGER: manager_policy(scope)}
+    return [wanted_role(context, scope, role, policy, trust_policy(scope)) for role, policy in documents.items()]
 
 
 def wanted_role(context: AwsContext, scope: Scope, role: str, policy: Document, trust: Document) -> InstanceRole:
@@ -128,11 +126,11 @@ def wanted_role(context: AwsContext, scope: Scope, role: str, policy: Document, 
 
 def find_profile_roles(context: AwsContext, name: str) -> list[str]:
     """The ARNs of the roles in an instance profile of the user. BootstrapError if the profile does not exist."""
-    found = call_or_empty(context, "iam", "get_instance_profile", InstanceProfileName=name)
-    if not found:
+    answer = call_or_empty(context, "iam", "get_instance_profile", InstanceProfileName=name)
+    if not answer:
         fix = "create it, or correct its name in `aws.iam.profiles`"
         raise BootstrapError("there is no such instance profile", where=name, fix=fix, code="no_profile")
-    return [str(role["Arn"]) for role in found["InstanceProfile"]["Roles"]]
+    return [str(role["Arn"]) for role in answer["InstanceProfile"]["Roles"]]
 
 
 def find_role_arn(context: AwsContext, region: str, role: str) -> str:
@@ -142,21 +140,20 @@ def find_role_arn(context: AwsContext, region: str, role: str) -> str:
 
 def find_roles_in_use(context: AwsContext) -> set[str]:
     """The ARNs of the roles that the cluster's machines have. A machine keeps its role until it is replaced."""
-    profiles = {profile_of(one) for one in list_instances(context)} - {""}
-    found = read_all(
+    profiles = {profile_of(instance) for instance in list_instances(context)} - {""}
+    answers = read_all(
         lambda name: call_or_empty(context, "iam", "get_instance_profile", InstanceProfileName=name), sorted(profiles)
     )
-    return {str(role["Arn"]) for one in found if one for role in one["InstanceProfile"]["Roles"]}
+    return {str(role["Arn"]) for answer in answers if answer for role in answer["InstanceProfile"]["Roles"]}
 
 
 def existing_roles(context: AwsContext) -> list[InstanceRole]:
     """The cluster's roles, including incomplete ones."""
     names = [aws_role(context.cluster, context.aws.region, role) for role in Role]
-    return [one for found in read_all(lambda name: existing_role(context, name), names) for one in found]
+    return [role for roles in read_all(lambda name: existing_role(context, name), names) for role in roles]
 
 
 def existing_role(context: AwsContext, name: str) -> list[InstanceRole]:
-    """The cluster's role with that name; [] if there is none."""
     role, profile, policy = call_all(
         lambda: _found(context, "role", name, strict=False),
         lambda: _found(context, "instance_profile", name, strict=False),
@@ -175,9 +172,9 @@ def _found(context: AwsContext, kind: str, name: str, *, strict: bool = True) ->
     With `strict`, BootstrapError if it does not belong to the cluster.
     """
     key = "".join(part.title() for part in kind.split("_"))
-    found: dict[str, Any] = call_or_empty(context, "iam", f"get_{kind}", **{f"{key}Name": name}).get(key) or {}
-    if not found or is_owned(context, found):
-        return found
+    resource: dict[str, Any] = call_or_empty(context, "iam", f"get_{kind}", **{f"{key}Name": name}).get(key) or {}
+    if not resource or is_owned(context, resource):
+        return resource
     if strict:
         raise name_taken(
             f"there is a {kind.replace('_', ' ')}", name, "delete it, or set your own in `aws.iam.profiles`"

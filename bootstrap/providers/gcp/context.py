@@ -21,17 +21,17 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.naming import fit, short_hash
 from bootstrap.userdata import Download, NodeTarget
 
-CLUSTER, UID = "bootstrap-cluster", "bootstrap-uid"
-POOL, ROLE, TEMPLATE = (
-    "bootstrap-pool",
-    "bootstrap-role",
-    "bootstrap-script",
-)  # labels of machines; TEMPLATE is a `template_digest`
+CLUSTER = "bootstrap-cluster"
+UID = "bootstrap-uid"
+POOL = "bootstrap-pool"  # a label of machines
+ROLE = "bootstrap-role"  # likewise
+TEMPLATE = "bootstrap-script"  # likewise: a `template_digest`
 # Google's images switch forwarding off whenever the settings are applied, such as after an upgrade of systemd. Containers
 # would lose their network until the engine restarts.
 FORWARDING = {"net.ipv4.ip_forward": "1"}
 API = "https://www.googleapis.com/compute/v1/"  # backend services accept no partial URLs
-VISIBLE, PAUSE = 120.0, 2.0  # seconds until Google's services know a new resource, and between two attempts
+VISIBLE = 120.0  # seconds until Google's services know a new resource
+PAUSE = 2.0
 
 
 @dataclass(frozen=True)
@@ -64,18 +64,17 @@ class GcpContext:
         return mark_of(self.cluster, self.uid)
 
     def new_labels(self, more: Mapping[str, str] | None = None) -> dict[str, str]:
-        """The labels for a new resource of this cluster."""
         return {**self.labels, **(more or {}), CLUSTER: self.cluster, UID: self.uid}
 
-    def owns(self, thing: Mapping[str, Any]) -> bool:
+    def owns(self, resource: Mapping[str, Any]) -> bool:
         """Whether the labels or the description are exactly this cluster's. More text can follow after `; `."""
-        labels = thing.get("labels") or {}
-        described = str(thing.get("description") or "").partition("; ")[0]
+        labels = resource.get("labels") or {}
+        described = str(resource.get("description") or "").partition("; ")[0]
         return (labels.get(CLUSTER), labels.get(UID)) == (self.cluster, self.uid) or described == self.mark
 
     def find_all(self, path: str) -> list[dict[str, Any]]:
         """The cluster's resources in one collection of Compute Engine, such as `global/networks`."""
-        return [one for one in self.gcp.list_all(path) if self.owns(one)]
+        return [resource for resource in self.gcp.list_all(path) if self.owns(resource)]
 
     def find(self, path: str) -> dict[str, Any] | None:
         """One resource of Compute Engine, or None if it does not exist."""
@@ -91,8 +90,8 @@ class GcpContext:
         except GcpError as error:
             if not error.exists:
                 raise
-            found = self.find(f"{path}/{resource['name']}")
-            if found is not None and not self.owns(found):
+            existing = self.find(f"{path}/{resource['name']}")
+            if existing is not None and not self.owns(existing):
                 raise name_taken(re.sub("(?<=ss)es$|s$", "", last_part(path)), str(resource["name"])) from error
 
     def delete(self, path: str, **more: Any) -> None:
@@ -130,12 +129,10 @@ def name_taken(kind: str, name: str) -> BootstrapError:
 
 
 def last_part(url: str) -> str:
-    """The name at the end of a resource's URL."""
     return url.rsplit("/", 1)[-1]
 
 
 def settings_of(cluster: Cluster) -> GcpSettings:
-    """The `gcp` block of the inventory."""
     if not isinstance(cluster.settings, GcpSettings):
         raise TypeError("not a GCP cluster")
     return cluster.settings

@@ -20,10 +20,7 @@ from bootstrap.providers.gcp.state.store import bucket_of
 
 
 def checks(
-    cluster: Cluster,
-    gcp: Gcp,
-    check_quota: Callable[[], Iterable[Finding]],
-    control: Callable[[], Control | None],
+    cluster: Cluster, gcp: Gcp, check_quota: Callable[[], Iterable[Finding]], control: Callable[[], Control | None]
 ) -> Iterator[Finding]:
     """All checks. Without valid credentials, only the first."""
     (access,) = attempt("credentials", lambda: _project(gcp))
@@ -49,21 +46,21 @@ def check_registry_roles(cluster: Cluster, control: Control | None) -> Iterator[
 
 
 def _project(gcp: Gcp) -> str:
-    found = gcp.rest("cloudresourcemanager", "GET", f"v1/projects/{gcp.project}").data
-    return f"valid for project {found['projectId']}"
+    project = gcp.rest("cloudresourcemanager", "GET", f"v1/projects/{gcp.project}").data
+    return f"valid for project {project['projectId']}"
 
 
 def _apis(cluster: Cluster, gcp: Gcp) -> str:
     """BootstrapError if an API is disabled. Only registry logins without a password need access tokens of accounts."""
     needed = (*APIS, *(["iamcredentials.googleapis.com"] if pulls_with_own_login(cluster) else []))
     needed += ("logging.googleapis.com",) if cluster.logs_in_cloud else ()
-    names = [f"projects/{gcp.project}/services/{one}" for one in needed]
-    found = gcp.rest("serviceusage", "GET", f"v1/projects/{gcp.project}/services:batchGet", query={"names": names}).data
-    missing = [one["name"].rsplit("/", 1)[-1] for one in found.get("services") or () if one.get("state") != "ENABLED"]
+    names = [f"projects/{gcp.project}/services/{api}" for api in needed]
+    batch = gcp.rest("serviceusage", "GET", f"v1/projects/{gcp.project}/services:batchGet", query={"names": names}).data
+    missing = [api["name"].rsplit("/", 1)[-1] for api in batch.get("services") or () if api.get("state") != "ENABLED"]
     if missing:
         fix = f"run `gcloud services enable {' '.join(missing)} --project {gcp.project}`"
         raise BootstrapError(f"disabled: {', '.join(missing)}", fix=fix)
-    return f"enabled: {', '.join(one.partition('.')[0] for one in needed)}"
+    return f"enabled: {', '.join(api.partition('.')[0] for api in needed)}"
 
 
 def _zones(cluster: Cluster, gcp: Gcp) -> str:

@@ -24,14 +24,14 @@ from bootstrap.providers.gcp.context import GcpContext, bucket_name, name_taken,
 from bootstrap.providers.object_store import SECRETS
 
 LONGEST = 30  # characters in the ID of a service account
-LIST_MACHINES, PULL = "roles/compute.viewer", "roles/artifactregistry.reader"
+LIST_MACHINES = "roles/compute.viewer"
+PULL = "roles/artifactregistry.reader"
 WRITE_LOGS = "roles/logging.logWriter"  # Google cannot limit it to one log
 OWN_LOGS = "roles/logging.admin"  # the only predefined role of Logging that may delete a log
 RESIZE = "roles/compute.instanceAdmin.v1"  # the smallest predefined role that may change the size of a group
 TAG = "leader"  # the value of the cluster's tag, see machines/tags.py
-GET_TOKENS = (
-    "roles/iam.workloadIdentityUser"  # of one account; roles/iam.serviceAccountTokenCreator also allows signing
-)
+# Of one account. roles/iam.serviceAccountTokenCreator also allows signing.
+GET_TOKENS = "roles/iam.workloadIdentityUser"
 
 
 def pulls_with_own_login(cluster: Cluster) -> bool:
@@ -66,8 +66,7 @@ class ServiceAccount(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object and its users."""
-        return (f"control/{self.context.cluster}", *(f"{self.kind}/{one.partition('@')[0]}" for one in self.users))
+        return (f"control/{self.context.cluster}", *(f"{self.kind}/{user.partition('@')[0]}" for user in self.users))
 
     @property
     def email(self) -> str:
@@ -90,8 +89,8 @@ class ServiceAccount(Resource):
             if not error.exists:
                 raise
             path = f"v1/projects/{gcp.project}/serviceAccounts/{self.email}"
-            found = self.context.retry(lambda: or_none(lambda: gcp.rest("iam", "GET", path).data), _may_be_unknown)
-            if found is not None and not self.context.owns(found):
+            existing = self.context.retry(lambda: or_none(lambda: gcp.rest("iam", "GET", path).data), _may_be_unknown)
+            if existing is not None and not self.context.owns(existing):
                 raise name_taken("service account", self.name) from error
         self.context.retry_unknown_account(lambda: add_roles(project_policy(self.context), self.member, self.roles))
         for user in self.users:
@@ -140,7 +139,6 @@ def project_policy(context: GcpContext) -> Policy:
 
 
 def account_policy(context: GcpContext, email: str) -> Policy:
-    """Who may use a service account."""
     gcp, path = context.gcp, f"v1/projects/{context.gcp.project}/serviceAccounts/{email}"
     query = {"options.requestedPolicyVersion": 3}
     return Policy(
@@ -153,16 +151,15 @@ def add_roles(policy: Policy, member: str, roles: Sequence[str]) -> None:
     """Give a member these roles. It keeps others, such as the permission to pull images that a user gave our nodes."""
 
     def with_roles(bindings: list[Binding]) -> list[Binding]:
-        has = {one["role"] for one in bindings if member in one["members"] and not one.get("condition")}
-        kept = _without(bindings, lambda one: one != member and _living(one) == member)
+        has = {grant["role"] for grant in bindings if member in grant["members"] and not grant.get("condition")}
+        kept = _without(bindings, lambda name: name != member and _living(name) == member)
         return [*kept, *({"role": role, "members": [member]} for role in roles if role not in has)]
 
     _change(policy, with_roles)
 
 
 def remove_member(policy: Policy, member: str) -> None:
-    """Remove all roles of a member."""
-    _change(policy, lambda bindings: _without(bindings, lambda one: _living(one) == member))
+    _change(policy, lambda bindings: _without(bindings, lambda name: _living(name) == member))
 
 
 def remove_from_roles(policy: Policy, roles: Mapping[str, Sequence[str]]) -> None:
@@ -173,29 +170,29 @@ def remove_from_roles(policy: Policy, roles: Mapping[str, Sequence[str]]) -> Non
             return [binding]
         return _without([binding], lambda member: binding["role"] in roles.get(member, ()))
 
-    _change(policy, lambda bindings: [each for one in bindings for each in kept(one)])
+    _change(policy, lambda bindings: [rest for binding in bindings for rest in kept(binding)])
 
 
 def replace_bindings(policy: Policy, ours: Callable[[Binding], bool], wanted: Sequence[Binding]) -> None:
     """Replace the bindings that are `ours` by `wanted`. Others stay."""
-    _change(policy, lambda bindings: [*(one for one in bindings if not ours(one)), *wanted])
+    _change(policy, lambda bindings: [*(binding for binding in bindings if not ours(binding)), *wanted])
 
 
 def set_conditional_role(policy: Policy, member: str, role: str, condition: Mapping[str, str] | None) -> None:
     """Give a member this role under a condition. With None, remove it. A role without a condition stays."""
 
     def changed(bindings: list[Binding]) -> list[Binding]:
-        ours = [one for one in bindings if one["role"] == role and one.get("condition")]
-        others = [one for one in bindings if one not in ours]
+        ours = [binding for binding in bindings if binding["role"] == role and binding.get("condition")]
+        others = [binding for binding in bindings if binding not in ours]
         new = [{"role": role, "members": [member], "condition": condition}] if condition else []
-        return [*others, *_without(ours, lambda one: _living(one) == member), *new]
+        return [*others, *_without(ours, lambda name: _living(name) == member), *new]
 
     _change(policy, changed)
 
 
 def _without(bindings: Sequence[Binding], unwanted: Callable[[str], bool]) -> list[Binding]:
-    kept = [{**one, "members": [each for each in one["members"] if not unwanted(each)]} for one in bindings]
-    return [one for one in kept if one["members"]]
+    kept = [{**binding, "members": [name for name in binding["members"] if not unwanted(name)]} for binding in bindings]
+    return [binding for binding in kept if binding["members"]]
 
 
 def _living(member: str) -> str:
@@ -209,13 +206,13 @@ def _living(member: str) -> str:
 def _change(policy: Policy, how: Callable[[list[Binding]], list[Binding]]) -> None:
     """Change the bindings. The policy's etag detects other changes, and then the policy is read again."""
     for _ in range(10):
-        found = policy.read()
-        bindings = list(found.get("bindings") or ())
+        current = policy.read()
+        bindings = list(current.get("bindings") or ())
         changed = how(bindings)
         if changed == bindings:
             return
         try:
-            policy.write({**found, "bindings": changed, "version": 3})
+            policy.write({**current, "bindings": changed, "version": 3})
         except GcpError as error:
             if error.status not in {409, 412}:
                 raise
@@ -249,21 +246,21 @@ def existing_accounts(cluster: Cluster, context: GcpContext) -> list[ServiceAcco
         return []  # a user without the permission to list accounts has not created any
     ours = {role: name for role, name in names.items() if _email(name, context.gcp.project) in own}
     bindings = (project_policy(context).read().get("bindings") or ()) if ours else ()
-    found = []
+    accounts = []
     for role, name in ours.items():
         email = _email(name, context.gcp.project)
         has = _roles_of(email, bindings)
-        roles = tuple(one for one in project_roles(cluster, role) if one in has)
+        roles = tuple(grant for grant in project_roles(cluster, role) if grant in has)
         users = _token_users(cluster, role)
-        given = (or_none(account_policy(context, email).read) or {}).get("bindings") or () if users else ()
-        users = tuple(one for one in users if GET_TOKENS in _roles_of(one, given))
-        found.append(ServiceAccount(name, roles, users, context=context))
-    return found
+        grants = (or_none(account_policy(context, email).read) or {}).get("bindings") or () if users else ()
+        users = tuple(user for user in users if GET_TOKENS in _roles_of(user, grants))
+        accounts.append(ServiceAccount(name, roles, users, context=context))
+    return accounts
 
 
 def _roles_of(email: str, bindings: Sequence[Binding]) -> set[str]:
     member = f"serviceAccount:{email}"
-    return {str(one["role"]) for one in bindings if member in one["members"] and not one.get("condition")}
+    return {str(grant["role"]) for grant in bindings if member in grant["members"] and not grant.get("condition")}
 
 
 def _token_users(cluster: Cluster, role: Role) -> tuple[str, ...]:
@@ -275,21 +272,21 @@ def _token_users(cluster: Cluster, role: Role) -> tuple[str, ...]:
 def account_email(cluster: Cluster, role: Role) -> str:
     """The service account of machines with that role: the user's, or the cluster's own."""
     settings = settings_of(cluster)
-    given = settings.service_accounts
-    return str(getattr(given, str(role))) if given else _email(_account_id(cluster.name, role), settings.project)
+    accounts = settings.service_accounts
+    return str(getattr(accounts, str(role))) if accounts else _email(_account_id(cluster.name, role), settings.project)
 
 
 def _own_emails(context: GcpContext) -> set[str]:
-    """The addresses of the cluster's own service accounts."""
-    every = context.gcp.rest_list("iam", f"v1/projects/{context.gcp.project}/serviceAccounts", "accounts", pageSize=100)
-    return {str(one["email"]) for one in every if context.owns(one)}
+    path = f"v1/projects/{context.gcp.project}/serviceAccounts"
+    accounts = context.gcp.rest_list("iam", path, "accounts", pageSize=100)
+    return {str(account["email"]) for account in accounts if context.owns(account)}
 
 
 def _refuse_hidden_accounts(cluster: Cluster, context: GcpContext, error: GcpError) -> None:
     """BootstrapError if the cluster was created with its own service accounts: `down` would leave them behind."""
     own = {_email(_account_id(cluster.name, role), context.gcp.project) for role in Role}
     templates = context.find_all("global/instanceTemplates")
-    if own & {email for one in templates for email in emails_of(one)} - {account_email(cluster, role) for role in Role}:
+    if own & {email for raw in templates for email in emails_of(raw)} - {account_email(cluster, role) for role in Role}:
         what = "the cluster has its own service accounts, which you may not list"
         fix = "remove `gcp.service_accounts`, then grant the roles that `bootstrap iam FILE` prints"
         raise BootstrapError(what, where="gcp.service_accounts", fix=fix, code="gcp_denied") from error
@@ -297,7 +294,7 @@ def _refuse_hidden_accounts(cluster: Cluster, context: GcpContext, error: GcpErr
 
 def emails_of(template: Mapping[str, Any]) -> list[str]:
     """The service accounts of machines that are created from an instance template."""
-    return [str(one["email"]) for one in template["properties"].get("serviceAccounts") or ()]
+    return [str(account["email"]) for account in template["properties"].get("serviceAccounts") or ()]
 
 
 def _account_id(cluster: str, role: Role) -> str:
@@ -325,7 +322,8 @@ GROUPS = "serviceAccount:PROJECT_NUMBER@cloudservices.gserviceaccount.com"  # th
 # What nodes may do in the cluster's bucket, and in which folder. Backups have all keys of the swarm, so workers read only
 # the folder of the control object, which also has the agent.
 IN_BUCKET = {Role.WORKER: ("roles/storage.objectViewer", "control/"), Role.MANAGER: ("roles/storage.objectUser", "")}
-READER, WRITER = "roles/secretmanager.secretAccessor", "roles/secretmanager.secretVersionManager"
+READER = "roles/secretmanager.secretAccessor"
+WRITER = "roles/secretmanager.secretVersionManager"
 
 
 def policies(cluster: Cluster) -> tuple[str, dict[str, dict[str, Any]]]:
@@ -339,10 +337,10 @@ def policies(cluster: Cluster) -> tuple[str, dict[str, dict[str, Any]]]:
         *([OWN_LOGS] if cluster.logs_in_cloud else ()),
     ]
     bindings = [*(_binding(project, role, "user:YOU") for role in sorted(operator)), *_in_host_project(cluster)]
-    found = {"operator": {"bindings": bindings}}
+    documents = {"operator": {"bindings": bindings}}
     for role in (Role.MANAGER, Role.WORKER):
-        found[str(role)] = {"bindings": _of_nodes(cluster, project, role)}
-    return settings.project, found
+        documents[str(role)] = {"bindings": _of_nodes(cluster, project, role)}
+    return settings.project, documents
 
 
 def _in_host_project(cluster: Cluster) -> list[dict[str, str]]:
@@ -363,19 +361,20 @@ def _of_nodes(cluster: Cluster, project: str, role: Role) -> list[dict[str, Any]
     """What `up` grants to the service account of this role. Managers also read and write the workers' secrets."""
     member, is_manager = f"serviceAccount:{account_email(cluster, role)}", role is Role.MANAGER
     bucket, (bucket_role, folder) = bucket_name(cluster), IN_BUCKET[role]
-    readable = [(one, name) for one in (Role if is_manager else (role,)) for name in SECRETS[one]]
-    secrets = [f"{project}/secrets/{secret_id(cluster.name, one, name)}" for one, name in readable]
+    readable = [(owner, name) for owner in (Role if is_manager else (role,)) for name in SECRETS[owner]]
+    secrets = [f"{project}/secrets/{secret_id(cluster.name, owner, name)}" for owner, name in readable]
     lent = [account_email(cluster, Role.WORKER)] if is_manager and pulls_with_own_login(cluster) else []
+    grants = (READER, WRITER) if is_manager else (READER,)
     resize = {
         **_binding(project, RESIZE, member),
         "condition": on_tagged_groups(settings_of(cluster).project, cluster.name),
     }
     return [
-        *(_binding(project, one, member) for one in project_roles(cluster, role)),
+        *(_binding(project, grant, member) for grant in project_roles(cluster, role)),
         *([resize] if is_manager and cluster.follows_tasks else ()),
-        *(_binding(f"{project}/serviceAccounts/{one}", GET_TOKENS, member) for one in lent),
+        *(_binding(f"{project}/serviceAccounts/{email}", GET_TOKENS, member) for email in lent),
         {**_binding(f"buckets/{bucket}", bucket_role, member), "condition": in_folder(bucket, cluster.name, folder)},
-        *(_binding(one, grant, member) for one in secrets for grant in ((READER, WRITER) if is_manager else (READER,))),
+        *(_binding(secret, grant, member) for secret in secrets for grant in grants),
     ]
 
 

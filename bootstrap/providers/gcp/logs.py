@@ -19,7 +19,8 @@ from bootstrap.providers.logs import KIND
 
 PAGE = 2000  # entries in one answer
 # Seconds. Google answers 60 calls a minute for all readers in a project, and one run uses at most half of them.
-PAGE_INTERVAL, QUOTA_PERIOD = 2.0, 60.0
+PAGE_INTERVAL = 2.0
+QUOTA_PERIOD = 60.0
 
 
 @dataclass(frozen=True)
@@ -39,32 +40,30 @@ class Log(Resource):
 
 
 def existing_log(gcp: Gcp, cluster: str) -> list[Log]:
-    """The cluster's log; [] if it has no entries."""
     name = log_name(gcp.project, cluster)
     names: Sequence[Any] = gcp.rest_list("logging", f"v2/projects/{gcp.project}/logs", "logNames")
     return [Log(name, gcp=gcp)] if name in names else []
 
 
 def read_log(gcp: Gcp, cluster: str, query: Query, sleep: Callable[[float], None]) -> Iterator[Sequence[Line]]:
-    """See `Logging.read_logs`."""
     terms = [f'logName="{log_name(gcp.project, cluster)}"', f'labels.service="{query.service}"']
     terms += [f'timestamp>="{query.since}"'] if query.since else []
     if texts := "|".join(required_texts(query.grep)):
         terms.append(f'textPayload=~"{texts}"')
-    given = {"resourceNames": [f"projects/{gcp.project}"], "filter": " AND ".join(terms), "pageSize": PAGE}
+    request = {"resourceNames": [f"projects/{gcp.project}"], "filter": " AND ".join(terms), "pageSize": PAGE}
     while True:
-        page = _read_page(gcp, given, sleep)
+        page = _read_page(gcp, request, sleep)
         lines = map(_parse_entry, page.get("entries") or ())
-        yield [one for one in lines if one.service == query.service]  # Google's comparison ignores the case
+        yield [line for line in lines if line.service == query.service]  # Google's comparison ignores the case
         if not page.get("nextPageToken"):
             return
-        given["pageToken"] = page["nextPageToken"]
+        request["pageToken"] = page["nextPageToken"]
         sleep(PAGE_INTERVAL)
 
 
-def _read_page(gcp: Gcp, given: Mapping[str, Any], sleep: Callable[[float], None]) -> dict[str, Any]:
+def _read_page(gcp: Gcp, request: Mapping[str, Any], sleep: Callable[[float], None]) -> dict[str, Any]:
     """If other readers have used the project's calls, the client's own retries can end before the quota is renewed."""
-    read = partial(gcp.rest, "logging", "POST", "v2/entries:list", given, changes=False)
+    read = partial(gcp.rest, "logging", "POST", "v2/entries:list", request, changes=False)
     try:
         return read().data
     except GcpError as error:

@@ -84,7 +84,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return policies(self.cluster)
 
     def plan_logs(self) -> tuple[Sequence[Resource], Sequence[Resource]]:
-        """See Logging. The first entry creates the log."""
+        """The first entry creates the log."""
         return (), ()
 
     def read_logs(self, query: Query) -> Iterator[Sequence[Line]]:
@@ -108,13 +108,13 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         there = groups.find_groups(context)
         groups.refuse_region_change(there, self.api.region)
         zones = groups.zones_by_pool(there, self.cluster)
-        made = self._wanted_groups(zones, replacing["zone"] if replacing else None)
-        names = {one.name for one in there}
-        new = {one.pool for one in made if one.name not in names}  # also managers that get another zone
-        templates = [self._template(pool.name, tuple(one.key for one in base)) for pool in self.cluster.groups]
+        wanted = self._wanted_groups(zones, replacing["zone"] if replacing else None)
+        names = {group.name for group in there}
+        new = {group.pool for group in wanted if group.name not in names}  # also managers that get another zone
+        templates = [self._template(pool.name, tuple(part.key for part in base)) for pool in self.cluster.groups]
         self._refuse_unsuitable(context, templates, new, zones)
-        managers = {one.name: one.size for one in there if one.pool == MANAGERS}
-        fleet.refuse_manager_move(managers, {one.name: one.maximum for one in made if one.managers})
+        managers = {group.name: group.size for group in there if group.pool == MANAGERS}
+        fleet.refuse_manager_move(managers, {group.name: group.maximum for group in wanted if group.managers})
         self._warn(self._check_quota())
         warn_of_fallbacks(context)
         surplus = fleet.additional_manager(self._hosts_to_delete(context) if replacing else (), replacing)
@@ -122,7 +122,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
             *disk_groups.wanted_disk_groups(self.cluster, context),
             *snapshots.wanted_schedules(self.cluster, context),
         )
-        return [*base, *wanted_balancer(self.cluster, context), *templates, *made, *storing, *surplus]
+        return [*base, *wanted_balancer(self.cluster, context), *templates, *wanted, *storing, *surplus]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """Everything with this cluster's marks. The different kinds of resources are listed in parallel."""
@@ -149,30 +149,30 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return with_dependencies(list_in_parallel(listings), InstanceTemplate, later)
 
     def outdated(self) -> Iterable[Outdated]:
-        """Machines that their group would create differently today."""
         machines = instances.find_machines(self._context)
-        found = list(fleet.outdated(self.cluster, machines, self.scripts())) if machines else []
-        if with_disk := [one.instance for one in machines if one.instance.disk and not one.leaving]:
-            found += with_former_disks(self.disks(), with_disk)
-        return list({one.name: one for one in found}.values())  # one reason for each
+        reasons = list(fleet.outdated(self.cluster, machines, self.scripts())) if machines else []
+        if with_disk := [machine.instance for machine in machines if machine.instance.disk and not machine.leaving]:
+            reasons += with_former_disks(self.disks(), with_disk)
+        return list({reason.name: reason for reason in reasons}.values())  # one reason for each
 
     def disks(self) -> Sequence[Disk]:
         context = self._context
-        if not (found := disks.find_disks(context)):
+        if not (listed := disks.find_disks(context)):
             return []
-        machines, made = {one.hostname: one.id for one in self.instances()}, snapshots.find_snapshots(context)
+        machines = {machine.hostname: machine.id for machine in self.instances()}
+        taken = snapshots.find_snapshots(context)
         return [
             replace(
-                one.disk,
-                machine=next((machines[name] for name in one.users if name in machines), ""),
-                snapshot=snapshots.last_time(snapshots.snapshots_of(one, made)),
-                fault=disks.describe_fault(context, one),
+                stored.disk,
+                machine=next((machines[name] for name in stored.users if name in machines), ""),
+                snapshot=snapshots.last_time(snapshots.snapshots_of(stored, taken)),
+                fault=disks.describe_fault(context, stored),
             )
-            for one in found
+            for stored in listed
         ]
 
     def create_disk(self, disk: Disk) -> str:
-        """See Storing. The group and the snapshot schedule of its predecessor then use it."""
+        """The group and the snapshot schedule of its predecessor then use it."""
         context, pool = self._context, self.cluster.pool(disk.pool)
         disk_id = disks.create_disk(context, disk, pool.tags if pool else {})
         if disk.generation > 1:
@@ -187,12 +187,12 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return disks.refuse_disk(self._context, old, new)
 
     def delete_disk(self, disk: Disk) -> None:
-        """See Storing. The snapshots are last, so that they stay if the disk is in use."""
+        """The snapshots are last, so that they stay if the disk is in use."""
         context = self._context
-        found = [one for one in disks.find_disks(context) if (one.disk.id, one.disk.zone) == (disk.id, disk.zone)]
+        matches = [item for item in disks.find_disks(context) if (item.disk.id, item.disk.zone) == (disk.id, disk.zone)]
         disks.delete_disk(context, disk)
-        for one in found:
-            for snapshot in snapshots.snapshots_of(one, snapshots.find_snapshots(context)):
+        for stored in matches:
+            for snapshot in snapshots.snapshots_of(stored, snapshots.find_snapshots(context)):
                 snapshots.delete_snapshot(context, snapshot["name"])
 
     def describe_disk_cost(self, kind: str, size: int) -> str:
@@ -202,36 +202,35 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
 
     def instances(self) -> Sequence[Instance]:
         """All machines, sorted by hostname."""
-        return [one.instance for one in instances.find_machines(self._context)]
+        return [machine.instance for machine in instances.find_machines(self._context)]
 
     def dns_targets(self) -> Sequence[str]:
         if balanced_pool(self.cluster):
             return find_addresses(self._context)
         machines = entry_machines(self.cluster, instances.find_machines(self._context))
-        cards = (card for one in machines for card in one.raw.get("networkInterfaces") or ())
-        return [one["natIP"] for card in cards for one in card.get("accessConfigs") or () if one.get("natIP")]
+        cards = (card for machine in machines for card in machine.raw.get("networkInterfaces") or ())
+        return [nat["natIP"] for card in cards for nat in card.get("accessConfigs") or () if nat.get("natIP")]
 
     def targets(self) -> Sequence[Target]:
         balanced = any(backends_of(self.cluster, pool) for pool in self.cluster.groups)
         return list(find_targets(self.cluster, self._context)) if balanced else []
 
     def setbacks(self) -> Sequence[Setback]:
-        found, pools = list[Setback](), self.cluster.pools
+        problems, pools = list[Setback](), self.cluster.pools
         if any(pool.data and pool.data.snapshots for pool in pools):
-            found += setbacks.check_snapshots(self.cluster, self._context)
+            problems += setbacks.check_snapshots(self.cluster, self._context)
         if any(pool.data for pool in pools):
-            found += setbacks.check_attachments(self._context)
+            problems += setbacks.check_attachments(self._context)
         if any((pool.autoscale or {}).get("cpu") for pool in pools):
-            found += setbacks.check_autoscalers(self.cluster, self._context)
-        return found
+            problems += setbacks.check_autoscalers(self.cluster, self._context)
+        return problems
 
     def partial_lists(self) -> AbstractContextManager[Collection[str]]:
         return self.api.partial_lists()
 
     def sizes(self) -> Mapping[str, int]:
-        """The size of each pool's group, without machines that leave permanently."""
         context = self._context
-        there = {one.name: one.size for one in groups.find_groups(context)}
+        there = {group.name: group.size for group in groups.find_groups(context)}
         return fleet.sizes(self.cluster, there, instances.find_machines(context) if there else [])
 
     def reserve(self) -> Mapping[str, Mapping[str, int]]:
@@ -239,17 +238,14 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return fleet.describe_reserve(self.cluster, instances.find_reserve(self._context))
 
     def lacking(self) -> Mapping[str, str]:
-        """Why the groups could not start machines."""
-        return {pool: one.why for pool, one in instances.find_failures(self._context).items()}
+        return {pool: failure.why for pool, failure in instances.find_failures(self._context).items()}
 
     def refused(self) -> Mapping[str, Refusal]:
-        """The reasons that do not pass by themselves."""
         return fleet.find_refusals(instances.find_failures(self._context), LASTING)
 
     def set_size(self, pool: str, size: int) -> None:
-        """Resize the pool's group."""
-        found = self.cluster.pool(pool)
-        rule = (found.autoscale if found else None) or {}
+        wanted = self.cluster.pool(pool)
+        rule = (wanted.autoscale if wanted else None) or {}
         recorded = (self.control() or NO_CONTROL)["pools"].get(pool, {})
         by_leader = rule.get("tasks") or "scale" in recorded  # the inventory may have changed since the last `up`
         groups.set_size(self._context, pool, size, by_load=bool(rule.get("cpu")) and not by_leader)
@@ -271,16 +267,14 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         zones: Mapping[str, tuple[str, ...]],
     ) -> None:
         """BootstrapError for what Google would only refuse later. `new` are pools that get a group, `zones` those of others."""
-        there, pools = (
-            {one.pool: one for one in existing_templates(context)},
-            {one.name: one for one in self.cluster.groups},
-        )
+        there = {template.pool: template for template in existing_templates(context)}
+        pools = {pool.name: pool for pool in self.cluster.groups}
 
         def changed(*names: str) -> list[Pool]:
             same = {
-                one.pool
-                for one in wanted
-                if all(getattr(one, name) == getattr(there.get(one.pool), name, None) for name in names)
+                template.pool
+                for template in wanted
+                if all(getattr(template, name) == getattr(there.get(template.pool), name, None) for name in names)
             }
             return [pool for name, pool in pools.items() if name in new or name not in same]
 
@@ -320,9 +314,9 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return lock_file(self.api, self.cluster)
 
     def _template(self, pool: str, depends: tuple[str, ...] = ()) -> InstanceTemplate:
-        context, found = self._context, self.cluster.pool(pool) or self.cluster.managers
-        use = partial(groups.set_template, context, found)
-        return wanted_template(self.cluster, context, found, self.scripts()[found.name], depends=depends, use=use)
+        context, wanted = self._context, self.cluster.pool(pool) or self.cluster.managers
+        use = partial(groups.set_template, context, wanted)
+        return wanted_template(self.cluster, context, wanted, self.scripts()[wanted.name], depends=depends, use=use)
 
     def _wanted_groups(
         self, known: Mapping[str, tuple[str, ...]], extra_zone: str | None
@@ -338,9 +332,9 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         """Machines to delete: those marked by `leave`, and managers in excess of the wanted number in their zone."""
         machines = instances.find_machines(context)
         managers = spread(self.cluster.managers.size.desired, self.cluster.zones)
-        found = fleet.machines_to_delete(machines, managers)
-        waits = not (found and self._is_recovering())  # the quorum must not wait for a zone that has failed
-        return [GcpHost.of(one, context=context, waits=waits) for one in found]
+        doomed = fleet.machines_to_delete(machines, managers)
+        waits = not (doomed and self._is_recovering())  # the quorum must not wait for a zone that has failed
+        return [GcpHost.of(machine, context=context, waits=waits) for machine in doomed]
 
     def _is_recovering(self) -> bool:
         try:
@@ -350,7 +344,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
 
     def _check_quota(self) -> Iterable[Finding]:
         stored = disks.find_current(self._context) if any(pool.data for pool in self.cluster.pools) else ()
-        return offers.check_quota(self.cluster, self.api, Counter(one.pool for one in self.instances()), stored)
+        return offers.check_quota(self.cluster, self.api, Counter(machine.pool for machine in self.instances()), stored)
 
 
 def open_provider(cluster: Cluster, say: Callable[[str], None]) -> GcpProvider:

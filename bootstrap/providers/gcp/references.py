@@ -18,5 +18,5 @@ def read_reference(name: str, where: str, settings: object) -> Secret:
         raise BootstrapError("the project of the secret is not known", where=where, fix=fix, code="E053")
     path = name if name.startswith("projects/") else f"projects/{project}/secrets/{name}"
     gcp = Gcp(project or path.split("/")[1], "")
-    found = gcp.rest("secretmanager", "GET", f"v1/{path}/versions/latest:access").data
-    return Secret(b64decode(found["payload"]["data"]).decode())
+    version = gcp.rest("secretmanager", "GET", f"v1/{path}/versions/latest:access").data
+    return Secret(b64decode(version["payload"]["data"]).decode())

@@ -46,7 +46,6 @@ class SsmAccess:
     patience = 5.0
 
     def runner(self, instance: Instance) -> SsmRunner:
-        """Runs commands with Run Command."""
         return SsmRunner(self.aws, instance.id, lambda text: self._upload(instance, text), self.sleep)
 
     def start(self, manager: str, argv: Sequence[str], timeout: float) -> SsmRunner:
@@ -58,10 +57,7 @@ class SsmAccess:
         """Always a BootstrapError, since there is no ssh."""
         fix = f"use `bootstrap ssh {self.cluster.file} {instance.hostname}`"
         raise BootstrapError(
-            "the machine has no ssh: the inventory sets `access: ssm`",
-            where=instance.hostname,
-            fix=fix,
-            code="no_ssh",
+            "the machine has no ssh: the inventory sets `access: ssm`", where=instance.hostname, fix=fix, code="no_ssh"
         )
 
     def shell(self, instance: Instance, argv: Sequence[str]) -> int:
@@ -83,19 +79,17 @@ class SshAccess(SshConnections[AwsContext]):
         if known := self._open_way(instance.id):
             return known
         context = self.context()
-        every = {
-            one.instance.id: one for one in find_machines(context) if one.instance.state in {"running", "terminating"}
-        }
-        if instance.id not in every:
+        running = (host for host in find_machines(context) if host.instance.state in {"running", "terminating"})
+        machines = {machine.instance.id: machine for machine in running}
+        if instance.id not in machines:
             fix = "see its state in `bootstrap status`"
             raise BootstrapError("the machine is not running", where=instance.hostname, fix=fix, code="host_off")
-        return self._connect(context, every[instance.id], list(every.values()))
+        return self._connect(context, machines[instance.id], list(machines.values()))
 
-    def _connect(self, context: AwsContext, machine: Machine, every: Sequence[Machine]) -> SshWay:
-        """Open a connection to the machine."""
+    def _connect(self, context: AwsContext, machine: Machine, machines: Sequence[Machine]) -> SshWay:
         user, key = saved_host_key(machine) or (self._login(machine), console_host_key(context.aws, machine))
         public = machine.raw.get("PublicIpAddress") if self._entrance(machine) == "public" else None
-        jump = None if self._entrance(machine) else self._find_jump_host(context, every)
+        jump = None if self._entrance(machine) else self._find_jump_host(context, machines)
         way = SshWay(user, str(public or machine.instance.address), SSH, key, None, jump)
         try:
             self.connections.connect(way)
@@ -107,16 +101,16 @@ class SshAccess(SshConnections[AwsContext]):
         save_host_key(context.aws, machine, user, key)
         return way
 
-    def _find_jump_host(self, context: AwsContext, every: Sequence[Machine]) -> SshWay:
+    def _find_jump_host(self, context: AwsContext, machines: Sequence[Machine]) -> SshWay:
         """The connection to a machine that accepts ssh from outside and responds. It serves as jump host."""
-        entrances = [one for one in every if self._entrance(one)]
+        entrances = [machine for machine in machines if self._entrance(machine)]
         errors = []
-        for one in entrances:
-            if known := self._open_way(one.instance.id):
+        for machine in entrances:
+            if known := self._open_way(machine.instance.id):
                 return known
-        for one in entrances:
+        for machine in entrances:
             try:
-                return self._connect(context, one, every)
+                return self._connect(context, machine, machines)
             except BootstrapError as error:
                 errors.append(error)
         if errors:
@@ -160,10 +154,10 @@ def console_host_key(aws: Aws, machine: Machine) -> str:
     """
     block = _PRINTED.search(_console(aws, machine.instance.id))
     lines = [line.split()[:2] for line in block[1].splitlines() if is_public_key(line)] if block else []
-    found = dict(lines)
+    keys = dict(lines)
     for kind in KINDS:
-        if kind in found:
-            return f"{kind} {found[kind]}"
+        if kind in keys:
+            return f"{kind} {keys[kind]}"
     if machine.instance.age < BOOT:
         what, fix = "its host key is not on its console yet", "it is still booting; wait a few minutes"
     else:
@@ -178,7 +172,6 @@ def _console(aws: Aws, instance: str) -> str:
     except AwsError as error:
         if error.reason != "UnsupportedOperation":
             raise
-        answer = aws.call(
-            "ec2", "get_console_output", InstanceId=instance
-        )  # older types only have the output of the last boot
+        # Older types only have the output of the last boot.
+        answer = aws.call("ec2", "get_console_output", InstanceId=instance)
     return str(answer.get("Output") or "")

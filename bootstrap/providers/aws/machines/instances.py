@@ -41,28 +41,28 @@ LAUNCH = 300.0  # seconds until a group has finished the launch of a machine
 
 def find_machines(context: AwsContext) -> list[Machine]:
     """All machines of the cluster, sorted by hostname, without those that are shutting down or in reserve."""
-    found, kept = _find_all(context), _members_beside_reserve(context)
-    return [one for one in found if one.instance.id in kept.get(one.group, {one.instance.id})]
+    machines, kept = _find_all(context), _members_beside_reserve(context)
+    return [machine for machine in machines if machine.instance.id in kept.get(machine.group, {machine.instance.id})]
 
 
 def find_reserve(context: AwsContext) -> list[Machine]:
     """The machines that groups have in reserve. They belong to the cluster only when their group has started them."""
-    found, kept = _find_all(context), _members_beside_reserve(context)
-    return [one for one in found if one.instance.id not in kept.get(one.group, {one.instance.id})]
+    machines, kept = _find_all(context), _members_beside_reserve(context)
+    return [host for host in machines if host.instance.id not in kept.get(host.group, {host.instance.id})]
 
 
 def _members_beside_reserve(context: AwsContext) -> dict[str, set[str]]:
     """By group with a reserve, its other instances, which are the only ones that AWS lists with the group."""
     return {
-        one["AutoScalingGroupName"]: {member["InstanceId"] for member in one.get("Instances") or ()}
-        for one in find_groups(context)
-        if one.get("WarmPoolConfiguration")
+        group["AutoScalingGroupName"]: {member["InstanceId"] for member in group.get("Instances") or ()}
+        for group in find_groups(context)
+        if group.get("WarmPoolConfiguration")
     }
 
 
 def _find_all(context: AwsContext) -> list[Machine]:
-    every, terminating = list_instances(context), _find_terminating(context)
-    return sorted((_machine(one, terminating) for one in every), key=lambda one: one.instance.hostname)
+    instances, terminating = list_instances(context), _find_terminating(context)
+    return sorted((_machine(raw, terminating) for raw in instances), key=lambda machine: machine.instance.hostname)
 
 
 def _machine(raw: Mapping[str, Any], terminating: frozenset[str]) -> Machine:
@@ -94,16 +94,15 @@ def _machine(raw: Mapping[str, Any], terminating: frozenset[str]) -> Machine:
 
 def _find_terminating(context: AwsContext) -> frozenset[str]:
     """The IDs of instances that their group is terminating. EC2 still reports them as running."""
-    members = (one for group in find_groups(context) for one in group.get("Instances") or ())
-    return frozenset(one["InstanceId"] for one in members if one["LifecycleState"].startswith("Terminating"))
+    members = (member for group in find_groups(context) for member in group.get("Instances") or ())
+    return frozenset(member["InstanceId"] for member in members if member["LifecycleState"].startswith("Terminating"))
 
 
 def find_former_profiles(cluster: Cluster, machines: Iterable[Machine]) -> Iterator[Outdated]:
-    """Machines with another instance profile than new ones."""
-    for one in machines:
-        pool, profile = cluster.pool(one.instance.pool), profile_of(one.raw)
-        if pool and profile and not one.leaving and profile != (wanted := profile_name(cluster, pool.role)):
-            yield Outdated(one.instance.hostname, f"its instance profile is {profile}, new machines have {wanted}")
+    for machine in machines:
+        pool, profile = cluster.pool(machine.instance.pool), profile_of(machine.raw)
+        if pool and profile and not machine.leaving and profile != (wanted := profile_name(cluster, pool.role)):
+            yield Outdated(machine.instance.hostname, f"its instance profile is {profile}, new machines have {wanted}")
 
 
 def set_leaving(context: AwsContext, instance: str, word: str) -> None:
@@ -117,8 +116,8 @@ def set_leaving(context: AwsContext, instance: str, word: str) -> None:
         context.aws.call("ec2", "delete_tags", Resources=[instance], Tags=[{"Key": LEAVING}])
 
     def is_shown() -> bool:
-        found = call_or_empty(context, "ec2", "describe_instances", InstanceIds=[instance]).get("Reservations", ())
-        return all(tags_of(one).get(LEAVING, "") == word for each in found for one in each["Instances"])
+        answer = call_or_empty(context, "ec2", "describe_instances", InstanceIds=[instance]).get("Reservations", ())
+        return all(tags_of(raw).get(LEAVING, "") == word for batch in answer for raw in batch["Instances"])
 
     context.wait_for(f"the tag {LEAVING} of {instance}", is_shown)
 
@@ -139,9 +138,10 @@ class AwsHost(fleet.GroupHost):
 
     def _terminate(self) -> None:
         """Let its group terminate it. Raises AwsError while the group is still launching it, which AWS does not cancel."""
-        given = {"InstanceId": self.name, "ShouldDecrementDesiredCapacity": self.mark != REPLACE and self._may_shrink()}
+        shrinks = self.mark != REPLACE and self._may_shrink()
+        params = {"InstanceId": self.name, "ShouldDecrementDesiredCapacity": shrinks}
         try:
-            self.context.aws.call("autoscaling", "terminate_instance_in_auto_scaling_group", **given)
+            self.context.aws.call("autoscaling", "terminate_instance_in_auto_scaling_group", **params)
         except AwsError as error:
             if error.gone or "not found" in error.what:
                 return
@@ -160,9 +160,9 @@ class AwsHost(fleet.GroupHost):
         """Complete the group's lifecycle hook. False as long as the hook has not started."""
         if self.name not in _find_terminating(self.context):
             return True
-        given = {"AutoScalingGroupName": self.group, "LifecycleHookName": DRAIN_HOOK, "InstanceId": self.name}
+        hook = {"AutoScalingGroupName": self.group, "LifecycleHookName": DRAIN_HOOK, "InstanceId": self.name}
         try:
-            self.context.aws.call("autoscaling", "complete_lifecycle_action", LifecycleActionResult="CONTINUE", **given)
+            self.context.aws.call("autoscaling", "complete_lifecycle_action", LifecycleActionResult="CONTINUE", **hook)
         except AwsError as error:
             if error.reason != "ValidationError":
                 raise

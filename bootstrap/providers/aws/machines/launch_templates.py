@@ -98,7 +98,6 @@ class LaunchTemplate(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Everything that a machine needs when it boots."""
         return self.depends
 
     def create(self) -> None:
@@ -125,10 +124,9 @@ class LaunchTemplate(Resource):
             self.context.aws.call("ec2", "terminate_instances", InstanceIds=old)  # the group creates new ones
 
     def delete(self) -> None:
-        """Delete it with all its versions."""
-        for one in _describe_templates(self.context):
-            if one["LaunchTemplateName"] == self.name:
-                self.context.aws.call("ec2", "delete_launch_template", LaunchTemplateId=one["LaunchTemplateId"])
+        for template in _describe_templates(self.context):
+            if template["LaunchTemplateName"] == self.name:
+                self.context.aws.call("ec2", "delete_launch_template", LaunchTemplateId=template["LaunchTemplateId"])
 
     def _call(self, operation: str, **more: Any) -> dict[str, Any]:
         """Send the template's data, and return them."""
@@ -162,15 +160,15 @@ def wanted_templates(
     Images and machine types are checked, except those of pools whose group (in `unchanged`) and template stay as they are.
     """
     catalogue, known = Catalogue(context.aws), existing_templates(context) if unchanged else []
-    made = []
+    templates = []
     for pool in cluster.groups:
         image = partial(catalogue.image, pool.image or "", pool.machines)
-        one = _wanted_template(cluster, context, pool, image, scripts[pool.name], depends=depends)
-        if pool.name not in unchanged or one not in known:
+        template = _wanted_template(cluster, context, pool, image, scripts[pool.name], depends=depends)
+        if pool.name not in unchanged or template not in known:
             _refuse_small_disk(pool, image())
             _refuse_used_device(pool, image())
-        made.append(one)
-    return made
+        templates.append(template)
+    return templates
 
 
 def _refuse_small_disk(pool: Pool, image: Image) -> None:
@@ -199,7 +197,7 @@ def _wanted_template(
     *,
     depends: tuple[str, ...],
 ) -> LaunchTemplate:
-    made = LaunchTemplate(
+    template = LaunchTemplate(
         template_name(cluster.name, pool.name),
         pool.name,
         pool.machines[0],
@@ -216,8 +214,8 @@ def _wanted_template(
         context=context,
         depends=depends,
     )
-    marks = {RESERVE: short_hash(repr(made))} if made.reserve else {}
-    return replace(made, data=lambda: _template_data(cluster, context, pool, image(), script, marks=marks))
+    marks = {RESERVE: short_hash(repr(template))} if template.reserve else {}
+    return replace(template, data=lambda: _template_data(cluster, context, pool, image(), script, marks=marks))
 
 
 def _template_data(
@@ -256,32 +254,31 @@ def _template_data(
         },
         "Monitoring": {"Enabled": needs_monitoring(pool)},
         "PrivateDnsNameOptions": {"HostnameType": "resource-name"},
-        "TagSpecifications": [{"ResourceType": one, "Tags": tags} for one in ("instance", "volume")],
+        "TagSpecifications": [{"ResourceType": kind, "Tags": tags} for kind in ("instance", "volume")],
     }
 
 
 def profile_name(cluster: Cluster, role: Role) -> str:
     """The name of the instance profile for that role: the user's, or the cluster's own."""
     settings = settings_of(cluster)
-    given = settings.iam.profiles if settings.iam else None
-    return str(getattr(given, str(role))) if given else aws_role(cluster.name, settings.region, str(role))
+    profiles = settings.iam.profiles if settings.iam else None
+    return str(getattr(profiles, str(role))) if profiles else aws_role(cluster.name, settings.region, str(role))
 
 
 def existing_templates(context: AwsContext) -> list[LaunchTemplate]:
-    """The cluster's templates, with the settings of their latest version."""
-    return read_all(lambda one: _existing_template(context, one), _describe_templates(context))
+    return read_all(lambda raw: _existing_template(context, raw), _describe_templates(context))
 
 
 def latest_version(context: AwsContext, name: str) -> Mapping[str, Any]:
     """The latest version of a template. BootstrapError if it has none."""
-    given = {"LaunchTemplateName": name, "Versions": ["$Latest"]}
-    versions = context.aws.call("ec2", "describe_launch_template_versions", **given)["LaunchTemplateVersions"]
+    params = {"LaunchTemplateName": name, "Versions": ["$Latest"]}
+    versions = context.aws.call("ec2", "describe_launch_template_versions", **params)["LaunchTemplateVersions"]
     if not versions:
         raise BootstrapError(
             "the launch template has no version", where=name, fix="run `bootstrap up`", code="no_template"
         )
-    found: Mapping[str, Any] = versions[0]
-    return found
+    latest: Mapping[str, Any] = versions[0]
+    return latest
 
 
 def _describe_templates(context: AwsContext) -> list[dict[str, Any]]:
@@ -297,7 +294,7 @@ def _existing_template(context: AwsContext, template: Mapping[str, Any]) -> Laun
         description = {}
     # An interrupted run may have left outdated machines in reserve. Then the template is updated again.
     complete = not (description.get("reserve") and find_outdated(context, template["LaunchTemplateName"], data))
-    groups = next((one.get("Groups") or [] for one in data.get("NetworkInterfaces") or ()), [])
+    groups = next((card.get("Groups") or [] for card in data.get("NetworkInterfaces") or ()), [])
     pool, monitoring = str(description.get("pool", "")), bool((data.get("Monitoring") or {}).get("Enabled"))
     return LaunchTemplate(
         template["LaunchTemplateName"],
@@ -319,9 +316,9 @@ def _existing_template(context: AwsContext, template: Mapping[str, Any]) -> Laun
 
 
 def _user_tags(data: Mapping[str, Any]) -> str:
-    every = next((tags_of(one) for one in data.get("TagSpecifications") or ()), {})
+    tags = next((tags_of(spec) for spec in data.get("TagSpecifications") or ()), {})
     return format_tags(
-        {key: value for key, value in every.items() if not key.startswith("bootstrap:") and key != "Name"}
+        {key: value for key, value in tags.items() if not key.startswith("bootstrap:") and key != "Name"}
     )
 
 
@@ -343,20 +340,20 @@ class Catalogue:
         self._images: dict[str, Image] = {}
         self._types: dict[str, str] = {}
 
-    def image(self, wish: str, machines: Sequence[str]) -> Image:
+    def image(self, name: str, machines: Sequence[str]) -> Image:
         """The image for a distribution or an `ami-…`, for these machine types. BootstrapError if they do not match."""
         arch = self._architecture(machines)
-        found = wish if wish.startswith("ami-") else self._current_image_id(wish, arch)
-        if found not in self._images:
-            self._images[found] = self._describe_image(found, arch)
-        return self._images[found]
+        image_id = name if name.startswith("ami-") else self._current_image_id(name, arch)
+        if image_id not in self._images:
+            self._images[image_id] = self._describe_image(image_id, arch)
+        return self._images[image_id]
 
     def _architecture(self, machines: Sequence[str]) -> str:
         """x86_64 or arm64. All machines of a pool need the same, since they share one image."""
-        self._read_types(one for one in machines if one not in self._types)
-        kinds = {self._types[one] for one in machines}
+        self._read_types(kind for kind in machines if kind not in self._types)
+        kinds = {self._types[kind] for kind in machines}
         if len(kinds) != 1:
-            types = ", ".join(f"{one} ({self._types[one]})" for one in machines)
+            types = ", ".join(f"{kind} ({self._types[kind]})" for kind in machines)
             fix = "use machines of one architecture in each pool"
             raise BootstrapError(
                 "its machine types have different architectures", where=types, fix=fix, code="machine_mix"
@@ -372,38 +369,38 @@ class Catalogue:
             if "InvalidInstanceType" not in error.reason:
                 raise
             raise _absent_types_error(self._aws, names) from error
-        for one in described:
-            known = one["ProcessorInfo"]["SupportedArchitectures"]
-            self._types[one["InstanceType"]] = "arm64" if "arm64" in known else "x86_64"
+        for raw in described:
+            known = raw["ProcessorInfo"]["SupportedArchitectures"]
+            self._types[raw["InstanceType"]] = "arm64" if "arm64" in known else "x86_64"
 
     def _current_image_id(self, family: str, arch: str) -> str:
         path, words = FAMILIES[family]
         name = path.format(arch=words[arch])
-        found = or_none(lambda: self._aws.call("ssm", "get_parameter", Name=name))
-        if found is None:
+        answer = or_none(lambda: self._aws.call("ssm", "get_parameter", Name=name))
+        if answer is None:
             fix = f"set `image` to an `ami-…`; {self._aws.region} has no parameter {name}"
             raise BootstrapError(f"there is no image {family} for {arch} in this region", fix=fix, code="image_missing")
-        return str(found["Parameter"]["Value"])
+        return str(answer["Parameter"]["Value"])
 
     def _describe_image(self, image: str, arch: str) -> Image:
-        found = or_none(lambda: self._aws.call("ec2", "describe_images", ImageIds=[image])["Images"])
-        if not found:
+        images = or_none(lambda: self._aws.call("ec2", "describe_images", ImageIds=[image])["Images"])
+        if not images:
             fix = "check its ID and region, and that it is shared with this account"
             raise BootstrapError(f"there is no image {image} in this region", fix=fix, code="image_missing")
-        if found[0].get("Architecture", arch) != arch:
-            what = f"the image is for {found[0]['Architecture']}, the machines are {arch}"
+        if images[0].get("Architecture", arch) != arch:
+            what = f"the image is for {images[0]['Architecture']}, the machines are {arch}"
             raise BootstrapError(what, where=image, fix="choose another image or other machines", code="machine_mix")
-        root = str(found[0].get("RootDeviceName") or "/dev/sda1")
-        disks = {one["DeviceName"]: one.get("Ebs") or {} for one in found[0].get("BlockDeviceMappings") or ()}
+        root = str(images[0].get("RootDeviceName") or "/dev/sda1")
+        disks = {disk["DeviceName"]: disk.get("Ebs") or {} for disk in images[0].get("BlockDeviceMappings") or ()}
         return Image(image, root, int(disks.get(root, {}).get("VolumeSize") or 0), frozenset(disks))
 
 
 def _absent_types_error(aws: Aws, names: Sequence[str]) -> BootstrapError:
     """The error for machine types of which the region lacks some. It names similar ones that the region offers."""
-    found = aws.list_all("ec2", "describe_instance_type_offerings", "InstanceTypeOfferings", LocationType="region")
-    offered = {str(one["InstanceType"]) for one in found}
-    absent = [one for one in names if one not in offered] or names
-    similar = sorted(one for one in offered - set(names) if _class_of(one) in map(_class_of, absent))
+    offers = aws.list_all("ec2", "describe_instance_type_offerings", "InstanceTypeOfferings", LocationType="region")
+    offered = {str(offer["InstanceType"]) for offer in offers}
+    absent = [name for name in names if name not in offered] or names
+    similar = sorted(name for name in offered - set(names) if _class_of(name) in map(_class_of, absent))
     listing = f"a type that `aws ec2 describe-instance-types --region {aws.region}` lists"
     fix = f"choose {', '.join(similar[:SIMILAR])}, or {listing}" if similar else f"choose {listing}"
     what = f"{aws.region} does not offer {' or '.join(absent)}"
@@ -412,5 +409,5 @@ def _absent_types_error(aws: Aws, names: Sequence[str]) -> BootstrapError:
 
 def _class_of(machine: str) -> tuple[str, ...]:
     """The series, `g` for Arm, and the size: ("m", "", "large") for m6a.large. Types with further options are apart."""
-    found = re.fullmatch(r"([a-z]+)\d+(?:(g)|[ai]?)\.(.+)", machine)
-    return found.groups("") if found else (machine,)
+    match = re.fullmatch(r"([a-z]+)\d+(?:(g)|[ai]?)\.(.+)", machine)
+    return match.groups("") if match else (machine,)

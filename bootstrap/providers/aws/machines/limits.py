@@ -56,7 +56,7 @@ def _choose_zones(cluster: Cluster, context: AwsContext) -> tuple[str, ...]:
     suitable = suitable_zones(cluster, find_offers(context.aws, cluster)) or cluster.zones
     if not (names := {name for pool in cluster.pools for name in pool.disks}):
         return suitable
-    kept = {one.zone for one in current_disks(find_disks(context)).values() if one.name in names}
+    kept = {disk.zone for disk in current_disks(find_disks(context)).values() if disk.name in names}
     others = [zone for zone in suitable if zone not in kept]
     return tuple(sorted([*kept, *others[: max(0, MAX_ZONES - len(kept))]]))
 
@@ -65,22 +65,19 @@ def _current_zones(context: AwsContext) -> tuple[str, ...]:
     """The zones of the cluster's subnets. Empty until the first group exists, since subnets may still be missing."""
     if not find_groups(context):
         return ()
-    return tuple(
-        sorted(
-            {str(one["AvailabilityZone"]).removeprefix(context.aws.region) for one in find_resources(context, SUBNETS)}
-        )
-    )
+    zones = {str(subnet["AvailabilityZone"]) for subnet in find_resources(context, SUBNETS)}
+    return tuple(sorted(zone.removeprefix(context.aws.region) for zone in zones))
 
 
 def find_offers(aws: Aws, cluster: Cluster) -> Offers:
     """The zones that this account can use, each with the cluster's machine types that it offers."""
-    every = aws.list_all("ec2", "describe_availability_zones", "AvailabilityZones")
-    names = [str(one["ZoneName"]) for one in every if one.get("State", "available") == "available"]
-    machines = sorted({machine for one in cluster.groups for machine in one.machines})
-    given = {"LocationType": "availability-zone", "Filters": [{"Name": "instance-type", "Values": machines}]}
-    pairs = aws.list_all("ec2", "describe_instance_type_offerings", "InstanceTypeOfferings", **given)
+    zones = aws.list_all("ec2", "describe_availability_zones", "AvailabilityZones")
+    names = [str(zone["ZoneName"]) for zone in zones if zone.get("State", "available") == "available"]
+    machines = sorted({machine for pool in cluster.groups for machine in pool.machines})
+    params = {"LocationType": "availability-zone", "Filters": [{"Name": "instance-type", "Values": machines}]}
+    pairs = aws.list_all("ec2", "describe_instance_type_offerings", "InstanceTypeOfferings", **params)
     return {
-        name.removeprefix(aws.region): frozenset(one["InstanceType"] for one in pairs if one["Location"] == name)
+        name.removeprefix(aws.region): frozenset(offer["InstanceType"] for offer in pairs if offer["Location"] == name)
         for name in sorted(names)
         if re.fullmatch(re.escape(aws.region) + "[a-z]", name)  # excludes Local Zones and Wavelength Zones
     }
@@ -93,7 +90,7 @@ def find_pool_zones(cluster: Cluster, context: AwsContext) -> dict[str, tuple[st
     """
     pools = [pool for pool in cluster.pools if not pool.data]
     offered = find_offers(context.aws, cluster) if pools else {}
-    used = {(one.instance.pool, one.instance.zone) for one in find_machines(context)}
+    used = {(machine.instance.pool, machine.instance.zone) for machine in find_machines(context)}
 
     def suits(pool: Pool, zone: str) -> bool:
         return zone not in offered or (pool.name, zone) in used or not offered[zone].isdisjoint(pool.machines)
@@ -106,9 +103,9 @@ def refuse_unsuitable_zones(cluster: Cluster, context: AwsContext, groups: Seque
 
     Only pools with a new group or another machine type are checked.
     """
-    there = {str(one["AutoScalingGroupName"]) for one in find_groups(context)}
-    new = {one.pool for one in groups if one.name not in there}
-    present = {one.name: one.machine for one in existing_templates(context)}
+    there = {str(group["AutoScalingGroupName"]) for group in find_groups(context)}
+    new = {group.pool for group in groups if group.name not in there}
+    present = {template.name: template.machine for template in existing_templates(context)}
     pools = [
         pool
         for pool in cluster.groups
@@ -132,7 +129,6 @@ def _refuse_disk_zones(cluster: Cluster, context: AwsContext, pool: Pool, offere
 
 
 def zone_advice(cluster: Cluster, offered: Offers) -> str:
-    """The fix: which zones to use instead."""
     suitable = suitable_zones(cluster, offered)
     if suitable and settings_of(cluster).network.vpc:
         return f"use subnets in zones {', '.join(suitable)}"
@@ -145,12 +141,12 @@ def check_quota(cluster: Cluster, aws: Aws) -> Iterator[Finding]:
     """Whether the account may start the missing machines. No finding if none is missing, or the quota is unknown."""
     states = {"Name": "instance-state-name", "Values": ["pending", "running"]}
     reservations = aws.list_all("ec2", "describe_instances", "Reservations", Filters=[states])
-    running = [one for reservation in reservations for one in reservation["Instances"]]
-    tags = [tags_of(one) for one in running]
-    missing = missing_machines(cluster, Counter(str(one.get(POOL)) for one in tags if one.get(CLUSTER) == cluster.name))
+    running = [raw for reservation in reservations for raw in reservation["Instances"]]
+    tags = [tags_of(raw) for raw in running]
+    missing = missing_machines(cluster, Counter(str(own.get(POOL)) for own in tags if own.get(CLUSTER) == cluster.name))
     if not missing or (quota := _quota(aws)) is None:
         return
-    on_demand = Counter(str(one["InstanceType"]) for one in running if one.get("InstanceLifecycle") != "spot")
+    on_demand = Counter(str(raw["InstanceType"]) for raw in running if raw.get("InstanceLifecycle") != "spot")
     types = _describe_types(aws, {*on_demand, *(machine for pool, _ in missing for machine in pool.machines)})
     used = sum(_vcpus(types, machine) * count for machine, count in on_demand.items())
     needs = {pool.name: _vcpus(types, pool.machines[0]) * _on_demand(pool, count) for pool, count in missing}
@@ -174,11 +170,11 @@ def _quota(aws: Aws) -> int | None:
 
 
 def _describe_types(aws: Aws, machines: set[str]) -> Types:
-    names, found = sorted(machines), []
+    names, described = sorted(machines), []
     for start in range(0, len(names), AT_ONCE):
-        given = {"InstanceTypes": names[start : start + AT_ONCE]}
-        found += aws.list_all("ec2", "describe_instance_types", "InstanceTypes", **given)
-    return {str(one["InstanceType"]): one for one in found}
+        params = {"InstanceTypes": names[start : start + AT_ONCE]}
+        described += aws.list_all("ec2", "describe_instance_types", "InstanceTypes", **params)
+    return {str(raw["InstanceType"]): raw for raw in described}
 
 
 def _vcpus(types: Types, machine: str) -> int:
@@ -196,7 +192,7 @@ def _on_demand(pool: Pool, count: int) -> int:
 
 def _free_plan(pools: list[Pool], types: Types) -> Iterator[Finding]:
     """Warn of machine types that the Free plan excludes. Reading the account's plan needs another permission."""
-    machines = [one for pool in pools for one in pool.machines if not types[one].get("FreeTierEligible")]
+    machines = [kind for pool in pools for kind in pool.machines if not types[kind].get("FreeTierEligible")]
     if machines:
         what = f"an account on AWS's Free plan cannot start {', '.join(dict.fromkeys(machines))}"
         fix = "if your account has this plan, choose t3.small or m7i-flex.large, or upgrade the plan"
@@ -205,21 +201,22 @@ def _free_plan(pools: list[Pool], types: Types) -> Iterator[Finding]:
 
 def find_failures(context: AwsContext) -> dict[str, Failure]:
     """AWS's reason by pool, for groups with fewer machines than desired: a quota, no capacity, a KMS key."""
-    found = {}
-    for one in find_groups(context):
-        name = str(one["AutoScalingGroupName"])
-        there = [each for each in one["Instances"] if not each["LifecycleState"].startswith("Terminating")]
-        if len(there) < one["DesiredCapacity"] and (why := _failure(context, name)):
-            found[pool_of(context.cluster, name)] = why
-    return found
+    failures = {}
+    for group in find_groups(context):
+        name = str(group["AutoScalingGroupName"])
+        there = [member for member in group["Instances"] if not member["LifecycleState"].startswith("Terminating")]
+        if len(there) < group["DesiredCapacity"] and (why := _failure(context, name)):
+            failures[pool_of(context.cluster, name)] = why
+    return failures
 
 
 def _failure(context: AwsContext, group: str) -> Failure | None:
     """The last launch of a machine, if it failed. None if it succeeded, or if the first is in progress."""
-    given = {"AutoScalingGroupName": group, "MaxRecords": RECENT}  # newest first
-    for one in context.aws.call("autoscaling", "describe_scaling_activities", **given)["Activities"]:
-        if one["StatusCode"] in {"Failed", "Cancelled"}:
-            return Failure(str(one.get("StatusMessage") or one["Description"]).rstrip("."), one["StartTime"])
-        if one["StatusCode"] == "Successful" and one["Description"].startswith("Launching"):
+    params = {"AutoScalingGroupName": group, "MaxRecords": RECENT}  # newest first
+    for activity in context.aws.call("autoscaling", "describe_scaling_activities", **params)["Activities"]:
+        if activity["StatusCode"] in {"Failed", "Cancelled"}:
+            why = str(activity.get("StatusMessage") or activity["Description"]).rstrip(".")
+            return Failure(why, activity["StartTime"])
+        if activity["StatusCode"] == "Successful" and activity["Description"].startswith("Launching"):
             return None
     return None

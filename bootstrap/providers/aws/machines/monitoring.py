@@ -13,7 +13,6 @@ AT_ONCE = 100  # instances per call
 
 
 def needs_monitoring(pool: Pool) -> bool:
-    """Whether the pool scales by CPU usage."""
     return bool((pool.autoscale or {}).get("cpu"))
 
 
@@ -31,8 +30,8 @@ def set_monitoring(context: AwsContext, pool: str, *, on: bool) -> None:
 
 def _find(context: AwsContext, pool: str, *, monitored: bool) -> list[str]:
     """EC2 changes the monitoring only of machines that are running or stopped."""
-    settled = (one for one in list_instances(context) if one["State"]["Name"] in {"running", "stopped"})
-    return [one["InstanceId"] for one in settled if tags_of(one).get(POOL) == pool and _is_monitored(one) == monitored]
+    settled = (raw for raw in list_instances(context) if raw["State"]["Name"] in {"running", "stopped"})
+    return [raw["InstanceId"] for raw in settled if tags_of(raw).get(POOL) == pool and _is_monitored(raw) == monitored]
 
 
 def _is_monitored(instance: Mapping[str, Any]) -> bool:

@@ -20,7 +20,6 @@ def arrival_time(boot: int) -> int:
 
 
 def arrival_hook(seconds: int) -> dict[str, Any]:
-    """The lifecycle hook for new machines."""
     return lifecycle_hook(ARRIVAL_HOOK, "LAUNCHING", seconds)
 
 
@@ -52,17 +51,17 @@ def end_reserve(context: AwsContext, group: Mapping[str, Any]) -> None:
 
 def end_arrival(context: AwsContext, group: str, instance: str) -> None:
     """End the group's wait for a new machine, if it waits."""
-    given = {"InstanceId": instance, "LifecycleActionResult": "CONTINUE"}
+    params = {"InstanceId": instance, "LifecycleActionResult": "CONTINUE"}
     _ignore_missing(
         context,
         "complete_lifecycle_action",
-        {"AutoScalingGroupName": group, "LifecycleHookName": ARRIVAL_HOOK, **given},
+        {"AutoScalingGroupName": group, "LifecycleHookName": ARRIVAL_HOOK, **params},
     )
 
 
-def _ignore_missing(context: AwsContext, operation: str, given: Mapping[str, Any]) -> None:
+def _ignore_missing(context: AwsContext, operation: str, params: Mapping[str, Any]) -> None:
     try:
-        context.retry(lambda: context.aws.call("autoscaling", operation, **given), lambda error: error.reason == BUSY)
+        context.retry(lambda: context.aws.call("autoscaling", operation, **params), lambda error: error.reason == BUSY)
     except AwsError as error:
         if error.reason != "ValidationError":
             raise
@@ -76,8 +75,8 @@ def find_outdated(context: AwsContext, group: str, template: Mapping[str, Any]) 
         if error.reason != "ValidationError":  # the group does not exist yet
             raise
         return []
-    ids, wanted = {one["InstanceId"] for one in kept}, _marks(template["TagSpecifications"][0])
-    return [one["InstanceId"] for one in list_instances(context) if one["InstanceId"] in ids and _marks(one) != wanted]
+    ids, wanted = {raw["InstanceId"] for raw in kept}, _marks(template["TagSpecifications"][0])
+    return [raw["InstanceId"] for raw in list_instances(context) if raw["InstanceId"] in ids and _marks(raw) != wanted]
 
 
 def _marks(described: Mapping[str, Any]) -> list[str | None]:

@@ -41,7 +41,8 @@ from bootstrap.providers.fleet import template_name
 HOOK_TIMEOUT = 600  # seconds until the hook ends without an answer; the leader asks for more time every minute
 MAX_MANAGERS = 9  # not a limit: only the desired size of a managers' group matters, and only bootstrap sets it
 POLICY = "cpu"
-REBALANCING, PINNED = "AZRebalance", "bootstrap:pinned"  # a process, and the tag of groups in which `up` suspends it
+REBALANCING = "AZRebalance"  # a process
+PINNED = "bootstrap:pinned"  # the tag of groups in which `up` suspends that process
 TERMINATION = 900.0  # seconds for machines to terminate after their tasks have ended
 ROLE_DELAY = 300.0  # seconds until Auto Scaling can use a new role
 PAUSE = 5.0
@@ -86,22 +87,21 @@ class ScalingGroup(Resource):
         """Its launch template, which depends on everything that a machine needs, its disk and its target groups."""
         template = (f"launch-template/{self.template}",) if self.template else ()
         disk = (disk_key(self.disk),) if self.disk else ()
-        return (*template, *disk, *(f"{TargetGroup.kind}/{one}" for one in self.target_groups))
+        return (*template, *disk, *(f"{TargetGroup.kind}/{name}" for name in self.target_groups))
 
     @property
     def managers(self) -> bool:
-        """Whether its machines are managers."""
         return self.role == "manager"
 
     def create(self) -> None:
         """Create it. Its machines boot immediately."""
         hooks = [departure_hook(self.departure), *([arrival_hook(self.arrival)] if self.arrival else [])]
-        tags = [{**one, "PropagateAtLaunch": False} for one in self.context.new_tags(self.name)]
+        tags = [{**tag, "PropagateAtLaunch": False} for tag in self.context.new_tags(self.name)]
         if self.disk:  # not in the template, which all groups of the pool share
             tags.append({"Key": DISK, "Value": self.disk, "PropagateAtLaunch": True})
-        given = {"DesiredCapacity": self.desired, "Tags": tags, "LifecycleHookSpecificationList": hooks}
+        params = {"DesiredCapacity": self.desired, "Tags": tags, "LifecycleHookSpecificationList": hooks}
         try:
-            self._create_or_update("create_auto_scaling_group", {**self._settings(), **given, **self._target_groups()})
+            self._create_or_update("create_auto_scaling_group", {**self._settings(), **params, **self._target_groups()})
         except AwsError as error:  # if an answer is lost, botocore repeats the call
             if error.reason != "AlreadyExists" or not find_group(self.context, self.name):
                 raise
@@ -109,10 +109,10 @@ class ScalingGroup(Resource):
         self._set_pinned(before=False)
         self._set_reserve()
 
-    def _create_or_update(self, operation: str, given: Mapping[str, Any]) -> None:
+    def _create_or_update(self, operation: str, params: Mapping[str, Any]) -> None:
         """An error about the launch template names the fix: Auto Scaling first lets EC2 check it."""
         try:
-            self._call(operation, **given)
+            self._call(operation, **params)
         except AwsError as error:
             if error.code == "aws_refused":  # for all others, the advice depends on AWS's error code
                 error.fix = fleet.find_fix(error.what, LASTING) or error.fix
@@ -141,22 +141,22 @@ class ScalingGroup(Resource):
 
     def delete(self) -> None:
         """Terminate its machines, wait for them, and delete it. During `down`, no leader drains the nodes."""
-        found, control = find_group(self.context, self.name), self.control()
-        if found is None:
+        current, control = find_group(self.context, self.name), self.control()
+        if current is None:
             return
         if control is not None and control["phase"] != DESTROYED:
             drain = float(control["pools"].get(self.pool, {}).get("drain", TERMINATION))
             self._call("update_auto_scaling_group", **EMPTY)
             self._wait_until("its machines are still running", drain + TERMINATION, self._is_empty)
-        if not found.get("Status"):  # else a previous run has already requested it
+        if not current.get("Status"):  # else a previous run has already requested it
             self._call("delete_auto_scaling_group", ForceDelete=True)
         self._wait_until("the group still exists", TERMINATION, lambda group: not group)
 
     def _is_empty(self, group: Mapping[str, Any]) -> bool:
         """Also ends the wait for new machines, which the group would not terminate until then."""
-        for one in group.get("Instances") or ():
-            if one["LifecycleState"] == WAITING:
-                end_arrival(self.context, self.name, one["InstanceId"])
+        for member in group.get("Instances") or ():
+            if member["LifecycleState"] == WAITING:
+                end_arrival(self.context, self.name, member["InstanceId"])
         return not group.get("Instances")
 
     def _wait_until(self, what: str, patience: float, test: Callable[[Mapping[str, Any]], bool]) -> None:
@@ -189,8 +189,8 @@ class ScalingGroup(Resource):
             "TargetValue": float(self.cpu),
             "DisableScaleIn": self.only_adds,
         }
-        given = {"PolicyType": "TargetTrackingScaling", "TargetTrackingConfiguration": target}
-        self._call("put_scaling_policy", PolicyName=POLICY, **given)
+        params = {"PolicyType": "TargetTrackingScaling", "TargetTrackingConfiguration": target}
+        self._call("put_scaling_policy", PolicyName=POLICY, **params)
 
     def _set_pinned(self, *, before: bool) -> None:
         """Suspend or resume the rebalancing of zones, which also terminates machines that run jobs or have data."""
@@ -210,8 +210,8 @@ class ScalingGroup(Resource):
             keep_reserve(self.context, self.name, self.reserve)
 
     def _end_reserve(self) -> None:
-        if found := find_group(self.context, self.name):
-            end_reserve(self.context, found)
+        if current := find_group(self.context, self.name):
+            end_reserve(self.context, current)
             what = "its machines in reserve still exist"
             self._wait_until(what, TERMINATION, lambda group: not group.get("WarmPoolConfiguration"))
 
@@ -219,11 +219,11 @@ class ScalingGroup(Resource):
         """Arguments for both creating and updating the group."""
         limits = (0, MAX_MANAGERS) if self.managers else (0 if self.disk else self.minimum, self.maximum)
         template = {"LaunchTemplateName": self.template, "Version": "$Latest"}
-        made: dict[str, Any] = {"LaunchTemplate": template}
+        launch: dict[str, Any] = {"LaunchTemplate": template}
         if self.distribution:
-            overrides = [{"InstanceType": one} for one in self.machines]
+            overrides = [{"InstanceType": kind} for kind in self.machines]
             chosen = {"LaunchTemplateSpecification": template, "Overrides": overrides}
-            made = {
+            launch = {
                 "MixedInstancesPolicy": {"LaunchTemplate": chosen, "InstancesDistribution": dict(self.distribution)}
             }
         return {
@@ -234,15 +234,15 @@ class ScalingGroup(Resource):
             "HealthCheckGracePeriod": 300,
             "NewInstancesProtectedFromScaleIn": self.managers,
             "CapacityRebalance": bool(self.spot),
-            **made,
+            **launch,
         }
 
     def _target_groups(self) -> dict[str, Any]:
         return {"TargetGroupARNs": target_arns(self.context, self.target_groups)} if self.target_groups else {}
 
-    def _call(self, operation: str, **given: Any) -> None:
+    def _call(self, operation: str, **params: Any) -> None:
         """Retries while AWS is changing the group, and until it knows the group's new template and roles."""
-        call = partial(self.context.aws.call, "autoscaling", operation, AutoScalingGroupName=self.name, **given)
+        call = partial(self.context.aws.call, "autoscaling", operation, AutoScalingGroupName=self.name, **params)
         self.context.retry(call, _is_temporary, ROLE_DELAY, PAUSE)
 
 
@@ -327,19 +327,18 @@ def _wanted_group(
 
 
 def existing_groups(context: AwsContext, control: Callable[[], Mapping[str, Any] | None]) -> Iterator[ScalingGroup]:
-    """The cluster's groups with their current settings."""
-    if not (found := find_groups(context)):
+    if not (groups := find_groups(context)):
         return
     subnets = find_names(context, SUBNETS)
     targets, *hooks = call_all(
         lambda: _cpu_targets(context),
-        *(partial(_hook_timeouts, context, one["AutoScalingGroupName"]) for one in found),
+        *(partial(_hook_timeouts, context, group["AutoScalingGroupName"]) for group in groups),
     )
-    for one, timeouts in zip(found, hooks, strict=True):
-        ids = one.get("VPCZoneIdentifier", "").split(",")
-        cpu, only_adds = targets.get(one["AutoScalingGroupName"], (None, False))
+    for group, timeouts in zip(groups, hooks, strict=True):
+        ids = group.get("VPCZoneIdentifier", "").split(",")
+        cpu, only_adds = targets.get(group["AutoScalingGroupName"], (None, False))
         yield replace(
-            _existing_group(context, one, control),
+            _existing_group(context, group, control),
             subnets=tuple(sorted(subnets.get(id_, id_) for id_ in ids)),
             cpu=cpu,
             only_adds=only_adds,
@@ -351,27 +350,27 @@ def existing_groups(context: AwsContext, control: Callable[[], Mapping[str, Any]
 def _hook_timeouts(context: AwsContext, group: str) -> dict[str, int]:
     """The seconds that each of the group's lifecycle hooks waits, by its name."""
     hooks = context.aws.call("autoscaling", "describe_lifecycle_hooks", AutoScalingGroupName=group)["LifecycleHooks"]
-    return {str(one["LifecycleHookName"]): int(one["HeartbeatTimeout"]) for one in hooks}
+    return {str(hook["LifecycleHookName"]): int(hook["HeartbeatTimeout"]) for hook in hooks}
 
 
 def _cpu_targets(context: AwsContext) -> dict[str, tuple[int, bool]]:
     """By group: the target CPU load, and whether it only adds machines. One call for all groups of the region."""
-    found = context.aws.list_all("autoscaling", "describe_policies", "ScalingPolicies", PolicyNames=[POLICY])
-    targets = {str(one["AutoScalingGroupName"]): one.get("TargetTrackingConfiguration") or {} for one in found}
+    policies = context.aws.list_all("autoscaling", "describe_policies", "ScalingPolicies", PolicyNames=[POLICY])
+    targets = {str(raw["AutoScalingGroupName"]): raw.get("TargetTrackingConfiguration") or {} for raw in policies}
     return {
-        name: (round(one.get("TargetValue") or 0), bool(one.get("DisableScaleIn"))) for name, one in targets.items()
+        name: (round(rule.get("TargetValue") or 0), bool(rule.get("DisableScaleIn"))) for name, rule in targets.items()
     }
 
 
 def _existing_group(
-    context: AwsContext, one: Mapping[str, Any], control: Callable[[], Mapping[str, Any] | None]
+    context: AwsContext, group: Mapping[str, Any], control: Callable[[], Mapping[str, Any] | None]
 ) -> ScalingGroup:
-    name = one["AutoScalingGroupName"]
+    name = group["AutoScalingGroupName"]
     pool = pool_of(context.cluster, name)
     managers, disk = pool == MANAGERS, disk_of(context.cluster, name)
-    limits = (one["DesiredCapacity"],) * 2 if managers or disk else (one["MinSize"], one["MaxSize"])
-    mixed = one.get("MixedInstancesPolicy") or {}
-    machines = tuple(each["InstanceType"] for each in (mixed.get("LaunchTemplate") or {}).get("Overrides") or ())
+    limits = (group["DesiredCapacity"],) * 2 if managers or disk else (group["MinSize"], group["MaxSize"])
+    mixed = group.get("MixedInstancesPolicy") or {}
+    machines = tuple(entry["InstanceType"] for entry in (mixed.get("LaunchTemplate") or {}).get("Overrides") or ())
     return ScalingGroup(
         name,
         pool,
@@ -380,9 +379,9 @@ def _existing_group(
         (),
         machines,
         _existing_spot(mixed.get("InstancesDistribution") or {}),
-        pinned=_is_pinned(one),
-        target_groups=name_own_targets(context, one.get("TargetGroupARNs") or ()),
-        reserve=int((one.get("WarmPoolConfiguration") or {}).get("MinSize") or 0),
+        pinned=_is_pinned(group),
+        target_groups=name_own_targets(context, group.get("TargetGroupARNs") or ()),
+        reserve=int((group.get("WarmPoolConfiguration") or {}).get("MinSize") or 0),
         context=context,
         disk=disk,
         template=template_name(context.cluster, pool),
@@ -392,7 +391,7 @@ def _existing_group(
 
 def _is_pinned(group: Mapping[str, Any]) -> bool:
     """Whether `up` has suspended the rebalancing of zones. Without the tag, a person did, and it stays so."""
-    suspended = {one["ProcessName"] for one in group.get("SuspendedProcesses") or ()}
+    suspended = {process["ProcessName"] for process in group.get("SuspendedProcesses") or ()}
     return REBALANCING in suspended and PINNED in tags_of(group)
 
 
@@ -409,8 +408,8 @@ def _distribution(pool: Pool) -> dict[str, Any]:
     }
 
 
-def _spot(wish: Mapping[str, int] | None) -> str:
-    return f"{wish.get('percent', 0)}% above {wish.get('on_demand_base', 0)} on demand" if wish else ""
+def _spot(spot: Mapping[str, int] | None) -> str:
+    return f"{spot.get('percent', 0)}% above {spot.get('on_demand_base', 0)} on demand" if spot else ""
 
 
 def _existing_spot(distribution: Mapping[str, Any]) -> str:
@@ -420,7 +419,6 @@ def _existing_spot(distribution: Mapping[str, Any]) -> str:
 
 
 def pool_of(cluster: str, group: str) -> str:
-    """The name of the pool to which a group belongs."""
     if disk := disk_of(cluster, group):
         return disk.rpartition("-")[0]
     return MANAGERS if group.startswith(f"{cluster}-{MANAGERS}-") else group.removeprefix(pool_group(cluster, ""))
@@ -433,8 +431,7 @@ def disk_of(cluster: str, group: str) -> str:
 
 
 def group_sizes(context: AwsContext) -> dict[str, int]:
-    """The desired size of each group by its name."""
-    return {str(one["AutoScalingGroupName"]): int(one["DesiredCapacity"]) for one in find_groups(context)}
+    return {str(group["AutoScalingGroupName"]): int(group["DesiredCapacity"]) for group in find_groups(context)}
 
 
 def set_size(cluster: Cluster, context: AwsContext, pool: str, size: int) -> None:
@@ -442,27 +439,25 @@ def set_size(cluster: Cluster, context: AwsContext, pool: str, size: int) -> Non
     name = pool_group(cluster.name, pool)
     if find_group(context, name) is None:
         raise BootstrapError("the pool has no group yet", where=pool, fix="run `bootstrap up` first", code="no_cluster")
-    given = {"AutoScalingGroupName": name, "DesiredCapacity": size, "HonorCooldown": False}
-    context.retry(lambda: context.aws.call("autoscaling", "set_desired_capacity", **given), _is_temporary)
+    params = {"AutoScalingGroupName": name, "DesiredCapacity": size, "HonorCooldown": False}
+    context.retry(lambda: context.aws.call("autoscaling", "set_desired_capacity", **params), _is_temporary)
 
 
 def refuse_manager_move(context: AwsContext, wanted: Sequence[ScalingGroup]) -> None:
     """BootstrapError if managers were added in one zone and removed in another."""
     there = {name: size for name, size in group_sizes(context).items() if pool_of(context.cluster, name) == MANAGERS}
-    fleet.refuse_manager_move(there, {one.name: one.maximum for one in wanted if one.managers})
+    fleet.refuse_manager_move(there, {group.name: group.maximum for group in wanted if group.managers})
 
 
 def find_groups(context: AwsContext) -> list[dict[str, Any]]:
-    """AWS's descriptions of exactly this cluster's groups."""
     filters = [
         {"Name": f"tag:{key}", "Values": [value]} for key, value in ((CLUSTER, context.cluster), (UID, context.uid))
     ]
-    every = context.aws.list_all("autoscaling", "describe_auto_scaling_groups", "AutoScalingGroups", Filters=filters)
-    return [one for one in every if is_owned(context, one)]
+    groups = context.aws.list_all("autoscaling", "describe_auto_scaling_groups", "AutoScalingGroups", Filters=filters)
+    return [group for group in groups if is_owned(context, group)]
 
 
 def find_group(context: AwsContext, name: str) -> dict[str, Any] | None:
-    """The description of the cluster's group with that name, or None."""
-    given = {"AutoScalingGroupNames": [name]}
-    found = context.aws.call("autoscaling", "describe_auto_scaling_groups", **given)["AutoScalingGroups"]
-    return next((one for one in found if is_owned(context, one)), None)
+    params = {"AutoScalingGroupNames": [name]}
+    groups = context.aws.call("autoscaling", "describe_auto_scaling_groups", **params)["AutoScalingGroups"]
+    return next((group for group in groups if is_owned(context, group)), None)

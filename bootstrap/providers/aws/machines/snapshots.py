@@ -18,7 +18,8 @@ from bootstrap.providers.aws.roles import existing_role, find_role_arn, wanted_r
 from bootstrap.providers.disks import PurgedSnapshot, disk_key, purged_snapshots
 
 TARGET = "bootstrap:snapshots"  # of a volume: selects its policy, which takes every volume with any of its target tags
-SCHEDULE, SCHEDULE_TAG = "bootstrap", "aws:dlm:lifecycle-schedule-name"  # only AWS can set this tag of a snapshot
+SCHEDULE = "bootstrap"
+SCHEDULE_TAG = "aws:dlm:lifecycle-schedule-name"  # only AWS can set this tag of a snapshot
 ENABLED = "ENABLED"
 
 
@@ -38,36 +39,34 @@ class SnapshotSchedule(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Its role, and the disks that are deleted with it."""
         return (f"role/{_role_name(self.context)}", *self.disks)
 
     def create(self) -> None:
         """Create or update the pool's policy, and delete duplicates."""
         context = self.context
         role = context.wait_for(_role_name(context), lambda: find_role_arn(context, context.aws.region, SNAPSHOTS))
-        given = {"ExecutionRoleArn": role, "Description": self.name, "State": ENABLED, "PolicyDetails": self._details()}
-        if found := self._find():
-            self._call("update_lifecycle_policy", PolicyId=found[0], **given)
+        body = {"ExecutionRoleArn": role, "Description": self.name, "State": ENABLED, "PolicyDetails": self._details()}
+        if ids := self._find():
+            self._call("update_lifecycle_policy", PolicyId=ids[0], **body)
         else:
             tags = tags_of({"Tags": context.new_tags(self.name, {POOL: self.pool})})
             allowed = {key: value for key, value in tags.items() if "@" not in key}  # by this service
-            self._call("create_lifecycle_policy", Tags=allowed, **given)
+            self._call("create_lifecycle_policy", Tags=allowed, **body)
         self._delete(context.wait_for(self.name, self._find)[1:])
 
     def delete(self) -> None:
-        """Delete the pool's policy."""
         self._delete(self._find())
 
     def _find(self) -> list[str]:
         return _find_policies(self.context).get(self.pool, [])
 
     def _delete(self, policies: Iterable[str]) -> None:
-        for one in policies:
-            call_or_empty(self.context, "dlm", "delete_lifecycle_policy", PolicyId=one)
+        for policy in policies:
+            call_or_empty(self.context, "dlm", "delete_lifecycle_policy", PolicyId=policy)
 
-    def _call(self, operation: str, **given: Any) -> None:
+    def _call(self, operation: str, **params: Any) -> None:
         """Retries until the service knows a new role."""
-        self.context.retry(partial(self.context.aws.call, "dlm", operation, **given), _is_role_late)
+        self.context.retry(partial(self.context.aws.call, "dlm", operation, **params), _is_role_late)
 
     def _details(self) -> dict[str, Any]:
         schedule = {
@@ -121,8 +120,8 @@ def existing_schedules(context: AwsContext, disks: Sequence[Resource] = ()) -> l
     """
     if not (role := existing_role(context, _role_name(context))):
         return []
-    found = (_existing_schedule(context, pool, ids) for pool, ids in _find_policies(context).items())
-    return [*role, *(replace(one, disks=tuple(disk.key for disk in disks)) for one in found)]
+    schedules = (_existing_schedule(context, pool, ids) for pool, ids in _find_policies(context).items())
+    return [*role, *(replace(schedule, disks=tuple(disk.key for disk in disks)) for schedule in schedules)]
 
 
 def _existing_schedule(context: AwsContext, pool: str, ids: Sequence[str]) -> SnapshotSchedule:
@@ -150,20 +149,20 @@ def read_schedule(policy: Mapping[str, Any]) -> tuple[int, int]:
 
 def _find_policies(context: AwsContext) -> dict[str, list[str]]:
     """The sorted IDs of exactly this cluster's policies, by pool."""
-    found: dict[str, list[str]] = {}
-    for one in context.aws.call("dlm", "get_lifecycle_policies").get("Policies") or ():
-        tags = one.get("Tags") or {}
+    by_pool: dict[str, list[str]] = {}
+    for policy in context.aws.call("dlm", "get_lifecycle_policies").get("Policies") or ():
+        tags = policy.get("Tags") or {}
         if (tags.get(CLUSTER), tags.get(UID)) == (context.cluster, context.uid):
-            found.setdefault(tags.get(POOL, ""), []).append(one["PolicyId"])
-    return {pool: sorted(ids) for pool, ids in found.items()}
+            by_pool.setdefault(tags.get(POOL, ""), []).append(policy["PolicyId"])
+    return {pool: sorted(ids) for pool, ids in by_pool.items()}
 
 
 def find_snapshots(context: AwsContext) -> list[dict[str, Any]]:
     """The snapshots that schedules of clusters with this name have made. Others can have the same tags of ours."""
     wanted = {CLUSTER: context.cluster, SCHEDULE_TAG: SCHEDULE}
     filters = [{"Name": f"tag:{key}", "Values": [value]} for key, value in wanted.items()]
-    found = context.aws.list_all("ec2", "describe_snapshots", "Snapshots", OwnerIds=["self"], Filters=filters)
-    return [one for one in found if wanted.items() <= tags_of(one).items()]
+    snapshots = context.aws.list_all("ec2", "describe_snapshots", "Snapshots", OwnerIds=["self"], Filters=filters)
+    return [snapshot for snapshot in snapshots if wanted.items() <= tags_of(snapshot).items()]
 
 
 def delete_snapshot(context: AwsContext, snapshot: str) -> None:
@@ -174,5 +173,5 @@ def delete_snapshot(context: AwsContext, snapshot: str) -> None:
 def orphaned_snapshots(context: AwsContext, volumes: Iterable[str]) -> list[PurgedSnapshot]:
     """The snapshots for `down --purge`, without those of these volumes, which are deleted with them."""
     known = set(volumes)
-    found = (one["SnapshotId"] for one in find_snapshots(context) if one["VolumeId"] not in known)
-    return purged_snapshots(context.cluster, found, partial(delete_snapshot, context))
+    orphans = (raw["SnapshotId"] for raw in find_snapshots(context) if raw["VolumeId"] not in known)
+    return purged_snapshots(context.cluster, orphans, partial(delete_snapshot, context))

@@ -18,14 +18,15 @@ from bootstrap.providers.base import Instance
 from bootstrap.providers.disks import Disk, format_disk_time
 
 GENERATION = "bootstrap:generation"
-CHANGE, PAUSE = 300.0, 2.0  # seconds until a new or modified volume can be used, and between checks
+CHANGE = 300.0  # seconds until a new or modified volume can be used
+PAUSE = 2.0
 TOKENS = 5  # a client token stays used after its volume was deleted
 DELETED = frozenset({"deleting", "deleted"})
 Refusal = tuple[str, str]  # the reason and the fix
 
 
 class AwsDisks(ABC):
-    """The methods of `Storing`."""
+    """The provider's methods for data disks."""
 
     disk_type = next(iter(DISK_TYPES))
 
@@ -35,13 +36,13 @@ class AwsDisks(ABC):
         """The cluster with its current UID."""
 
     def disks(self) -> Sequence[Disk]:
-        """See Storing. Without disks, this needs one call."""
+        """Without disks, this needs one call."""
         context = self._context
         if not (volumes := _find_volumes(context)):
             return []
-        machines = {one.instance.id: one.instance for one in find_machines(context)}
+        machines = {machine.instance.id: machine.instance for machine in find_machines(context)}
         complete = sorted(
-            (one["StartTime"], one["VolumeId"]) for one in find_snapshots(context) if one["State"] == "completed"
+            (raw["StartTime"], raw["VolumeId"]) for raw in find_snapshots(context) if raw["State"] == "completed"
         )
         last = {volume: format_disk_time(time) for time, volume in complete}
         return [
@@ -50,7 +51,7 @@ class AwsDisks(ABC):
         ]
 
     def create_disk(self, disk: Disk) -> str:
-        """See Storing. It is encrypted with the account's key for EBS, since `down` deletes the cluster's keys."""
+        """It is encrypted with the account's key for EBS, since `down` deletes the cluster's keys."""
         context = self._context
         volume = _create_volume(context, disk)
         fix = f"check that the account's KMS key for EBS is enabled and that you may use it, then {AGAIN}"
@@ -66,7 +67,7 @@ class AwsDisks(ABC):
         _wait_until_shown(context, new, f"see the volume's state in the AWS console, then {AGAIN}")
 
     def refuse_disk(self, old: Disk | None, new: Disk) -> Refusal | None:
-        """See Storing. The inventory may not name the type, which the disk then keeps."""
+        """The inventory may not name the type, which the disk then keeps."""
         least, most = DISK_TYPES[new.type].sizes if new.type in DISK_TYPES else (new.size, new.size)
         if not least <= new.size <= most:
             return f"a disk of type {new.type} cannot have {new.size} GiB", f"set `type: {self.disk_type}`"
@@ -75,13 +76,13 @@ class AwsDisks(ABC):
         return _refuse_source(self._context, new) if new.source else None
 
     def delete_disk(self, disk: Disk) -> None:
-        """See Storing. If the volume cannot be deleted, its snapshots stay too."""
+        """If the volume cannot be deleted, its snapshots stay too."""
         context = self._context
         _delete_volume(context, disk)
-        for one in find_snapshots(context):
-            if one["VolumeId"] == disk.id:
-                delete_snapshot(context, one["SnapshotId"])
-        context.wait_for(disk.id, lambda: all(one.id != disk.id for one in find_disks(context)))
+        for snapshot in find_snapshots(context):
+            if snapshot["VolumeId"] == disk.id:
+                delete_snapshot(context, snapshot["SnapshotId"])
+        context.wait_for(disk.id, lambda: all(other.id != disk.id for other in find_disks(context)))
 
     def describe_disk_cost(self, kind: str, size: int) -> str:
         if kind not in DISK_TYPES:
@@ -91,27 +92,27 @@ class AwsDisks(ABC):
 
 def find_disks(context: AwsContext) -> list[Disk]:
     """The disks without `snapshot` and `fault`, which need more calls."""
-    return [_disk(one) for one in _find_volumes(context)]
+    return [_disk(raw) for raw in _find_volumes(context)]
 
 
 def _find_volumes(context: AwsContext) -> list[dict[str, Any]]:
     """Root volumes have the cluster's tag too, but no generation. The tags are compared again: filters are patterns."""
     filters = [{"Name": f"tag:{CLUSTER}", "Values": [context.cluster]}, {"Name": "tag-key", "Values": [DISK]}]
     listed = context.aws.list_all("ec2", "describe_volumes", "Volumes", Filters=filters)
-    found = [
-        one
-        for one, tags in zip(listed, map(tags_of, listed), strict=True)
+    volumes = [
+        volume
+        for volume, tags in zip(listed, map(tags_of, listed), strict=True)
         if tags.get(CLUSTER) == context.cluster
         and tags.get(DISK)
         and tags.get(GENERATION, "").isdecimal()
-        and one["State"] not in DELETED
+        and volume["State"] not in DELETED
     ]
-    return sorted(found, key=lambda one: str(one["VolumeId"]))
+    return sorted(volumes, key=lambda volume: str(volume["VolumeId"]))
 
 
 def _disk(raw: Mapping[str, Any]) -> Disk:
     tags = tags_of(raw)
-    users = (one.get("InstanceId", "") for one in raw.get("Attachments") or () if one.get("State") != "detached")
+    users = (user.get("InstanceId", "") for user in raw.get("Attachments") or () if user.get("State") != "detached")
     return Disk(
         name=tags[DISK],
         pool=tags.get(POOL, ""),
@@ -131,12 +132,12 @@ def _find_fault(context: AwsContext, disk: Disk, state: str, machines: Mapping[s
     """Why the disk's machine cannot get it; "" if it has it, or will get it."""
     if state == "error":
         return f"AWS reports that {disk.id} has failed"
-    own = {one.id: one for one in machines.values() if one.disk == disk.name}
-    staying = [one for one in own.values() if one.state != "terminating"]
+    own = {machine.id: machine for machine in machines.values() if machine.disk == disk.name}
+    staying = [machine for machine in own.values() if machine.state != "terminating"]
     if not disk.machine:
-        away = (one for one in staying if one.zone != disk.zone)
-        return next((f"it is in zone {disk.zone}, but its machine {one.id} is in zone {one.zone}" for one in away), "")
-    if any(one.id == disk.machine for one in staying):
+        away = (machine for machine in staying if machine.zone != disk.zone)
+        return next((f"it is in zone {disk.zone}, but its machine {vm.id} is in zone {vm.zone}" for vm in away), "")
+    if any(machine.id == disk.machine for machine in staying):
         return ""
     if disk.machine in own or _is_shutting_down(context, disk.machine):
         return f"it is still attached to {disk.machine}, which is terminating"
@@ -144,8 +145,9 @@ def _find_fault(context: AwsContext, disk: Disk, state: str, machines: Mapping[s
 
 
 def _is_shutting_down(context: AwsContext, instance: str) -> bool:
-    found = call_or_empty(context, "ec2", "describe_instances", InstanceIds=[instance]).get("Reservations", ())
-    return all(one["State"]["Name"] in {"shutting-down", "terminated"} for each in found for one in each["Instances"])
+    batches = call_or_empty(context, "ec2", "describe_instances", InstanceIds=[instance]).get("Reservations", ())
+    states = (raw["State"]["Name"] for batch in batches for raw in batch["Instances"])
+    return all(state in {"shutting-down", "terminated"} for state in states)
 
 
 def _owner_tags(disk: Disk) -> dict[str, str]:
@@ -156,7 +158,7 @@ def _create_volume(context: AwsContext, disk: Disk) -> str:
     """Return the volume's ID. Because of the client token, a repeated call returns the same one."""
     marks = {DISK: disk.name, POOL: disk.pool, GENERATION: str(disk.generation), **_owner_tags(disk)}
     tags = replace(context, uid=disk.owner).new_tags(f"{context.cluster}-{disk.name}", marks)
-    given = {
+    params = {
         "AvailabilityZone": f"{context.aws.region}{disk.zone}",
         "Size": disk.size,
         "VolumeType": disk.type,
@@ -167,13 +169,13 @@ def _create_volume(context: AwsContext, disk: Disk) -> str:
     for attempt in range(TOKENS):
         token = f"{disk.owner}-{short_hash(context.cluster, disk.name)}-{disk.generation}-{attempt}"
         try:
-            found = context.aws.call("ec2", "create_volume", ClientToken=token, **given)
+            volume = context.aws.call("ec2", "create_volume", ClientToken=token, **params)
         except AwsError as error:
             if error.reason != "IdempotentParameterMismatch":
                 raise
             continue
-        if found.get("State") not in DELETED:
-            return str(found["VolumeId"])
+        if volume.get("State") not in DELETED:
+            return str(volume["VolumeId"])
     fix = f"check that the account's KMS key for EBS is enabled, then {AGAIN} in some hours"
     raise BootstrapError(f"its volume was deleted {TOKENS} times", where=disk.name, fix=fix, code="aws_refused")
 
@@ -182,9 +184,9 @@ def _wait_until_shown(context: AwsContext, disk: Disk, fix: str) -> None:
     """Wait until AWS lists the volume as usable, with its size, type and owner."""
 
     def is_shown() -> bool:
-        usable = (_disk(one) for one in _find_volumes(context) if one["State"] in {"available", "in-use"})
+        usable = (_disk(raw) for raw in _find_volumes(context) if raw["State"] in {"available", "in-use"})
         return (disk.id, disk.size, disk.type, disk.owner) in {
-            (one.id, one.size, one.type, one.owner) for one in usable
+            (shown.id, shown.size, shown.type, shown.owner) for shown in usable
         }
 
     try:
@@ -197,9 +199,9 @@ def _wait_until_shown(context: AwsContext, disk: Disk, fix: str) -> None:
 
 def _refuse_modification(context: AwsContext, disk: Disk) -> Refusal | None:
     filters = [{"Name": "volume-id", "Values": [disk.id]}]
-    for one in context.aws.list_all("ec2", "describe_volumes_modifications", "VolumesModifications", Filters=filters):
-        if one["ModificationState"] in {"modifying", "optimizing"}:
-            what = f"AWS has not completed its last modification ({one.get('Progress', 0)}%)"
+    for raw in context.aws.list_all("ec2", "describe_volumes_modifications", "VolumesModifications", Filters=filters):
+        if raw["ModificationState"] in {"modifying", "optimizing"}:
+            what = f"AWS has not completed its last modification ({raw.get('Progress', 0)}%)"
             return what, f"wait, which can take hours, then {AGAIN}"
     return None
 
@@ -208,14 +210,14 @@ def _refuse_source(context: AwsContext, disk: Disk) -> Refusal | None:
     answer = call_or_empty(
         context, "ec2", "describe_snapshots", "InvalidSnapshotID.Malformed", SnapshotIds=[disk.source]
     )
-    found = next(iter(answer.get("Snapshots") or ()), None)
-    if found is None:
+    snapshot = next(iter(answer.get("Snapshots") or ()), None)
+    if snapshot is None:
         fix = "check its ID, and that it is shared with this account"
         return f"there is no snapshot {disk.source} in {context.aws.region}", fix
-    if found["State"] != "completed":
-        return f"snapshot {disk.source} is in state {found['State']}", "wait until it is completed, or use another one"
-    if found["VolumeSize"] > disk.size:
-        return f"snapshot {disk.source} is larger than {disk.size} GiB", f"write at least {found['VolumeSize']}GiB"
+    if (state := snapshot["State"]) != "completed":
+        return f"snapshot {disk.source} is in state {state}", "wait until it is completed, or use another one"
+    if snapshot["VolumeSize"] > disk.size:
+        return f"snapshot {disk.source} is larger than {disk.size} GiB", f"write at least {snapshot['VolumeSize']}GiB"
     return None
 
 
@@ -231,5 +233,5 @@ def _delete_volume(context: AwsContext, disk: Disk) -> None:
         if error.reason == "VolumeInUse":
             fix = f"wait until its machine has ended, or unmount and detach it there, then {AGAIN}"
             raise BootstrapError(error.what, where=f"disk {disk.name}", fix=fix, code="aws_in_use") from error
-        if error.reason != "IncorrectState" or any(one.id == disk.id for one in find_disks(context)):
+        if error.reason != "IncorrectState" or any(other.id == disk.id for other in find_disks(context)):
             raise  # otherwise a call whose answer was lost has deleted it

@@ -62,16 +62,15 @@ def wanted_network(cluster: Cluster, context: AwsContext) -> list[Resource]:
         *vpc_resources(cluster, context, network),
     ]
     kept = resources_in_use(cluster, context, network, lambda: existing_network(context))
-    return list({one.key: one for one in (*wanted, *kept)}.values())
+    return list({resource.key: resource for resource in (*wanted, *kept)}.values())
 
 
 def existing_network(context: AwsContext) -> list[Resource]:
-    """The existing network resources of exactly this cluster."""
-    found = dict(zip(TYPES, read_all(lambda one: find_resources(context, one), TYPES), strict=True))
-    every = (existing_subnets, existing_gateways, existing_tables, existing_endpoints, existing_groups)
-    listings = (partial(existing, context, found.__getitem__) for existing in every)
+    by_type = dict(zip(TYPES, read_all(lambda kind: find_resources(context, kind), TYPES), strict=True))
+    finders = (existing_subnets, existing_gateways, existing_tables, existing_endpoints, existing_groups)
+    listings = (partial(existing, context, by_type.__getitem__) for existing in finders)
     known = list_in_parallel([lambda: existing_vpcs(context), *listings])
-    return list({one.key: one for one in reversed(known)}.values())
+    return list({resource.key: resource for resource in reversed(known)}.values())
 
 
 def subnet_names(cluster: Cluster, zones: Sequence[str], *, public: bool) -> tuple[str, ...]:
@@ -84,11 +83,11 @@ def subnet_names(cluster: Cluster, zones: Sequence[str], *, public: bool) -> tup
         return tuple(subnet_name(cluster.name, zone, public=public) for zone in zones)
     key = "public_subnets" if public else "subnets"
     known: dict[str, str] = getattr(network, key) or {}
-    found = tuple(known[zone] for zone in zones if zone in known)
-    if not found or (not public and len(found) < len(zones)):
+    subnets = tuple(known[zone] for zone in zones if zone in known)
+    if not subnets or (not public and len(subnets) < len(zones)):
         what = f"there is no subnet for zone {', '.join(zone for zone in zones if zone not in known)}"
         raise BootstrapError(what, where=f"aws.network.{key}", fix="name one subnet for each zone", code="E034")
-    return found
+    return subnets
 
 
 def subnet_ids(context: AwsContext, names: Sequence[str]) -> list[str]:
@@ -115,7 +114,7 @@ def vpc_resources(cluster: Cluster, context: AwsContext, network: AwsNetwork) ->
         *(_public(context, zones) if True in sides else ()),
     ]
     yield from tables
-    names = sorted(one.name for one in tables if isinstance(one, RouteTable))
+    names = sorted(table.name for table in tables if isinstance(table, RouteTable))
     store = f"com.amazonaws.{context.aws.region}.{STORE}"
     yield VpcEndpoint(f"{context.cluster}-{STORE}", store, tables=tuple(names), context=context)
     if network.egress == "none":
@@ -165,8 +164,8 @@ def refuse_vpc_change(context: AwsContext, network: AwsNetwork) -> None:
     own = find_vpcs(context)
     if own and not network.vpc and own[0]["CidrBlock"] != network.cidr:
         raise cidr_changed(str(own[0]["CidrBlock"]), str(network.cidr))
-    created = {str(one["VpcId"]) for one in own}
-    there = created | {str(one["VpcId"]) for one in find_resources(context, GROUPS)}
+    created = {str(vpc["VpcId"]) for vpc in own}
+    there = created | {str(group["VpcId"]) for group in find_resources(context, GROUPS)}
     if network.vpc in created:
         what = f"{network.vpc} was created for this cluster, so it cannot be used as your own VPC"
     elif there - ({network.vpc} if network.vpc else created):
@@ -191,27 +190,26 @@ def resources_in_use(
     subnets = {id_ for id_, name in find_names(context, SUBNETS).items() if name.startswith(f"{cluster.name}-{side}-")}
     if not subnets & _subnets_with_machines(context):
         return []
-    return [one for one in existing() if _is_only_for(one, cluster.name, side)]
+    return [resource for resource in existing() if _is_only_for(resource, cluster.name, side)]
 
 
 def _zones_with_machines(context: AwsContext) -> list[str]:
     """The zones whose subnets contain machines. They need their network until they are replaced, also in a removed zone."""
     used = _subnets_with_machines(context)
-    every = [str(one["AvailabilityZone"]) for one in find_resources(context, SUBNETS) if one["SubnetId"] in used]
-    return sorted({zone.removeprefix(context.aws.region) for zone in every})
+    zones = [str(raw["AvailabilityZone"]) for raw in find_resources(context, SUBNETS) if raw["SubnetId"] in used]
+    return sorted({zone.removeprefix(context.aws.region) for zone in zones})
 
 
 def _subnets_with_machines(context: AwsContext) -> set[str]:
-    """The IDs of subnets that contain machines of the cluster."""
-    return {str(one.get("SubnetId")) for one in list_instances(context)}
+    return {str(instance.get("SubnetId")) for instance in list_instances(context)}
 
 
-def _is_only_for(one: Resource, cluster: str, side: str) -> bool:
+def _is_only_for(resource: Resource, cluster: str, side: str) -> bool:
     """Whether only the private, or only the public, machines need the resource."""
-    if one.name.startswith(f"{cluster}-{side}"):
+    if resource.name.startswith(f"{cluster}-{side}"):
         return True
     if side == "public":
-        return one.kind == "internet-gateway"
-    if isinstance(one, VpcEndpoint):
-        return bool(one.subnets)
-    return one.kind == "nat-gateway" or one.name == endpoints_group(cluster)
+        return resource.kind == "internet-gateway"
+    if isinstance(resource, VpcEndpoint):
+        return bool(resource.subnets)
+    return resource.kind == "nat-gateway" or resource.name == endpoints_group(cluster)

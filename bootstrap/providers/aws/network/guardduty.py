@@ -28,18 +28,18 @@ _NOT_PERMITTED = (
 
 def leave_subnet(context: AwsContext, vpc: str, subnet: str) -> None:
     """Remove GuardDuty's endpoint from a subnet of the cluster's own VPC. It keeps its other subnets."""
-    for one in _find(context, ENDPOINTS, vpc):
-        if subnet in (one.get("SubnetIds") or ()):
-            given = {"VpcEndpointId": one["VpcEndpointId"], "RemoveSubnetIds": [subnet]}
-            _remove(context, one["VpcEndpointId"], partial(delete_when_unused, context, "modify_vpc_endpoint", **given))
+    for raw in _find(context, ENDPOINTS, vpc):
+        if subnet in (raw.get("SubnetIds") or ()):
+            edit = {"VpcEndpointId": raw["VpcEndpointId"], "RemoveSubnetIds": [subnet]}
+            _remove(context, raw["VpcEndpointId"], partial(delete_when_unused, context, "modify_vpc_endpoint", **edit))
 
 
 def leave_vpc(context: AwsContext, vpc: str) -> None:
     """Delete GuardDuty's endpoint and security group in the cluster's own VPC."""
     fix = f"delete GuardDuty's endpoint in the AWS console, then {AGAIN}"
-    for endpoint in (one["VpcEndpointId"] for one in _find(context, ENDPOINTS, vpc)):
+    for endpoint in (raw["VpcEndpointId"] for raw in _find(context, ENDPOINTS, vpc)):
         _remove(context, endpoint, partial(delete_endpoint, context, endpoint, where="delete_vpc_endpoints", fix=fix))
-    for group in (one["GroupId"] for one in _find(context, GROUPS, vpc)):
+    for group in (raw["GroupId"] for raw in _find(context, GROUPS, vpc)):
         _remove(context, group, partial(delete_when_unused, context, "delete_security_group", GroupId=group))
 
 
@@ -47,8 +47,8 @@ def _find(context: AwsContext, ec2_type: Ec2Type, vpc: str) -> list[dict[str, An
     """The VPC and the tag are compared again, so that a filter that AWS ignores never returns other resources."""
     filters = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": f"tag:{MANAGED}", "Values": ["true"]}]
     listed = context.aws.list_all("ec2", ec2_type.operation, ec2_type.answer, Filters=filters)
-    there = (one for one in listed if str(one.get("State")).lower() not in OVER)
-    return [one for one in there if (one["VpcId"], tags_of(one).get(MANAGED)) == (vpc, "true")]
+    there = (raw for raw in listed if str(raw.get("State")).lower() not in OVER)
+    return [raw for raw in there if (raw["VpcId"], tags_of(raw).get(MANAGED)) == (vpc, "true")]
 
 
 def _remove(context: AwsContext, name: str, call: Callable[[], None]) -> None:

@@ -38,7 +38,9 @@ from bootstrap.providers.cloud import list_in_parallel
 from bootstrap.providers.entry import balanced_pool
 
 CROSS_ZONE = "load_balancing.cross_zone.enabled"  # otherwise its address in a zone without an entry node fails
-MONTHLY, ADDRESS, PER_GB = 16.43, 3.65, 0.006  # USD in us-east-1; it has an address in each zone
+MONTHLY = 16.43  # all prices are in USD, in us-east-1
+ADDRESS = 3.65  # per month; it has an address in each zone
+PER_GB = 0.006
 FREE_ADDRESSES = 8  # in each of its subnets
 _NOT_PERMITTED = (
     "ask AWS Support to allow load balancers in this account; until then, remove `https.load_balancer` and set "
@@ -62,7 +64,6 @@ class LoadBalancer(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Its target groups, and its subnets with their route to the internet."""
         cluster = self.context.cluster
         return (
             *(f"{TargetGroup.kind}/{name}" for name in target_names(cluster).values()),
@@ -80,34 +81,34 @@ class LoadBalancer(Resource):
         """Create or complete it, and wait until it is active. BootstrapError if its name is taken."""
         subnets = subnet_ids(self.context, self.subnets)
         if not find_named(self.context, "LoadBalancer", self.name, refuse_foreign=True):
-            given = {"Type": "network", "Scheme": "internet-facing", "Tags": self.context.new_tags(self.name)}
-            self._call("create_load_balancer", Name=self.name, Subnets=subnets, **given)
-        found = self.context.wait_for(self.key, lambda: find_balancer(self.context), SLOW, PAUSE)
-        arn = found["LoadBalancerArn"]
+            params = {"Type": "network", "Scheme": "internet-facing", "Tags": self.context.new_tags(self.name)}
+            self._call("create_load_balancer", Name=self.name, Subnets=subnets, **params)
+        balancer = self.context.wait_for(self.key, lambda: find_balancer(self.context), SLOW, PAUSE)
+        arn = balancer["LoadBalancerArn"]
         self._call(
             "modify_load_balancer_attributes", LoadBalancerArn=arn, Attributes=[{"Key": CROSS_ZONE, "Value": "true"}]
         )
         self._set_listeners(arn)
         self.context.wait_for(self.key, self._is_active, SLOW, PAUSE)
-        if set(subnets) != set(_subnet_ids(found)):
+        if set(subnets) != set(_subnet_ids(balancer)):
             self._call("set_subnets", LoadBalancerArn=arn, Subnets=subnets)
 
     def delete(self) -> None:
         """Delete it with its listeners. AWS never assigns its DNS name again."""
-        if found := find_balancer(self.context):
-            call_or_empty(self.context, "elbv2", "delete_load_balancer", LoadBalancerArn=found["LoadBalancerArn"])
+        if balancer := find_balancer(self.context):
+            call_or_empty(self.context, "elbv2", "delete_load_balancer", LoadBalancerArn=balancer["LoadBalancerArn"])
 
     def _set_listeners(self, arn: str) -> None:
         missing = dict(self.listeners)
-        for one in _find_listeners(self.context, arn):
-            if missing.get(str(one["Port"])) == _describe_listener(self.context, one):
-                del missing[str(one["Port"])]
+        for listener in _find_listeners(self.context, arn):
+            if missing.get(str(listener["Port"])) == _describe_listener(self.context, listener):
+                del missing[str(listener["Port"])]
             else:
-                call_or_empty(self.context, "elbv2", "delete_listener", ListenerArn=one["ListenerArn"])
+                call_or_empty(self.context, "elbv2", "delete_listener", ListenerArn=listener["ListenerArn"])
         for port in map(int, missing):
             target = wait_for_arn(self.context, target_names(self.context.cluster)[port])
-            given = {"Port": port, "Protocol": PROTOCOLS[port], "LoadBalancerArn": arn}
-            self._call("create_listener", DefaultActions=[{"Type": "forward", "TargetGroupArn": target}], **given)
+            params = {"Port": port, "Protocol": PROTOCOLS[port], "LoadBalancerArn": arn}
+            self._call("create_listener", DefaultActions=[{"Type": "forward", "TargetGroupArn": target}], **params)
 
     def _is_active(self) -> bool:
         """BootstrapError if AWS has given up."""
@@ -119,8 +120,8 @@ class LoadBalancer(Resource):
             )
         return state.get("Code") in {"active", "active_impaired"}
 
-    def _call(self, operation: str, **given: Any) -> None:
-        call = partial(self.context.aws.call, "elbv2", operation, **given)
+    def _call(self, operation: str, **params: Any) -> None:
+        call = partial(self.context.aws.call, "elbv2", operation, **params)
         try:
             self.context.retry(call, lambda error: error.gone or error.reason in _LATE)
         except AwsError as error:
@@ -136,23 +137,23 @@ def wanted_balancer(cluster: Cluster, context: AwsContext, network: Sequence[Res
     """
     if not balanced_pool(cluster):
         return []
-    zones = sorted({one.zone for one in network if isinstance(one, Subnet)}) or cluster.zones
+    zones = sorted({subnet.zone for subnet in network if isinstance(subnet, Subnet)}) or cluster.zones
     subnets = tuple(sorted(subnet_names(cluster, zones, public=True)))
     _refuse_full_subnets(context, subnets)
     targets = wanted_targets(context, settings_of(cluster).network.vpc or "")
-    listeners = {str(one.port): f"{one.protocol} to {one.name}" for one in targets}
+    listeners = {str(target.port): f"{target.protocol} to {target.name}" for target in targets}
     return [*targets, LoadBalancer(aws_balancer(cluster.name), subnets, listeners, context=context)]
 
 
 def _refuse_full_subnets(context: AwsContext, subnets: Sequence[str]) -> None:
     """BootstrapError if an existing subnet that the load balancer gains has no room for it."""
-    ids, found = {name: one for one, name in find_names(context, SUBNETS).items()}, find_balancer(context)
-    existing = {ids.get(one, one): one for one in subnets if one in ids or one.startswith("subnet-")}
-    if not (new := sorted(existing.keys() - set(_subnet_ids(found) if found else ()))):
+    ids, balancer = {name: id_ for id_, name in find_names(context, SUBNETS).items()}, find_balancer(context)
+    existing = {ids.get(name, name): name for name in subnets if name in ids or name.startswith("subnet-")}
+    if not (new := sorted(existing.keys() - set(_subnet_ids(balancer) if balancer else ()))):
         return
-    for one in context.aws.list_all("ec2", "describe_subnets", "Subnets", SubnetIds=new):
-        if (free := one["AvailableIpAddressCount"]) < FREE_ADDRESSES:
-            what = f"a load balancer needs {FREE_ADDRESSES} free addresses, but {existing[one['SubnetId']]} has {free}"
+    for raw in context.aws.list_all("ec2", "describe_subnets", "Subnets", SubnetIds=new):
+        if (free := raw["AvailableIpAddressCount"]) < FREE_ADDRESSES:
+            what = f"a load balancer needs {FREE_ADDRESSES} free addresses, but {existing[raw['SubnetId']]} has {free}"
             fix = "release addresses in this subnet, or use a larger one"
             raise BootstrapError(what, where="https.load_balancer", fix=fix, code="subnet_full")
 
@@ -166,29 +167,28 @@ def existing_balancer(cluster: Cluster, context: AwsContext) -> list[Resource]:
 
 
 def find_balancer(context: AwsContext) -> dict[str, Any] | None:
-    """AWS's description of the cluster's load balancer, or None."""
     return find_named(context, "LoadBalancer", aws_balancer(context.cluster))
 
 
 def _existing(context: AwsContext) -> list[LoadBalancer]:
-    if not (found := find_balancer(context)):
+    if not (balancer := find_balancer(context)):
         return []
-    arn, names = found["LoadBalancerArn"], find_names(context, SUBNETS)
+    arn, names = balancer["LoadBalancerArn"], find_names(context, SUBNETS)
     attributes = context.aws.call("elbv2", "describe_load_balancer_attributes", LoadBalancerArn=arn)["Attributes"]
     return [
         LoadBalancer(
-            found["LoadBalancerName"],
-            tuple(sorted(names.get(one, one) for one in _subnet_ids(found))),
-            {str(one["Port"]): _describe_listener(context, one) for one in _find_listeners(context, arn)},
+            balancer["LoadBalancerName"],
+            tuple(sorted(names.get(id_, id_) for id_ in _subnet_ids(balancer))),
+            {str(raw["Port"]): _describe_listener(context, raw) for raw in _find_listeners(context, arn)},
             cross_zone={"Key": CROSS_ZONE, "Value": "true"} in attributes,
-            failed=found["State"]["Code"] == "failed",
+            failed=balancer["State"]["Code"] == "failed",
             context=context,
         )
     ]
 
 
 def _subnet_ids(balancer: Mapping[str, Any]) -> list[str]:
-    return [str(one["SubnetId"]) for one in balancer["AvailabilityZones"]]
+    return [str(zone["SubnetId"]) for zone in balancer["AvailabilityZones"]]
 
 
 def _find_listeners(context: AwsContext, arn: str) -> Sequence[Mapping[str, Any]]:
@@ -196,5 +196,5 @@ def _find_listeners(context: AwsContext, arn: str) -> Sequence[Mapping[str, Any]
 
 
 def _describe_listener(context: AwsContext, listener: Mapping[str, Any]) -> str:
-    arns = (str(one.get("TargetGroupArn", "")) for one in listener["DefaultActions"])
+    arns = (str(action.get("TargetGroupArn", "")) for action in listener["DefaultActions"])
     return f"{listener['Protocol']} to {', '.join(name_own_targets(context, arns))}"

@@ -34,7 +34,6 @@ class Ec2Resource(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The VPC."""
         return (f"vpc/{self.context.cluster}",)
 
     def _found(self) -> list[dict[str, Any]]:
@@ -43,25 +42,25 @@ class Ec2Resource(Resource):
 
     def _states(self) -> set[str]:
         """Its states in lower case, including those of deleted ones."""
-        every = find_resources(self.context, self.ec2_type, self.name, include_deleted=True)
-        return {str(one["State"]).lower() for one in every}
+        resources = find_resources(self.context, self.ec2_type, self.name, include_deleted=True)
+        return {str(raw["State"]).lower() for raw in resources}
 
     def _tags(self, ec2_type: Ec2Type) -> list[dict[str, Any]]:
         """`TagSpecifications` with the cluster's tags, which a resource then has from the moment it is created."""
         return [{"ResourceType": ec2_type.tagged, "Tags": self.context.new_tags(self.name, {RESOURCE_NAME: self.name})}]
 
-    def _find_or_create(self, operation: str, **given: Any) -> list[dict[str, Any]]:
+    def _find_or_create(self, operation: str, **params: Any) -> list[dict[str, Any]]:
         """Its descriptions. If there are none, call the operation with its tags first."""
-        return self._ensure(self._found, operation, TagSpecifications=self._tags(self.ec2_type), **given)
+        return self._ensure(self._found, operation, TagSpecifications=self._tags(self.ec2_type), **params)
 
-    def _ensure(self, find: Callable[[], list[dict[str, Any]]], operation: str, **given: Any) -> list[dict[str, Any]]:
+    def _ensure(self, find: Callable[[], list[dict[str, Any]]], operation: str, **params: Any) -> list[dict[str, Any]]:
         """The result of `find`. If that is empty, call the operation first.
 
         If the name or range is taken, the resource may be ours: botocore repeats a call whose answer was lost.
         """
         if not find():
             try:
-                call_when_ready(self.context, operation, **given)
+                call_when_ready(self.context, operation, **params)
             except AwsError as error:
                 if not _TAKEN.search(error.reason):
                     raise

@@ -59,28 +59,28 @@ class InternetGateway(Ec2Resource):
 
     def create(self) -> None:
         """Create and attach it. Delete duplicates, which botocore creates if it repeats a call."""
-        one, *copies = self._find_or_create("create_internet_gateway")
+        gateway, *copies = self._find_or_create("create_internet_gateway")
         for copy in copies:
             delete_when_unused(self.context, "delete_internet_gateway", InternetGatewayId=copy["InternetGatewayId"])
-        if not one["Attachments"]:
+        if not gateway["Attachments"]:
             vpc = own_vpc_id(self.context)
             call_when_ready(
-                self.context, "attach_internet_gateway", InternetGatewayId=one["InternetGatewayId"], VpcId=vpc
+                self.context, "attach_internet_gateway", InternetGatewayId=gateway["InternetGatewayId"], VpcId=vpc
             )
             self.context.wait_for(self.key, lambda: self._found()[0]["Attachments"])
 
     def delete(self) -> None:
         """Detach and delete it as soon as the last public address is gone."""
-        for one in self._found():
-            gateway = one["InternetGatewayId"]
-            for vpc in one["Attachments"]:
+        for raw in self._found():
+            gateway = raw["InternetGatewayId"]
+            for vpc in raw["Attachments"]:
                 delete_when_unused(
                     self.context, "detach_internet_gateway", InternetGatewayId=gateway, VpcId=vpc["VpcId"]
                 )
             delete_when_unused(self.context, "delete_internet_gateway", InternetGatewayId=gateway)
 
     def _found(self) -> list[dict[str, Any]]:
-        return sorted(super()._found(), key=lambda one: not one["Attachments"])
+        return sorted(super()._found(), key=lambda gateway: not gateway["Attachments"])
 
 
 @dataclass(frozen=True)
@@ -112,8 +112,8 @@ class NatGateway(Ec2Resource):
 
     def delete(self) -> None:
         """Delete the gateway, wait about a minute until it is gone, and release its address."""
-        for one in self._found():
-            delete_when_unused(self.context, "delete_nat_gateway", NatGatewayId=one["NatGatewayId"])
+        for gateway in self._found():
+            delete_when_unused(self.context, "delete_nat_gateway", NatGatewayId=gateway["NatGatewayId"])
         self._wait_until(lambda: self._states() <= {"deleted", "failed"})
         for address in self._addresses():
             delete_when_unused(self.context, "release_address", AllocationId=address["AllocationId"])
@@ -127,23 +127,23 @@ class NatGateway(Ec2Resource):
         return str(answer["NatGateway"]["NatGatewayId"])
 
     def _works(self, gateway: str) -> bool:
-        every = find_resources(self.context, NAT_GATEWAYS, self.name, include_deleted=True)
-        one = next((one for one in every if one["NatGatewayId"] == gateway), {})
-        if one.get("State") in OVER:
+        gateways = find_resources(self.context, NAT_GATEWAYS, self.name, include_deleted=True)
+        raw = next((other for other in gateways if other["NatGatewayId"] == gateway), {})
+        if raw.get("State") in OVER:
             fix = "solve this, then run the same command again to continue"
-            what = f"AWS could not create it: {one.get('FailureMessage') or 'it was deleted'}"
+            what = f"AWS could not create it: {raw.get('FailureMessage') or 'it was deleted'}"
             raise BootstrapError(what, where=self.key, fix=fix, code="aws_refused")
-        return one.get("State") == "available"
+        return raw.get("State") == "available"
 
     def _addresses(self) -> list[dict[str, Any]]:
-        return sorted(find_resources(self.context, ADDRESSES, self.name), key=lambda one: not one.get("AssociationId"))
+        return sorted(find_resources(self.context, ADDRESSES, self.name), key=lambda raw: not raw.get("AssociationId"))
 
 
 def existing_gateways(context: AwsContext, find_all: FindAll) -> list[Resource]:
     """The cluster's gateways. An address without its gateway is listed as a gateway that is not ready."""
-    own = [bool(one["Attachments"]) for one in find_all(INTERNET_GATEWAYS)]
-    addresses = [resource_name(ADDRESSES, one) for one in find_all(ADDRESSES)]
-    ready = {resource_name(NAT_GATEWAYS, one): one["State"] == "available" for one in find_all(NAT_GATEWAYS)}
+    own = [bool(gateway["Attachments"]) for gateway in find_all(INTERNET_GATEWAYS)]
+    addresses = [resource_name(ADDRESSES, address) for address in find_all(ADDRESSES)]
+    ready = {resource_name(NAT_GATEWAYS, nat): nat["State"] == "available" for nat in find_all(NAT_GATEWAYS)}
     return [
         *([InternetGateway(context.cluster, any(own), context=context)] if own else ()),
         *(
@@ -170,12 +170,10 @@ class RouteTable(Ec2Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Its subnets and its gateway."""
         gateway = (self.internet,) if self.internet else ()
         return (f"vpc/{self.context.cluster}", *(f"subnet/{name}" for name in self.subnets), *gateway)
 
     def create(self) -> None:
-        """Create it, with its default route and its subnets."""
         table, *_ = self._find_or_create("create_route_table", VpcId=own_vpc_id(self.context))
         self._set_default_route(table)
         self._associate_subnets(table)
@@ -184,15 +182,14 @@ class RouteTable(Ec2Resource):
         """Detach the cluster's subnets and delete the table."""
         own = find_names(self.context, SUBNETS)
         for table in self._found():
-            for one in table["Associations"]:
-                if one.get("SubnetId") in own:
+            for link in table["Associations"]:
+                if link.get("SubnetId") in own:
                     delete_when_unused(
-                        self.context, "disassociate_route_table", AssociationId=one["RouteTableAssociationId"]
+                        self.context, "disassociate_route_table", AssociationId=link["RouteTableAssociationId"]
                     )
             delete_when_unused(self.context, "delete_route_table", RouteTableId=table["RouteTableId"])
 
     def _set_default_route(self, table: Mapping[str, Any]) -> None:
-        """Set or delete the default route."""
         route = {"RouteTableId": table["RouteTableId"], "DestinationCidrBlock": ANYWHERE}
         current = _default_route(table)
         if not self.internet:
@@ -208,26 +205,25 @@ class RouteTable(Ec2Resource):
     def _associate_subnets(self, table: Mapping[str, Any]) -> None:
         """Associate its subnets, which may be associated with another table."""
         around = [{"Name": "vpc-id", "Values": [table["VpcId"]]}]
-        every = self.context.aws.list_all("ec2", ROUTE_TABLES.operation, ROUTE_TABLES.answer, Filters=around)
-        behind = {one.get("SubnetId"): one for other in every for one in other["Associations"]}
+        tables = self.context.aws.list_all("ec2", ROUTE_TABLES.operation, ROUTE_TABLES.answer, Filters=around)
+        behind = {link.get("SubnetId"): link for other in tables for link in other["Associations"]}
         for subnet in find_ids(self.context, SUBNETS, self.subnets):
-            one = behind.get(subnet)
-            if one is None:
+            link = behind.get(subnet)
+            if link is None:
                 call_when_ready(
                     self.context, "associate_route_table", RouteTableId=table["RouteTableId"], SubnetId=subnet
                 )
-            elif one["RouteTableId"] != table["RouteTableId"]:
-                given = {"AssociationId": one["RouteTableAssociationId"], "RouteTableId": table["RouteTableId"]}
-                call_when_ready(self.context, "replace_route_table_association", **given)
+            elif link["RouteTableId"] != table["RouteTableId"]:
+                params = {"AssociationId": link["RouteTableAssociationId"], "RouteTableId": table["RouteTableId"]}
+                call_when_ready(self.context, "replace_route_table_association", **params)
 
 
 def existing_tables(context: AwsContext, find_all: FindAll) -> list[Resource]:
-    """The cluster's route tables."""
     subnets = names_by_id(SUBNETS, find_all(SUBNETS))
     keys = {
-        one: f"{kind}/{name}"
+        id_: f"{kind}/{name}"
         for kind, (ec2_type, _) in _TARGETS.items()
-        for one, name in names_by_id(ec2_type, find_all(ec2_type)).items()
+        for id_, name in names_by_id(ec2_type, find_all(ec2_type)).items()
     }
     return [
         RouteTable(
@@ -241,7 +237,7 @@ def existing_tables(context: AwsContext, find_all: FindAll) -> list[Resource]:
 
 
 def _default_route(table: Mapping[str, Any]) -> dict[str, Any]:
-    return next((dict(one) for one in table["Routes"] if one.get("DestinationCidrBlock") == ANYWHERE), {})
+    return next((dict(route) for route in table["Routes"] if route.get("DestinationCidrBlock") == ANYWHERE), {})
 
 
 def _internet(table: Mapping[str, Any], keys: Mapping[str, str]) -> str:
@@ -252,7 +248,7 @@ def _internet(table: Mapping[str, Any], keys: Mapping[str, str]) -> str:
 
 
 def _subnets(table: Mapping[str, Any]) -> list[str]:
-    return [str(one["SubnetId"]) for one in table["Associations"] if one.get("SubnetId")]
+    return [str(link["SubnetId"]) for link in table["Associations"] if link.get("SubnetId")]
 
 
 @dataclass(frozen=True)
@@ -288,24 +284,24 @@ class VpcEndpoint(Ec2Resource):
     def delete(self) -> None:
         """Delete it and wait until its addresses are gone, since they block the deletion of subnets and groups."""
         fix = "solve this, then run the same command again to continue"
-        for one in self._found():
-            delete_endpoint(self.context, one["VpcEndpointId"], where=self.key, fix=fix)
+        for endpoint in self._found():
+            delete_endpoint(self.context, endpoint["VpcEndpointId"], where=self.key, fix=fix)
         self._wait_until(lambda: self._states() <= {"deleted", "failed"})
 
     def _arguments(self) -> dict[str, Any]:
-        given = {
+        params = {
             "VpcId": own_vpc_id(self.context),
             "ServiceName": self.service,
             "ClientToken": secrets.token_hex(16),  # botocore repeats it with a repeated call
         }
         if self.tables:
             return {
-                **given,
+                **params,
                 "VpcEndpointType": "Gateway",
                 "RouteTableIds": find_ids(self.context, ROUTE_TABLES, self.tables),
             }
         return {
-            **given,
+            **params,
             "VpcEndpointType": "Interface",
             "SubnetIds": find_ids(self.context, SUBNETS, self.subnets),
             "SecurityGroupIds": find_ids(self.context, GROUPS, self.groups),
@@ -314,26 +310,26 @@ class VpcEndpoint(Ec2Resource):
 
     def _attach(self) -> None:
         """Attach what is missing, and detach resources of ours that should not be attached. Others' stay attached."""
-        one = self.context.wait_for(self.key, self._found)[0]
+        endpoint = self.context.wait_for(self.key, self._found)[0]
         more: dict[str, list[str]] = {}
         for name, (ec2_type, key) in _ATTACHMENTS.items():
-            attached, word = _ids(one, key), "SecurityGroupIds" if ec2_type is GROUPS else key
+            attached, word = _ids(endpoint, key), "SecurityGroupIds" if ec2_type is GROUPS else key
             wanted, own = find_ids(self.context, ec2_type, getattr(self, name)), find_names(self.context, ec2_type)
             more[f"Add{word}"] = [id_ for id_ in wanted if id_ not in attached]
             more[f"Remove{word}"] = [id_ for id_ in attached if id_ in own and id_ not in wanted]
-        if given := {key: ids for key, ids in more.items() if ids}:
-            call_when_ready(self.context, "modify_vpc_endpoint", VpcEndpointId=one["VpcEndpointId"], **given)
+        if params := {key: ids for key, ids in more.items() if ids}:
+            call_when_ready(self.context, "modify_vpc_endpoint", VpcEndpointId=endpoint["VpcEndpointId"], **params)
 
 
 def offered_services(context: AwsContext, services: Sequence[str]) -> dict[str, tuple[str, list[str]]]:
     """The full name and the zones (as letters) of those services that have an endpoint in the region."""
-    every = context.aws.list_all("ec2", "describe_vpc_endpoint_services", "ServiceDetails")
+    offers = context.aws.list_all("ec2", "describe_vpc_endpoint_services", "ServiceDetails")
     region = context.aws.region
     return {
-        service: (one["ServiceName"], [zone.removeprefix(region) for zone in one["AvailabilityZones"]])
+        service: (offer["ServiceName"], [zone.removeprefix(region) for zone in offer["AvailabilityZones"]])
         for service in services
-        for one in every
-        if str(one["ServiceName"]).endswith(f"com.amazonaws.{region}.{service}")  # China's names begin with `cn.`
+        for offer in offers
+        if str(offer["ServiceName"]).endswith(f"com.amazonaws.{region}.{service}")  # China's names begin with `cn.`
     }
 
 
@@ -346,18 +342,18 @@ def existing_endpoints(context: AwsContext, find_all: FindAll) -> list[Resource]
     }
     return [
         VpcEndpoint(
-            resource_name(ENDPOINTS, one),
-            str(one["ServiceName"]),
+            resource_name(ENDPOINTS, endpoint),
+            str(endpoint["ServiceName"]),
             **{
-                attachment: tuple(sorted(names[id_] for id_ in _ids(one, key) if id_ in names))
+                attachment: tuple(sorted(names[id_] for id_ in _ids(endpoint, key) if id_ in names))
                 for attachment, (_, key) in _ATTACHMENTS.items()
             },
             context=context,
         )
-        for one in find_all(ENDPOINTS)
+        for endpoint in find_all(ENDPOINTS)
     ]
 
 
 def _ids(endpoint: Mapping[str, Any], key: str) -> list[str]:
     """The IDs of what it is attached to. Security groups are listed as `{"GroupId": …}`."""
-    return [str(one["GroupId"] if isinstance(one, dict) else one) for one in endpoint.get(key) or ()]
+    return [str(item["GroupId"] if isinstance(item, dict) else item) for item in endpoint.get(key) or ()]

@@ -55,7 +55,7 @@ class SecurityGroup(Ec2Resource):
 
     def public_ports(self, pool: str) -> list[str]:
         rules = self.rules if self.name == pool_group(self.context.cluster, pool) else ()
-        return [one.partition(" ")[0] for one in rules if one.endswith(f" from {INTERNET}")]
+        return [rule.partition(" ")[0] for rule in rules if rule.endswith(f" from {INTERNET}")]
 
     def create(self) -> None:
         """Create it if necessary, and set exactly its rules."""
@@ -84,12 +84,10 @@ class SecurityGroup(Ec2Resource):
 
 
 def nodes_group(cluster: str) -> str:
-    """The name of the group of all nodes."""
     return f"{cluster}-nodes"
 
 
 def managers_group(cluster: str) -> str:
-    """The name of the group of all managers."""
     return f"{cluster}-managers"
 
 
@@ -139,12 +137,11 @@ def wanted_groups(cluster: Cluster, context: AwsContext, *, vpc: str = "", endpo
 
 
 def existing_groups(context: AwsContext, find_all: FindAll) -> list[Resource]:
-    """The cluster's security groups with all their rules."""
     names = names_by_id(GROUPS, find_all(GROUPS))
-    every = find_rules(context, names, names)
+    rules = find_rules(context, names, names)
     return [
         SecurityGroup(
-            name, _allowed(one.text for one in every if one.group == id_ and one.text != IPV6_OUT), context=context
+            name, _allowed(rule.text for rule in rules if rule.group == id_ and rule.text != IPV6_OUT), context=context
         )
         for id_, name in names.items()
     ]
@@ -157,7 +154,7 @@ def _allowed(texts: Iterable[str]) -> dict[str, str]:
 def _opened(cluster: Cluster, pool: Pool) -> list[str]:
     """The rules for the ports that a pool opens. AWS writes ranges as `ip_network` does."""
     ports = open_ports(cluster, pool)
-    return [f"{one['port']}/{one['protocol']} from {ip_network(source)}" for one in ports for source in one["from"]]
+    return [f"{port['port']}/{port['protocol']} from {ip_network(source)}" for port in ports for source in port["from"]]
 
 
 def _encrypts(cluster: Cluster) -> bool:
@@ -183,7 +180,7 @@ def find_rules(context: AwsContext, groups: Collection[str], names: Mapping[str,
         return []
     which = [{"Name": "group-id", "Values": list(groups)}]
     known = context.aws.list_all("ec2", "describe_security_group_rules", "SecurityGroupRules", Filters=which)
-    return [_rule(one, names) for one in known]
+    return [_rule(raw, names) for raw in known]
 
 
 def add_rule(context: AwsContext, group: str, text: str) -> None:
@@ -201,19 +198,18 @@ def add_rule(context: AwsContext, group: str, text: str) -> None:
 
 
 def remove_rule(context: AwsContext, rule: Rule) -> None:
-    """Remove an existing rule."""
     way = "egress" if rule.outbound else "ingress"
     delete_when_unused(context, f"revoke_security_group_{way}", GroupId=rule.group, SecurityGroupRuleIds=[rule.id])
 
 
-def _rule(one: Mapping[str, Any], names: Mapping[str, str]) -> Rule:
-    protocol, first, last = str(one["IpProtocol"]), one.get("FromPort"), one.get("ToPort")
+def _rule(raw: Mapping[str, Any], names: Mapping[str, str]) -> Rule:
+    protocol, first, last = str(raw["IpProtocol"]), raw.get("FromPort"), raw.get("ToPort")
     ports = "" if protocol not in _WITH_PORTS else f"{first}/" if first == last else f"{first}-{last}/"
-    peer = str((one.get("ReferencedGroupInfo") or {}).get("GroupId") or "")
-    other = names.get(peer, peer) or one.get("CidrIpv4") or one.get("CidrIpv6") or one.get("PrefixListId")
-    outbound = bool(one["IsEgress"])
+    peer = str((raw.get("ReferencedGroupInfo") or {}).get("GroupId") or "")
+    other = names.get(peer, peer) or raw.get("CidrIpv4") or raw.get("CidrIpv6") or raw.get("PrefixListId")
+    outbound = bool(raw["IsEgress"])
     text = f"{ports}{_WORDS.get(protocol, protocol)} {'to' if outbound else 'from'} {other}"
-    return Rule(text, str(one["SecurityGroupRuleId"]), str(one["GroupId"]), peer, outbound)
+    return Rule(text, str(raw["SecurityGroupRuleId"]), str(raw["GroupId"]), peer, outbound)
 
 
 def _other(context: AwsContext, other: str) -> dict[str, Any]:

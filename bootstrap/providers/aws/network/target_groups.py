@@ -57,18 +57,17 @@ class TargetGroup(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object and the VPC."""
         return (f"control/{self.context.cluster}", f"vpc/{self.context.cluster}")
 
     def create(self) -> None:
         """Create it if necessary, and set its health check and attributes. BootstrapError if its name is taken."""
         call = partial(self.context.aws.call, "elbv2")
-        if found := find_named(self.context, "TargetGroup", self.name, refuse_foreign=True):
-            call("modify_target_group", TargetGroupArn=found["TargetGroupArn"], **_CHECK)
+        if group := find_named(self.context, "TargetGroup", self.name, refuse_foreign=True):
+            call("modify_target_group", TargetGroupArn=group["TargetGroupArn"], **_CHECK)
         else:
-            given = {"Name": self.name, "Port": self.port, "Protocol": self.protocol, "TargetType": "instance"}
+            params = {"Name": self.name, "Port": self.port, "Protocol": self.protocol, "TargetType": "instance"}
             vpc, tags = self.vpc or own_vpc_id(self.context), self.context.new_tags(self.name)
-            call("create_target_group", VpcId=vpc, Tags=tags, **given, **_CHECK)
+            call("create_target_group", VpcId=vpc, Tags=tags, **params, **_CHECK)
         attributes = [{"Key": key, "Value": value} for key, value in self.attributes.items()]
         call(
             "modify_target_group_attributes",
@@ -78,14 +77,13 @@ class TargetGroup(Resource):
 
     def delete(self) -> None:
         """Delete it as soon as AWS has removed the listeners of the deleted load balancer."""
-        if found := find_named(self.context, "TargetGroup", self.name):
-            given = {"TargetGroupArn": found["TargetGroupArn"]}
-            delete = partial(call_or_empty, self.context, "elbv2", "delete_target_group", **given)
+        if group := find_named(self.context, "TargetGroup", self.name):
+            params = {"TargetGroupArn": group["TargetGroupArn"]}
+            delete = partial(call_or_empty, self.context, "elbv2", "delete_target_group", **params)
             self.context.retry(delete, lambda error: error.reason == "ResourceInUse", RELEASE)
 
 
 def target_names(cluster: str) -> dict[int, str]:
-    """The names of the cluster's own target groups, by port."""
     return {port: aws_balancer(cluster, f"-{port}") for port in PROTOCOLS}
 
 
@@ -97,7 +95,7 @@ def targets_of(cluster: Cluster, pool: Pool) -> tuple[str, ...]:
 
 def target_arns(context: AwsContext, targets: Iterable[str]) -> list[str]:
     """The ARNs for a result of `targets_of`, sorted. Waits until AWS lists the cluster's own."""
-    return sorted(one if one.startswith("arn:") else wait_for_arn(context, one) for one in targets)
+    return sorted(target if target.startswith("arn:") else wait_for_arn(context, target) for target in targets)
 
 
 def name_own_targets(context: AwsContext, arns: Iterable[str]) -> tuple[str, ...]:
@@ -106,16 +104,16 @@ def name_own_targets(context: AwsContext, arns: Iterable[str]) -> tuple[str, ...
 
     def shorten(arn: str) -> str:
         name = arn.partition("/")[2].partition("/")[0]
-        found = find_named(context, "TargetGroup", name) if name in own else None
-        return name if found and found["TargetGroupArn"] == arn else arn
+        group = find_named(context, "TargetGroup", name) if name in own else None
+        return name if group and group["TargetGroupArn"] == arn else arn
 
     return tuple(sorted(map(shorten, arns)))
 
 
 def wait_for_arn(context: AwsContext, name: str) -> str:
     """The ARN of one of the cluster's target groups. Waits until AWS lists it, else BootstrapError."""
-    found = context.wait_for(f"{TargetGroup.kind}/{name}", lambda: find_named(context, "TargetGroup", name))
-    return str(found["TargetGroupArn"])
+    group = context.wait_for(f"{TargetGroup.kind}/{name}", lambda: find_named(context, "TargetGroup", name))
+    return str(group["TargetGroupArn"])
 
 
 def wanted_targets(context: AwsContext, vpc: str) -> list[TargetGroup]:
@@ -128,13 +126,12 @@ def wanted_targets(context: AwsContext, vpc: str) -> list[TargetGroup]:
 
 
 def existing_target(context: AwsContext, name: str) -> list[TargetGroup]:
-    """The cluster's target group with this name, if it exists."""
-    if not (found := find_named(context, "TargetGroup", name)):
+    if not (group := find_named(context, "TargetGroup", name)):
         return []
-    protocol, arn = str(found["Protocol"]), found["TargetGroupArn"]
-    every = context.aws.call("elbv2", "describe_target_group_attributes", TargetGroupArn=arn)["Attributes"]
-    attributes = {one["Key"]: one["Value"] for one in every if one["Key"] in _ATTRIBUTES.get(protocol, ())}
-    return [TargetGroup(name, int(found["Port"]), protocol, _describe_check(found), attributes, context=context)]
+    protocol, arn = str(group["Protocol"]), group["TargetGroupArn"]
+    pairs = context.aws.call("elbv2", "describe_target_group_attributes", TargetGroupArn=arn)["Attributes"]
+    attributes = {pair["Key"]: pair["Value"] for pair in pairs if pair["Key"] in _ATTRIBUTES.get(protocol, ())}
+    return [TargetGroup(name, int(group["Port"]), protocol, _describe_check(group), attributes, context=context)]
 
 
 def find_named(context: AwsContext, kind: str, name: str, *, refuse_foreign: bool = False) -> dict[str, Any] | None:
@@ -149,10 +146,10 @@ def find_named(context: AwsContext, kind: str, name: str, *, refuse_foreign: boo
         if error.code == "aws_denied":  # `iam` no longer prints the policy when the load balancer is to be deleted
             error.fix = _ATTACH_POLICY
         raise
-    for found in listed:
-        tags = call_or_empty(context, "elbv2", "describe_tags", ResourceArns=[found[f"{kind}Arn"]])
-        if any(is_owned(context, one) for one in tags.get("TagDescriptions", ())):
-            return dict(found)
+    for raw in listed:
+        tags = call_or_empty(context, "elbv2", "describe_tags", ResourceArns=[raw[f"{kind}Arn"]])
+        if any(is_owned(context, entry) for entry in tags.get("TagDescriptions", ())):
+            return dict(raw)
         if refuse_foreign:
             fix = "delete it in the AWS console if it is not needed, or choose another name for the cluster"
             raise name_taken(f"there is a {words.replace('_', ' ')}", name, fix)

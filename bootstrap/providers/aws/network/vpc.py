@@ -56,10 +56,9 @@ class Vpc(Ec2Resource):
         self.create()
 
     def delete(self) -> None:
-        """Delete all VPCs with the cluster's tags."""
-        for one in self._found():
-            guardduty.leave_vpc(self.context, one["VpcId"])
-            delete_when_unused(self.context, "delete_vpc", VpcId=one["VpcId"])
+        for vpc in self._found():
+            guardduty.leave_vpc(self.context, vpc["VpcId"])
+            delete_when_unused(self.context, "delete_vpc", VpcId=vpc["VpcId"])
 
     def _found(self) -> list[dict[str, Any]]:
         return find_vpcs(self.context)
@@ -74,11 +73,11 @@ def cidr_changed(old: str, new: str) -> BootstrapError:
 
 def find_vpcs(context: AwsContext) -> list[dict[str, Any]]:
     """The cluster's VPC, if it exists. If a repeated call created two, the one with subnets comes first."""
-    found = find_resources(context, VPCS)
-    if len(found) > 1:
-        used = {one["VpcId"] for one in find_resources(context, SUBNETS)}
-        found.sort(key=lambda one: (one["VpcId"] not in used, one["VpcId"]))
-    return found
+    vpcs = find_resources(context, VPCS)
+    if len(vpcs) > 1:
+        used = {subnet["VpcId"] for subnet in find_resources(context, SUBNETS)}
+        vpcs.sort(key=lambda vpc: (vpc["VpcId"] not in used, vpc["VpcId"]))
+    return vpcs
 
 
 def own_vpc_id(context: AwsContext) -> str:
@@ -87,10 +86,9 @@ def own_vpc_id(context: AwsContext) -> str:
 
 
 def existing_vpcs(context: AwsContext) -> list[Resource]:
-    """The cluster's VPC as a resource."""
     return [
-        Vpc(context.cluster, str(one["CidrBlock"]), dns=_has_dns(context, one["VpcId"]), context=context)
-        for one in find_vpcs(context)[:1]
+        Vpc(context.cluster, str(vpc["CidrBlock"]), dns=_has_dns(context, vpc["VpcId"]), context=context)
+        for vpc in find_vpcs(context)[:1]
     ]
 
 
@@ -113,7 +111,6 @@ class Subnet(Ec2Resource):
     cidr: str
 
     def create(self) -> None:
-        """Create it."""
         zone, vpc = f"{self.context.aws.region}{self.zone}", own_vpc_id(self.context)
         self._find_or_create("create_subnet", VpcId=vpc, AvailabilityZone=zone, CidrBlock=self.cidr)
 
@@ -122,9 +119,9 @@ class Subnet(Ec2Resource):
 
     def delete(self) -> None:
         """Delete it after its last machine is gone."""
-        for one in self._found():
-            guardduty.leave_subnet(self.context, one["VpcId"], one["SubnetId"])
-            delete_when_unused(self.context, "delete_subnet", SubnetId=one["SubnetId"])
+        for subnet in self._found():
+            guardduty.leave_subnet(self.context, subnet["VpcId"], subnet["SubnetId"])
+            delete_when_unused(self.context, "delete_subnet", SubnetId=subnet["SubnetId"])
 
 
 def subnet_name(cluster: str, zone: str, *, public: bool) -> str:
@@ -142,13 +139,12 @@ def subnet_cidr(cidr: str, zone: str, *, public: bool) -> str:
 
 
 def existing_subnets(context: AwsContext, find_all: FindAll) -> list[Resource]:
-    """The cluster's subnets."""
     return [
         Subnet(
-            resource_name(SUBNETS, one),
-            zone=str(one["AvailabilityZone"]).removeprefix(context.aws.region),
-            cidr=str(one["CidrBlock"]),
+            resource_name(SUBNETS, subnet),
+            zone=str(subnet["AvailabilityZone"]).removeprefix(context.aws.region),
+            cidr=str(subnet["CidrBlock"]),
             context=context,
         )
-        for one in find_all(SUBNETS)
+        for subnet in find_all(SUBNETS)
     ]

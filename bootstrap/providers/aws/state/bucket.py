@@ -20,13 +20,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import CLUSTER, UID, AwsContext, name_taken
 from bootstrap.providers.aws.policies import Document, deny, digest, document, partition
-from bootstrap.providers.aws.state.store import (
-    S3Bucket,
-    cluster_bucket,
-    create_bucket,
-    delete_if_unused,
-    is_busy,
-)
+from bootstrap.providers.aws.state.store import S3Bucket, cluster_bucket, create_bucket, delete_if_unused, is_busy
 from bootstrap.providers.control import wanted_fields
 from bootstrap.providers.object_store import ObjectControl, has_backups, read_control
 
@@ -75,8 +69,8 @@ class Bucket(Resource):
             "bucket_policy": {"Policy": json.dumps(bucket_policy(self.s3, self.context.cluster))},
             "bucket_tagging": {"Tagging": {"TagSet": self.context.new_tags(self.name)}},
         }
-        for what, given in settings.items():
-            self._change(f"put_{what}", **given)
+        for what, params in settings.items():
+            self._change(f"put_{what}", **params)
 
     def delete(self) -> None:
         """Delete it with its content. A lock that is held stays; its run deletes the empty bucket at the end."""
@@ -86,9 +80,9 @@ class Bucket(Resource):
         self._change("delete_bucket_tagging")
         self.context.retry(lambda: delete_if_unused(self.s3), is_busy)
 
-    def _change(self, operation: str, **given: Any) -> None:
+    def _change(self, operation: str, **params: Any) -> None:
         """Change a setting. S3 refuses this while another change is in progress, so it is retried for a minute."""
-        self.context.retry(lambda: self.s3.call(operation, **given), is_busy)
+        self.context.retry(lambda: self.s3.call(operation, **params), is_busy)
 
     def _cluster(self) -> Control | None:
         """The control object of the cluster of this name, whatever its UID."""
@@ -98,7 +92,7 @@ class Bucket(Resource):
         """Whether the bucket is this cluster's, incomplete, or left with backups of a deleted cluster of this name."""
         if tags.get(CLUSTER) == self.context.cluster:
             return tags.get(UID) == self.context.uid or self._cluster() is None
-        others = (one["Key"] for one in self.s3.call("list_objects_v2", MaxKeys=9).get("Contents") or ())
+        others = (item["Key"] for item in self.s3.call("list_objects_v2", MaxKeys=9).get("Contents") or ())
         return not tags and all(key.startswith(f"{self.context.cluster}/lock/") for key in others)
 
 
@@ -107,14 +101,14 @@ def existing_bucket(context: AwsContext, s3: S3Bucket, *, purge: bool = False) -
     tags = s3.tags() if s3.owner else None
     if tags is None or (tags.get(CLUSTER), tags.get(UID)) != (context.cluster, context.uid):
         return []
-    closed, encryption, policy, expires, versioning = read_all(lambda one: _setting(s3, *one), _SETTINGS)
+    closed, encryption, policy, expires, versioning = read_all(lambda setting: _setting(s3, *setting), _SETTINGS)
     rules = (encryption or {}).get("Rules") or [{}]
     return [
         Bucket(
             s3.name,
             digest(json.loads(policy or "{}")),
-            tuple(sorted(str(one.get("ID")) for one in expires or ())),
-            closed=all((closed or {}).get(one) for one in CLOSED),
+            tuple(sorted(str(rule.get("ID")) for rule in expires or ())),
+            closed=all((closed or {}).get(flag) for flag in CLOSED),
             versioned=versioning == "Enabled",
             encryption=str((rules[0].get("ApplyServerSideEncryptionByDefault") or {}).get("SSEAlgorithm", "")),
             context=context,
@@ -126,9 +120,9 @@ def existing_bucket(context: AwsContext, s3: S3Bucket, *, purge: bool = False) -
 
 def wanted_bucket(context: AwsContext, s3: S3Bucket) -> list[Bucket]:
     """The cluster's own bucket, unless the user provides one."""
-    expires = tuple(sorted(one["ID"] for one in lifecycle_rules(context.cluster)))
-    made = Bucket(s3.name, digest(bucket_policy(s3, context.cluster)), expires, context=context, s3=s3)
-    return [made] if s3.owner else []
+    expires = tuple(sorted(rule["ID"] for rule in lifecycle_rules(context.cluster)))
+    bucket = Bucket(s3.name, digest(bucket_policy(s3, context.cluster)), expires, context=context, s3=s3)
+    return [bucket] if s3.owner else []
 
 
 def bucket_policy(s3: S3Bucket, cluster: str) -> Document:
@@ -140,7 +134,7 @@ def bucket_policy(s3: S3Bucket, cluster: str) -> Document:
         deny("OnlySwaps", "s3:PutObject", f"{bucket}/{cluster}/control/*", {"Null": blind}),
         deny("OnlyAppends", "s3:PutObject", f"{bucket}/{cluster}/audit/*", {"Null": again}),
     )
-    return document(*({**one, "Principal": "*"} for one in statements))
+    return document(*({**statement, "Principal": "*"} for statement in statements))
 
 
 def lifecycle_rules(cluster: str) -> list[dict[str, Any]]:
@@ -151,14 +145,15 @@ def lifecycle_rules(cluster: str) -> list[dict[str, Any]]:
     """
     soon = {"NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
     old = {"NoncurrentVersionExpiration": {"NoncurrentDays": KEPT}, "Expiration": {"ExpiredObjectDeleteMarker": True}}
-    made: dict[str, tuple[str, dict[str, Any]]] = {
+    rules: dict[str, tuple[str, dict[str, Any]]] = {
         f"audit after {KEPT} days": (f"{cluster}/audit/", {"Expiration": {"Days": KEPT}}),
         "handed after 1 day": (f"{cluster}/handed/", {**soon, "Expiration": {"Days": 1}}),
         "health after 1 day": (f"{cluster}/health/", soon),
         f"old versions after {KEPT} days": ("", old),
     }
     return [
-        {"ID": name, "Status": "Enabled", "Filter": {"Prefix": prefix}, **what} for name, (prefix, what) in made.items()
+        {"ID": name, "Status": "Enabled", "Filter": {"Prefix": prefix}, **what}
+        for name, (prefix, what) in rules.items()
     ]
 
 
@@ -172,7 +167,6 @@ ENDING = 600.0  # seconds for machines to shut down
 
 
 def wanted_control(cluster: Cluster, context: AwsContext, replacing: Replacement | None = None) -> ObjectControl:
-    """The control object that the inventory asks for."""
     return ObjectControl(
         cluster.name,
         timers={**DEFAULT_TIMERS, **cluster.upkeep},

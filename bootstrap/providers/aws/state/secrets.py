@@ -60,7 +60,6 @@ class Key(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object."""
         return (f"control/{self.context.cluster}",)
 
     @property
@@ -74,10 +73,10 @@ class Key(Resource):
         BootstrapError if the alias refers to a usable key that does not belong to the cluster. A new key gets its alias at
         once: without it, the next run may not find the key for some seconds, and would create another one.
         """
-        found = next(iter(find_keys(self.context, self.name)), None)
-        self._check_alias(found)
-        key = found or self._create_key()
-        if found:
+        existing = next(iter(find_keys(self.context, self.name)), None)
+        self._check_alias(existing)
+        key = existing or self._create_key()
+        if existing:
             self._set("put_key_policy", KeyId=key, PolicyName="default", **self._policy)
         self.context.retry(partial(self._set_alias, key), _is_alias_late, pause=POLL)
         self._set("enable_key_rotation", KeyId=key)
@@ -111,7 +110,7 @@ class Key(Resource):
             self.context.aws.call("kms", operation, AliasName=self.alias, TargetKeyId=key)
 
     def _create_key(self) -> str:
-        tags = [{"TagKey": one["Key"], "TagValue": one["Value"]} for one in self.context.new_tags(self.name)]
+        tags = [{"TagKey": tag["Key"], "TagValue": tag["Value"]} for tag in self.context.new_tags(self.name)]
         what = f"Secrets of the swarm {self.context.cluster}"
         answer = self.context.aws.call("kms", "create_key", Description=what, Tags=tags, **self._policy)
         return str(answer["KeyMetadata"]["KeyId"])
@@ -126,8 +125,8 @@ class Key(Resource):
         """
         return {"Policy": json.dumps(self.policy_document), "BypassPolicyLockoutSafetyCheck": True}
 
-    def _set(self, operation: str, **given: Any) -> None:
-        call_until_ready(self.context, "kms", operation, **given)
+    def _set(self, operation: str, **params: Any) -> None:
+        call_until_ready(self.context, "kms", operation, **params)
 
 
 def _is_alias_late(error: AwsError) -> bool:
@@ -139,14 +138,14 @@ def wanted_keys(context: AwsContext, scope: Scope) -> list[Key]:
     """One key for each role. If the user provides one, only keys that exist: older secrets are encrypted with them."""
     roles: Iterable[Role] = Role
     if scope.settings.kms_key:
-        there = {one.name for one in existing_keys(context)}
+        there = {key.name for key in existing_keys(context)}
         roles = [role for role in Role if _name(context.cluster, role) in there]
-    made = []
+    keys = []
     for role in roles:
         name, readers = _name(context.cluster, role), decrypting_roles(context, scope, role)
         policy_document = key_policy(scope, [*readers, *_former_readers(context, name, readers)])
-        made.append(Key(name, digest(policy_document), context=context, policy_document=policy_document))
-    return made
+        keys.append(Key(name, digest(policy_document), context=context, policy_document=policy_document))
+    return keys
 
 
 def _former_readers(context: AwsContext, name: str, readers: Iterable[str]) -> list[str]:
@@ -163,8 +162,8 @@ def _former_readers(context: AwsContext, name: str, readers: Iterable[str]) -> l
 
 def existing_keys(context: AwsContext) -> list[Key]:
     """The cluster's keys, including incomplete ones."""
-    found = read_all(lambda role: _existing_key(context, _name(context.cluster, role)), Role)
-    return [one for one in found if one is not None]
+    keys = read_all(lambda role: _existing_key(context, _name(context.cluster, role)), Role)
+    return [key for key in keys if key is not None]
 
 
 def _existing_key(context: AwsContext, name: str) -> Key | None:
@@ -196,12 +195,12 @@ def decrypting_roles(context: AwsContext, scope: Scope, secrets: Role) -> list[s
 
     If the user provides instance profiles for an existing cluster, running machines still use its own roles.
     """
-    given = scope.settings.iam.profiles if scope.settings.iam else None
+    profiles = scope.settings.iam.profiles if scope.settings.iam else None
     roles = (Role.MANAGER,) if secrets is Role.MANAGER else tuple(Role)
     own = {role: find_role_arn(context, scope.region, role) for role in roles}
-    if given is None:
+    if profiles is None:
         return [own[role] or scope.role(role) for role in roles]
-    theirs = [arn for role in roles for arn in find_profile_roles(context, getattr(given, role))]
+    theirs = [arn for role in roles for arn in find_profile_roles(context, getattr(profiles, role))]
     return [*filter(None, own.values()), *theirs]
 
 
@@ -210,8 +209,8 @@ def find_keys(context: AwsContext, name: str) -> list[str]:
     tagged = [arn for arn, tags in find_tagged(context).items() if ":key/" in arn and tags.get(NAME) == name]
     target = describe_key(context, f"alias/{name}")
     others = [describe_key(context, arn) for arn in tagged if target is None or arn != target["Arn"]]
-    usable = [one for one in (target, *others) if one is not None and one["KeyState"] != PENDING_DELETION]
-    return [one["KeyId"] for one in usable if one["Arn"] in tagged or _has_our_tags(context, one["KeyId"])]
+    usable = [key for key in (target, *others) if key is not None and key["KeyState"] != PENDING_DELETION]
+    return [key["KeyId"] for key in usable if key["Arn"] in tagged or _has_our_tags(context, key["KeyId"])]
 
 
 def describe_key(context: AwsContext, key: str) -> Mapping[str, Any] | None:
@@ -238,7 +237,6 @@ class Parameter(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object, and the key that encrypts it."""
         return (f"control/{self.context.cluster}", f"kms-key/{self.key_id.removeprefix('alias/')}")
 
     def create(self) -> None:
@@ -249,10 +247,10 @@ class Parameter(Resource):
         SSM does not know a new key alias at once, and refuses the name of a parameter for half a minute after its deletion.
         Both are retried.
         """
-        given = {"Name": self.name, "Value": EMPTY, "Type": "SecureString", "KeyId": self.key_id}
+        params = {"Name": self.name, "Value": EMPTY, "Type": "SecureString", "KeyId": self.key_id}
         unknown = ("InvalidKeyId",) if self.key_id in {aws_key(self.context.cluster, role) for role in Role} else ()
         tags = self.context.new_tags(self.name)
-        put = partial(call_until_ready, self.context, "ssm", "put_parameter", *unknown, **given, Tags=tags)
+        put = partial(call_until_ready, self.context, "ssm", "put_parameter", *unknown, **params, Tags=tags)
         try:
             self.context.retry(
                 put, lambda error: error.reason == TAKEN and _is_former(self.context, self.name) and not self._adopt()
@@ -267,12 +265,12 @@ class Parameter(Resource):
     def _adopt(self) -> bool:
         """Tag the parameter if it has no tags and uses the cluster's key. Returns whether it was tagged."""
         aws, named = self.context.aws, [{"Key": "Name", "Values": [self.name]}]
-        given = {"ResourceType": "Parameter", "ResourceId": self.name, "Tags": self.context.new_tags(self.name)}
+        params = {"ResourceType": "Parameter", "ResourceId": self.name, "Tags": self.context.new_tags(self.name)}
         try:
-            found = aws.list_all("ssm", "describe_parameters", "Parameters", ParameterFilters=named)
-            if tags_of(_tags(self.context, self.name)) or self.key_id not in {one.get("KeyId") for one in found}:
+            listed = aws.list_all("ssm", "describe_parameters", "Parameters", ParameterFilters=named)
+            if tags_of(_tags(self.context, self.name)) or self.key_id not in {raw.get("KeyId") for raw in listed}:
                 return False
-            aws.call("ssm", "add_tags_to_resource", **given)
+            aws.call("ssm", "add_tags_to_resource", **params)
         except AwsError:  # deleted meanwhile, or this user may not list parameters
             return False
         return True
@@ -282,7 +280,6 @@ class Parameter(Resource):
         raise AssertionError(old)
 
     def delete(self) -> None:
-        """Delete all its versions."""
         call_or_empty(self.context, "ssm", "delete_parameter", Name=self.name)
 
 
@@ -298,10 +295,10 @@ def wanted_parameters(context: AwsContext, own_key: str | None) -> list[Paramete
 
 def existing_parameters(context: AwsContext) -> list[Parameter]:
     """The cluster's parameters. One that was deleted by hand is missed only after a minute, when the index is new."""
-    every = wanted_parameters(context, None)
+    wanted = wanted_parameters(context, None)
     listed = {arn.partition(":parameter")[2] for arn in find_tagged(context)}
-    there = read_all(lambda one: one.name in listed or _exists(context, one.name), every)
-    return [one for one, exists in zip(every, there, strict=True) if exists]
+    there = read_all(lambda parameter: parameter.name in listed or _exists(context, parameter.name), wanted)
+    return [parameter for parameter, exists in zip(wanted, there, strict=True) if exists]
 
 
 def _exists(context: AwsContext, name: str) -> bool:
@@ -318,5 +315,5 @@ def _is_former(context: AwsContext, name: str) -> bool:
 
 def _tags(context: AwsContext, name: str) -> dict[str, Any]:
     """SSM's answer with the parameter's tags; {} if it does not exist."""
-    given = {"ResourceType": "Parameter", "ResourceId": name}
-    return call_or_empty(context, "ssm", "list_tags_for_resource", "InvalidResourceId", **given)
+    params = {"ResourceType": "Parameter", "ResourceId": name}
+    return call_or_empty(context, "ssm", "list_tags_for_resource", "InvalidResourceId", **params)

@@ -24,9 +24,12 @@ from bootstrap.providers.aws.names import aws_bucket
 from bootstrap.providers.object_lock import StoredLock, lock_key
 from bootstrap.providers.object_store import BucketDoors
 
-AT_ONCE, SIDE_BY_SIDE = 1000, 8  # objects per delete call, and parallel calls
-TRIES, PAUSE = 60, 5.0  # attempts, and seconds between them, until the name of a deleted bucket is available
-SETTLING, SETTLING_PAUSE = 120.0, 2.0  # seconds until a new bucket is known everywhere, and between attempts
+AT_ONCE = 1000  # objects per delete call
+SIDE_BY_SIDE = 8
+TRIES = 60  # until the name of a deleted bucket is available
+PAUSE = 5.0
+SETTLING = 120.0  # seconds until a new bucket is known everywhere
+SETTLING_PAUSE = 2.0
 SEALED = {"ServerSideEncryption": "AES256"}  # also in a bucket of the user: our roles have no access to its KMS keys
 RACED = frozenset({"PreconditionFailed", "ConditionalRequestConflict", "412", "409"})
 
@@ -42,14 +45,14 @@ class S3Bucket(BucketDoors):
     name: str
     owner: str = ""
 
-    def call(self, operation: str, **given: Any) -> dict[str, Any]:
+    def call(self, operation: str, **params: Any) -> dict[str, Any]:
         """The answer of one S3 operation on this bucket. Raises AwsError."""
-        return self._patiently(lambda: self.aws.call("s3", operation, Bucket=self.name, **self._owned, **given))
+        return self._patiently(lambda: self.aws.call("s3", operation, Bucket=self.name, **self._owned, **params))
 
-    def list_all(self, operation: str, key: str, **given: Any) -> list[Any]:
+    def list_all(self, operation: str, key: str, **params: Any) -> list[Any]:
         """The items under `key` from all pages of the answer. Raises AwsError."""
-        given = {"Bucket": self.name, **self._owned, **given}
-        return self._patiently(lambda: self.aws.list_all("s3", operation, key, **given))
+        params = {"Bucket": self.name, **self._owned, **params}
+        return self._patiently(lambda: self.aws.list_all("s3", operation, key, **params))
 
     def _patiently(self, call: Callable[[], Answer]) -> Answer:
         """Repeat a call that misses a bucket which this run has created. S3 needs time to know it everywhere."""
@@ -74,8 +77,8 @@ class S3Bucket(BucketDoors):
 
     def get(self, key: str) -> tuple[bytes, str] | None:
         with _translate_errors(key):
-            found = or_none(lambda: self.call("get_object", Key=key))
-            return (found["Body"], found["ETag"]) if found else None
+            answer = or_none(lambda: self.call("get_object", Key=key))
+            return (answer["Body"], answer["ETag"]) if answer else None
 
     def _write(self, key: str, body: bytes, match: str | None, *, absent: bool) -> str:
         condition = {"IfNoneMatch": "*"} if absent else {"IfMatch": match} if match is not None else {}
@@ -87,10 +90,10 @@ class S3Bucket(BucketDoors):
             self.call("delete_object", Key=key)
 
     def keys(self, prefix: str) -> list[str]:
-        """See Doors. A bucket that does not exist has no keys."""
+        """A bucket that does not exist has no keys."""
         with _translate_errors(prefix):
-            found = or_none(lambda: self.list_all("list_objects_v2", "Contents", Prefix=prefix))
-            return sorted(one["Key"] for one in found or ())
+            objects = or_none(lambda: self.list_all("list_objects_v2", "Contents", Prefix=prefix))
+            return sorted(item["Key"] for item in objects or ())
 
     def tags(self) -> dict[str, str] | None:
         """The bucket's tags; None if it does not exist."""
@@ -105,7 +108,6 @@ class S3Bucket(BucketDoors):
 
     @property
     def own(self) -> bool:
-        """Whether it was created for this cluster."""
         return bool(self.owner)
 
     def mark(self) -> tuple[str, str] | None:
@@ -114,12 +116,11 @@ class S3Bucket(BucketDoors):
         return (tags[CLUSTER], tags[UID]) if tags.keys() >= {CLUSTER, UID} else None
 
     def contains(self, prefix: str) -> bool:
-        """Whether a key begins with the prefix."""
         return bool(self.call("list_objects_v2", Prefix=prefix, MaxKeys=1).get("Contents"))
 
     def delete_all(self, prefix: str, *, but: tuple[str, ...] = ()) -> None:
         """Delete all objects with the prefix and their old versions, except those that begin with one of `but`."""
-        there = [one["Key"] for one in self.list_all("list_objects_v2", "Contents", Prefix=prefix)]
+        there = [item["Key"] for item in self.list_all("list_objects_v2", "Contents", Prefix=prefix)]
         self._delete([{"Key": key} for key in there if not key.startswith(but)])
         self.delete_old_versions(prefix, but=but)
 
@@ -132,9 +133,9 @@ class S3Bucket(BucketDoors):
             old = self.list_all("list_object_versions", key, Prefix=prefix)
             self._delete(
                 [
-                    {"Key": one["Key"], "VersionId": one["VersionId"]}
-                    for one in old
-                    if not one["Key"].startswith(but) and not (key == "Versions" and one["IsLatest"])
+                    {"Key": item["Key"], "VersionId": item["VersionId"]}
+                    for item in old
+                    if not item["Key"].startswith(but) and not (key == "Versions" and item["IsLatest"])
                 ]
             )
 
@@ -158,8 +159,8 @@ class S3Bucket(BucketDoors):
 
 def cluster_bucket(aws: Aws, cluster: Cluster) -> S3Bucket:
     """The cluster's bucket: the user's, or its own. It may not exist yet."""
-    given = settings_of(cluster).bucket
-    return S3Bucket(aws, given) if given else S3Bucket(aws, bucket_name(aws, cluster), aws.account)
+    name = settings_of(cluster).bucket
+    return S3Bucket(aws, name) if name else S3Bucket(aws, bucket_name(aws, cluster), aws.account)
 
 
 def bucket_name(aws: Aws, cluster: Cluster) -> str:
@@ -261,16 +262,15 @@ class S3Lock:
         S3 may do that for some minutes after versioning was first enabled in a bucket.
         """
         answer = or_none(lambda: self.s3.call("list_objects_v2", Prefix=lock_key(self.cluster), MaxKeys=1)) or {}
-        found = next(iter(answer.get("Contents") or ()), None)
-        return StoredLock(None, found["ETag"], _age(found, answer)) if found else None
+        item = next(iter(answer.get("Contents") or ()), None)
+        return StoredLock(None, item["ETag"], _age(item, answer)) if item else None
 
 
 def lock_file(aws: Aws, cluster: Cluster) -> S3Lock:
-    """The cluster's lock."""
     return S3Lock(cluster_bucket(aws, cluster).without_lock, cluster.name)
 
 
-def _age(thing: Mapping[str, Any], answer: Mapping[str, Any]) -> float:
+def _age(item: Mapping[str, Any], answer: Mapping[str, Any]) -> float:
     """Seconds since the object was written, by S3's clock in `answer`."""
     date = answer["ResponseMetadata"]["HTTPHeaders"].get("date")
-    return (parsedate_to_datetime(date) - thing["LastModified"]).total_seconds() if date else 0.0
+    return (parsedate_to_datetime(date) - item["LastModified"]).total_seconds() if date else 0.0

@@ -15,11 +15,11 @@ from bootstrap.providers.gcp.network.load_balancer import backends_of
 
 def backends_by_group(context: GcpContext) -> dict[str, list[str]]:
     """The names of the backend services, global and regional, that use each instance group."""
-    found: dict[str, list[str]] = {}
-    for one in context.gcp.list_all("aggregated/backendServices"):
-        for backend in one.get("backends") or ():
-            found.setdefault(last_part(str(backend["group"])), []).append(str(one["name"]))
-    return found
+    services: dict[str, list[str]] = {}
+    for service in context.gcp.list_all("aggregated/backendServices"):
+        for backend in service.get("backends") or ():
+            services.setdefault(last_part(str(backend["group"])), []).append(str(service["name"]))
+    return services
 
 
 def set_backends(context: GcpContext, scope: str, group: str, wanted: Sequence[str], old: Sequence[str]) -> None:
@@ -37,13 +37,13 @@ def set_backends(context: GcpContext, scope: str, group: str, wanted: Sequence[s
 
 def _set_backend(context: GcpContext, scope: str, group: str, name: str, *, on: bool) -> None:
     url = f"{API}projects/{context.gcp.project}/{scope}/instanceGroups/{group}"
-    path, found = _backend_service(context, name)
-    others = [one for one in found.get("backends") or () if last_part(str(one["group"])) != group]
-    if on and found.get("portName"):
-        _name_port(context, f"{scope}/instanceGroups/{group}", str(found["portName"]), int(found.get("port") or 80))
-    mode = {"balancingMode": "CONNECTION"} if _is_passthrough(found) else {}  # the only mode that these accept
+    path, service = _backend_service(context, name)
+    others = [raw for raw in service.get("backends") or () if last_part(str(raw["group"])) != group]
+    if on and service.get("portName"):
+        _name_port(context, f"{scope}/instanceGroups/{group}", str(service["portName"]), int(service.get("port") or 80))
+    mode = {"balancingMode": "CONNECTION"} if _is_passthrough(service) else {}  # the only mode that these accept
     backends = [*others, {"group": url, **mode}] if on else others
-    context.gcp.patch(path, {"backends": backends, "fingerprint": found.get("fingerprint")})
+    context.gcp.patch(path, {"backends": backends, "fingerprint": service.get("fingerprint")})
 
 
 def refuse_backends(cluster: Cluster, context: GcpContext, new: Collection[str]) -> None:
@@ -51,8 +51,8 @@ def refuse_backends(cluster: Cluster, context: GcpContext, new: Collection[str])
 
     For other pools, a missing service is only a warning, since `recover` and `replace` need a plan too.
     """
-    for pool in (one for one in cluster.groups if one.target_groups):
-        if pool.name not in new and (gone := [one for one in pool.target_groups if not find_service(context, one)]):
+    for pool in (pool for pool in cluster.groups if pool.target_groups):
+        if pool.name not in new and (gone := [name for name in pool.target_groups if not find_service(context, name)]):
             what = f"there is no backend service {', '.join(gone)}, so `up` cannot update pool {pool.name}"
             context.warn(f"{what}; create it, or remove it from `target_groups`")
             continue
@@ -68,10 +68,10 @@ def refuse_backends(cluster: Cluster, context: GcpContext, new: Collection[str])
 
 def _mode_in(service: Mapping[str, Any], cluster: Cluster, pool: Pool) -> str:
     """The balancing mode that the pool has in a backend service, which a person may have changed, or that it would get."""
-    groups = {disk_group(cluster.name, one) for one in pool.disks} or {pool_group(cluster.name, pool.name)}
-    found = {last_part(one["group"]): one.get("balancingMode") for one in service.get("backends") or ()}
+    groups = {disk_group(cluster.name, disk) for disk in pool.disks} or {pool_group(cluster.name, pool.name)}
+    modes = {last_part(raw["group"]): raw.get("balancingMode") for raw in service.get("backends") or ()}
     default = "CONNECTION" if _is_passthrough(service) else "UTILIZATION"
-    return str(found.get(max(groups, key=lambda one: (one not in found, one))) or default)
+    return str(modes.get(max(groups, key=lambda group: (group not in modes, group))) or default)
 
 
 def _is_passthrough(service: Mapping[str, Any]) -> bool:
@@ -83,7 +83,7 @@ def _is_passthrough(service: Mapping[str, Any]) -> bool:
 def _name_port(context: GcpContext, path: str, name: str, port: int) -> None:
     """Set the port of the group's machines to which load balancers send traffic, unless it is set already."""
     known = context.gcp.get(path).get("namedPorts") or []
-    if name not in {one["name"] for one in known}:
+    if name not in {entry["name"] for entry in known}:
         context.gcp.change(path, "set_named_ports", {"namedPorts": [*known, {"name": name, "port": port}]})
 
 
@@ -91,13 +91,13 @@ def find_service(context: GcpContext, name: str) -> tuple[str, dict[str, Any]] |
     """(path, description) of a regional or global backend service; None if there is none."""
     for scope in (context.region, "global"):
         path = f"{scope}/backendServices/{name}"
-        if found := context.find(path):
-            return path, found
+        if service := context.find(path):
+            return path, service
     return None
 
 
 def _backend_service(context: GcpContext, name: str) -> tuple[str, dict[str, Any]]:
-    if found := find_service(context, name):
-        return found
+    if service := find_service(context, name):
+        return service
     fix = "create it first, since `bootstrap` only adds machines to load balancers"
     raise BootstrapError("there is no such backend service", where=name, fix=fix, code="no_backend")

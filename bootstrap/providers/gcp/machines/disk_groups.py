@@ -41,7 +41,6 @@ class DiskGroup(InstanceGroup):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Its template and its disks."""
         return (*super().after, *self.keys)
 
     @property
@@ -77,7 +76,7 @@ class DiskGroup(InstanceGroup):
             what = f"its data disk {self.disk} does not exist"
             raise BootstrapError(what, where=self.name, fix="run `bootstrap up FILE`", code="disk_missing")
         members = list_members(self.context, self._path)
-        staying = {one["name"]: one["instance"] for one in members if one.get("currentAction") not in LEAVING}
+        staying = {raw["name"]: raw["instance"] for raw in members if raw.get("currentAction") not in LEAVING}
         if others := [url for name, url in staying.items() if name != self.name]:  # a person has resized the group
             change_members(self.context, self._path, "delete_instances", others)
         if self.name in staying:
@@ -98,17 +97,17 @@ def _has_disk(context: GcpContext, group: str, disk: FoundDisk) -> bool:
     """Whether the group gives its next machine this disk and no other, and never deletes it. `group` is a path."""
     path = context.full_path(f"{group}/listPerInstanceConfigs")
     configs = context.gcp.rest("compute", "POST", path, changes=False).data.get("items") or ()
-    found = [
-        (one["name"], device, last_part(preserved["source"]), preserved.get("autoDelete", "NEVER"))
-        for one in configs
-        for device, preserved in ((one.get("preservedState") or {}).get("disks") or {}).items()
+    attached = [
+        (config["name"], device, last_part(preserved["source"]), preserved.get("autoDelete", "NEVER"))
+        for config in configs
+        for device, preserved in ((config.get("preservedState") or {}).get("disks") or {}).items()
     ]
-    return found == [(last_part(group), disk.disk.id, disk.disk.id, "NEVER")]
+    return attached == [(last_part(group), disk.disk.id, disk.disk.id, "NEVER")]
 
 
 def _set_disk(context: GcpContext, group: str, disk: FoundDisk) -> None:
     """Give the group's next machine this disk. If the group waits for a disk that is lost, it starts again."""
-    member = next((one for one in list_members(context, group) if one["name"] == last_part(group)), None)
+    member = next((raw for raw in list_members(context, group) if raw["name"] == last_part(group)), None)
     if member is None or member.get("currentAction") in LEAVING or _has_disk(context, group, disk):
         return
     context.gcp.change(group, "update_per_instance_configs", {"perInstanceConfigs": [_config(context, disk)]})
@@ -126,18 +125,18 @@ def use_current_disk(context: GcpContext, name: str) -> None:
 
 def wanted_disk_groups(cluster: Cluster, context: GcpContext) -> list[DiskGroup]:
     """One group for each disk of the inventory. BootstrapError if a pool's machine type cannot use one of its disks."""
-    found = []
-    for pool in (one for one in cluster.pools if one.disks):
+    groups = []
+    for pool in (pool for pool in cluster.pools if pool.disks):
         zones = disk_zones(cluster, pool, plain_disks(find_disks(context)))
         _refuse_machine_type(cluster, context, pool, zones)
-        found += [
+        groups += [
             DiskGroup(
                 disk_group(cluster.name, name), pool.name, (zone,), 1, 1, backends=backends_of(cluster, pool),
                 disk=name, keys=(disk_key(name),), context=context, template=template_name(cluster.name, pool.name),
             )
             for name, zone in zones.items()
         ]  # fmt: skip
-    return found
+    return groups
 
 
 def _refuse_machine_type(cluster: Cluster, context: GcpContext, pool: Pool, zones: Mapping[str, str]) -> None:
@@ -157,16 +156,15 @@ def _refuse_machine_type(cluster: Cluster, context: GcpContext, pool: Pool, zone
 
 
 def existing_disk_groups(context: GcpContext, control: Callable[[], Control | None]) -> list[DiskGroup]:
-    """The groups of the cluster's data disks."""
-    return [_existing(context, one, control) for one in find_groups(context) if one.disk]
+    return [_existing(context, group, control) for group in find_groups(context) if group.disk]
 
 
 def _existing(context: GcpContext, group: Group, control: Callable[[], Control | None]) -> DiskGroup:
-    disks = [one for one in find_disks(context) if one.disk.name == group.disk]
+    disks = [disk for disk in find_disks(context) if disk.disk.name == group.disk]
     return DiskGroup(
         group.name, group.pool, (group.zone,), group.size, group.size,
         backends=tuple(sorted(backends_by_group(context).get(group.name, ()))),
         disk=group.disk if disks and _has_disk(context, group.path, disks[-1]) else "",
-        keys=tuple(disk_key(one.disk.id) for one in disks),
+        keys=tuple(disk_key(disk.disk.id) for disk in disks),
         context=context, template=template_name(context.cluster, group.pool), control=control,
     )  # fmt: skip

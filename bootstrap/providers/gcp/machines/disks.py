@@ -14,7 +14,8 @@ from bootstrap.model.naming import disk_group, fit
 from bootstrap.providers.disks import Disk, format_disk_time
 from bootstrap.providers.gcp.context import CLUSTER, POOL, UID, GcpContext, last_part, name_taken
 
-GENERATION, SOURCE = "bootstrap-generation", "bootstrap-source"  # labels
+GENERATION = "bootstrap-generation"  # a label
+SOURCE = "bootstrap-source"  # likewise
 LONGEST = 63  # characters in the name of a resource
 _BROKEN = ("FAILED", "UNAVAILABLE", "DELETING")
 
@@ -30,32 +31,31 @@ class FoundDisk:
     @property
     def users(self) -> list[str]:
         """The names of the instances to which it is attached."""
-        return [last_part(one) for one in self.raw.get("users") or ()]
+        return [last_part(url) for url in self.raw.get("users") or ()]
 
     @property
     def schedules(self) -> list[str]:
         """The names of its snapshot schedules."""
-        return [last_part(one) for one in self.raw.get("resourcePolicies") or ()]
+        return [last_part(url) for url in self.raw.get("resourcePolicies") or ()]
 
 
 def find_disks(context: GcpContext) -> list[FoundDisk]:
     """The data disks in the region that have exactly the cluster's name, oldest generation first."""
-    every = context.gcp.list_all("aggregated/disks", filter=f'labels.{CLUSTER}="{context.cluster}"')
-    found = [
-        _found(context, one)
-        for one in every
-        if _is_data_disk(context, one) and is_in_region(context, str(one["selfLink"]))
+    listed = context.gcp.list_all("aggregated/disks", filter=f'labels.{CLUSTER}="{context.cluster}"')
+    disks = [
+        _found(context, raw)
+        for raw in listed
+        if _is_data_disk(context, raw) and is_in_region(context, str(raw["selfLink"]))
     ]
-    return sorted(found, key=lambda one: (one.disk.generation, one.disk.name))
+    return sorted(disks, key=lambda stored: (stored.disk.generation, stored.disk.name))
 
 
 def find_current(context: GcpContext) -> dict[str, FoundDisk]:
     """The disk that new machines get, by name."""
-    return {one.disk.name: one for one in find_disks(context)}
+    return {stored.disk.name: stored for stored in find_disks(context)}
 
 
 def is_in_region(context: GcpContext, url: str) -> bool:
-    """Whether a disk is in a zone of the cluster's region."""
     return f"/{context.zone('')}" in url
 
 
@@ -84,15 +84,14 @@ def _found(context: GcpContext, raw: Mapping[str, Any]) -> FoundDisk:
 
 
 def disk_path(context: GcpContext, disk: Disk) -> str:
-    """The disk's path in the API."""
     return f"{context.zone(disk.zone)}/disks/{disk.id}"
 
 
-def describe_fault(context: GcpContext, found: FoundDisk) -> str:
+def describe_fault(context: GcpContext, stored: FoundDisk) -> str:
     """Why the disk's own machine cannot get it, or ""."""
-    if others := [one for one in found.users if one != disk_group(context.cluster, found.disk.name)]:
+    if others := [name for name in stored.users if name != disk_group(context.cluster, stored.disk.name)]:
         return f"it is attached to {', '.join(others)}"
-    return f"Google reports it as {found.raw['status']}" if found.raw.get("status") in _BROKEN else ""
+    return f"Google reports it as {stored.raw['status']}" if stored.raw.get("status") in _BROKEN else ""
 
 
 def create_disk(context: GcpContext, disk: Disk, tags: Mapping[str, str]) -> str:
@@ -115,12 +114,11 @@ def create_disk(context: GcpContext, disk: Disk, tags: Mapping[str, str]) -> str
 
 
 def change_disk(context: GcpContext, old: Disk, new: Disk) -> None:
-    """Change the disk's owner and size."""
     path = disk_path(context, old)
 
     def take_over() -> None:
-        found = context.gcp.get(path)
-        body = {"labels": {**found["labels"], UID: new.owner}, "labelFingerprint": found["labelFingerprint"]}
+        raw = context.gcp.get(path)
+        body = {"labels": {**raw["labels"], UID: new.owner}, "labelFingerprint": raw["labelFingerprint"]}
         context.gcp.change(path.rpartition("/")[0], "set_labels", body, resource=old.id)
 
     if new.owner != old.owner:
@@ -164,6 +162,5 @@ def delete_disk(context: GcpContext, disk: Disk) -> None:
         raise BootstrapError(error.what, where=f"disk {disk.name}", fix=fix, code="disk_held") from error
 
 
-def plain_disks(found: Sequence[FoundDisk]) -> list[Disk]:
-    """The disks without Google's descriptions."""
-    return [one.disk for one in found]
+def plain_disks(disks: Sequence[FoundDisk]) -> list[Disk]:
+    return [stored.disk for stored in disks]

@@ -16,7 +16,8 @@ from bootstrap.providers.gcp.context import POOL, GcpContext
 
 TEMPLATES = "global/instanceTemplates"
 Template = Mapping[str, Any]
-_GRACEFUL, _NOTICE = "gracefulShutdown", "preemptionNoticeDuration"  # fields of `scheduling`
+_GRACEFUL = "gracefulShutdown"  # a field of `scheduling`
+_NOTICE = "preemptionNoticeDuration"  # likewise
 # Google has no code for these refusals, only `invalid`.
 _NAMED = {
     _GRACEFUL: re.compile("graceful.?shutdown", re.IGNORECASE),
@@ -55,7 +56,6 @@ def _without_refused(template: Template, error: GcpError) -> Template | None:
 
 
 def warn_of_losses(context: GcpContext, template: Template) -> None:
-    """Say what the machines of this template lack."""
     pool, scheduling = template["properties"]["labels"][POOL], template["properties"].get("scheduling") or {}
     lost = "stops before its tasks have moved"
     if _GRACEFUL not in scheduling:

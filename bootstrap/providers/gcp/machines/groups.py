@@ -23,12 +23,7 @@ from bootstrap.providers.gcp.identity import tag_key
 from bootstrap.providers.gcp.machines.backends import backends_by_group, set_backends
 from bootstrap.providers.gcp.machines.members import change_members, list_members, list_starting
 from bootstrap.providers.gcp.machines.redistribution import autoscaler_mode, end_redistribution, set_autoscaler_mode
-from bootstrap.providers.gcp.machines.reserve import (
-    preparation_time,
-    read_reserve,
-    replace_outdated,
-    reserve_fields,
-)
+from bootstrap.providers.gcp.machines.reserve import preparation_time, read_reserve, replace_outdated, reserve_fields
 from bootstrap.providers.gcp.machines.tags import set_tag, tagged_groups
 from bootstrap.providers.gcp.machines.templates import insert_group
 from bootstrap.providers.gcp.network.load_balancer import BackendService, backends_of
@@ -89,21 +84,18 @@ class InstanceGroup(Resource):
         """Its instance template, which depends on everything that a machine needs, the tag and its backend services."""
         tag = (f"tag/{tag_key(self.context.cluster)}",) if self.leader else ()
         template = (f"instance-template/{self.template}",) if self.template else ()
-        return (*template, *tag, *(f"{BackendService.kind}/{one}" for one in self.backends))
+        return (*template, *tag, *(f"{BackendService.kind}/{name}" for name in self.backends))
 
     @property
     def managers(self) -> bool:
-        """Whether its machines are managers."""
         return self.pool == MANAGERS
 
     @property
     def zonal(self) -> bool:
-        """Whether it is a group of one zone, not of the region."""
         return self.managers
 
     @property
     def base_name(self) -> str:
-        """How the names of its machines begin."""
         return fit(self.name, LONGEST_BASE)
 
     @property
@@ -179,8 +171,8 @@ class InstanceGroup(Resource):
     def delete(self) -> None:
         """Delete it with its machines. The leader drains them first, except during `down`."""
         set_backends(self.context, self._scope, self.name, (), self.backends)
-        if self.leader and (found := self.context.find(self._path)):
-            set_tag(self.context, found, on=False)
+        if self.leader and (group := self.context.find(self._path)):
+            set_tag(self.context, group, on=False)
         if not self.zonal:
             self.context.delete(self._autoscaler)
         control = self.control()
@@ -193,7 +185,6 @@ class InstanceGroup(Resource):
         self.context.delete(self._path, no_graceful_shutdown=True)
 
     def _wait_until_empty(self, patience: float) -> None:
-        """Wait for the group's machines to end."""
         for _ in range(round(patience / PAUSE)):
             if not list_members(self.context, self._path):
                 return
@@ -231,9 +222,9 @@ class InstanceGroup(Resource):
         """Create, update or delete the autoscaler of a pool. If it is off, it only records the limits of the size."""
         if self.managers:
             return
-        found = self.context.find(self._autoscaler)
+        scaler = self.context.find(self._autoscaler)
         if self.fixed:
-            if found is not None:
+            if scaler is not None:
                 self.context.delete(self._autoscaler)
             return
         policy = {
@@ -245,9 +236,9 @@ class InstanceGroup(Resource):
         }
         target = f"projects/{self.context.gcp.project}/{self._path}"
         body = {"name": self.name, "target": target, "autoscalingPolicy": policy}
-        if found is None:
+        if scaler is None:
             self.context.insert(f"{self.context.region}/autoscalers", body)
-        elif found["autoscalingPolicy"] != {**found["autoscalingPolicy"], **policy}:
+        elif scaler["autoscalingPolicy"] != {**scaler["autoscalingPolicy"], **policy}:
             self.context.gcp.change(self._autoscaler, "patch", body)
 
 
@@ -258,10 +249,7 @@ def _repair_policy(*, any_zone: bool | None) -> dict[str, Any]:
 
 
 def wanted_groups(
-    cluster: Cluster,
-    context: GcpContext,
-    zones_of: Callable[[Pool], tuple[str, ...]],
-    extra_zone: str | None = None,
+    cluster: Cluster, context: GcpContext, zones_of: Callable[[Pool], tuple[str, ...]], extra_zone: str | None = None
 ) -> list[InstanceGroup]:
     """One group for the managers of each zone, and for each pool without data disks. `extra_zone` has one more manager."""
     zones = spread(cluster.managers.size.desired, cluster.zones)
@@ -302,14 +290,14 @@ def existing_groups(
     cluster: Cluster, context: GcpContext, control: Callable[[], Control | None]
 ) -> list[InstanceGroup]:
     """The cluster's groups with their current settings, without those of data disks."""
-    groups = [one for one in find_groups(context) if not one.disk]
+    groups = [group for group in find_groups(context) if not group.disk]
     if not groups:
         return []
-    scalers = {one["name"]: one for one in context.find_all(f"{context.region}/autoscalers")}
+    scalers = {scaler["name"]: scaler for scaler in context.find_all(f"{context.region}/autoscalers")}
     backends = backends_by_group(context)
-    tagged = tagged_groups(cluster, context, control(), [one.raw for one in groups if not one.zone])
-    found = (_existing(context, one, scalers.get(one.name), one.name in tagged) for one in groups)
-    return [replace(one, backends=tuple(sorted(backends.get(one.name, ()))), control=control) for one in found]
+    tagged = tagged_groups(cluster, context, control(), [group.raw for group in groups if not group.zone])
+    existing = (_existing(context, group, scalers.get(group.name), group.name in tagged) for group in groups)
+    return [replace(group, backends=tuple(sorted(backends.get(group.name, ()))), control=control) for group in existing]
 
 
 def _existing(context: GcpContext, group: Group, scaler: Mapping[str, Any] | None, leader: bool) -> InstanceGroup:
@@ -338,57 +326,57 @@ def _existing(context: GcpContext, group: Group, scaler: Mapping[str, Any] | Non
 
 
 def _zones(group: Group) -> tuple[str, ...]:
-    """The short names of the zones in which a group creates machines."""
     zones = (group.raw.get("distributionPolicy") or {}).get("zones") or ()
-    return (group.zone,) if group.zone else tuple(sorted(last_part(one["zone"])[-1] for one in zones))
+    return (group.zone,) if group.zone else tuple(sorted(last_part(entry["zone"])[-1] for entry in zones))
 
 
 def find_groups(context: GcpContext) -> list[Group]:
     """The cluster's groups in all zones, sorted by name."""
-    every = context.gcp.list_all("aggregated/instanceGroupManagers")
-    return sorted((_group(context, one) for one in every if context.owns(one)), key=lambda one: one.name)
+    groups = context.gcp.list_all("aggregated/instanceGroupManagers")
+    return sorted((_group(context, raw) for raw in groups if context.owns(raw)), key=lambda group: group.name)
 
 
-def refuse_region_change(found: Sequence[Group], region: str) -> None:
+def refuse_region_change(groups: Sequence[Group], region: str) -> None:
     """BootstrapError if the cluster's groups are in another region than the inventory says."""
-    scopes = (str(one.raw.get("region") or last_part(str(one.raw.get("zone"))).rpartition("-")[0]) for one in found)
+    described = (group.raw for group in groups)
+    scopes = (str(raw.get("region") or last_part(str(raw.get("zone"))).rpartition("-")[0]) for raw in described)
     if others := sorted({last_part(scope) for scope in scopes} - {region}):
         what = f"the cluster is in {others[0]}, and running machines cannot move to {region}"
         fix = f"write region: {others[0]}; for another region, create a new cluster or delete this one first"
         raise BootstrapError(what, where="gcp.region", fix=fix, code="network_moved")
 
 
-def zones_by_pool(found: Sequence[Group], cluster: Cluster) -> dict[str, tuple[str, ...]]:
+def zones_by_pool(groups: Sequence[Group], cluster: Cluster) -> dict[str, tuple[str, ...]]:
     """The zones of existing pools. They never change, so a new zone of the cluster is only used by new pools.
 
     BootstrapError if one of their zones is not in the inventory any more.
     """
-    zones = {one.pool: _zones(one) for one in found if not one.zone and cluster.pool(one.pool)}
+    zones = {group.pool: _zones(group) for group in groups if not group.zone and cluster.pool(group.pool)}
     for pool, there in zones.items():
-        if lost := [one for one in there if one not in cluster.zones]:
+        if lost := [zone for zone in there if zone not in cluster.zones]:
             what = f"the zones of a group cannot change, and pool '{pool}' has machines in {', '.join(lost)}"
             fix = f"add {', '.join(lost)} to the zones, or rename the pool: then a new group replaces it"
             raise BootstrapError(what, where="gcp.network.zones", fix=fix, code="network_moved")
     return zones
 
 
-def _group(context: GcpContext, one: Mapping[str, Any]) -> Group:
-    name, zone = str(one["name"]), last_part(str(one.get("zone") or ""))
+def _group(context: GcpContext, raw: Mapping[str, Any]) -> Group:
+    name, zone = str(raw["name"]), last_part(str(raw.get("zone") or ""))
     pool = MANAGERS if zone else name.removeprefix(pool_group(context.cluster, ""))
-    disk = (((one.get("allInstancesConfig") or {}).get("properties") or {}).get("labels") or {}).get(DISK_MARK, "")
+    disk = (((raw.get("allInstancesConfig") or {}).get("properties") or {}).get("labels") or {}).get(DISK_MARK, "")
     path = f"{f'zones/{zone}' if zone else context.region}/instanceGroupManagers/{name}"
-    return Group(name, disk.rpartition("-")[0] or pool, zone[-1:], int(one.get("targetSize") or 0), path, one, disk)
+    return Group(name, disk.rpartition("-")[0] or pool, zone[-1:], int(raw.get("targetSize") or 0), path, raw, disk)
 
 
 def set_template(context: GcpContext, pool: Pool, template: str) -> None:
     """Let the pool's groups create new machines from this template, and replace older ones in reserve."""
-    for one in find_groups(context):
-        if one.pool != pool.name:
+    for group in find_groups(context):
+        if group.pool != pool.name:
             continue
-        if last_part(str(one.raw.get("instanceTemplate"))) != last_part(template):
-            context.gcp.change(one.path, "set_instance_template", {"instanceTemplate": template})
+        if last_part(str(group.raw.get("instanceTemplate"))) != last_part(template):
+            context.gcp.change(group.path, "set_instance_template", {"instanceTemplate": template})
         if reserve_of(pool):  # else the group is about to delete them
-            replace_outdated(context, one.raw, template)
+            replace_outdated(context, group.raw, template)
 
 
 def set_size(context: GcpContext, pool: str, size: int, *, by_load: bool) -> None:
@@ -434,7 +422,7 @@ def enlarge(context: GcpContext, pool: str, size: int) -> None:
 
 def _stop_autoscaler(context: GcpContext, pool: str) -> tuple[Group, str]:
     """Prepare the pool's group for a new size. Returns it, and the mode that its autoscaler had."""
-    group = next((one for one in find_groups(context) if one.pool == pool and not one.disk), None)
+    group = next((other for other in find_groups(context) if other.pool == pool and not other.disk), None)
     if group is None:
         raise BootstrapError("the pool has no group yet", where=pool, fix="run `bootstrap up` first", code="no_cluster")
     end_redistribution(context, group.path)

@@ -38,7 +38,8 @@ FIELDS = (
     "id,name,zone,status,machineType,creationTimestamp,lastStartTimestamp,labels,"
     "networkInterfaces(networkIP,accessConfigs(natIP))"
 )
-RECREATION, PAUSE = 600.0, 3.0  # seconds for a group to recreate a machine, and between two looks
+RECREATION = 600.0  # seconds for a group to recreate a machine
+PAUSE = 3.0
 
 
 def find_machines(context: GcpContext) -> list[Machine]:
@@ -46,30 +47,30 @@ def find_machines(context: GcpContext) -> list[Machine]:
 
     A node that its group stops for the reserve is one of them until it is drained.
     """
-    every = _find_all(context)
-    kept = _names_in_reserve(context, every)
-    return [one for one in every if one.terminating or one.instance.hostname not in kept]
+    machines = _find_all(context)
+    kept = _names_in_reserve(context, machines)
+    return [machine for machine in machines if machine.terminating or machine.instance.hostname not in kept]
 
 
 def find_reserve(context: GcpContext) -> list[Machine]:
     """The machines that groups have in reserve. They belong to the cluster only when their group has started them."""
-    every = _find_all(context)
-    kept = _names_in_reserve(context, every)
-    return [one for one in every if one.instance.hostname in kept]
+    machines = _find_all(context)
+    kept = _names_in_reserve(context, machines)
+    return [machine for machine in machines if machine.instance.hostname in kept]
 
 
-def _names_in_reserve(context: GcpContext, found: Iterable[Machine]) -> set[str]:
-    groups = {one.group for one in found if RESERVE_MARK in one.raw["labels"]}
-    return {str(one["name"]) for group in sorted(groups) for one in list_reserve(context, group)}
+def _names_in_reserve(context: GcpContext, machines: Iterable[Machine]) -> set[str]:
+    groups = {machine.group for machine in machines if RESERVE_MARK in machine.raw["labels"]}
+    return {str(member["name"]) for group in sorted(groups) for member in list_reserve(context, group)}
 
 
 def _find_all(context: GcpContext) -> list[Machine]:
-    mine = f'(labels.{CLUSTER}="{context.cluster}") AND (labels.{UID}="{context.uid}")'  # a UID can look like a number
-    found = context.gcp.list_all(
-        "aggregated/instances", filter=mine, fields=f"items/*/instances({FIELDS}),nextPageToken"
+    own = f'(labels.{CLUSTER}="{context.cluster}") AND (labels.{UID}="{context.uid}")'  # a UID can look like a number
+    listed = context.gcp.list_all(
+        "aggregated/instances", filter=own, fields=f"items/*/instances({FIELDS}),nextPageToken"
     )
-    known = (_machine(context, one) for one in found if one["status"] in STATES and context.owns(one))
-    return sorted(known, key=lambda one: one.instance.hostname)
+    known = (_machine(context, raw) for raw in listed if raw["status"] in STATES and context.owns(raw))
+    return sorted(known, key=lambda machine: machine.instance.hostname)
 
 
 def _machine(context: GcpContext, raw: Mapping[str, Any]) -> Machine:
@@ -100,10 +101,12 @@ def _machine(context: GcpContext, raw: Mapping[str, Any]) -> Machine:
     )
 
 
-def _group_of(context: GcpContext, one: Instance) -> str:
-    if one.disk:
-        return disk_group(context.cluster, one.disk)
-    return manager_group(context.cluster, one.zone) if one.pool == MANAGERS else pool_group(context.cluster, one.pool)
+def _group_of(context: GcpContext, machine: Instance) -> str:
+    if machine.disk:
+        return disk_group(context.cluster, machine.disk)
+    if machine.pool == MANAGERS:
+        return manager_group(context.cluster, machine.zone)
+    return pool_group(context.cluster, machine.pool)
 
 
 def set_leaving(context: GcpContext, path: str, word: str) -> None:
@@ -114,11 +117,11 @@ def set_leaving(context: GcpContext, path: str, word: str) -> None:
     """
 
     def mark() -> None:
-        found = context.gcp.get(path)
-        labels = {key: value for key, value in (found.get("labels") or {}).items() if key != LEAVING_MARK}
+        raw = context.gcp.get(path)
+        labels = {key: value for key, value in (raw.get("labels") or {}).items() if key != LEAVING_MARK}
         new = {**labels, **({LEAVING_MARK: word} if word else {})}
-        context.gcp.change(path, "set_labels", {"labels": new, "labelFingerprint": found["labelFingerprint"]})
-        set_metadata(context, path, found["metadata"], LEAVING_MARK, word)
+        context.gcp.change(path, "set_labels", {"labels": new, "labelFingerprint": raw["labelFingerprint"]})
+        set_metadata(context, path, raw["metadata"], LEAVING_MARK, word)
 
     try:
         context.retry(mark, lambda error: error.stale)
@@ -135,13 +138,12 @@ def is_shutting_down(context: GcpContext, path: str) -> bool:
 
 def set_metadata(context: GcpContext, path: str, metadata: Mapping[str, Any], key: str, value: str) -> None:
     """Set one entry of a machine's metadata; "" removes it. Others keep their values."""
-    items = [one for one in metadata.get("items") or () if one["key"] != key]
+    items = [item for item in metadata.get("items") or () if item["key"] != key]
     more = [{"key": key, "value": value}] if value else []
     context.gcp.change(path, "set_metadata", {"items": [*items, *more], "fingerprint": metadata["fingerprint"]})
 
 
 def machine_path(context: GcpContext, instance: Instance) -> str:
-    """The machine's path in the API."""
     return f"{context.zone(instance.zone)}/instances/{instance.hostname}"
 
 
@@ -159,7 +161,7 @@ class GcpHost(fleet.GroupHost):
 
         Its node is removed, so it needs no graceful shutdown. A machine that hangs would use all of that time.
         """
-        group = next((one for one in find_groups(self.context) if one.name == self.group), None)
+        group = next((other for other in find_groups(self.context) if other.name == self.group), None)
         if group is None:
             return
         method = "recreate_instances" if self.mark == REPLACE else "delete_instances"
@@ -183,10 +185,10 @@ def _end_mark(context: GcpContext, group: str, path: str, started: str | None) -
     """
     for _ in range(round(RECREATION / PAUSE)):
         context.gcp.reads.forget()
-        found = context.find(path) or {}
-        if LEAVING_MARK not in (found.get("labels") or {}) or last_part(path) not in list_staying(context, group):
+        machine = context.find(path) or {}
+        if LEAVING_MARK not in (machine.get("labels") or {}) or last_part(path) not in list_staying(context, group):
             return
-        if found["status"] == "RUNNING" and found.get("lastStartTimestamp") != started:
+        if machine["status"] == "RUNNING" and machine.get("lastStartTimestamp") != started:
             set_leaving(context, path, "")
             return
         context.sleep(PAUSE)
@@ -195,7 +197,7 @@ def _end_mark(context: GcpContext, group: str, path: str, started: str | None) -
 
 def find_failures(context: GcpContext) -> dict[str, Failure]:
     """Google's reason by pool, for groups with fewer machines than desired: a quota, no capacity, a missing image."""
-    return {one.pool: failure for one in find_groups(context) if (failure := find_failure(context, one))}
+    return {group.pool: failure for group in find_groups(context) if (failure := find_failure(context, group))}
 
 
 def find_failure(context: GcpContext, group: Group) -> Failure | None:
@@ -205,8 +207,8 @@ def find_failure(context: GcpContext, group: Group) -> Failure | None:
         return None
     errors = context.gcp.list_all(f"{group.path}/listErrors")
     if read_reserve(group.raw)[0]:  # the pool itself is complete without these machines
-        kept = {str(one["name"]) for one in list_reserve(context, group.name)}
-        errors = [one for one in errors if _instance_of(one) not in kept]
+        kept = {str(member["name"]) for member in list_reserve(context, group.name)}
+        errors = [error for error in errors if _instance_of(error) not in kept]
     if not errors:
         return None
     last = max(errors, key=_time_of)

@@ -16,13 +16,13 @@ LEAVING = ("DELETING", "ABANDONING")
 def list_members(context: GcpContext, group: str) -> list[dict[str, Any]]:
     """Google's descriptions of the members. `group` is a path; a group that does not exist has none."""
     path = context.full_path(f"{group}/listManagedInstances")
-    found = or_none(lambda: context.gcp.rest("compute", "POST", path, changes=False).data) or {}
-    return list(found.get("managedInstances") or ())
+    answer = or_none(lambda: context.gcp.rest("compute", "POST", path, changes=False).data) or {}
+    return list(answer.get("managedInstances") or ())
 
 
 def list_staying(context: GcpContext, group: str) -> set[str]:
     """The names of the members that the group is not deleting."""
-    return {one["name"] for one in list_members(context, group) if one.get("currentAction") not in LEAVING}
+    return {member["name"] for member in list_members(context, group) if member.get("currentAction") not in LEAVING}
 
 
 def list_starting(context: GcpContext, group: str) -> list[dict[str, Any]]:
@@ -44,7 +44,7 @@ def change_members(context: GcpContext, group: str, method: str, machines: Seque
     except GcpError:
         context.gcp.reads.forget()
         staying = list_staying(context, group)
-        left = [one for one in machines if last_part(one) in staying]
+        left = [url for url in machines if last_part(url) in staying]
         if len(left) == len(machines):
             raise
         if left:

@@ -39,19 +39,19 @@ _ASK = "request a higher quota for {metric} in the Google Cloud console, or use 
 def find_offers(gcp: Gcp, cluster: Cluster) -> Offers:
     """The region's zones that are up, each with the cluster's machine types that it offers."""
     zones = [
-        one["name"]
-        for one in gcp.list_all("zones")
-        if re.fullmatch(f"{gcp.region}-[a-z]", one["name"]) and one["status"] == "UP"  # not AI zones: `…-ai1a`
+        zone["name"]
+        for zone in gcp.list_all("zones")
+        if re.fullmatch(f"{gcp.region}-[a-z]", zone["name"]) and zone["status"] == "UP"  # not AI zones: `…-ai1a`
     ]
     machines = {machine for pool in cluster.groups for machine in pool.machines}
-    custom = {one for one in machines if "custom-" in one}  # Google does not list these, but describes them
-    wanted = " OR ".join(f"(name={one})" for one in sorted(machines - custom))
+    custom = {kind for kind in machines if "custom-" in kind}  # Google does not list these, but describes them
+    wanted = " OR ".join(f"(name={kind})" for kind in sorted(machines - custom))
     offered = gcp.list_all("aggregated/machineTypes", filter=wanted) if wanted else []
 
     def types_in(zone: str) -> frozenset[str]:
-        listed = {str(one["name"]) for one in offered if last_part(one["zone"]) == zone}
-        described = (or_none(partial(gcp.get, f"zones/{zone}/machineTypes/{one}")) for one in sorted(custom))
-        return frozenset(listed | {str(one["name"]) for one in described if one})
+        listed = {str(raw["name"]) for raw in offered if last_part(raw["zone"]) == zone}
+        described = (or_none(partial(gcp.get, f"zones/{zone}/machineTypes/{kind}")) for kind in sorted(custom))
+        return frozenset(listed | {str(raw["name"]) for raw in described if raw})
 
     return {zone[-1]: types_in(zone) for zone in sorted(zones)}
 
@@ -59,7 +59,7 @@ def find_offers(gcp: Gcp, cluster: Cluster) -> Offers:
 def zones_of(gcp: Gcp, cluster: Cluster, pool: Pool) -> tuple[str, ...]:
     """The cluster's zones that offer the pool's machine type; all of them if none does."""
     offered = find_offers(gcp, cluster)
-    return tuple(one for one in cluster.zones if pool.machines[0] in offered.get(one, ())) or cluster.zones
+    return tuple(zone for zone in cluster.zones if pool.machines[0] in offered.get(zone, ())) or cluster.zones
 
 
 def refuse_unsuitable_zones(
@@ -82,7 +82,6 @@ def refuse_unsuitable_zones(
 
 
 def zone_advice(cluster: Cluster, offered: Offers) -> str:
-    """The fix for unsuitable zones: which ones to use instead."""
     if suitable := suitable_zones(cluster, offered):
         return f"write zones: [{', '.join(suitable)}]"
     return "choose other machine types: no zone of the region offers a type for every pool"
@@ -99,8 +98,8 @@ def image_url(gcp: Gcp, cluster: Cluster, pool: Pool) -> str:
     kind = machine_type(gcp, pool.machines[0], zones_of(gcp, cluster, pool)[0])
     project, families = IMAGES[image]
     family = families["ARM64" if kind.get("architecture") == "ARM64" else "X86_64"]
-    found = gcp.get(f"projects/{project}/global/images/family/{family}")
-    return f"projects/{project}/global/images/{found['name']}"
+    latest = gcp.get(f"projects/{project}/global/images/family/{family}")
+    return f"projects/{project}/global/images/{latest['name']}"
 
 
 def machine_type(gcp: Gcp, machine: str, zone: str) -> dict[str, object]:
@@ -122,7 +121,6 @@ def disk_of(pool: Pool) -> tuple[int, str]:
 
 
 def needs_hyperdisk(machine: str) -> bool:
-    """Whether a machine type cannot use `pd-` disks."""
     return machine.partition("-")[0] in HYPERDISK
 
 
@@ -134,7 +132,6 @@ def can_use(machine: str, disk_type: str) -> bool:
 
 
 def usual_disk_type(machine: str) -> str:
-    """A disk type that the machine type can use."""
     return "hyperdisk-balanced" if needs_hyperdisk(machine) else DISK_TYPE
 
 
@@ -150,10 +147,8 @@ def refuse_boot_disk(gcp: Gcp, cluster: Cluster, pool: Pool) -> None:
         raise BootstrapError(what, where=f"{where}.disk", fix=f"write at least {least}GiB", code="disk_refused")
     wanted = machine_type(gcp, machine, zones_of(gcp, cluster, pool)[0]).get("architecture")
     if {wanted, image.get("architecture")} == {"ARM64", "X86_64"}:
-        what, fix = (
-            f"image {image['name']} is for {image['architecture']}, a {machine} is not",
-            f"use an image for {wanted}",
-        )
+        what = f"image {image['name']} is for {image['architecture']}, a {machine} is not"
+        fix = f"use an image for {wanted}"
         raise BootstrapError(what, where=f"{where}.image", fix=fix, code="image_unsuitable")
 
 
@@ -183,8 +178,8 @@ def check_quota(cluster: Cluster, gcp: Gcp, there: Mapping[str, int], disks: Col
     """
     if not (missing := missing_machines(cluster, there)):
         return
-    region, project = (gcp.get(one).get("quotas") or () for one in (f"regions/{gcp.region}", f"projects/{gcp.project}"))
-    separate = any(one["metric"] == SPOT and one["limit"] for one in region)
+    region, project = (gcp.get(url).get("quotas") or () for url in (f"regions/{gcp.region}", f"projects/{gcp.project}"))
+    separate = any(quota["metric"] == SPOT and quota["limit"] for quota in region)
     needs: dict[str, dict[str, int]] = {}
     for pool, count in missing:
         for metric, amount in _needs(gcp, cluster, pool, separate=separate and bool(pool.spot)).items():
@@ -192,7 +187,7 @@ def check_quota(cluster: Cluster, gcp: Gcp, there: Mapping[str, int], disks: Col
         if pool.data and (new := set(pool.disks).difference(disks)):
             used = needs.setdefault(_disk_quota(pool.data.type or DISK_TYPE), {})
             used[pool.name] = used.get(pool.name, 0) + len(new) * pool.data.size
-    for quota, where in (*((one, gcp.region) for one in region), *((one, gcp.project) for one in project)):
+    for quota, where in (*((entry, gcp.region) for entry in region), *((entry, gcp.project) for entry in project)):
         if quota["metric"] in needs:
             yield _judge(quota, needs[quota["metric"]], where)
 
@@ -213,7 +208,6 @@ def _disk_quota(kind: str) -> str:
 
 
 def _judge(quota: Mapping[str, Any], needs: Mapping[str, int], where: str) -> Finding:
-    """Whether a quota allows what the pools need."""
     metric, limit, used, wanted = quota["metric"], int(quota["limit"]), int(quota["usage"]), sum(needs.values())
     unit = "GB of disks" if metric.endswith("_GB") else "vCPUs"
     details = ", ".join(f"{name} {number}" for name, number in needs.items())

@@ -30,13 +30,12 @@ def end_redistribution(context: GcpContext, path: str) -> None:
 
 def autoscaler_mode(context: GcpContext, group: str) -> str:
     """ON, OFF or ONLY_SCALE_OUT; "" if the group has no autoscaler."""
-    found = context.find(f"{context.region}/autoscalers/{group}")
-    return str(found["autoscalingPolicy"].get("mode", "ON")) if found else ""
+    scaler = context.find(f"{context.region}/autoscalers/{group}")
+    return str(scaler["autoscalingPolicy"].get("mode", "ON")) if scaler else ""
 
 
 def set_autoscaler_mode(context: GcpContext, group: str, mode: str) -> None:
-    """Change the mode of the group's autoscaler, and keep its other settings."""
     path = f"{context.region}/autoscalers/{group}"
-    found = context.gcp.get(path)
-    policy = {**found["autoscalingPolicy"], "mode": mode}
-    context.gcp.change(path, "patch", {"name": group, "target": found["target"], "autoscalingPolicy": policy})
+    scaler = context.gcp.get(path)
+    policy = {**scaler["autoscalingPolicy"], "mode": mode}
+    context.gcp.change(path, "patch", {"name": group, "target": scaler["target"], "autoscalingPolicy": policy})

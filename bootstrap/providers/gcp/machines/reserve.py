@@ -37,9 +37,8 @@ def read_reserve(group: Mapping[str, Any]) -> tuple[int, int]:
 
 def list_reserve(context: GcpContext, group: str) -> list[dict[str, Any]]:
     """Google's descriptions of the machines that a pool's group has in reserve."""
-    return [
-        one for one in list_members(context, f"{context.region}/instanceGroupManagers/{group}") if is_in_reserve(one)
-    ]
+    members = list_members(context, f"{context.region}/instanceGroupManagers/{group}")
+    return [member for member in members if is_in_reserve(member)]
 
 
 def find_outdated(context: GcpContext, group: Mapping[str, Any], template: str) -> dict[str, str]:
@@ -47,8 +46,8 @@ def find_outdated(context: GcpContext, group: Mapping[str, Any], template: str) 
     if not read_reserve(group)[0]:
         return {}
     kept = {
-        str(one["instance"]): last_part(str((one.get("version") or {}).get("instanceTemplate") or ""))
-        for one in list_reserve(context, str(group["name"]))
+        str(member["instance"]): last_part(str((member.get("version") or {}).get("instanceTemplate") or ""))
+        for member in list_reserve(context, str(group["name"]))
     }
     return {instance: old for instance, old in kept.items() if old not in ("", last_part(template))}
 

@@ -40,50 +40,52 @@ _SCALING = {  # types of an autoscaler's details that need a person, even if it 
 
 def check_snapshots(cluster: Cluster, context: GcpContext) -> Iterator[Setback]:
     """The disks whose schedule does not run, or whose last snapshot has failed or is overdue. Google gives no reasons."""
-    policies = {one["name"]: one for one in context.find_all(f"{context.region}/resourcePolicies")}
+    policies = {raw["name"]: raw for raw in context.find_all(f"{context.region}/resourcePolicies")}
     logs = f"gcloud logging read 'protoPayload.methodName=ScheduledSnapshots' --project {context.gcp.project}"
     fix = f"run `{logs}` for the cause, such as the quota SNAPSHOTS"
-    every = find_snapshots(context)
-    for found in find_disks(context):
-        name, schedule = found.disk.name, pool_group(cluster.name, found.disk.pool)
-        if schedule not in found.schedules or not (policy := policies.get(schedule)):
+    snapshots = find_snapshots(context)
+    for stored in find_disks(context):
+        name, schedule = stored.disk.name, pool_group(cluster.name, stored.disk.pool)
+        if schedule not in stored.schedules or not (policy := policies.get(schedule)):
             continue
         if policy.get("status") in BROKEN:
             what = f"Google reports the snapshot schedule of disk {name} as {policy['status']}"
             yield Setback("snapshot", name, what, f"run `bootstrap up {cluster.file}`, which replaces the schedule")
-        elif (last := _last_ended(found, every)).get("status") == "FAILED":
+        elif (last := _last_ended(stored, snapshots)).get("status") == "FAILED":
             what = f"Google reports the last snapshot of disk {name}, {last['name']}, as FAILED"
             yield Setback("snapshot", name, what, fix)
         else:
-            disk = replace(found.disk, snapshot=last_time(snapshots_of(found, every)))
+            disk = replace(stored.disk, snapshot=last_time(snapshots_of(stored, snapshots)))
             since = read_interval_start(policy)
             yield from find_late_snapshot(disk, 3600 * read_hours(policy), since, "Google has not completed it", fix)
 
 
-def _last_ended(disk: FoundDisk, every: list[dict[str, Any]]) -> Mapping[str, Any]:
-    ended = (one for one in snapshots_of(disk, every) if one["status"] in {"READY", "FAILED"})
-    return max(ended, key=lambda one: datetime.fromisoformat(one["creationTimestamp"]), default={})
+def _last_ended(disk: FoundDisk, snapshots: list[dict[str, Any]]) -> Mapping[str, Any]:
+    ended = (raw for raw in snapshots_of(disk, snapshots) if raw["status"] in {"READY", "FAILED"})
+    return max(ended, key=lambda raw: datetime.fromisoformat(raw["creationTimestamp"]), default={})
 
 
 def check_attachments(context: GcpContext) -> Iterator[Setback]:
     """The data disks with which their group cannot create a machine. A group keeps old errors, also while the next one boots."""
-    for group in (one for one in find_groups(context) if one.disk):
+    for group in (group for group in find_groups(context) if group.disk):
         failure = find_failure(context, group)
         fix = find_fix(failure.why, _ATTACHING) if failure else ""
-        if failure and fix and not any(one.get("instanceStatus") for one in list_members(context, group.path)):
+        if failure and fix and not any(raw.get("instanceStatus") for raw in list_members(context, group.path)):
             yield Setback("attachment", group.disk, f"disk {group.disk} cannot be attached: {failure.why}", fix)
 
 
 def check_autoscalers(cluster: Cluster, context: GcpContext) -> Iterator[Setback]:
     """The pools that follow the CPU usage, and whose autoscaler needs a person."""
-    pools = {pool_group(cluster.name, one.name): one.name for one in cluster.pools if (one.autoscale or {}).get("cpu")}
+    pools = {
+        pool_group(cluster.name, pool.name): pool.name for pool in cluster.pools if (pool.autoscale or {}).get("cpu")
+    }
     for scaler in context.find_all(f"{context.region}/autoscalers"):
-        every = scaler.get("statusDetails") or ()
-        stockout = any("STOCKOUT" in one.get("type", "") for one in every)  # an error too, but it passes
+        notes = scaler.get("statusDetails") or ()
+        stockout = any("STOCKOUT" in note.get("type", "") for note in notes)  # an error too, but it passes
         failed = scaler.get("status") == "ERROR" and not stockout
-        details = [one for one in every if failed or one.get("type") in _SCALING]
+        details = [note for note in notes if failed or note.get("type") in _SCALING]
         if (pool := pools.get(scaler["name"])) and (failed or details):
-            why = "; ".join(f"{str(one.get('message')).rstrip('.')} ({one.get('type')})" for one in details) or "ERROR"
+            why = "; ".join(f"{str(raw.get('message')).rstrip('.')} ({raw.get('type')})" for raw in details) or "ERROR"
             delete = f"delete the autoscaler {scaler['name']} in the Google Cloud console, then run `bootstrap up {cluster.file}`"
-            fix = next((_SCALING[one["type"]] for one in details if one.get("type") in _SCALING), delete)
+            fix = next((_SCALING[note["type"]] for note in details if note.get("type") in _SCALING), delete)
             yield Setback("scaling", pool, f"the autoscaler of pool {pool} does not work: {why}", fix)

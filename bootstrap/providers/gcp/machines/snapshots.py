@@ -21,9 +21,8 @@ from bootstrap.providers.gcp.machines.disks import FoundDisk, find_current, find
 START = "00:00"  # UTC
 DAY = 24  # hours
 BROKEN = ("INVALID", "EXPIRED")  # states of a schedule that makes no snapshots
-INTERVAL_NOTE = (
-    "; interval changed at "  # in a schedule's description, since Google does not record when it was changed
-)
+# In a schedule's description, since Google does not record when it was changed.
+INTERVAL_NOTE = "; interval changed at "
 
 
 @dataclass(frozen=True)
@@ -51,7 +50,6 @@ class SnapshotSchedule(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object, and its disks."""
         return (f"control/{self.context.cluster}", *map(disk_key, (*self.disks, *self.ids)))
 
     def create(self) -> None:
@@ -66,8 +64,8 @@ class SnapshotSchedule(Resource):
             changed = {key: self._policy[key] for key in ("schedule", "retentionPolicy")}
             fields = {"name": self.name, "snapshotSchedulePolicy": changed}
             if old.hours != self.hours:
-                now = format_disk_time(datetime.fromtimestamp(time.time(), UTC))
-                fields["description"] = f"{self.context.mark}{INTERVAL_NOTE}{now}"
+                since = format_disk_time(datetime.fromtimestamp(time.time(), UTC))
+                fields["description"] = f"{self.context.mark}{INTERVAL_NOTE}{since}"
             self.context.gcp.patch(_path(self.context, self.name), fields)
         self._apply_to(self._find_disk_ids())
 
@@ -80,18 +78,18 @@ class SnapshotSchedule(Resource):
 
     def _warn_of_snapshots(self) -> None:
         own = (
-            one for one in find_snapshots(self.context) if last_part(one["sourceSnapshotSchedulePolicy"]) == self.name
+            raw for raw in find_snapshots(self.context) if last_part(raw["sourceSnapshotSchedulePolicy"]) == self.name
         )
         if count := sum(1 for _ in own):
             what = f"the snapshots of the deleted schedule {self.name} ({count}) no longer expire, and are billed"
             self.context.warn(f"{what}; delete those that you do not need with `gcloud compute snapshots delete`")
 
     def _find_disk_ids(self) -> set[str]:
-        return {one.disk.id for one in _find_scheduled(self.context) if one.disk.name in self.disks}
+        return {stored.disk.id for stored in _find_scheduled(self.context) if stored.disk.name in self.disks}
 
     def _apply_to(self, ids: set[str]) -> None:
-        for one in find_disks(self.context):
-            _set_schedule(self.context, one, self.name, on=one.disk.id in ids)
+        for stored in find_disks(self.context):
+            _set_schedule(self.context, stored, self.name, on=stored.disk.id in ids)
 
     @property
     def _policy(self) -> dict[str, Any]:
@@ -119,38 +117,37 @@ def _set_schedule(context: GcpContext, disk: FoundDisk, name: str, *, on: bool) 
 
 def _find_scheduled(context: GcpContext) -> list[FoundDisk]:
     """The disks that get snapshots if their pool has a schedule: current ones, and those that their machines still have."""
-    current = {one.disk.id for one in find_current(context).values()}
-    every = find_disks(context)
-    return [one for one in every if one.disk.id in current or disk_group(context.cluster, one.disk.name) in one.users]
+    current = {stored.disk.id for stored in find_current(context).values()}
+    disks = find_disks(context)
+    return [raw for raw in disks if raw.disk.id in current or disk_group(context.cluster, raw.disk.name) in raw.users]
 
 
 def pass_schedule(context: GcpContext, name: str) -> None:
     """Give the current disk with this name the schedule of the former ones. They lose it unless their machine has them."""
-    own = [one for one in find_disks(context) if one.disk.name == name]
-    if own[1:] and any((schedule := pool_group(context.cluster, one.disk.pool)) in one.schedules for one in own):
-        wanted = {one.disk.id for one in _find_scheduled(context)}
-        for one in reversed(own):
-            _set_schedule(context, one, schedule, on=one.disk.id in wanted)
+    own = [stored for stored in find_disks(context) if stored.disk.name == name]
+    if own[1:] and any((schedule := pool_group(context.cluster, old.disk.pool)) in old.schedules for old in own):
+        wanted = {stored.disk.id for stored in _find_scheduled(context)}
+        for stored in reversed(own):
+            _set_schedule(context, stored, schedule, on=stored.disk.id in wanted)
 
 
 def wanted_schedules(cluster: Cluster, context: GcpContext) -> list[SnapshotSchedule]:
     """One for each pool with `snapshots`. Google counts days, not snapshots, so it can keep more than `keep`."""
-    found = []
+    schedules = []
     for pool in cluster.pools:
         if pool.data and pool.data.snapshots and pool.disks:
             hours = pool.data.snapshots.every // 3600
             days, name = math.ceil(hours * pool.data.snapshots.keep / DAY), pool_group(cluster.name, pool.name)
-            used = {one.disk.id for one in _find_scheduled(context) if one.disk.name in pool.disks}
-            former = used - {one.disk.id for one in find_current(context).values()}
+            used = {stored.disk.id for stored in _find_scheduled(context) if stored.disk.name in pool.disks}
+            former = used - {stored.disk.id for stored in find_current(context).values()}
             disks = tuple(sorted({*pool.disks, *former}))
-            found.append(SnapshotSchedule(name, hours, days, disks, pool=pool.name, context=context))
-    return found
+            schedules.append(SnapshotSchedule(name, hours, days, disks, pool=pool.name, context=context))
+    return schedules
 
 
 def existing_schedules(context: GcpContext, *, purge: bool) -> list[SnapshotSchedule]:
-    """The cluster's schedules with their disks."""
     return [
-        replace(_existing(context, one), purged=purge) for one in context.find_all(f"{context.region}/resourcePolicies")
+        replace(_existing(context, raw), purged=purge) for raw in context.find_all(f"{context.region}/resourcePolicies")
     ]
 
 
@@ -170,45 +167,44 @@ def read_interval_start(raw: Mapping[str, Any]) -> datetime:
 def _existing(context: GcpContext, raw: Mapping[str, Any]) -> SnapshotSchedule:
     policy, current = raw["snapshotSchedulePolicy"], find_current(context)
     hours = read_hours(raw)
-    disks = [one.disk for one in find_disks(context) if raw["name"] in one.schedules]
-    names = tuple(sorted(one.name if one.id == current[one.name].disk.id else one.id for one in disks))
+    disks = [stored.disk for stored in find_disks(context) if raw["name"] in stored.schedules]
+    names = tuple(sorted(disk.name if disk.id == current[disk.name].disk.id else disk.id for disk in disks))
     days = int((policy.get("retentionPolicy") or {}).get("maxRetentionDays") or 0)
-    valid = raw.get("status") not in BROKEN
-    return SnapshotSchedule(raw["name"], hours, days, names, valid, ids=tuple(one.id for one in disks), context=context)
+    valid, ids = raw.get("status") not in BROKEN, tuple(disk.id for disk in disks)
+    return SnapshotSchedule(raw["name"], hours, days, names, valid, ids=ids, context=context)
 
 
 def find_snapshots(context: GcpContext) -> list[dict[str, Any]]:
     """The snapshots that schedules of clusters with exactly this name have made in the region."""
-    every = context.gcp.list_all("global/snapshots", filter=f'labels.{CLUSTER}="{context.cluster}"')
+    snapshots = context.gcp.list_all("global/snapshots", filter=f'labels.{CLUSTER}="{context.cluster}"')
     return [
-        one
-        for one in every
-        if one.get("autoCreated")
-        and one["labels"][CLUSTER] == context.cluster
-        and str(one.get("sourceSnapshotSchedulePolicy")).endswith(
-            f"/{_path(context, pool_group(context.cluster, one['labels'].get(POOL, '')))}"
+        snapshot
+        for snapshot in snapshots
+        if snapshot.get("autoCreated")
+        and snapshot["labels"][CLUSTER] == context.cluster
+        and str(snapshot.get("sourceSnapshotSchedulePolicy")).endswith(
+            f"/{_path(context, pool_group(context.cluster, snapshot['labels'].get(POOL, '')))}"
         )
     ]
 
 
-def snapshots_of(disk: FoundDisk, every: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+def snapshots_of(disk: FoundDisk, snapshots: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     """Those of these snapshots that were made of the disk, not of an earlier one with its name."""
-    return [one for one in every if one.get("sourceDiskId") == disk.raw["id"]]
+    return [snapshot for snapshot in snapshots if snapshot.get("sourceDiskId") == disk.raw["id"]]
 
 
 def last_time(snapshots: Sequence[Mapping[str, Any]]) -> str:
     """When the last complete one was made, in UTC; "" if there is none."""
-    times = (datetime.fromisoformat(one["creationTimestamp"]) for one in snapshots if one["status"] == "READY")
+    times = (datetime.fromisoformat(raw["creationTimestamp"]) for raw in snapshots if raw["status"] == "READY")
     return max(map(format_disk_time, times), default="")
 
 
 def delete_snapshot(context: GcpContext, name: str) -> None:
-    """Delete a snapshot, if it exists."""
     context.delete(f"global/snapshots/{name}")
 
 
 def orphaned_snapshots(context: GcpContext) -> list[PurgedSnapshot]:
     """The snapshots of disks that a person or an interrupted run has deleted."""
-    there = {one.raw["id"] for one in find_disks(context)}
-    found = (one["name"] for one in find_snapshots(context) if one.get("sourceDiskId") not in there)
-    return purged_snapshots(context.cluster, found, partial(delete_snapshot, context))
+    there = {stored.raw["id"] for stored in find_disks(context)}
+    orphans = (raw["name"] for raw in find_snapshots(context) if raw.get("sourceDiskId") not in there)
+    return purged_snapshots(context.cluster, orphans, partial(delete_snapshot, context))

@@ -47,7 +47,6 @@ class Tag(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object, and the managers' service account."""
         account = self.member.partition(":")[2].partition("@")[0]
         return (f"control/{self.context.cluster}", *([f"service-account/{account}"] if account else ()))
 
@@ -79,8 +78,8 @@ class Tag(Resource):
         The list may still have the deleted tag of a former cluster with the same name.
         """
         for _ in range(round(VISIBLE / PAUSE)):
-            if found := find(self.context):
-                return found
+            if name := find(self.context):
+                return name
             self.context.sleep(PAUSE)
             self.context.gcp.reads.forget()
         return find(self.context)
@@ -106,7 +105,6 @@ class Tag(Resource):
 
 
 def wanted_tag(cluster: Cluster, context: GcpContext) -> list[Tag]:
-    """The tag, if the size of a pool follows its tasks."""
     return [Tag(tag_key(cluster.name), RESIZE, _member(cluster), context=context)] if cluster.follows_tasks else []
 
 
@@ -130,19 +128,18 @@ def existing_tag(cluster: Cluster, context: GcpContext, control: Control | None)
 def tagged_groups(
     cluster: Cluster, context: GcpContext, control: Control | None, groups: Iterable[Mapping[str, Any]]
 ) -> set[str]:
-    """The names of those of these groups that have the tag."""
-    found = list(groups)
-    value = _find_value(context) if found and _is_used(cluster, context, control) else ""
+    listed = list(groups)
+    value = _find_value(context) if listed and _is_used(cluster, context, control) else ""
     if not value:
         return set()
 
-    tagged = read_all(lambda group: _has_tag(context, group, value), found)
-    return {str(one["name"]) for one, has in zip(found, tagged, strict=True) if has}
+    tagged = read_all(lambda group: _has_tag(context, group, value), listed)
+    return {str(group["name"]) for group, has in zip(listed, tagged, strict=True) if has}
 
 
 def _has_tag(context: GcpContext, group: Mapping[str, Any], value: str) -> bool:
     bindings = _list(context, "tagBindings", _full_name(context, group), _regional(context))
-    return value in {one["tagValue"] for one in bindings}
+    return value in {binding["tagValue"] for binding in bindings}
 
 
 def set_tag(context: GcpContext, group: Mapping[str, Any], *, on: bool) -> None:
@@ -173,7 +170,7 @@ def _is_used(cluster: Cluster, context: GcpContext, control: Control | None) -> 
 
 def _scales(control: Control | None) -> bool:
     """Whether the leader may change the size of a pool. `up` records this before it creates the tag."""
-    return any("scale" in one for one in (control or NO_CONTROL)["pools"].values())
+    return any("scale" in pool for pool in (control or NO_CONTROL)["pools"].values())
 
 
 def _member(cluster: Cluster) -> str:
@@ -185,21 +182,21 @@ def _has_role(context: GcpContext, member: str) -> bool:
     wanted = on_tagged_groups(context.gcp.project, context.cluster)["expression"]
     bindings = project_policy(context).read().get("bindings") or ()
     return any(
-        member in one["members"] and (one.get("condition") or {}).get("expression") == wanted for one in bindings
+        member in grant["members"] and (grant.get("condition") or {}).get("expression") == wanted for grant in bindings
     )
 
 
 def _find_key(context: GcpContext) -> str:
     """The ID of the key, such as `tagKeys/281`, or ""."""
-    every = _list_visible(context, "tagKeys", f"projects/{context.gcp.project}")
-    return next((str(one["name"]) for one in every if context.owns(one)), "")
+    keys = _list_visible(context, "tagKeys", f"projects/{context.gcp.project}")
+    return next((str(key["name"]) for key in keys if context.owns(key)), "")
 
 
 def _find_value(context: GcpContext) -> str:
     """The ID of the value, such as `tagValues/281`, or ""."""
     key = _find_key(context)
-    every = _list_visible(context, "tagValues", key) if key else ()
-    return next((str(one["name"]) for one in every if one["shortName"] == TAG), "")
+    values = _list_visible(context, "tagValues", key) if key else ()
+    return next((str(value["name"]) for value in values if value["shortName"] == TAG), "")
 
 
 def _list_visible(context: GcpContext, kind: str, parent: str) -> list[dict[str, Any]]:

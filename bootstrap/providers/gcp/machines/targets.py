@@ -17,14 +17,14 @@ from bootstrap.providers.gcp.network.load_balancer import backends_of
 
 
 def find_targets(cluster: Cluster, context: GcpContext) -> Iterator[Target]:
-    running = [one for one in find_machines(context) if one.instance.state == "running"]
+    running = [machine for machine in find_machines(context) if machine.instance.state == "running"]
     for pool in cluster.groups:
-        machines = [one for one in running if one.instance.pool == pool.name]
+        machines = [machine for machine in running if machine.instance.pool == pool.name]
         young = {machine.instance.id for machine in machines if machine.instance.age < pool.timeouts.boot}
         for service in backends_of(cluster, pool):
             targets = []
-            for group in sorted({one.group for one in machines}):
-                targets += _read_group(context, service, [one for one in machines if one.group == group])
+            for group in sorted({machine.group for machine in machines}):
+                targets += _read_group(context, service, [machine for machine in machines if machine.group == group])
             yield from _mark_starting(targets, young) if service in pool.target_groups else targets
 
 
@@ -46,22 +46,22 @@ def _read_group(context: GcpContext, name: str, machines: Sequence[Machine]) -> 
     """The machines of one group in the backend service with this name."""
     path, service = find_service(context, name) or ("", {})
     url = next(
-        (one["group"] for one in service.get("backends") or () if last_part(one["group"]) == machines[0].group), ""
+        (raw["group"] for raw in service.get("backends") or () if last_part(raw["group"]) == machines[0].group), ""
     )
     if not url:
         why = "its group is no backend of the service" if service else "there is no such backend service"
-        return [Target(one.instance.id, name, "unused", why) for one in machines]
+        return [Target(machine.instance.id, name, "unused", why) for machine in machines]
     answer = context.gcp.rest("compute", "POST", context.full_path(f"{path}/getHealth"), {"group": url}, changes=False)
     results = answer.data.get("healthStatus") or ()
     if not (results or service.get("usedBy") or context.owns(service)):
-        return [Target(one.instance.id, name, "unused", "no load balancer uses the service") for one in machines]
-    return [_judge(one.instance, name, results) for one in machines]
+        return [Target(host.instance.id, name, "unused", "no load balancer uses the service") for host in machines]
+    return [_judge(machine.instance, name, results) for machine in machines]
 
 
 def _judge(machine: Instance, service: str, results: Sequence[Mapping[str, Any]]) -> Target:
     """Google has a result for each forwarding rule, and no state for a new machine: that is unhealthy after its first checks."""
-    own = (one for one in results if last_part(one.get("instance", "")) == machine.hostname)
-    states = {str(one.get("healthState", "UNKNOWN")) for one in own}
+    own = (result for result in results if last_part(result.get("instance", "")) == machine.hostname)
+    states = {str(result.get("healthState", "UNKNOWN")) for result in own}
     if states == {"HEALTHY"}:
         return Target(machine.id, service, "healthy")
     reason = (

@@ -20,16 +20,7 @@ from bootstrap.model.cluster import MANAGERS, Cluster, Pool, Role
 from bootstrap.model.naming import fit, short_hash
 from bootstrap.model.resource import Resource
 from bootstrap.providers.fleet import format_tags, reserve_of, template_digest, template_name
-from bootstrap.providers.gcp.context import (
-    CLUSTER,
-    POOL,
-    ROLE,
-    TEMPLATE,
-    UID,
-    GcpContext,
-    last_part,
-    node_target,
-)
+from bootstrap.providers.gcp.context import CLUSTER, POOL, ROLE, TEMPLATE, UID, GcpContext, last_part, node_target
 from bootstrap.providers.gcp.identity import account_email, emails_of
 from bootstrap.providers.gcp.machines.fallback import use_template, warn_of_losses
 from bootstrap.providers.gcp.machines.offers import disk_of, image_url, machine_type, zones_of
@@ -77,7 +68,6 @@ class InstanceTemplate(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Everything that a machine needs when it boots."""
         return self.depends
 
     def create(self) -> None:
@@ -88,9 +78,9 @@ class InstanceTemplate(Resource):
         properties = self.properties()
         self.upload()  # first, since the boot script downloads the agent
         name = f"{fit(self.name, 54)}-{short_hash(json.dumps(properties, sort_keys=True))}"
-        said = {key: getattr(self, key) for key in ("pool", "image", "disk", "settings")}
-        said |= {"reserve": True} if self.reserve else {}
-        description = f"{self.context.mark}; {json.dumps(said)}"
+        notes = {key: getattr(self, key) for key in ("pool", "image", "disk", "settings")}
+        notes |= {"reserve": True} if self.reserve else {}
+        description = f"{self.context.mark}; {json.dumps(notes)}"
         template = {"name": name, "description": description, "properties": properties}
         for path in self._paths(but=use_template(self.context, template, self.use, exists=False)):
             try:
@@ -100,14 +90,12 @@ class InstanceTemplate(Resource):
                     raise
 
     def delete(self) -> None:
-        """Delete all templates of the pool."""
         for path in self._paths():
             self.context.delete(path)
 
     def _paths(self, but: str = "") -> list[str]:
-        """The pool's templates except one."""
-        found = self.context.find_all("global/instanceTemplates")
-        names = [one["name"] for one in found if _pool(one) == self.pool and one["name"] != but]
+        templates = self.context.find_all("global/instanceTemplates")
+        names = [raw["name"] for raw in templates if _pool(raw) == self.pool and raw["name"] != but]
         return [f"global/instanceTemplates/{name}" for name in names]
 
 
@@ -143,12 +131,10 @@ def wanted_template(
 
 
 def existing_templates(context: GcpContext) -> list[InstanceTemplate]:
-    """The current template of each pool."""
-    return [_existing(context, one) for one in _current_templates(context).values()]
+    return [_existing(context, raw) for raw in _current_templates(context).values()]
 
 
 def insert_group(context: GcpContext, scope: str, pool: str, group: Mapping[str, Any]) -> None:
-    """Create a group in a zone or region, with the pool's current template."""
 
     def insert(url: str) -> None:
         context.insert(f"{scope}/instanceGroupManagers", {**group, "instanceTemplate": url})
@@ -157,7 +143,6 @@ def insert_group(context: GcpContext, scope: str, pool: str, group: Mapping[str,
 
 
 def warn_of_fallbacks(context: GcpContext) -> None:
-    """Warn about settings that Google has refused for the current templates."""
     for template in _current_templates(context).values():
         warn_of_losses(context, template)
 
@@ -169,12 +154,12 @@ def _current_templates(context: GcpContext) -> dict[str, dict[str, Any]]:
     counts, so the next run continues.
     """
     groups = {
-        last_part(str(one.get("instanceTemplate"))): one for one in context.find_all("aggregated/instanceGroupManagers")
+        last_part(str(raw.get("instanceTemplate"))): raw for raw in context.find_all("aggregated/instanceGroupManagers")
     }
-    used = {*groups, *(old for name, one in groups.items() for old in find_outdated(context, one, name).values())}
-    found = sorted(context.find_all("global/instanceTemplates"), key=lambda one: str(one["creationTimestamp"]))
-    newest = {_pool(one): one for one in found}
-    return newest | {_pool(one): one for one in reversed(found) if one["name"] in used}
+    used = {*groups, *(old for name, raw in groups.items() for old in find_outdated(context, raw, name).values())}
+    templates = sorted(context.find_all("global/instanceTemplates"), key=lambda raw: str(raw["creationTimestamp"]))
+    newest = {_pool(raw): raw for raw in templates}
+    return newest | {_pool(raw): raw for raw in reversed(templates) if raw["name"] in used}
 
 
 def refuse_other_accounts(cluster: Cluster, context: GcpContext) -> None:
@@ -185,29 +170,29 @@ def refuse_other_accounts(cluster: Cluster, context: GcpContext) -> None:
     """
     for pool, template in _current_templates(context).items():
         wanted = account_email(cluster, Role.MANAGER if pool == MANAGERS else Role.WORKER)
-        if found := [one for one in emails_of(template) if one != wanted]:
-            what = f"the machines of '{pool}' have the service account {found[0]}, which cannot change to {wanted}"
+        if others := [email for email in emails_of(template) if email != wanted]:
+            what = f"the machines of '{pool}' have the service account {others[0]}, which cannot change to {wanted}"
             fix = "restore gcp.service_accounts; for other accounts, create a new cluster or delete this one first"
             raise BootstrapError(what, where="gcp.service_accounts", fix=fix, code="network_moved")
 
 
-def _existing(context: GcpContext, one: Mapping[str, Any]) -> InstanceTemplate:
-    said, properties = _said(one), one["properties"]
+def _existing(context: GcpContext, raw: Mapping[str, Any]) -> InstanceTemplate:
+    notes, properties = _said(raw), raw["properties"]
     cards: list[dict[str, Any]] = properties.get("networkInterfaces") or [{}]
     user = {key: value for key, value in (properties.get("labels") or {}).items() if key not in MANAGED}
-    pool, scheduling = _pool(one), properties.get("scheduling") or {}
+    pool, scheduling = _pool(raw), properties.get("scheduling") or {}
     spot = scheduling.get("provisioningModel") == "SPOT"
     return InstanceTemplate(
         template_name(context.cluster, pool),
         pool,
         str(properties.get("machineType", "")),
-        str(said.get("image", "")),
-        str(said.get("disk", "")),
+        str(notes.get("image", "")),
+        str(notes.get("disk", "")),
         bool(cards[0].get("accessConfigs")),
         spot,
         format_tags(user),
-        str(said.get("settings", "")),
-        bool(said.get("reserve")),
+        str(notes.get("settings", "")),
+        bool(notes.get("reserve")),
         str(scheduling.get("instanceTerminationAction", RECLAIMED)).lower() if spot else "",
         context=context,
     )
@@ -220,10 +205,10 @@ def _pool(template: Mapping[str, Any]) -> str:
 def _said(template: Mapping[str, Any]) -> dict[str, Any]:
     """What `create` wrote into the description besides the cluster's mark."""
     try:
-        found = json.loads(str(template.get("description") or "").partition("; ")[2] or "{}")
+        notes = json.loads(str(template.get("description") or "").partition("; ")[2] or "{}")
     except ValueError:
         return {}
-    return found if isinstance(found, dict) else {}
+    return notes if isinstance(notes, dict) else {}
 
 
 def _properties(cluster: Cluster, context: GcpContext, pool: Pool, script: str) -> dict[str, Any]:

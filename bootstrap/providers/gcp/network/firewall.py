@@ -40,37 +40,33 @@ class FirewallRule(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The network, and the service accounts that it names."""
-        accounts = (f"service-account/{one.partition('@')[0]}" for one in (*self.sources, *self.targets) if "@" in one)
+        accounts = (f"service-account/{end.partition('@')[0]}" for end in (*self.sources, *self.targets) if "@" in end)
         return (f"vpc-network/{self.context.cluster}", f"control/{self.context.cluster}", *accounts)
 
     def public_ports(self, pool: str) -> tuple[str, ...]:
         return self.ports if INTERNET in self.sources and pool_tag(self.context.cluster, pool) in self.targets else ()
 
     def create(self) -> None:
-        """Create it."""
         self.context.insert(_rules_of(self.network), self._body)
 
     def update(self, old: Self) -> None:
-        """Replace all its settings."""
         del old
         body = {"description": self.context.mark, **self._body}
         self.context.gcp.change(f"{_rules_of(self.network)}/{self.name}", "update", body)
 
     def delete(self) -> None:
-        """Delete it."""
         self.context.delete(f"{_rules_of(self.network)}/{self.name}")
 
     @property
     def _body(self) -> dict[str, Any]:
-        ranges = [one for one in self.sources if "@" not in one]
-        accounts = [one for one in self.sources if "@" in one]
+        ranges = [source for source in self.sources if "@" not in source]
+        accounts = [source for source in self.sources if "@" in source]
         targets = "targetServiceAccounts" if "@" in self.targets[0] else "targetTags"
         return {
             "name": self.name,
             "network": network_url(*self.network),
             "direction": "INGRESS",
-            "allowed": [_allowed(one) for one in self.ports],
+            "allowed": [_allowed(port) for port in self.ports],
             targets: list(self.targets),
             **({"sourceRanges": ranges} if ranges else {}),
             **({"sourceServiceAccounts": accounts} if accounts else {}),
@@ -92,8 +88,8 @@ def wanted_rules(cluster: Cluster, context: GcpContext) -> list[FirewallRule]:
         between.append(f"{METRICS_PORT}/tcp")
 
     def rule(name: str, ports: Iterable[str], sources: Iterable[str], targets: Sequence[str]) -> FirewallRule:
-        given = (fit(name, LONGEST), tuple(sorted(ports)), tuple(sorted(sources)), tuple(targets))
-        return FirewallRule(*given, context=context, network=network_of(cluster))
+        fields = (fit(name, LONGEST), tuple(sorted(ports)), tuple(sorted(sources)), tuple(targets))
+        return FirewallRule(*fields, context=context, network=network_of(cluster))
 
     wanted = [
         rule(f"{cluster.name}-managers", ["2377/tcp"], nodes, [manager]),
@@ -113,23 +109,21 @@ def wanted_rules(cluster: Cluster, context: GcpContext) -> list[FirewallRule]:
 
 
 def existing_rules(cluster: Cluster, context: GcpContext) -> list[FirewallRule]:
-    """The cluster's firewall rules."""
     network = network_of(cluster)
     return [
         FirewallRule(
-            one["name"],
-            tuple(sorted(_ports(one))),
-            tuple(sorted([*(one.get("sourceRanges") or ()), *(one.get("sourceServiceAccounts") or ())])),
-            tuple(one.get("targetServiceAccounts") or one.get("targetTags") or ()),
+            rule["name"],
+            tuple(sorted(_ports(rule))),
+            tuple(sorted([*(rule.get("sourceRanges") or ()), *(rule.get("sourceServiceAccounts") or ())])),
+            tuple(rule.get("targetServiceAccounts") or rule.get("targetTags") or ()),
             context=context,
-            network=(network[0], last_part(one["network"])),
+            network=(network[0], last_part(rule["network"])),
         )
-        for one in context.find_all(_rules_of(network))
+        for rule in context.find_all(_rules_of(network))
     ]
 
 
 def pool_tag(cluster: str, pool: str) -> str:
-    """The network tag of a pool's machines."""
     return fit(pool_group(cluster, pool), LONGEST)
 
 
@@ -143,11 +137,11 @@ def _opened(cluster: Cluster, pool: Pool) -> dict[tuple[str, int], set[str]]:
 
     Each port has its own rule. If ports moved between rules, they would be closed for some seconds.
     """
-    found: dict[tuple[str, int], set[str]] = {}
-    for one in open_ports(cluster, pool):
-        for net in map(ip_network, one["from"]):
-            found.setdefault((f"{one['port']}/{one['protocol']}", net.version), set()).add(str(net))
-    return found
+    sources: dict[tuple[str, int], set[str]] = {}
+    for port in open_ports(cluster, pool):
+        for net in map(ip_network, port["from"]):
+            sources.setdefault((f"{port['port']}/{port['protocol']}", net.version), set()).add(str(net))
+    return sources
 
 
 def _allowed(port: str) -> dict[str, Any]:
@@ -157,9 +151,9 @@ def _allowed(port: str) -> dict[str, Any]:
 
 def _ports(rule: Mapping[str, Any]) -> Iterable[str]:
     """The ports of an existing rule in our notation."""
-    for one in rule.get("allowed") or ():
-        protocol = str(one["IPProtocol"]).lower()
-        yield from [f"{port}/{protocol}" for port in one.get("ports") or ()] or [protocol]
+    for allowed in rule.get("allowed") or ():
+        protocol = str(allowed["IPProtocol"]).lower()
+        yield from [f"{port}/{protocol}" for port in allowed.get("ports") or ()] or [protocol]
 
 
 def _refuse_closed_ports(wanted: Sequence[FirewallRule], context: GcpContext, cluster: Cluster) -> None:
@@ -168,13 +162,14 @@ def _refuse_closed_ports(wanted: Sequence[FirewallRule], context: GcpContext, cl
     Only rules that apply to all machines, to our service accounts or to our tags count. They can also be in the
     firewall policies of the network and its organisation.
     """
-    found = context.find(f"{network_url(*network_of(cluster))}/getEffectiveFirewalls") or {}
+    effective = context.find(f"{network_url(*network_of(cluster))}/getEffectiveFirewalls") or {}
     nodes = ip_network((context.find(subnetwork_of(cluster)) or {}).get("ipCidrRange", "0.0.0.0/0"))
-    policies = (_as_rule(one) for policy in found.get("firewallPolicys") or () for one in policy.get("rules") or ())
+    policies = (_as_rule(raw) for policy in effective.get("firewallPolicys") or () for raw in policy.get("rules") or ())
     rules = [
-        one for one in (*(found.get("firewalls") or ()), *policies)
-        if one.get("direction", "INGRESS") == "INGRESS" and not one.get("disabled")
-    ]  # fmt: skip
+        rule
+        for rule in (*(effective.get("firewalls") or ()), *policies)
+        if rule.get("direction", "INGRESS") == "INGRESS" and not rule.get("disabled")
+    ]
 
     def is_open(port: str, source: str, target: str) -> bool:
         return any(_permits(rule, port, source, target, nodes) for rule in rules)
@@ -191,17 +186,17 @@ def _refuse_closed_ports(wanted: Sequence[FirewallRule], context: GcpContext, cl
         raise BootstrapError(what, where="gcp.network.firewall", fix=fix, code="firewall_closed")
 
 
-def _as_rule(one: Mapping[str, Any]) -> dict[str, Any]:
+def _as_rule(rule: Mapping[str, Any]) -> dict[str, Any]:
     """A rule of a firewall policy in the form of a VPC firewall rule."""
-    match = one.get("match") or {}
-    allowed = [{**each, "IPProtocol": each["ipProtocol"]} for each in match.get("layer4Configs") or ()]
+    match = rule.get("match") or {}
+    allowed = [{**entry, "IPProtocol": entry["ipProtocol"]} for entry in match.get("layer4Configs") or ()]
     return {
-        "direction": one.get("direction"),
-        "disabled": one.get("disabled"),
-        "allowed": allowed if one.get("action") == "allow" else (),
+        "direction": rule.get("direction"),
+        "disabled": rule.get("disabled"),
+        "allowed": allowed if rule.get("action") == "allow" else (),
         "sourceRanges": match.get("srcIpRanges"),
-        "targetServiceAccounts": one.get("targetServiceAccounts"),
-        "targetTags": [str(tag["name"]) for tag in one.get("targetSecureTags") or ()],
+        "targetServiceAccounts": rule.get("targetServiceAccounts"),
+        "targetTags": [str(tag["name"]) for tag in rule.get("targetSecureTags") or ()],
     }
 
 
@@ -211,18 +206,18 @@ def _permits(rule: Mapping[str, Any], port: str, source: str, target: str, nodes
     if targets and target not in targets:
         return False
     wanted = nodes if "@" in source else ip_network(source)
-    ranges = (ip_network(one) for one in rule.get("sourceRanges") or ())
+    ranges = (ip_network(cidr) for cidr in rule.get("sourceRanges") or ())
     if source not in (rule.get("sourceServiceAccounts") or ()) and not any(
         net.version == wanted.version and wanted.subnet_of(net)  # type: ignore[arg-type]
         for net in ranges
     ):
         return False
-    return any(_covers(one, port) for one in rule.get("allowed") or ())
+    return any(_covers(allowed, port) for allowed in rule.get("allowed") or ())
 
 
 def _covers(allowed: Mapping[str, Any], port: str) -> bool:
     number, _, protocol = port.rpartition("/")
     if str(allowed["IPProtocol"]).lower() not in {"all", protocol or port}:
         return False
-    spans = [one.partition("-") for one in allowed.get("ports") or ()]
+    spans = [span.partition("-") for span in allowed.get("ports") or ()]
     return not spans or any(int(first) <= int(number) <= int(last or first) for first, _, last in spans)

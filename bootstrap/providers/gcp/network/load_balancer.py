@@ -15,7 +15,8 @@ from bootstrap.providers.cloud import list_in_parallel
 from bootstrap.providers.entry import CHECKS, DRAINING, INTERVAL, TIMEOUT, balanced_pool, describe_check
 from bootstrap.providers.gcp.context import API, GcpContext
 
-MONTHLY, PER_GIB = 18, 0.008  # USD in us-central1, for up to five forwarding rules
+MONTHLY = 18  # USD in us-central1, for up to five forwarding rules
+PER_GIB = 0.008  # USD
 _NUMBERS = {
     "checkIntervalSec": INTERVAL,
     "timeoutSec": TIMEOUT,
@@ -35,18 +36,15 @@ class _Part(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object."""
         return (f"control/{self.context.cluster}",)
 
     @classmethod
     def of(cls, context: GcpContext, raw: Mapping[str, Any]) -> Self:
-        """The resource for Google's description."""
         return cls(raw["name"], *cls._read(raw), context=context)
 
     @classmethod
     def list_existing(cls, context: GcpContext) -> Iterator[Self]:
-        """The cluster's resources of this kind."""
-        return (cls.of(context, one) for one in context.find_all(f"{context.region}/{cls.collection}"))
+        return (cls.of(context, raw) for raw in context.find_all(f"{context.region}/{cls.collection}"))
 
     @staticmethod
     @abstractmethod
@@ -68,7 +66,6 @@ class _Part(Resource):
         self.context.gcp.patch(self._path, self._settings)
 
     def delete(self) -> None:
-        """Delete it."""
         self.context.delete(self._path)
 
     @property
@@ -136,7 +133,6 @@ class BackendService(_Part):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Its health check."""
         return (*super().after, f"{HealthCheck.kind}/{self.name}")
 
     @staticmethod
@@ -166,7 +162,6 @@ class ForwardingRule(_Part):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The address and the backend service."""
         name = balancer_name(self.context.cluster)
         return (*super().after, f"{Address.kind}/{name}", f"{BackendService.kind}/{name}")
 
@@ -181,7 +176,7 @@ class ForwardingRule(_Part):
             "networkTier": "PREMIUM",
             "IPAddress": self._url_of(Address),
             "IPProtocol": self.protocol.upper(),
-            "ports": [str(one) for one in self.ports],
+            "ports": [str(port) for port in self.ports],
             "backendService": self._url_of(BackendService),
         }
 
@@ -190,7 +185,6 @@ PARTS = (Address, HealthCheck, BackendService, ForwardingRule)
 
 
 def balancer_name(cluster: str) -> str:
-    """The name of the address, the health check and the backend service."""
     return f"{cluster}-https"
 
 
@@ -205,7 +199,7 @@ def wanted_balancer(cluster: Cluster, context: GcpContext) -> list[Resource]:
     if not balanced_pool(cluster):
         return []
     name = balancer_name(cluster.name)
-    ports = {protocol: tuple(port for port, one in ENTRY_PORTS if one == protocol) for _, protocol in ENTRY_PORTS}
+    ports = {protocol: tuple(port for port, kind in ENTRY_PORTS if kind == protocol) for _, protocol in ENTRY_PORTS}
     return [
         Address(name, context=context),
         HealthCheck.of(context, {"name": name, **_CHECK}),
@@ -223,5 +217,5 @@ def existing_balancer(cluster: Cluster, context: GcpContext) -> list[Resource]:
 
 def find_addresses(context: GcpContext) -> list[str]:
     """The IP address of the cluster's load balancer, if it is reserved."""
-    found = context.find_all(f"{context.region}/{Address.collection}")
-    return [str(one["address"]) for one in found if one.get("address")]
+    addresses = context.find_all(f"{context.region}/{Address.collection}")
+    return [str(raw["address"]) for raw in addresses if raw.get("address")]

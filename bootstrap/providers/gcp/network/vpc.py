@@ -32,7 +32,6 @@ class Network(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object."""
         return (f"control/{self.context.cluster}",)
 
     def create(self) -> None:
@@ -65,11 +64,9 @@ class Subnetwork(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Its network."""
         return (f"vpc-network/{self.context.cluster}",)
 
     def create(self) -> None:
-        """Create it."""
         resource = {
             "name": self.name,
             "ipCidrRange": self.cidr,
@@ -98,11 +95,9 @@ class Router(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The subnetwork whose machines use it."""
         return (f"subnetwork/{self.context.cluster}",)
 
     def create(self) -> None:
-        """Create it with Cloud NAT."""
         network = network_url(self.context.gcp.project, self.context.cluster)
         resource: dict[str, Any] = {"name": self.name, "network": network, "nats": [NAT]}
         self.context.insert(f"{self.context.region}/routers", resource)
@@ -113,7 +108,6 @@ class Router(Resource):
         self.context.gcp.change(f"{self.context.region}/routers/{self.name}", "patch", {"nats": [NAT]})
 
     def delete(self) -> None:
-        """Delete it."""
         self.context.delete(f"{self.context.region}/routers/{self.name}")
 
 
@@ -139,11 +133,11 @@ def wanted_network(cluster: Cluster, context: GcpContext) -> Sequence[Resource]:
 
 def _refuse_changes(network: Network, subnetwork: Subnetwork, existing: Sequence[Resource]) -> None:
     """BootstrapError if the MTU or the range of an existing network would change, which needs all machines stopped."""
-    for one in existing:
-        if isinstance(one, Network) and one.mtu != network.mtu:
-            what, where = f"the network has the MTU {one.mtu}, which cannot change to {network.mtu}", "gcp.network.mtu"
-        elif isinstance(one, Subnetwork) and one.cidr != subnetwork.cidr:
-            what = f"the subnetwork has the range {one.cidr}, which cannot change to {subnetwork.cidr}"
+    for old in existing:
+        if isinstance(old, Network) and old.mtu != network.mtu:
+            what, where = f"the network has the MTU {old.mtu}, which cannot change to {network.mtu}", "gcp.network.mtu"
+        elif isinstance(old, Subnetwork) and old.cidr != subnetwork.cidr:
+            what = f"the subnetwork has the range {old.cidr}, which cannot change to {subnetwork.cidr}"
             where = "gcp.network.cidr"
         else:
             continue
@@ -151,19 +145,18 @@ def _refuse_changes(network: Network, subnetwork: Subnetwork, existing: Sequence
 
 
 def existing_network(context: GcpContext) -> list[Resource]:
-    """The existing network resources of exactly this cluster."""
     return [
         *(
-            Network(one["name"], int(one.get("mtu") or 1460), context=context)
-            for one in context.find_all("global/networks")
+            Network(raw["name"], int(raw.get("mtu") or 1460), context=context)
+            for raw in context.find_all("global/networks")
         ),
         *(
-            Subnetwork(one["name"], one["ipCidrRange"], context=context)
-            for one in context.find_all(f"{context.region}/subnetworks")
+            Subnetwork(raw["name"], raw["ipCidrRange"], context=context)
+            for raw in context.find_all(f"{context.region}/subnetworks")
         ),
         *(
-            Router(one["name"], bool(one.get("nats")), context=context)
-            for one in context.find_all(f"{context.region}/routers")
+            Router(raw["name"], bool(raw.get("nats")), context=context)
+            for raw in context.find_all(f"{context.region}/routers")
         ),
     ]
 

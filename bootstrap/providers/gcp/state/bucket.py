@@ -105,15 +105,13 @@ class BucketAccess(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The bucket and the service accounts."""
-        return (f"bucket/{self.name}", *(f"service-account/{one}" for one in self.accounts))
+        return (f"bucket/{self.name}", *(f"service-account/{name}" for name in self.accounts))
 
     def create(self) -> None:
         """Set the bindings. Google knows new service accounts after some seconds."""
         self.context.retry_unknown_account(lambda: self._replace(self.bindings))
 
     def delete(self) -> None:
-        """Remove the bindings."""
         if self.bucket.describe() is not None:
             self._replace(())
 
@@ -136,13 +134,13 @@ def wanted_bucket(context: GcpContext, bucket: GcsBucket, has_cluster: Callable[
 
 def existing_bucket(context: GcpContext, bucket: GcsBucket, *, purge: bool = False) -> list[Bucket]:
     """The cluster's own bucket with its settings. A bucket of the user is not listed."""
-    found = bucket.describe() if bucket.own else None
-    if found is None or not context.owns(found):
+    raw = bucket.describe() if bucket.own else None
+    if raw is None or not context.owns(raw):
         return []
-    config = found.get("iamConfiguration") or {}
-    private = config.get("publicAccessPrevention") == "enforced" and _is_uniform(found)
-    rules = (found.get("lifecycle") or {}).get("rule") or ()
-    ages = (one["condition"].get("age") for one in rules if one["condition"].get("matchesPrefix"))
+    config = raw.get("iamConfiguration") or {}
+    private = config.get("publicAccessPrevention") == "enforced" and _is_uniform(raw)
+    rules = (raw.get("lifecycle") or {}).get("rule") or ()
+    ages = (rule["condition"].get("age") for rule in rules if rule["condition"].get("matchesPrefix"))
     expires = tuple(f"audit after {age} days" for age in ages)
     return [
         Bucket(bucket.name, private, expires, find_default_readers(bucket), context=context, bucket=bucket, purge=purge)
@@ -169,15 +167,14 @@ def wanted_access(cluster: Cluster, context: GcpContext, bucket: GcsBucket) -> B
         context=context,
         bucket=bucket,
         bindings=bindings,
-        accounts=tuple(one.partition(":")[2].partition("@")[0] for one in own),
+        accounts=tuple(member.partition(":")[2].partition("@")[0] for member in own),
     )
 
 
 def existing_access(context: GcpContext, bucket: GcsBucket) -> list[BucketAccess]:
-    """The current bindings of the cluster's nodes."""
     if bucket.describe() is None:
         return []
-    ours = [one for one in bucket_policy(bucket).read().get("bindings") or () if _is_ours(bucket, one)]
+    ours = [grant for grant in bucket_policy(bucket).read().get("bindings") or () if _is_ours(bucket, grant)]
     return [BucketAccess(bucket.name, _digest(ours), context=context, bucket=bucket)] if ours else []
 
 
@@ -188,16 +185,16 @@ def _is_ours(bucket: GcsBucket, binding: Binding) -> bool:
 
 
 def _digest(bindings: Sequence[Mapping[str, Any]]) -> str:
-    said = sorted(
-        (one["role"], *sorted(one["members"]), (one.get("condition") or {}).get("expression", "")) for one in bindings
+    entries = sorted(
+        (grant["role"], *sorted(grant["members"]), (grant.get("condition") or {}).get("expression", ""))
+        for grant in bindings
     )
-    return short_hash(json.dumps(said))
+    return short_hash(json.dumps(entries))
 
 
 def wanted_control(
     cluster: Cluster, context: GcpContext, bucket: GcsBucket, replacing: Replacement | None = None
 ) -> ObjectControl:
-    """The control object that the inventory asks for."""
     return ObjectControl(
         cluster.name,
         timers={**DEFAULT_TIMERS, **cluster.upkeep},
@@ -225,9 +222,9 @@ def _needs_fallback(cluster: Cluster, bucket: GcsBucket) -> bool:
 def _refuse_machines(context: GcpContext) -> None:
     """BootstrapError if instances with the cluster's name exist, in any state and region."""
     wanted = {"filter": f'labels.{CLUSTER}="{context.cluster}"', "fields": "items/*/instances(name,zone),nextPageToken"}
-    found = context.gcp.list_all("aggregated/instances", **wanted)
-    if names := sorted(one["name"] for one in found):
-        zones = ", ".join(sorted({last_part(one["zone"]) for one in found}))
+    machines = context.gcp.list_all("aggregated/instances", **wanted)
+    if names := sorted(machine["name"] for machine in machines):
+        zones = ", ".join(sorted({last_part(machine["zone"]) for machine in machines}))
         fix = (
             f"check that `gcp.region` and `gcp.bucket` are right; if they are, delete {', '.join(names[:5])} "
             "with their groups, then run `bootstrap up`"

@@ -14,7 +14,8 @@ from bootstrap.providers.gcp.identity import Binding, Policy, remove_from_roles
 from bootstrap.providers.gcp.state.store import GcsBucket
 
 CHECK = "backups"
-EDITORS, VIEWERS = "project editors", "project viewers"
+EDITORS = "project editors"
+VIEWERS = "project viewers"
 # For each group: the prefix of its name in policies, and its roles in a new bucket.
 DEFAULTS = {
     EDITORS: ("projectEditor", ("roles/storage.legacyBucketOwner", "roles/storage.legacyObjectOwner")),
@@ -28,8 +29,8 @@ EDITORS_STAY = warn(
 _EVERYONE = ("projectEditor:", "projectViewer:", "allUsers", "allAuthenticatedUsers")
 # Predefined roles that can download objects, or can grant this.
 _READING = {
-    f"roles/storage.{one}"
-    for one in ("admin", "folderAdmin", "objectAdmin", "objectUser", "objectViewer",
+    f"roles/storage.{role}"
+    for role in ("admin", "folderAdmin", "objectAdmin", "objectUser", "objectViewer",
                 "legacyBucketOwner", "legacyObjectOwner", "legacyObjectReader")
 }  # fmt: skip
 _OF_STORAGE_ADMIN = {
@@ -40,7 +41,6 @@ _OF_OWNER = {"resourcemanager.projects.delete", "resourcemanager.projects.setIam
 
 
 def bucket_policy(bucket: GcsBucket) -> Policy:
-    """The bucket's IAM policy."""
     return Policy(
         lambda: bucket.call("GET", "/iam", optionsRequestedPolicyVersion=3).data,
         lambda policy: bucket.call("PUT", "/iam", policy),
@@ -49,11 +49,11 @@ def bucket_policy(bucket: GcsBucket) -> Policy:
 
 def find_default_readers(bucket: GcsBucket) -> tuple[str, ...]:
     """Those of EDITORS and VIEWERS that still have one of Google's bindings."""
-    bindings = [one for one in bucket_policy(bucket).read().get("bindings") or () if not one.get("condition")]
+    bindings = [grant for grant in bucket_policy(bucket).read().get("bindings") or () if not grant.get("condition")]
     return tuple(
         group
         for group, (prefix, roles) in DEFAULTS.items()
-        if any(one["role"] in roles and f"{prefix}:{bucket.gcp.project}" in one["members"] for one in bindings)
+        if any(grant["role"] in roles and f"{prefix}:{bucket.gcp.project}" in grant["members"] for grant in bindings)
     )
 
 
@@ -81,7 +81,7 @@ def check_readers(bucket: GcsBucket) -> Iterator[Finding]:
     if bucket.describe() is None:
         return
     readers = _list_readers(bucket_policy(bucket).read().get("bindings") or ())
-    if not (broad := [one for one in readers if one.startswith(_EVERYONE)]):
+    if not (broad := [reader for reader in readers if reader.startswith(_EVERYONE)]):
         yield ok(CHECK, f"readable by {', '.join(['managers', *readers])}, and with storage roles of the project")
     elif bucket.own and find_needed_readers(bucket):
         yield EDITORS_STAY
@@ -94,5 +94,5 @@ def check_readers(bucket: GcsBucket) -> Iterator[Finding]:
 
 def _list_readers(bindings: Sequence[Binding]) -> list[str]:
     """The members that may read all objects. A custom role counts, since its permissions are not known."""
-    reading = (one for one in bindings if one["role"] in _READING or not one["role"].startswith("roles/"))
-    return sorted({member for one in reading if not one.get("condition") for member in one["members"]})
+    reading = (grant for grant in bindings if grant["role"] in _READING or not grant["role"].startswith("roles/"))
+    return sorted({member for grant in reading if not grant.get("condition") for member in grant["members"]})

@@ -12,14 +12,7 @@ from bootstrap.clouds.gcp.errors import AGAIN, GcpError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.resource import Resource
 from bootstrap.providers.gcp.context import GcpContext, name_taken, settings_of
-from bootstrap.providers.gcp.identity import (
-    READER,
-    WRITER,
-    Binding,
-    Policy,
-    account_email,
-    replace_bindings,
-)
+from bootstrap.providers.gcp.identity import READER, WRITER, Binding, Policy, account_email, replace_bindings
 from bootstrap.providers.object_store import SECRETS
 
 
@@ -36,8 +29,7 @@ class Secret(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object and the service accounts."""
-        accounts = (f"service-account/{one.partition('@')[0]}" for one in {*self.readers, self.writer})
+        accounts = (f"service-account/{email.partition('@')[0]}" for email in {*self.readers, self.writer})
         return (f"control/{self.context.cluster}", *accounts)
 
     def create(self) -> None:
@@ -53,25 +45,23 @@ class Secret(Resource):
                 error.fix = _key_advice(gcp.project)
             if not error.exists:
                 raise
-            found = or_none(lambda: gcp.rest("secretmanager", "GET", self._path).data)
-            if found is not None and not self.context.owns(found):
+            existing = or_none(lambda: gcp.rest("secretmanager", "GET", self._path).data)
+            if existing is not None and not self.context.owns(existing):
                 raise name_taken("secret", self.name) from error
         bindings: list[Binding] = [
-            {"role": READER, "members": [f"serviceAccount:{one}" for one in self.readers]},
+            {"role": READER, "members": [f"serviceAccount:{email}" for email in self.readers]},
             {"role": WRITER, "members": [f"serviceAccount:{self.writer}"]},
         ]
         # These roles belong to the secret, so members that a person has added lose them, as the plan says.
         self.context.retry_unknown_account(
-            lambda: replace_bindings(self.policy, lambda one: one["role"] in {READER, WRITER}, bindings)
+            lambda: replace_bindings(self.policy, lambda grant: grant["role"] in {READER, WRITER}, bindings)
         )
 
     def delete(self) -> None:
-        """Delete it with all versions."""
         or_none(lambda: self.context.gcp.rest("secretmanager", "DELETE", self._path))
 
     @property
     def policy(self) -> Policy:
-        """Its IAM policy."""
         gcp = self.context.gcp
         return Policy(
             lambda: (
@@ -107,17 +97,16 @@ def wanted_secrets(cluster: Cluster, context: GcpContext) -> list[Secret]:
 
 
 def existing_secrets(cluster: Cluster, context: GcpContext) -> list[Secret]:
-    """The cluster's secrets with the service accounts that may read them."""
-    return [one for wanted in wanted_secrets(cluster, context) for one in _existing(wanted, context)]
+    return [secret for wanted in wanted_secrets(cluster, context) for secret in _existing(wanted, context)]
 
 
 def _existing(wanted: Secret, context: GcpContext) -> Sequence[Secret]:
     gcp = context.gcp
     path = f"v1/projects/{gcp.project}/secrets/{wanted.name}"
-    found: dict[str, Any] | None = or_none(lambda: gcp.rest("secretmanager", "GET", path).data)
-    if found is None or not context.owns(found):
+    raw: dict[str, Any] | None = or_none(lambda: gcp.rest("secretmanager", "GET", path).data)
+    if raw is None or not context.owns(raw):
         return ()
     bindings = wanted.policy.read().get("bindings") or ()
-    members = {member for one in bindings if one["role"] == READER for member in one["members"]}
-    readers = tuple(sorted(one.removeprefix("serviceAccount:") for one in members))
+    members = {member for grant in bindings if grant["role"] == READER for member in grant["members"]}
+    readers = tuple(sorted(member.removeprefix("serviceAccount:") for member in members))
     return (Secret(wanted.name, readers, context=context, writer=wanted.writer),)

@@ -64,8 +64,8 @@ class GcsBucket(BucketDoors):
 
     def get(self, key: str) -> tuple[bytes, str] | None:
         with _translate_errors(key):
-            found = self.read(key)
-            return (found.body, found.headers["x-goog-generation"]) if found is not None else None
+            reply = self.read(key)
+            return (reply.body, reply.headers["x-goog-generation"]) if reply is not None else None
 
     def _write(self, key: str, body: bytes, match: str | None, *, absent: bool) -> str:
         condition = {} if match is None and not absent else {"ifGenerationMatch": 0 if absent else match}
@@ -82,14 +82,13 @@ class GcsBucket(BucketDoors):
         self.call("DELETE", f"/o/{quote(key, safe='')}", ifGenerationMatch=tag)
 
     def keys(self, prefix: str) -> list[str]:
-        """See Doors. A bucket that does not exist has no keys."""
+        """A bucket that does not exist has no keys."""
         path, query = f"storage/v1/b/{self.name}/o", {"prefix": prefix, "fields": "items(name),nextPageToken"}
         with _translate_errors(prefix):
-            found = or_none(lambda: self.gcp.rest_list("storage", path, "items", **query))
-            return sorted(str(one["name"]) for one in found or ())
+            objects = or_none(lambda: self.gcp.rest_list("storage", path, "items", **query))
+            return sorted(str(item["name"]) for item in objects or ())
 
     def contains(self, prefix: str) -> bool:
-        """Whether a key begins with the prefix."""
         return bool(self.call("GET", "/o", prefix=prefix, maxResults=1).data.get("items"))
 
     def mark(self) -> tuple[str, str] | None:
@@ -115,7 +114,6 @@ def _translate_errors(where: str) -> Iterator[None]:
 
 
 def labels_of(bucket: Mapping[str, Any] | None) -> dict[str, str]:
-    """The labels of a described bucket."""
     return dict((bucket or {}).get("labels") or {})
 
 
@@ -126,8 +124,8 @@ def bucket_of(cluster: Cluster, gcp: Gcp) -> GcsBucket:
 
 def describe_given(bucket: GcsBucket) -> dict[str, Any]:
     """The settings of the user's bucket. BootstrapError if it does not exist."""
-    if found := bucket.describe():
-        return found
+    if settings := bucket.describe():
+        return settings
     fix = "create the bucket, or remove `gcp.bucket`: then `up` creates one"
     raise BootstrapError(f"there is no bucket {bucket.name}", where="gcp.bucket", fix=fix, code="no_bucket")
 
@@ -150,8 +148,8 @@ def create_bucket(bucket: GcsBucket) -> None:
 
 def delete_if_unused(bucket: GcsBucket) -> None:
     """Delete the bucket if it is empty and has no labels of a cluster. Succeeds if it does not exist."""
-    found = bucket.describe()
-    if found is None or CLUSTER in labels_of(found):
+    settings = bucket.describe()
+    if settings is None or CLUSTER in labels_of(settings):
         return
     try:
         bucket.call("DELETE")
@@ -171,12 +169,12 @@ class GcsLock:
         return self.bucket.cluster
 
     def read(self) -> StoredLock | None:
-        found = self.bucket.describe_object(lock_key(self.cluster))
-        if found is None:
+        reply = self.bucket.describe_object(lock_key(self.cluster))
+        if reply is None:
             return None
-        written, now = datetime.fromisoformat(found.data["updated"]), parsedate_to_datetime(found.headers["date"])
+        written, now = datetime.fromisoformat(reply.data["updated"]), parsedate_to_datetime(reply.headers["date"])
         content = self.bucket.read(lock_key(self.cluster))
-        tag = found.data["generation"]
+        tag = reply.data["generation"]
         is_same = content is not None and content.headers["x-goog-generation"] == tag
         return StoredLock(content.body if content and is_same else None, tag, (now - written).total_seconds())
 
@@ -209,5 +207,4 @@ class GcsLock:
 
 
 def lock_file(gcp: Gcp, cluster: Cluster) -> GcsLock:
-    """The cluster's lock."""
     return GcsLock(bucket_of(cluster, gcp).without_lock)
