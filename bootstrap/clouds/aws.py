@@ -19,10 +19,10 @@ from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
 
 SDK = "boto3>=1.36"  # has S3's conditional writes; the same version as in pyproject.toml
-READS = ("describe_", "filter_", "get_", "head_", "list_", "simulate_")  # prefixes of operations that change nothing
+READS = ("describe_", "filter_", "get_", "head_", "list_", "simulate_")  # they change nothing
 COMMANDS = frozenset({"send_command", "cancel_command", "get_command_invocation"})  # they concern only one machine
 TRIES = 10  # attempts per call by botocore: about two minutes if AWS throttles
-EXTRAS = frozenset({"service-quotas"})  # optional services: give up soon if a firewall blocks them
+EXTRAS = frozenset({"service-quotas"})  # give up soon if a firewall blocks them
 AGAIN = "run the same command again to continue"
 _GONE = re.compile(r"NotFound|NoSuch|NotExist|^404$|InvalidParameterValue\.Missing")
 _THROTTLED = re.compile(r"Throttl|RequestLimitExceeded|TooManyRequests|SlowDown|PriorRequestNotComplete")
@@ -140,9 +140,9 @@ class Aws:
             raise BootstrapError(
                 "boto3 is not installed", where="provider aws", fix=fix, code="tool_missing"
             ) from error
-        tries, patience = (2, 3) if service in EXTRAS else (int(os.environ.get("AWS_MAX_ATTEMPTS") or TRIES), 10)
+        tries, timeout = (2, 3) if service in EXTRAS else (int(os.environ.get("AWS_MAX_ATTEMPTS") or TRIES), 10)
         retries = {"mode": "standard", "max_attempts": tries}
-        config = Config(retries=retries, max_pool_connections=32, connect_timeout=patience, read_timeout=60)
+        config = Config(retries=retries, max_pool_connections=32, connect_timeout=timeout, read_timeout=60)
         with translate_errors(service, "connect", self.profile):
             if self._session is None:
                 core = get_session()

@@ -13,7 +13,7 @@ APIS = tuple(
     f"{api}.googleapis.com" for api in ("compute", "secretmanager", "storage", "iam", "cloudresourcemanager", "iap")
 )
 _BUSY = re.compile(r"ateLimitExceeded|RATE_LIMIT_EXCEEDED|resourceNotReady|operationInProgress|backendError")
-_LATER = re.compile(r"RESOURCE_NOT_READY|OPERATION_RATE_EXCEEDED|CONCURRENT_OPERATIONS_QUOTA_EXCEEDED")  # of operations
+_LATER = re.compile(r"RESOURCE_NOT_READY|OPERATION_RATE_EXCEEDED|CONCURRENT_OPERATIONS_QUOTA_EXCEEDED")
 _EXISTS = {"alreadyExists", "ALREADY_EXISTS", "RESOURCE_ALREADY_EXISTS", "conflict"}
 _NEW_ACCOUNT = re.compile(r"unknown service account|service ?account\b.*(does not exist|not found)", re.IGNORECASE)
 _QUOTA = re.compile(r"quota", re.IGNORECASE)
