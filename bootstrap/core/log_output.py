@@ -35,7 +35,6 @@ class _Utc(logging.Formatter):
 
     @staticmethod
     def converter(seconds: float | None) -> time.struct_time:
-        """Seconds since the epoch as a UTC time."""
         return time.gmtime(seconds)
 
 

@@ -108,8 +108,8 @@ class Session:
 
     def disks(self) -> list[Disk]:
         """The data disks that `down` keeps and `down --purge` deletes."""
-        found = self.provider.disks() if isinstance(self.provider, Storing) else ()
-        return sorted(found, key=lambda one: (one.name, one.generation))
+        disks = self.provider.disks() if isinstance(self.provider, Storing) else ()
+        return sorted(disks, key=lambda disk: (disk.name, disk.generation))
 
     def plan_eject(self) -> Plan:
         """Delete our agents and labels. The swarm and its services stay."""
@@ -222,9 +222,7 @@ class Session:
         return None if holder is None or holder.id in OURS else asdict(holder)
 
     def ask(self) -> View:
-        """The state of the swarm from a manager. Waits for an election; BootstrapError if the quorum is lost, or if there
-        is no cluster.
-        """
+        """The swarm's state from a manager. Waits for an election; BootstrapError without a quorum or a cluster."""
         until = self.clock.now() + ELECTION
         while isinstance(view := self._look(), Silence) and view.electing and self.clock.now() < until:
             self.clock.sleep(POLL)
@@ -247,8 +245,8 @@ class Session:
 
     def describe_volumes(self, nodes: Sequence[NodeStatus], fate: Fate | None = None) -> list[str]:
         """A line for each of these nodes on which services have data. By default, the nodes leave the cluster."""
-        found = describe_volumes(self.ask(), nodes, fate or fate_of_leaving(self.cluster)) if nodes else []
-        return [f"{name}: {sentence}" for name, sentence in found]
+        volumes = describe_volumes(self.ask(), nodes, fate or fate_of_leaving(self.cluster)) if nodes else []
+        return [f"{name}: {sentence}" for name, sentence in volumes]
 
     def describe_shrinking(self, pool: str, size: int, plan: Plan) -> list[str]:
         """The same, and the interrupted services, for the nodes that a pool loses with this size and this `plan`."""
@@ -256,8 +254,8 @@ class Session:
         if isinstance(view, Silence):
             return []
         nodes = [node for node in describe_nodes(view.nodes, self.instances()) if node["pool"] == pool]
-        given = (self.cluster, view, nodes, plan, {pool: size})
-        return [f"{one.node}: {one.message}" for one in (*volume_notes(*given), *interruption_notes(*given))]
+        arguments = (self.cluster, view, nodes, plan, {pool: size})
+        return [f"{note.node}: {note.message}" for note in (*volume_notes(*arguments), *interruption_notes(*arguments))]
 
     def drain(self, node_id: str, timeout: float) -> None:
         """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""
@@ -281,11 +279,9 @@ class Session:
         return self.provider.force_unlock(lock_id)
 
     def scripts(self) -> Mapping[str, str]:
-        """The user-data by pool name."""
         return render_scripts(self.cluster, self.provider, self.say)
 
     def instances(self) -> Sequence[Instance]:
-        """Every machine of the cluster."""
         return self.provider.instances()
 
     def known_instances(self) -> tuple[Sequence[Instance], Collection[str]]:
@@ -297,12 +293,12 @@ class Session:
         if not isinstance(self.provider, Tolerating):
             return self.instances(), ()
         with self._one_pass(), self._partial_lists() as unlisted:
-            found = self.provider.instances()
+            listed = self.provider.instances()
             if not unlisted:
-                return found, ()
+                return listed, ()
             self.say(f"warning: {describe_unlisted(unlisted)}")
             view = self._look()
-            return [*found, *unlisted_machines(view, found, unlisted)], unlisted if isinstance(view, Silence) else ()
+            return [*listed, *unlisted_machines(view, listed, unlisted)], unlisted if isinstance(view, Silence) else ()
 
     def examine(self) -> Iterator[Finding]:
         """The results of `doctor`, for this machine and every node."""
@@ -311,7 +307,6 @@ class Session:
         return examine(self.cluster, self.provider, self.survey)
 
     def control(self) -> Control | None:
-        """The control object as stored."""
         return self.provider.control()
 
     def sizes(self) -> Mapping[str, int]:
@@ -319,7 +314,6 @@ class Session:
         return self.provider.sizes()
 
     def runner(self, instance: Instance) -> Runner:
-        """Executes commands on one machine."""
         return self.provider.runner(instance)
 
     def way(self, instance: Instance) -> SshWay:
@@ -368,7 +362,6 @@ class Session:
 
     @property
     def recovery(self) -> Recovery:
-        """Restores machines during one wait."""
         repair = EngineRepair(self.cluster, self.provider, self.clock)
         return Recovery(self.clock, lambda names: plan_start(self.provider, names), self.apply, repair)
 

@@ -17,7 +17,10 @@ from bootstrap.core.log_output import redact
 from bootstrap.errors import BootstrapError, InterruptedRun
 from bootstrap.providers.base import LockInfo, Provider
 
-BEGAN, DONE, FAILED, REFUSED = "began", "done", "failed", "refused"
+BEGAN = "began"
+DONE = "done"
+FAILED = "failed"
+REFUSED = "refused"
 KILLED = "killed"  # shown instead of `began`; never written, because a killed run writes nothing
 NO_END = "the run ended without a result: it was killed, or its machine or disk failed"
 # Codes of errors that are raised before anything is changed.
@@ -37,7 +40,6 @@ class Trail:
         self.begun = False
 
     def begin(self) -> None:
-        """Write the start of the run, unless that was done."""
         if not self.begun:
             self.begun = True
             self.record(BEGAN)
@@ -140,13 +142,12 @@ def read_trail(provider: Provider, since: str = "") -> Sequence[Mapping[str, Any
     dead -= {*OURS, *([holder.id] if holder else ())}
     events = provider.events(since)
     dead &= _endless(events)
-    return [{**one, "outcome": KILLED, "detail": NO_END} if _is_of(one, dead) else one for one in events]
+    return [{**event, "outcome": KILLED, "detail": NO_END} if _is_of(event, dead) else event for event in events]
 
 
 def _endless(events: Sequence[Mapping[str, Any]]) -> set[str]:
-    """The runs that started and have no end."""
     began, ended = (
-        {str(one["run"]) for one in events if one.get("run") and (one.get("outcome") == BEGAN) is begins}
+        {str(event["run"]) for event in events if event.get("run") and (event.get("outcome") == BEGAN) is begins}
         for begins in (True, False)
     )
     return began - ended

@@ -173,7 +173,6 @@ class Size:
 
     @classmethod
     def of(cls, count: int) -> Size:
-        """A fixed size."""
         return cls(count, count, count)
 
 
@@ -223,7 +222,7 @@ class Pool:
 
     def docker_of(self, hostname: str) -> Docker:
         """The settings of a machine's engine. On ssh, a host can have its own."""
-        own = next((one.docker for one in self.hosts if (one.name or one.address) == hostname), None)
+        own = next((host.docker for host in self.hosts if (host.name or host.address) == hostname), None)
         return own or self.docker
 
 
@@ -240,9 +239,7 @@ class SwarmSettings:
     autolock: bool = False
     cert_expiry: int = 2160 * 3600
     unlock_key: Mapping[str, tuple[str, ...]] | None = None  # {"save": argv, "load": argv}
-    chosen: frozenset[str] = (
-        frozenset()
-    )  # the keys that the inventory sets: only they are compared with a running swarm
+    chosen: frozenset[str] = frozenset()  # keys that the inventory sets: only they are compared with a running swarm
 
 
 @dataclass(frozen=True)
@@ -283,9 +280,8 @@ class Stack:
     beside: tuple[tuple[str, Secret], ...] = ()  # (name, text) of env files
     objects: tuple[StackFile, ...] = ()
     extended: tuple[str, ...] = ()  # texts of files with services that others extend
-    ports: Mapping[str, tuple[tuple[int, str, bool], ...]] = field(
-        default_factory=dict
-    )  # (80, "tcp", ingress) by service
+    # (80, "tcp", ingress) by service
+    ports: Mapping[str, tuple[tuple[int, str, bool], ...]] = field(default_factory=dict)
     replicas: Mapping[str, tuple[int, str]] = field(default_factory=dict)  # by service, with its variable in `scalable`
     scalable: tuple[str, ...] = ()  # `texts` with a variable for the `replicas` of each replicated service
     needed: frozenset[str] = field(default=frozenset(), compare=False)  # of `missing`: without them, Docker refuses it
@@ -337,14 +333,11 @@ class Cluster:
 
     @property
     def logs_in_cloud(self) -> bool:
-        """Whether the provider's own store gets the logs of services."""
         return self.logs is not None and self.logs.to is None
 
     @property
     def file(self) -> str:
-        """The inventory in the commands that messages name, quoted for a shell. FILE if the cluster was not read from
-        one.
-        """
+        """The inventory in the commands of messages, quoted for a shell. FILE if the cluster was not read from one."""
         return shlex.quote(str(self.path)) if self.path else "FILE"
 
     @property
@@ -358,7 +351,6 @@ class Cluster:
         return bool(self.managers.hosts)
 
     def taking(self, foreign: str) -> Cluster:
-        """A copy with another value of `foreign`."""
         return replace(self, foreign=foreign)
 
     def engine_for(self, docker: Docker) -> str | None:

@@ -18,7 +18,7 @@ from bootstrap.agent.protocol.control import Control
 # Unsupported distributions only have an older release, which user-data installs instead: Ubuntu 20.04 has 28.1.1.
 NEWEST = "29.10.1"
 
-FIRST = "29.1.3"  # version of clusters whose control object has no `engine`, because they are older than this key
+FIRST = "29.1.3"  # of clusters whose control object has no `engine`, because they are older than this key
 
 Version = tuple[int, ...]
 
@@ -58,8 +58,8 @@ def engine_of(control: Control | None) -> str:
 
 def parsed(version: str) -> Version:
     """The numbers of a version such as `29.1.3` or `26.1.5+dfsg1`; empty if it is not a version."""
-    found = re.match(r"(\d+)\.(\d+)\.(\d+)", version)
-    return tuple(map(int, found.groups())) if found else ()
+    match = re.match(r"(\d+)\.(\d+)\.(\d+)", version)
+    return tuple(map(int, match.groups())) if match else ()
 
 
 def flaws(version: str) -> list[str]:
@@ -69,15 +69,15 @@ def flaws(version: str) -> list[str]:
 
 def split_incompatible(versions: Iterable[str]) -> tuple[list[str], list[str]]:
     """Two groups of versions between which encrypted networks do not work. Both are empty if all are compatible."""
-    known = sorted({one for one in versions if parsed(one)}, key=parsed)
-    other = [one for one in known if any(first <= parsed(one) <= last for first, last in _OTHER_KEYS)]
-    usual = [one for one in known if one not in other]
+    known = sorted({version for version in versions if parsed(version)}, key=parsed)
+    other = [version for version in known if any(first <= parsed(version) <= last for first, last in _OTHER_KEYS)]
+    usual = [version for version in known if version not in other]
     return (other, usual) if other and usual else ([], [])
 
 
 def oldest_api(before: str, after: str) -> str:
     """The API version that clients need after an upgrade, if they did not need it before; else ""."""
-    old, new = (next((api for first, api in _OLDEST_API if first <= parsed(one)), "") for one in (before, after))
+    old, new = (next((api for first, api in _OLDEST_API if first <= at), "") for at in map(parsed, (before, after)))
     return new if parsed(before) and new > old else ""
 
 

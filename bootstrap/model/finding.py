@@ -29,12 +29,10 @@ class Finding:
     fix: str = ""
 
     def as_json(self) -> dict[str, str | None]:
-        """The entry in the output of `doctor -o json`."""
         return {"id": self.id, "node": self.node, "result": str(self.result), "what": self.what, "fix": self.fix}
 
 
 def ok(check: str, what: str, node: str | None = None) -> Finding:
-    """The result of a check that passed."""
     return Finding(check, node, Outcome.OK, what)
 
 
@@ -44,7 +42,6 @@ def warn(check: str, what: str, fix: str, node: str | None = None) -> Finding:
 
 
 def fail(check: str, what: str, fix: str, node: str | None = None) -> Finding:
-    """The result of a check that failed."""
     return Finding(check, node, Outcome.FAIL, what, fix)
 
 
@@ -55,8 +52,8 @@ def attempt(check: str, ask: Callable[[], str | Iterable[Finding]], pool: str = 
     """
     start = f"{pool}: " if pool else ""
     try:
-        found = ask()
-        yield from [ok(check, start + found)] if isinstance(found, str) else found
+        result = ask()
+        yield from [ok(check, start + result)] if isinstance(result, str) else result
     except BootstrapError as error:
         yield fail(check, f"{start}{error}", error.fix)
 
@@ -77,7 +74,7 @@ def _duplicates(check: str, values: Iterable[tuple[str, str]], fix: str) -> Iter
     names = defaultdict(list)
     for name, value in values:
         names[value].append(name)
-    shared = [found for value, found in names.items() if value and len(found) > 1]
-    yield from (fail(check, f"the same {check} on {', '.join(found)}", fix) for found in shared)
+    shared = [hosts for value, hosts in names.items() if value and len(hosts) > 1]
+    yield from (fail(check, f"the same {check} on {', '.join(hosts)}", fix) for hosts in shared)
     if names and not shared:
         yield ok(check, f"every {check} is unique")

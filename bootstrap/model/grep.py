@@ -16,6 +16,6 @@ def required_texts(pattern: str) -> list[str]:
     atoms = _ATOM.findall(pattern)
     if "".join(atoms) != pattern or len(pattern) > LONGEST:
         return []
-    plain = "".join(one if one == "|" or _PLAIN.fullmatch(one) else "\n" for one in atoms)
+    plain = "".join(atom if atom == "|" or _PLAIN.fullmatch(atom) else "\n" for atom in atoms)
     texts = [max(alternative.split("\n"), key=len) for alternative in plain.split("|")]
     return texts if all(texts) else []

@@ -6,9 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 STACK = "https"
-PROXY, CERTS = "https_entry-proxy", "https_certs"  # its services
+PROXY = "https_entry-proxy"  # a service of this stack
+CERTS = "https_certs"  # its other service
 MANAGERS_SITE = "managers.bootstrap.invalid"  # see `bootstrap.agent.https.channel`
-ACME, INTERNAL, OWN = "acme", "internal", "own"  # the sources of a certificate
+ACME = "acme"  # this and the next two are the sources of a certificate
+INTERNAL = "internal"
+OWN = "own"
 
 
 @dataclass(frozen=True)
@@ -32,7 +35,7 @@ class Site:
     @property
     def backends(self) -> tuple[Backend, ...]:
         """All services of the site, without duplicates."""
-        return tuple(dict.fromkeys(one for one in (self.backend, *self.paths.values()) if one))
+        return tuple(dict.fromkeys(backend for backend in (self.backend, *self.paths.values()) if backend))
 
 
 @dataclass(frozen=True)
@@ -50,5 +53,6 @@ class Https:
 
 ENTRY_PORTS = ((80, "tcp"), (443, "tcp"), (443, "udp"))  # UDP is for HTTP/3
 INTERNET = "0.0.0.0/0"
-HEALTH_PORT, HEALTH_PATH = 80, "/.bootstrap/ready"  # where an entry node answers the checks of a load balancer
+HEALTH_PORT = 80
+HEALTH_PATH = "/.bootstrap/ready"  # where an entry node answers the checks of a load balancer
 LONGEST_STOP = 80.0  # seconds that a proxy behind a load balancer needs to stop, on any provider

@@ -18,12 +18,10 @@ def short_hash(*parts: str) -> str:
 
 
 def manager_group(cluster: str, zone: str) -> str:
-    """Name of the group with the managers of one zone."""
     return f"{cluster}-managers-{zone}"
 
 
 def pool_group(cluster: str, pool: str) -> str:
-    """Name of the group of a worker pool."""
     return f"{cluster}-pool-{pool}"
 
 

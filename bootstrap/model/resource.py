@@ -109,9 +109,9 @@ class Change:
             return Disruption.REPLACE
         if self.action is not Action.UPDATE:
             return Disruption.NONE
-        names = (one.name.partition(".")[0] for one in self.fields)
-        found = {self.resource.disruptive.get(name, Disruption.NONE) for name in names}
-        return next((one for one in (Disruption.REPLACE, Disruption.RESTART) if one in found), Disruption.NONE)
+        names = (change.name.partition(".")[0] for change in self.fields)
+        effects = {self.resource.disruptive.get(name, Disruption.NONE) for name in names}
+        return next((worst for worst in (Disruption.REPLACE, Disruption.RESTART) if worst in effects), Disruption.NONE)
 
 
 @dataclass(frozen=True)
@@ -144,10 +144,10 @@ def shown_fields(resource: Resource) -> dict[str, Any]:
     A map with `field(metadata={"by_key": True})` is shown by key, for example `daemon.log-driver`.
     """
     shown: dict[str, Any] = {}
-    for one in fields(resource):
-        value = getattr(resource, one.name)
-        if one.metadata.get("by_key"):
-            shown.update({f"{one.name}.{key}": value[key] for key in sorted(value)})
-        elif one.compare and one.name != "name":
-            shown[one.name] = value
+    for attribute in fields(resource):
+        value = getattr(resource, attribute.name)
+        if attribute.metadata.get("by_key"):
+            shown.update({f"{attribute.name}.{key}": value[key] for key in sorted(value)})
+        elif attribute.compare and attribute.name != "name":
+            shown[attribute.name] = value
     return shown

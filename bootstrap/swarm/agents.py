@@ -44,7 +44,6 @@ class NodeAgent(Resource):
         raise AssertionError(self.name)
 
     def update(self, old: Self) -> None:
-        """Install this version's agent."""
         del old
         agent = Agent(self.runner, self.name, sends=True)
         answer = agent.call(verbs.INSTALL, document=Install(units=dict(self.units())), timeout=PATIENCE)
@@ -61,8 +60,9 @@ def outdated_agents(
     """Return (wanted, existing) for nodes with an older agent. Nodes that are off or not ready are left for a later `up`."""
     if not isinstance(view, View) or is_superseded(view):
         return [], []
-    scripts, machines = cache(provider.scripts), {one.id: one for one in instances if one.state == "running"}
-    found: list[NodeAgent] = []
+    scripts = cache(provider.scripts)
+    machines = {machine.id: machine for machine in instances if machine.state == "running"}
+    existing: list[NodeAgent] = []
     for node in view.nodes:
         machine, present = machines.get(node["instance"] or ""), next(iter(node["agents"]), None)
         known = machine is not None and machine.hostname not in leaving and not node["described_as"]
@@ -70,12 +70,12 @@ def outdated_agents(
             continue
         units = partial(_units, scripts, machine.pool)
         runner = provider.runner(machine)
-        found.append(
+        existing.append(
             NodeAgent(machine.hostname, present, id=node["id"], runner=runner, units=units, manager=view.agent)
         )
-    if view.agent.where not in {one.name for one in found}:
-        found = [replace(one, manager=view.current_agent) for one in found]
-    return [replace(one, version=agent_version()) for one in found], found
+    if view.agent.where not in {agent.name for agent in existing}:
+        existing = [replace(agent, manager=view.current_agent) for agent in existing]
+    return [replace(agent, version=agent_version()) for agent in existing], existing
 
 
 def is_superseded(view: View) -> bool:
@@ -83,10 +83,10 @@ def is_superseded(view: View) -> bool:
 
     So two versions of bootstrap never replace each other's agents in turn.
     """
-    mine = agent_version()
-    every = [node["agents"] for node in view.nodes]
-    newer = any(release(one) > release(mine) for versions in every for one in versions)
-    return newer or any(mine in versions[1:] for versions in every)
+    current = agent_version()
+    histories = [node["agents"] for node in view.nodes]
+    newer = any(release(version) > release(current) for versions in histories for version in versions)
+    return newer or any(current in versions[1:] for versions in histories)
 
 
 def _units(scripts: Callable[[], Mapping[str, str]], pool: str) -> Mapping[str, str]:

@@ -33,7 +33,7 @@ def create_link() -> dict[str, str]:
 
 def read_report(view: View) -> HttpsState:
     """The state of the sites; {} if the stack is not deployed."""
-    if not any(one["name"] == STACK and one["ours"] for one in view.stacks):
+    if not any(stack["name"] == STACK and stack["ours"] for stack in view.stacks):
         return {}
     try:
         return view.current_agent.call(verbs.HTTPS, timeout=_DEADLINE)

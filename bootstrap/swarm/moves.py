@@ -38,7 +38,6 @@ def moves_tasks(view: View) -> bool:
 
 
 def ask_interruptions(view: View, absences: Sequence[Absence]) -> list[Interruption]:
-    """The effect of each absence."""
     if not absences or not has_services(view):
         return [{"services": {}, "tasks": 0} for _ in absences]
     steps = [
@@ -53,14 +52,14 @@ def describe_interruptions(view: View, absences: Sequence[Absence]) -> Iterator[
 
     It raises no error, because a command must still work in a damaged cluster.
     """
-    absences = [one for one in absences if one.nodes]
-    names = [", ".join(str(node["hostname"]) for node in one.nodes) for one in absences]
+    absences = [absence for absence in absences if absence.nodes]
+    names = [", ".join(str(node["hostname"]) for node in absence.nodes) for absence in absences]
     try:
-        found = ask_interruptions(view, absences)
+        interruptions = ask_interruptions(view, absences)
     except BootstrapError as error:
         yield names[0], f"it is unknown which services are interrupted ({error.what})"
         return
-    for name, step in zip(names, found, strict=True):
+    for name, step in zip(names, interruptions, strict=True):
         yield from (
             (name, f"service {service} will be interrupted: {why}") for service, why in step["services"].items()
         )
@@ -91,7 +90,6 @@ def await_tasks(view: View, timeout: float) -> list[LateService]:
     )
 
 
-def spread(view: View, wish: Spread, timeout: float) -> list[SpreadService]:
-    """Spread tasks once."""
+def spread(view: View, request: Spread, timeout: float) -> list[SpreadService]:
     options = ("--timeout", f"{timeout:g}")
-    return list(view.current_agent.call(verbs.SPREAD, *options, document=wish, timeout=timeout + ANSWER)["services"])
+    return list(view.current_agent.call(verbs.SPREAD, *options, document=request, timeout=timeout + ANSWER)["services"])

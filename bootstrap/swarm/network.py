@@ -16,7 +16,8 @@ from bootstrap.model.resource import Resource
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import View
 
-UPDATE, POLL = 120.0, 2.0  # seconds for the old tasks of an updated service, and between two attempts
+UPDATE = 120.0  # seconds for the old tasks of an updated service
+POLL = 2.0  # seconds
 
 
 @dataclass(frozen=True)
@@ -34,7 +35,6 @@ class SwarmNetwork(Resource):
     proxies: float = field(default=0.0, compare=False, repr=False, kw_only=True)  # further seconds for their update
 
     def create(self) -> None:
-        """Create the network in the swarm."""
         wanted: Network = {
             "name": self.name,
             "encrypted": self.encrypted,

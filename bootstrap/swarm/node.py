@@ -177,7 +177,6 @@ def _margin(view: View) -> float:
 
 
 def is_manager(host: Resource) -> bool:
-    """Return whether a host resource has the role of a manager."""
     return getattr(host, "role", "") == "manager"
 
 

@@ -21,13 +21,12 @@ OF_THE_SHELL = frozenset({"variable_not_set", "E053"})
 def find_refusals(
     cluster: Cluster, control: Control | None, view: View | Silence, changes: Sequence[Change]
 ) -> Iterator[BootstrapError]:
-    """Why `up` cannot make these changes."""
     if isinstance(view, View):
         yield from _fixed_settings(cluster, view, changes)
         yield from _stacks(cluster, view, changes)
         yield from _networks(cluster, view, changes)
     elif control is None:  # a new cluster, which gets all stacks
-        yield from (unset_error(one.name, one.needed) for one in cluster.stacks if one.needed)
+        yield from (unset_error(stack.name, stack.needed) for stack in cluster.stacks if stack.needed)
     elif control["phase"] == FORMED and (old := _replaced_port(cluster, changes)):
         yield _fixed_error(cluster, "data_path_port", old)
 
@@ -71,7 +70,7 @@ def _udp_ports(resource: Resource) -> set[int]:
 
 
 def _stacks(cluster: Cluster, view: View, changes: Sequence[Change]) -> Iterator[BootstrapError]:
-    ours = {one["name"] for one in view.stacks if one["ours"]}
+    ours = {report["name"] for report in view.stacks if report["ours"]}
     for change in changes:
         stack = change.resource
         if not isinstance(stack, SwarmStack) or change.action is Action.DELETE:
@@ -90,7 +89,7 @@ def _stacks(cluster: Cluster, view: View, changes: Sequence[Change]) -> Iterator
 def _foreign_ports(stack: SwarmStack, view: View, ours: set[str]) -> Iterator[BootstrapError]:
     """Services of our own stacks release their ports when the inventory gives them to others."""
     wanted = claimed_ports(stack.stack) if stack.stack else {}
-    for service in (one for one in view.services if one["stack"] not in ours):
+    for service in (service for service in view.services if service["stack"] not in ours):
         for number, protocol, _ in find_blocking(service["ports"], service["name"], wanted)[:1]:
             what = f"port {number}/{protocol} is published by service {service['name']}, which bootstrap did not deploy"
             fix = "publish another port, or remove it from that service"
@@ -99,17 +98,18 @@ def _foreign_ports(stack: SwarmStack, view: View, ours: set[str]) -> Iterator[Bo
 
 def _networks(cluster: Cluster, view: View, changes: Sequence[Change]) -> Iterator[BootstrapError]:
     """A stack is removed before its networks, but updated only after a network was replaced."""
-    stacks = {one.resource.name: one.action for one in changes if one.resource.kind == "stack"}
-    ours = {one["name"] for one in view.networks if one["ours"]}
-    for change in (one for one in changes if one.resource.kind == "network" and one.old is not None):
+    stacks = {change.resource.name: change.action for change in changes if change.resource.kind == "stack"}
+    ours = {network["name"] for network in view.networks if network["ours"]}
+    for change in (change for change in changes if change.resource.kind == "network" and change.old is not None):
         name, where = change.resource.name, f"network {change.resource.name}"
         leaving = {Action.DELETE} if change.action is Action.REPLACE else {Action.DELETE, Action.UPDATE}
-        users = [one for one in view.services if name in one["networks"] and stacks.get(one["stack"]) not in leaving]
+        staying = (service for service in view.services if stacks.get(service["stack"]) not in leaving)
+        users = [service for service in staying if name in service["networks"]]
         if name not in ours:
             fix = f"give it its present settings in {cluster.file}, or choose another name"
             what = "it exists with other settings, but bootstrap did not create it"
             yield BootstrapError(what, where=where, fix=fix, code="not_ours")
         elif users:
-            what = f"cannot {change.action} it: it is used by {', '.join(sorted(one['name'] for one in users))}"
+            what = f"cannot {change.action} it: it is used by {', '.join(sorted(user['name'] for user in users))}"
             fix = f"first move these services to another network; a new one in {cluster.file} needs a new name"
             yield BootstrapError(what, where=where, fix=fix, code="network_in_use")

@@ -113,10 +113,8 @@ class NodeSettings(Resource):
         self._check()
         before = self.late()
         self.move_tasks()
-        self.agent.call(
-            verbs.CONFIGURE, "--timeout", str(self.patience), document=Configure(daemon=self.daemon),
-            timeout=self.patience + 2 * RESTART,
-        )  # fmt: skip
+        document, timeout = Configure(daemon=self.daemon), self.patience + 2 * RESTART
+        self.agent.call(verbs.CONFIGURE, "--timeout", str(self.patience), document=document, timeout=timeout)
         for _ in range(round(READY / POLL)):
             if self._is_seen():
                 return self._await_tasks(before)
@@ -147,7 +145,7 @@ class NodeSettings(Resource):
         begun, good = self.clock(), 0
         while good < SURE:  # right after the restart, managers can still show dead tasks as running
             late = (service for name, service in self.late().items() if name not in before)
-            lost = [one for one in late if not one["ended"] or self.id in one["ended"]]
+            lost = [service for service in late if not service["ended"] or self.id in service["ended"]]
             good = 0 if lost else good + 1
             waited = self.clock() - begun
             if waited > self.healthy or (waited > READY and any(service["error"] for service in lost)):
@@ -166,7 +164,7 @@ class NodeSettings(Resource):
 
     def _is_seen(self) -> bool:
         """Return whether the managers see the node as ready and with the new settings."""
-        node = next((found for found in self.look() if found["id"] == self.id), None)
+        node = next((node for node in self.look() if node["id"] == self.id), None)
         return node is not None and node["state"] == "ready" and settings_of(node) == self.daemon
 
 
@@ -188,12 +186,12 @@ def changed_settings(
         f"stack/{stack.name}" for stack in cluster.stacks
     )
     wanted: list[NodeSettings] = []
-    found: list[NodeSettings] = []
+    existing: list[NodeSettings] = []
     for machine, node, want in _differing(cluster, view, instances, leaving):
         if machine.hostname in {settings.name for settings in wanted}:
             continue
         timeouts = (cluster.pool(machine.pool) or cluster.managers).timeouts
-        made = NodeSettings(
+        change = NodeSettings(
             machine.hostname,
             want,
             id=node["id"],
@@ -206,9 +204,9 @@ def changed_settings(
             patience=_patience(view),
             depends=(*behind, *(settings.key for settings in wanted[-1:])),
         )
-        wanted.append(made)
-        found.append(replace(made, daemon=settings_of(node)))
-    return wanted, found
+        wanted.append(change)
+        existing.append(replace(change, daemon=settings_of(node)))
+    return wanted, existing
 
 
 def _move_tasks(view: View, node: NodeReport, timeout: float, say: Callable[[str], None]) -> None:
@@ -216,7 +214,6 @@ def _move_tasks(view: View, node: NodeReport, timeout: float, say: Callable[[str
 
 
 def outdated_settings(cluster: Cluster, view: View, instances: Sequence[Instance]) -> list[Outdated]:
-    """Return the nodes whose engine settings differ from the inventory."""
     why = "the engine settings differ from the inventory; `bootstrap up` changes them"
     names = {machine.hostname for machine, _, _ in _differing(cluster, view, instances, ())}
     return [Outdated(name, why) for name in sorted(names)]
@@ -264,8 +261,8 @@ def _nodes(provider: Provider, instances: Sequence[Instance]) -> Sequence[NodeRe
 def _late(provider: Provider, instances: Sequence[Instance]) -> Mapping[str, LateService]:
     """Return the services of stacks that lack tasks, by name; {} if no manager responds."""
     view = observe(provider, provider.control(), instances)
-    found = [service for stack in view.stacks for service in stack["waiting"]] if isinstance(view, View) else []
-    return {service["name"]: service for service in found}
+    services = [service for stack in view.stacks for service in stack["waiting"]] if isinstance(view, View) else []
+    return {service["name"]: service for service in services}
 
 
 def _patience(view: View) -> float:

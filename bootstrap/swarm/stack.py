@@ -45,18 +45,18 @@ def read_logins(cluster: Cluster, say: Callable[[str], None]) -> dict[str, Login
     """The logins by registry. A password that cannot be read is reported."""
     from bootstrap.providers.secret_source import read_secret  # noqa: PLC0415 - it loads the inventory's schema
 
-    found = {}
+    logins = {}
     for registry, block in cluster.registries.items() if cluster.stacks else ():
         username, where = block.get("username", ""), f"registries.{registry}.password"
         folder = cluster.path.parent if cluster.path else Path()
         try:
             source = block.get("password")
             password = source and read_secret(source, folder, where=where, settings=cluster.settings)
-            found[registry] = Login(username, password)
+            logins[registry] = Login(username, password)
         except BootstrapError as error:
             say(f"the login to {registry} is not compared: {error.what}")
-            found[registry] = Login(username, error=error)
-    return found
+            logins[registry] = Login(username, error=error)
+    return logins
 
 
 @dataclass(frozen=True)
@@ -101,7 +101,6 @@ class SwarmStack(Resource):
         self._deploy(None)
 
     def update(self, old: Self) -> None:
-        """Deploy the stack again."""
         self._deploy(old)
 
     def _deploy(self, old: Self | None) -> None:
@@ -167,14 +166,8 @@ def _fingerprint(login: Login) -> str:
 
 
 def _object(file: StackFile) -> dict[str, Any]:
-    named = {
-        "kind": file.kind,
-        "key": file.key,
-        "name": file.name,
-        "labels": dict(file.labels),
-        "template": file.template,
-    }
-    return {**named, "variable": file.variable, "data": file.data.reveal()}
+    named = {"kind": file.kind, "key": file.key, "name": file.name, "labels": dict(file.labels)}
+    return {**named, "template": file.template, "variable": file.variable, "data": file.data.reveal()}
 
 
 def stack_hash(stack: Stack) -> str:
@@ -192,7 +185,6 @@ def _base_hash(stack: Stack) -> str:
 
 
 def _attached(stack: Stack) -> str:
-    """Return the content of the files that the stack refers to."""
     beside = [text.reveal() for _, text in stack.beside]
     return json.dumps([stack.extended, beside, [_object(file) for file in stack.objects]], sort_keys=True)
 
@@ -209,18 +201,18 @@ def existing_stacks(cluster: Cluster, view: View) -> list[SwarmStack]:
     networks = tuple(f"network/{network['name']}" for network in view.networks)  # stacks are deleted before these
     return [
         SwarmStack(
-            found["name"],
-            _known_hash(found, wanted.get(found["name"])),
-            found["live"],
-            _known_logins(found["registries"]),
-            stack=wanted.get(found["name"]),
+            report["name"],
+            _known_hash(report, wanted.get(report["name"])),
+            report["live"],
+            _known_logins(report["registries"]),
+            stack=wanted.get(report["name"]),
             agent=view.agent,
             networks=networks,
-            served=_served(found["name"], (one["name"] for one in view.stacks)),
-            lost=lost_variables(found, wanted.get(found["name"])),
+            served=_served(report["name"], (other["name"] for other in view.stacks)),
+            lost=lost_variables(report, wanted.get(report["name"])),
         )
-        for found in view.stacks
-        if found["ours"] or found["name"] in wanted
+        for report in view.stacks
+        if report["ours"] or report["name"] in wanted
     ]
 
 
@@ -242,18 +234,18 @@ def _wanted_logins(used: Mapping[str, str], logins: Mapping[str, Login]) -> dict
     }
 
 
-def lost_variables(found: StackReport, stack: Stack | None) -> tuple[str, ...]:
+def lost_variables(report: StackReport, stack: Stack | None) -> tuple[str, ...]:
     """Return the variables that came from the environment when the stack was deployed, but are not set now."""
-    return tuple(sorted(stack.missing & set(found["inherited"]))) if stack else ()
+    return tuple(sorted(stack.missing & set(report["inherited"]))) if stack else ()
 
 
-def _known_hash(found: StackReport, stack: Stack | None) -> str | None:
+def _known_hash(report: StackReport, stack: Stack | None) -> str | None:
     """Return the digest of the deployed stack.
 
     If variables are not set now, only the rest decides about a difference.
     """
-    hashed: str | None = found["hash"]
-    if hashed and stack and lost_variables(found, stack) and found["base"] == _base_hash(stack):
+    hashed: str | None = report["hash"]
+    if hashed and stack and lost_variables(report, stack) and report["base"] == _base_hash(stack):
         return stack_hash(stack)
     return hashed
 
@@ -274,7 +266,7 @@ def desired_stacks(
             stack=stack,
             agent=view.current_agent,
             networks=networks,
-            served=_served(stack.name, (one.name for one in cluster.stacks)) if cluster.https else None,
+            served=_served(stack.name, (other.name for other in cluster.stacks)) if cluster.https else None,
             say=say,
         )
         for stack in cluster.stacks

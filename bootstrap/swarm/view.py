@@ -47,7 +47,6 @@ class View:
 
     @property
     def swarm(self) -> SwarmReport:
-        """The swarm in the report."""
         assert self.document["swarm"] is not None  # noqa: S101 - other reports do not become views
         return self.document["swarm"]
 
@@ -120,10 +119,8 @@ def asked_early(provider: Provider, control: Control | None) -> Iterator[dict[st
     Yields {instance ID: runner} for `observe`, to be read after the block. It is empty if the manager cannot be asked.
     """
     early: dict[str, Runner] = {}
-    published = {one["instance"] for one in (control or NO_CONTROL)["managers"]} - {
-        "",
-        None,
-    }  # new ones have none
+    # New managers are published without their instance.
+    published = {manager["instance"] for manager in (control or NO_CONTROL)["managers"]} - {"", None}
     if not isinstance(provider, Starting) or not published:
         yield early
         return
@@ -154,9 +151,9 @@ def observe(
     Managers with a known fault are asked later, and those on hosts in `leaving` last. `control` and `instances` are the
     provider's present ones. Answers about another swarm than the published one are ignored.
     """
-    every = [manager for manager in instances if manager.role is Role.MANAGER]
-    needed = majority(min(len(every), len(known_managers(control)) or len(every)))
-    able = managers(every, leaving)
+    machines = [manager for manager in instances if manager.role is Role.MANAGER]
+    needed = majority(min(len(machines), len(known_managers(control)) or len(machines)))
+    able = managers(machines, leaving)
     faults = {
         manager.hostname: manager.fault.what
         for manager in able
@@ -169,7 +166,7 @@ def observe(
         for lot in _by_use(able_managers, leaving)
     )
     # If a manager is off or has a fault, the others may be electing a leader and be slow, so all are asked at once.
-    first = 0 if any(manager.fault is not None or manager.state == "stopped" for manager in every) else 1
+    first = 0 if any(manager.fault is not None or manager.state == "stopped" for manager in machines) else 1
     lots = (well[:first], well[first:], ill, going)
     times = TIMES._replace(patience=provider.patience)
     answer = first_answer(lots, swarm_id=(control or NO_CONTROL)["swarm_id"], needed=needed, times=times)
@@ -203,12 +200,12 @@ def _cannot_answer(manager: Instance, needed: int) -> bool:
 
 def _by_use(instances: Iterable[Instance], leaving: Collection[str]) -> tuple[list[Instance], ...]:
     """Return the managers in three groups: without a fault, with a fault, and leaving."""
-    every = list(instances)
-    stay = [manager for manager in every if not _is_leaving(manager, leaving)]
+    machines = list(instances)
+    stay = [manager for manager in machines if not _is_leaving(manager, leaving)]
     return (
         [manager for manager in stay if manager.fault is None],
         [manager for manager in stay if manager.fault is not None],
-        [manager for manager in every if _is_leaving(manager, leaving)],
+        [manager for manager in machines if _is_leaving(manager, leaving)],
     )
 
 
@@ -218,11 +215,8 @@ def _is_leaving(instance: Instance, leaving: Collection[str]) -> bool:
 
 def managers(instances: Iterable[Instance], leaving: Collection[str] = ()) -> list[Instance]:
     """Return the managers that are on, sorted by how likely they can answer: those with a fault are last."""
-    able = (
-        instance
-        for instance in instances
-        if instance.role is Role.MANAGER and instance.state in {"running", "terminating"}
-    )
+    on = {"running", "terminating"}
+    able = (instance for instance in instances if instance.role is Role.MANAGER and instance.state in on)
 
     def rank(instance: Instance) -> tuple[bool, bool, str]:
         return instance.fault is not None, _is_leaving(instance, leaving), instance.hostname
@@ -276,7 +270,6 @@ def _next(answers: _Answers, end: float) -> View | _Refusal | None:
 
 
 def _silence(refusals: Sequence[_Refusal], silent: Iterable[str], seconds: float) -> Silence:
-    """Combine the refusals, and the managers that did not respond in time."""
     return Silence(
         {refusal.where: refusal.why for refusal in refusals}
         | dict.fromkeys(silent, f"no response within {max(1.0, seconds):.0f} s"),

@@ -35,11 +35,11 @@ def describe_volumes(view: View, nodes: Iterable[NodeFacts], fate: Fate) -> list
     names = {str(node["id"]): str(node["hostname"]) for node in nodes}
     disks = {str(node["id"]): node["labels"].get(LABEL_DISK) for node in nodes if fate is not Fate.STAYS}
     try:
-        found = view.current_agent.call(verbs.VOLUMES, *names)["volumes"] if names else {}
+        volumes = view.current_agent.call(verbs.VOLUMES, *names)["volumes"] if names else {}
     except BootstrapError as error:
         unknown = f"it is unknown whether services have data on this node ({error.what}); if so, {fate}"
         return [(name, unknown) for name in sorted(names.values())]
-    return sorted((names[key], line) for key, one in found.items() for line in _describe(one, fate, disks.get(key)))
+    return sorted((names[key], line) for key in volumes for line in _describe(volumes[key], fate, disks.get(key)))
 
 
 def _describe(services: Mapping[str, list[str]], fate: Fate, disk: str | None) -> Iterator[str]:
@@ -47,7 +47,8 @@ def _describe(services: Mapping[str, list[str]], fate: Fate, disk: str | None) -
 
     def select(*, on_disk: bool) -> dict[str, list[str]]:
         chosen = {
-            name: [one for one in every if on_disk == bool(disk and one[0] != "/")] for name, every in services.items()
+            name: [mount for mount in mounts if on_disk == bool(disk and mount[0] != "/")]
+            for name, mounts in services.items()
         }
         return {name: mounts for name, mounts in chosen.items() if mounts}
 

@@ -16,7 +16,7 @@ _AGENT = Path(__file__).resolve().parent.parent / "agent"
 _DOCSTRING = re.compile(r':\n( *)"""[^"\\]*(?:(?:\\.|"(?!""))[^"\\]*)*"""\n(?=\n*\1\S)')
 _COMMENT = re.compile(r"^ *# .*$|  # [^'\"\n]*$")  # after code without quotes, as it may be in a string
 _WEB = "web.py"  # the part of the fetching program that all clouds share
-_JOINED = re.compile(r"^from (?:__future__|bootstrap\.\S+) import .*$", re.MULTILINE)  # what that part already has
+_JOINED = re.compile(r"^from (?:__future__|bootstrap\.\S+) import .*$", re.MULTILINE)  # that part has them
 _EPOCH = (1980, 1, 1, 0, 0, 0)  # the earliest time that a zip file supports
 _STUB = '"""The agent\'s part of the package."""\n'
 _MAIN = """import sys
@@ -76,10 +76,10 @@ def agent_version() -> str:
 
 def release_number(version: str) -> int:
     """A number that is higher for each later release: 1002000 for 1.2.0 and what comes before it, such as 1.2.0rc1."""
-    found = re.match(r"(\d+)\.(\d{1,3})\.(\d{1,3})(?!\d)", version)
-    if not found:
+    match = re.match(r"(\d+)\.(\d{1,3})\.(\d{1,3})(?!\d)", version)
+    if not match:
         raise ValueError(f"the version {version} does not begin with three numbers below 1000")
-    major, minor, patch = map(int, found.groups())
+    major, minor, patch = map(int, match.groups())
     return (major * 1000 + minor) * 1000 + patch
 
 
@@ -98,7 +98,7 @@ def fetching_program(folder: str) -> str:
 def _without_comments(text: str) -> str:
     """The source without comments and docstrings, a quarter of the zip file. Lines keep their number."""
     start = ":\n"  # in front of the module's docstring, as in front of all others
-    code = _DOCSTRING.sub(lambda found: ":" + "\n" * found[0].count("\n"), start + text).removeprefix(start)
+    code = _DOCSTRING.sub(lambda match: ":" + "\n" * match[0].count("\n"), start + text).removeprefix(start)
     return "\n".join(_COMMENT.sub("", line) if "# " in line else line for line in code.split("\n"))
 
 

@@ -103,7 +103,6 @@ def render_upgrade(cluster: Cluster, pool: Pool, docker: Mapping[str, str] | Non
 
 
 def agent_config(cluster: Cluster, pool: Pool, node: NodeTarget) -> AgentConfig:
-    """The content of agent.json."""
     swarm = cluster.swarm
     config: AgentConfig = {
         "cluster": cluster.name,
@@ -264,11 +263,10 @@ def _systemd(name: str, value: str) -> str:
 
 
 def _lines(lines: Iterable[str]) -> str:
-    return "".join(f"{one}\n" for one in lines)
+    return "".join(f"{line}\n" for line in lines)
 
 
 def _plain(value: object) -> object:
-    """Convert mappings to dicts, which `json` supports."""
     if isinstance(value, Mapping):
         return dict(value)
     message = f"{type(value).__name__} cannot be converted to JSON"

@@ -61,23 +61,23 @@ def template_hash(script: str) -> str:
         start, head, rest = plain.rpartition(f"\n{function}() {{\n")  # hooks are before it, and can look like it
         plain = start + head + pattern.sub(other, rest)
     for pattern in (_UNITS, *_CHANGEABLE):
-        for found in [*pattern.finditer(plain)][-1:]:  # no text from a user follows the last match
-            plain = plain[: found.start()] + plain[found.end() :]
+        for match in [*pattern.finditer(plain)][-1:]:  # no text from a user follows the last match
+            plain = plain[: match.start()] + plain[match.end() :]
     return hashlib.sha256(plain.encode()).hexdigest()
 
 
 def agent_units(script: str) -> dict[str, str]:
     """The agent's systemd units in a script, by path."""
-    return {path: text for found in _UNITS.findall(script)[-1:] for path, text in _UNIT.findall(found)}
+    return {path: text for function in _UNITS.findall(script)[-1:] for path, text in _UNIT.findall(function)}
 
 
 def agent_settings(script: str) -> dict[str, Any]:
     """The settings from `agent_config` in a script, which can be from another version. Empty if there are none."""
     try:
-        found = json.loads(shlex.split(_AGENT_JSON.findall(script)[-1])[0])
+        settings = json.loads(shlex.split(_AGENT_JSON.findall(script)[-1])[0])
     except (IndexError, ValueError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return settings if isinstance(settings, dict) else {}
 
 
 def sizes(script: str) -> tuple[int, int]:

@@ -65,7 +65,7 @@ def environment() -> Environment:
     """The Jinja environment. Undefined variables and unquoted values are errors."""
     from jinja2 import Environment, FunctionLoader, StrictUndefined  # noqa: PLC0415 - often not needed
 
-    made = Environment(
+    jinja = Environment(
         loader=FunctionLoader(source),
         undefined=StrictUndefined,
         finalize=only_quoted,
@@ -74,14 +74,14 @@ def environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    made.filters = {"sh": sh}
-    return made
+    jinja.filters = {"sh": sh}
+    return jinja
 
 
 def source(name: str) -> str | None:
     """The text of a template; None if it does not exist."""
-    found = templates() / name
-    return found.read_text(encoding="utf-8") if "/" not in name and found.is_file() else None
+    path = templates() / name
+    return path.read_text(encoding="utf-8") if "/" not in name and path.is_file() else None
 
 
 def templates() -> Traversable:

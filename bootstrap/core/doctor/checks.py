@@ -16,6 +16,7 @@ from typing import Any
 
 from bootstrap.agent.guard import may_stop
 from bootstrap.core.doctor.name_check import Ask, check_names
+from bootstrap.core.health import may_respond
 from bootstrap.core.health.notes import incompatible_engines
 from bootstrap.core.health.status import Survey
 from bootstrap.errors import BootstrapError
@@ -31,20 +32,22 @@ from bootstrap.swarm.network import TRY_IPSEC
 
 LISTEN = 12.0  # seconds for packets between the nodes; healthy nodes need less than two
 DEADLINE = 60.0  # seconds for a probe, which starts on all nodes at once
-BUSY, AT_ONCE = (
-    30.0,
-    8,
-)  # seconds for an engine that was too slow for the first probe, and how many are asked again at once
-RAFT, GOSSIP = 2377, 7946  # TCP: managers; every node
-SKEW_WARN, SKEW_FAIL = 5.0, 30.0  # seconds; certificates are back-dated by an hour, logs are not
-DISK_WARN, DISK_FAIL = 0.15, 0.05  # of the file system
+BUSY = 30.0  # seconds for an engine that was too slow for the first probe
+AT_ONCE = 8  # nodes that are asked again at once
+RAFT = 2377  # TCP, on managers
+GOSSIP = 7946  # on every node
+SKEW_WARN = 5.0  # seconds
+SKEW_FAIL = 30.0  # seconds; certificates are back-dated by an hour, logs are not
+DISK_WARN = 0.15  # free share of the file system
+DISK_FAIL = 0.05
 OLDEST = (20, 10, 24)
-PATCHED = {23: (23, 0, 3)}  # CVE-2023-28840, -28841, -28842: encrypted overlay networks accept unencrypted packets
+# CVE-2023-28840, -28841, -28842: encrypted overlay networks accept unencrypted packets.
+PATCHED = {23: (23, 0, 3)}
 _SETTLED = {
     "docker.service": {"active"},
     "bootstrap-agent.service": {"active"},
-    "docker-swarm-join.service": {"active", "inactive"},
-}  # fmt: skip - the join service ends when the node has joined
+    "docker-swarm-join.service": {"active", "inactive"},  # it ends when the node has joined
+}
 
 
 def examine(cluster: Cluster, provider: Provider, survey: Callable[[], Survey]) -> Iterator[Finding]:
@@ -58,11 +61,11 @@ def examine(cluster: Cluster, provider: Provider, survey: Callable[[], Survey]) 
         document, instances = None, []
     else:
         yield from _cluster(cluster, document, instances)
-    running = [one for one in instances if one.state == "running" and not (one.fault and one.fault.silent)]
+    running = [machine for machine in instances if may_respond(machine)]
     coming = provider.expected() if isinstance(provider, Expecting) else {}
 
-    def runner(one: Instance) -> Runner:
-        return coming.get(one) or provider.runner(one)
+    def runner(machine: Instance) -> Runner:
+        return coming.get(machine) or provider.runner(machine)
 
     if together := [*running, *coming]:
         ask = partial(ask_again, together, runner)
@@ -78,61 +81,61 @@ def ask_again(
 ) -> dict[str, Mapping[str, Any]]:
     """The probe's answers to further questions, by hostname. Nodes that do not answer are left out."""
 
-    def ask(one: Instance) -> Mapping[str, Any] | None:
+    def ask(machine: Instance) -> Mapping[str, Any] | None:
         try:
-            return parse_answer(_run_probe(runner(one), inputs[one.hostname]))
+            return parse_answer(_run_probe(runner(machine), inputs[machine.hostname]))
         except BootstrapError:
             return None
 
-    asked, found = [one for one in instances if one.hostname in inputs], {}
-    for some in (asked[at : at + AT_ONCE] for at in range(0, len(asked), AT_ONCE)):
-        found.update({one.hostname: answer for one, answer in zip(some, ask_all(ask, some), strict=True) if answer})
-    return found
+    asked, answers = [machine for machine in instances if machine.hostname in inputs], {}
+    for batch in (asked[at : at + AT_ONCE] for at in range(0, len(asked), AT_ONCE)):
+        replies = zip(batch, ask_all(ask, batch), strict=True)
+        answers.update({machine.hostname: answer for machine, answer in replies if answer})
+    return answers
 
 
 def _with_slow_engines(probes: Sequence[Probe], ask: Ask) -> list[Probe]:
     """The probes with a second answer of slow engines. The first probe itself is a load, since it runs everywhere."""
-    slow = [one.instance.hostname for one in probes if one.answer and one.answer["engine"].get("slow")]
+    slow = [probe.instance.hostname for probe in probes if probe.answer and probe.answer["engine"].get("slow")]
     later = ask({name: {"engine": BUSY} for name in slow})
     return [
-        replace(one, answer={**one.answer, **later.get(one.instance.hostname, {})}) if one.answer else one
-        for one in probes
+        replace(probe, answer={**probe.answer, **later.get(probe.instance.hostname, {})}) if probe.answer else probe
+        for probe in probes
     ]
 
 
-def _run_probe(runner: Runner, given: Mapping[str, Any]) -> Result:
-    return run_script(runner, "core/doctor/probe.py", json.dumps(given), timeout=DEADLINE)
+def _run_probe(runner: Runner, request: Mapping[str, Any]) -> Result:
+    return run_script(runner, "core/doctor/probe.py", json.dumps(request), timeout=DEADLINE)
 
 
 def _refusals(probes: Sequence[Probe], runner: Callable[[Instance], Runner]) -> dict[str, str]:
     """Why dockerd refuses its configuration, by hostname, for members whose engine does not respond."""
     silent = [
-        one.instance
-        for one in probes
-        if one.answer is not None and not one.answer["engine"]["version"] and one.instance.state != "pending"
+        probe.instance
+        for probe in probes
+        if probe.answer is not None and not probe.answer["engine"]["version"] and probe.instance.state != "pending"
     ]
 
-    def why(one: Instance) -> str:
+    def why(machine: Instance) -> str:
         try:
-            return str(ask_dockerd(runner(one), "why").get("why") or "")
+            return str(ask_dockerd(runner(machine), "why").get("why") or "")
         except BootstrapError:
             return ""
 
-    return {one.hostname: reason for one, reason in zip(silent, ask_all(why, silent), strict=True) if reason}
+    return {machine.hostname: reason for machine, reason in zip(silent, ask_all(why, silent), strict=True) if reason}
 
 
 def _cluster(cluster: Cluster, document: Status, instances: Sequence[Instance]) -> Iterator[Finding]:
-    """The state of the machines, and the problems of the cluster."""
     up = f"bootstrap up {cluster.file}"
     if not instances and document["swarm_id"] is None:
         yield ok("cluster", "the cluster does not exist yet")
         return
-    faulty = {one.hostname for one in instances if one.state == "stopped" or one.fault is not None}
-    for one in instances:
-        if one.state == "stopped":
-            yield fail("machine", "its machine is off", up, one.hostname)
-        elif one.fault is not None:
-            yield fail("machine", one.fault.what, one.fault.fix, one.hostname)
+    faulty = {machine.hostname for machine in instances if machine.state == "stopped" or machine.fault is not None}
+    for machine in instances:
+        if machine.state == "stopped":
+            yield fail("machine", "its machine is off", up, machine.hostname)
+        elif machine.fault is not None:
+            yield fail("machine", machine.fault.what, machine.fault.fix, machine.hostname)
     if document["healthy"]:
         yield ok("cluster", "the cluster is healthy")
     else:
@@ -142,8 +145,10 @@ def _cluster(cluster: Cluster, document: Status, instances: Sequence[Instance]) 
 
 def _unhealthy(document: Status, machines: set[str], look: str) -> Finding:
     """The problems of the cluster, without those of `machines`, which are already listed."""
-    others = [one for one in document["problems"] if one["node"] not in machines]
-    problems = "; ".join(f"{one['node']}: {one['message']}" if one["node"] else one["message"] for one in others)
+    others = [problem for problem in document["problems"] if problem["node"] not in machines]
+    problems = "; ".join(
+        f"{problem['node']}: {problem['message']}" if problem["node"] else problem["message"] for problem in others
+    )
     if problems or not machines:
         return warn("cluster", f"the cluster is not healthy: {problems}", f"run `{look}`")
     return warn(
@@ -155,12 +160,9 @@ def _token(document: Status, up: str) -> Iterator[Finding]:
     """Whether the join token is valid. This is not reported if the quorum is lost, which is the cause."""
     live = document["tokens"]["published_is_live"]
     if live is False:
-        yield fail(
-            "token",
-            "no machine can join, because the published join token is not the swarm's",
-            f"run `{up}`; if the problem remains, see the leader's log",
-        )
-    elif live is None and not any(one["code"] == "no_quorum" for one in document["problems"]):
+        what = "no machine can join, because the published join token is not the swarm's"
+        yield fail("token", what, f"run `{up}`; if the problem remains, see the leader's log")
+    elif live is None and not any(problem["code"] == "no_quorum" for problem in document["problems"]):
         yield warn("token", "it is unknown whether the published join token is valid", "repair the managers")
     elif live:
         yield ok("token", "the published join token is valid")
@@ -182,25 +184,25 @@ def gather(
     """The answers of all machines, in the same order. `port` is the swarm's data path port."""
     probes: dict[str, Probe] = {}
 
-    def ask(one: Instance) -> None:
+    def ask(machine: Instance) -> None:
         try:
             began = now()
-            result = _run_probe(runner(one), probe_input(one, instances, port))
-            probes[one.id] = _parsed(one, result.stdout, result.stderr, began, now())
+            result = _run_probe(runner(machine), probe_input(machine, instances, port))
+            probes[machine.id] = _parsed(machine, result.stdout, result.stderr, began, now())
         except BootstrapError as error:
-            probes[one.id] = Probe(one, None, error.what)
+            probes[machine.id] = Probe(machine, None, error.what)
 
-    threads = [threading.Thread(target=ask, args=(one,), daemon=True) for one in instances]
+    threads = [threading.Thread(target=ask, args=(machine,), daemon=True) for machine in instances]
     for thread in threads:
         thread.start()
     end = time.monotonic() + DEADLINE + 5
     for thread in threads:
         thread.join(max(0.0, end - time.monotonic()))
-    return [probes.get(one.id) or Probe(one, None, f"no response within {DEADLINE:.0f} s") for one in instances]
+    silent = f"no response within {DEADLINE:.0f} s"
+    return [probes.get(machine.id) or Probe(machine, None, silent) for machine in instances]
 
 
-def probe_input(one: Instance, instances: Sequence[Instance], port: int) -> dict[str, Any]:
-    """The input of the probe on machine `one`."""
+def probe_input(machine: Instance, instances: Sequence[Instance], port: int) -> dict[str, Any]:
     peers = {
         peer.hostname: {
             "address": peer.address,
@@ -208,30 +210,28 @@ def probe_input(one: Instance, instances: Sequence[Instance], port: int) -> dict
             "udp": udp_ports(peer, port),
         }
         for peer in instances
-        if peer.id != one.id
+        if peer.id != machine.id
     }
-    listen = [RAFT, GOSSIP] if one.state == "pending" else []
-    named = {"me": one.hostname, "address": one.address, "udp": udp_ports(one, port)}
+    listen = [RAFT, GOSSIP] if machine.state == "pending" else []
+    named = {"me": machine.hostname, "address": machine.address, "udp": udp_ports(machine, port)}
     return {**named, "listen": listen, "peers": peers, "seconds": LISTEN, "ipsec": TRY_IPSEC}
 
 
 def udp_ports(peer: Instance, port: int) -> list[int]:
-    """The UDP ports to test. Not the gossip port of members: swarm tests it itself, and the engine would log our
-    packets.
-    """
+    """The UDP ports to test. Swarm tests the gossip port of members itself, and their engines would log our packets."""
     return [port, GOSSIP] if peer.state == "pending" else [port]
 
 
-def _parsed(one: Instance, output: str, errors: str, began: float, ended: float) -> Probe:
+def _parsed(machine: Instance, output: str, errors: str, began: float, ended: float) -> Probe:
     try:
         answer = json.loads(output)
         # The clock is ahead by at least `end - ended` and by at most `start - began`.
         least, most = answer["end"] - ended, answer["start"] - began
     except (ValueError, KeyError, TypeError):
         last = (errors.strip().splitlines() or ["no output"])[-1]
-        return Probe(one, None, f"the probe failed: {last}")
+        return Probe(machine, None, f"the probe failed: {last}")
     skew = 0.0 if least <= 0 <= most else (least + most) / 2
-    return Probe(one, answer, skew=skew)
+    return Probe(machine, answer, skew=skew)
 
 
 @dataclass(frozen=True)
@@ -246,11 +246,8 @@ class Nodes:
     def advise_restart(self, name: str) -> str:
         """How to restart a node's engine, unless the quorum may need it. An engine can vote without answering."""
         command = f"`bootstrap ssh {self.cluster.file} {name} -- systemctl restart docker`"
-        voters = (
-            {node["hostname"] for node in self.status["nodes"] if node["reachability"] == "reachable"}
-            if self.status
-            else ()
-        )
+        nodes = self.status["nodes"] if self.status else []
+        voters = {node["hostname"] for node in nodes if node["reachability"] == "reachable"}
         if self.status is None or name not in voters:
             return f"restart its engine: {command}"
         quorum = self.status["quorum"]
@@ -261,58 +258,52 @@ class Nodes:
     @property
     def responses(self) -> list[tuple[str, Mapping[str, Any]]]:
         """(hostname, answer) of the machines that responded."""
-        return [(one.instance.hostname, one.answer) for one in self.probes if one.answer is not None]
+        return [(probe.instance.hostname, probe.answer) for probe in self.probes if probe.answer is not None]
 
     @property
     def members(self) -> list[tuple[str, Mapping[str, Any]]]:
         """The same, only for machines of the cluster. `up` installs what the others lack."""
-        ours = (one for one in self.probes if one.instance.state != "pending")
-        return [(one.instance.hostname, one.answer) for one in ours if one.answer is not None]
+        ours = (probe for probe in self.probes if probe.instance.state != "pending")
+        return [(probe.instance.hostname, probe.answer) for probe in ours if probe.answer is not None]
 
     @cached_property
     def with_fault(self) -> set[str]:
         """Hostnames of machines with an injected fault, which explains their other problems."""
-        return {one.instance.hostname for one in self.probes if one.instance.fault is not None}
+        return {probe.instance.hostname for probe in self.probes if probe.instance.fault is not None}
 
 
 def findings(nodes: Nodes) -> Iterator[Finding]:
-    """The findings of every check. Failures of machines with an injected fault are left out, because they follow from
-    it.
-    """
+    """The findings of every check, except for failures that follow from a machine's injected fault."""
     for check in CHECKS:
-        yield from (one for one in check(nodes) if one.node not in nodes.with_fault or one.result is not Outcome.FAIL)
+        for finding in check(nodes):
+            if finding.node not in nodes.with_fault or finding.result is not Outcome.FAIL:
+                yield finding
 
 
 def _reach(nodes: Nodes) -> Iterator[Finding]:
-    """Each machine runs a command."""
-    for one in nodes.probes:
-        name = one.instance.hostname
-        if one.answer is None and one.instance.state == "pending":
-            what = f"cannot check its clock and its connections: {one.why}"
-            lacks = "install python3 on it (`up` does this too), and " if "python3" in one.why else ""
+    for probe in nodes.probes:
+        name = probe.instance.hostname
+        if probe.answer is None and probe.instance.state == "pending":
+            what = f"cannot check its clock and its connections: {probe.why}"
+            lacks = "install python3 on it (`up` does this too), and " if "python3" in probe.why else ""
             yield warn("reach", what, f"{lacks}run `bootstrap doctor` again", name)
-        elif one.answer is None:
+        elif probe.answer is None:
             yield fail(
-                "reach", f"it cannot run commands: {one.why}", f"run `bootstrap status {nodes.cluster.file}`", name
+                "reach", f"it cannot run commands: {probe.why}", f"run `bootstrap status {nodes.cluster.file}`", name
             )
         else:
             yield ok("reach", "it runs commands", name)
 
 
 def _agent(nodes: Nodes) -> Iterator[Finding]:
-    """The agent is installed and its units are active."""
     for name, answer in nodes.members:
         look = f"bootstrap logs {nodes.cluster.file} {name}"
         bad = {unit: state for unit, state in answer["units"].items() if state not in _SETTLED[unit]}
         if not answer["units"]:
             yield fail("agent", "systemd does not report the states of the units", f"run `{look}`", name)
         elif not answer["agent"]:
-            yield fail(
-                "agent",
-                "the agent is not installed, because the first boot did not finish",
-                f"run `{look} --boot`",
-                name,
-            )
+            what = "the agent is not installed, because the first boot did not finish"
+            yield fail("agent", what, f"run `{look} --boot`", name)
         elif bad:
             states = ", ".join(f"{unit} is {state}" for unit, state in bad.items())
             yield fail("agent", states, f"run `{look}`", name)
@@ -322,16 +313,14 @@ def _agent(nodes: Nodes) -> Iterator[Finding]:
 
 def _engine(nodes: Nodes) -> Iterator[Finding]:
     """Each engine responds and has no version with known flaws."""
-    encrypted = any(one.encrypted for one in nodes.cluster.networks)
+    encrypted = any(network.encrypted for network in nodes.cluster.networks)
     for name, answer in nodes.members:
-        version = answer["engine"]["version"]
+        version, slow = answer["engine"]["version"], answer["engine"].get("slow")
         if why := nodes.refusals.get(name):
             fix = f"correct `docker.daemon` in {nodes.cluster.file}, or its /etc/docker/daemon.json; then `bootstrap up {nodes.cluster.file}`"
             yield fail("engine", f"the engine does not start with its configuration: {why}", fix, name)
         elif not version:
-            wait = "if the node is busy, run `bootstrap doctor` again later; otherwise " * bool(
-                answer["engine"].get("slow")
-            )
+            wait = "if the node is busy, run `bootstrap doctor` again later; otherwise " * bool(slow)
             fix = wait + nodes.advise_restart(name)
             yield fail("engine", f"the engine does not respond: {answer['engine']['error']}", fix, name)
         elif flaw := bad_engine(version, encrypted=encrypted):
@@ -341,8 +330,8 @@ def _engine(nodes: Nodes) -> Iterator[Finding]:
             yield ok("engine", f"engine {version}", name)
     engines = {name: answer["engine"]["version"] for name, answer in nodes.responses if answer["engine"]["version"]}
     versions = sorted(set(engines.values()))
-    for one in incompatible_engines(engines):
-        yield warn("engine-mix", one.message, one.fix)
+    for note in incompatible_engines(engines):
+        yield warn("engine-mix", note.message, note.fix)
     if len(versions) > 1:
         message = f"the engines have different versions: {', '.join(versions)}"
         yield warn("engine-mix", message, "finish the update: install the same version everywhere, managers first")
@@ -352,28 +341,27 @@ def _engine(nodes: Nodes) -> Iterator[Finding]:
 
 def bad_engine(version: str, *, encrypted: bool) -> str:
     """Why this engine version should not be used, or ""."""
-    found = tuple(int(part) for part in re.findall(r"\d+", version)[:3])
-    if len(found) < 3:
+    numbers = tuple(int(part) for part in re.findall(r"\d+", version)[:3])
+    if len(numbers) < 3:
         return "cannot read its version"
-    if found < OLDEST:
+    if numbers < OLDEST:
         return "older than 20.10.24, the oldest tested version"
-    if encrypted and found < PATCHED.get(found[0], (0, 0, 0)):
+    if encrypted and numbers < PATCHED.get(numbers[0], (0, 0, 0)):
         return "its encrypted networks accept unencrypted packets (CVE-2023-28840)"
     return "; ".join(flaws(version))
 
 
 def _clock(nodes: Nodes) -> Iterator[Finding]:
-    """Each clock agrees with this machine's clock."""
     fix = "start chrony or systemd-timesyncd on it; `os.ntp` in the inventory sets the servers"
-    for one in nodes.probes:
-        name = one.instance.hostname
-        if one.answer is None:
+    for probe in nodes.probes:
+        name = probe.instance.hostname
+        if probe.answer is None:
             continue
-        ahead = "ahead" if one.skew > 0 else "behind"
-        if abs(one.skew) >= SKEW_FAIL:
-            yield fail("clock", f"its clock is {abs(one.skew):.0f} s {ahead}", fix, name)
-        elif abs(one.skew) >= SKEW_WARN:
-            yield warn("clock", f"its clock is {abs(one.skew):.0f} s {ahead}", fix, name)
+        ahead = "ahead" if probe.skew > 0 else "behind"
+        if abs(probe.skew) >= SKEW_FAIL:
+            yield fail("clock", f"its clock is {abs(probe.skew):.0f} s {ahead}", fix, name)
+        elif abs(probe.skew) >= SKEW_WARN:
+            yield warn("clock", f"its clock is {abs(probe.skew):.0f} s {ahead}", fix, name)
         else:
             yield ok("clock", "its clock is correct", name)
 
@@ -382,15 +370,15 @@ def _ports(nodes: Nodes) -> Iterator[Finding]:
     """Every node reaches every other one: 2377 on managers, 7946, and the data path over UDP."""
     port = nodes.cluster.swarm.data_path_port
     answers = {name: answer for name, answer in nodes.responses if name not in nodes.with_fault}
-    listeners = {one.instance.hostname: udp_ports(one.instance, port) for one in nodes.probes}
+    listeners = {probe.instance.hostname: udp_ports(probe.instance, port) for probe in nodes.probes}
     for name, answer in answers.items():
         peers = {peer: ports for peer, ports in answer["tcp"].items() if peer not in nodes.with_fault}
-        closed = [f"{peer}:{one} ({why})" for peer, ports in peers.items() for one, why in ports.items() if why]
+        closed = [f"{peer}:{number} ({why})" for peer, ports in peers.items() for number, why in ports.items() if why]
         unheard = [
-            f"{peer}:{one}/udp"
+            f"{peer}:{number}/udp"
             for peer, other in answers.items()
-            for one in listeners[peer]
-            if peer != name and other["udp"] is not None and f"{name}:{one}" not in other["udp"]
+            for number in listeners[peer]
+            if peer != name and other["udp"] is not None and f"{name}:{number}" not in other["udp"]
         ]
         if closed or unheard:
             message = f"it cannot reach {', '.join([*closed, *unheard][:8])}"
@@ -403,7 +391,7 @@ def _ports(nodes: Nodes) -> Iterator[Finding]:
 def _ipsec(nodes: Nodes) -> Iterator[Finding]:
     """If the cluster has encrypted networks, each kernel has IPsec. Without it, their tasks run but reach no other node."""
     used = any(answer["engine"].get("encrypts") for _, answer in nodes.responses)
-    wanted = len(nodes.probes) > 1 and (used or any(one.encrypted for one in nodes.cluster.networks))
+    wanted = len(nodes.probes) > 1 and (used or any(network.encrypted for network in nodes.cluster.networks))
     for name, answer in nodes.responses if wanted else ():
         if answer.get("ipsec") is False:
             fix = "use a kernel with IPsec (the modules esp4 and gcm), or networks without `encrypted`"
@@ -450,7 +438,6 @@ def _duplicates(nodes: Nodes) -> Iterator[Finding]:
 
 
 def _disk(nodes: Nodes) -> Iterator[Finding]:
-    """Free disk space for images, and on managers for the raft log."""
     for name, answer in nodes.members:
         free, total = answer["disk"]["free"], answer["disk"]["total"]
         share, message = free / max(total, 1), f"{free >> 20} of {total >> 20} MiB are free"

@@ -28,14 +28,16 @@ from urllib.parse import quote
 UNITS = ("docker.service", "docker-swarm-join.service", "bootstrap-agent.service")
 MAGIC = b"\0" * 8 + b"bootstrap-doctor "
 HEADERS = 28  # bytes of IP and UDP
-IP_MTU_DISCOVER, IP_PMTUDISC_PROBE = 10, 3  # linux/in.h: never fragment a packet, and ignore the known path MTU
+IP_MTU_DISCOVER = 10  # linux/in.h
+IP_PMTUDISC_PROBE = 3  # never fragment a packet, and ignore the known path MTU
 CONNECT = 2.0  # seconds
 ROUND = 0.25  # between two packets to the same node
 LAST_ROUNDS = 3  # so that the others learn that this node needs nothing more, even if a packet is lost
 ENGINE = 5.0
 SETTLED = 30  # seconds after which all nodes know the name of a new task
 TASKS = 30  # that a node reports
-DNS, CLONE_NEWNET = ("127.0.0.11", 53), 0x40000000  # the engine's resolver in each container; linux/sched.h
+DNS = ("127.0.0.11", 53)  # the engine's resolver in each container
+CLONE_NEWNET = 0x40000000  # linux/sched.h
 AGENT = "/usr/local/lib/bootstrap/agent.pyz"
 ROOT = "/var/lib/bootstrap/agent/engine-root.json"  # written by the agent: see agent/context.py
 SOCKET = "/var/run/docker.sock"
@@ -44,27 +46,27 @@ SERVICE = "com.docker.swarm.service.name"
 NO_ANSWER = (OSError, ValueError, http.client.HTTPException)
 
 
-def answer_to(given: dict[str, Any]) -> dict[str, Any]:
+def answer_to(request: dict[str, Any]) -> dict[str, Any]:
     """Run all checks, or answer one of the questions that follow: {"engine": seconds}, {"tasks"} or {"look_up"}."""
-    if "engine" in given:
-        return {"engine": engine(given["engine"]), "tasks": tasks()}
-    if "tasks" in given:
+    if "engine" in request:
+        return {"engine": engine(request["engine"]), "tasks": tasks()}
+    if "tasks" in request:
         return {"tasks": tasks()}
-    return {"missing": find_missing(given["look_up"])} if "look_up" in given else main(given)
+    return {"missing": find_missing(request["look_up"])} if "look_up" in request else main(request)
 
 
-def main(given: dict[str, Any]) -> dict[str, Any]:
+def main(request: dict[str, Any]) -> dict[str, Any]:
     """Run all checks on one node and return their results.
 
-    `given` is {"me", "address", "udp": [our ports], "listen": [ports], "peers": {name: {"address", "tcp": [ports],
+    `request` is {"me", "address", "udp": [our ports], "listen": [ports], "peers": {name: {"address", "tcp": [ports],
     "udp": [ports]}}, "seconds", "ipsec"}. `listen` has TCP ports of an engine that is not installed yet, `ipsec` the command
     that tries IPsec.
     """
-    start, size = time.time(), mtu(given["address"])
-    packets = Packets(given)
+    start, size = time.time(), mtu(request["address"])
+    packets = Packets(request)
     listener = threading.Thread(target=packets.receive, daemon=True)
     listener.start()
-    listeners = [one for port in given["listen"] for one in listen_on(port)]
+    listeners = [server for port in request["listen"] for server in listen_on(port)]
     sender = threading.Thread(target=packets.send, args=(size,), daemon=True)
     sender.start()
     answer: dict[str, Any] = {
@@ -73,19 +75,19 @@ def main(given: dict[str, Any]) -> dict[str, Any]:
         "machine_id": read("/etc/machine-id"),
         "mtu": size,
         "ingress_mtu": ingress_mtu(),
-        "disk": min((disk(one) for one in folders()), key=lambda one: one["free"] / max(one["total"], 1)),
+        "disk": min((disk(folder) for folder in folders()), key=lambda space: space["free"] / max(space["total"], 1)),
         "engine": engine(),
         "units": units(),
         "agent": Path(AGENT).exists(),
-        "tcp": tcp(given["peers"], packets.end),
+        "tcp": tcp(request["peers"], packets.end),
     }
     packets.connected.set()
     sender.join()
-    for one in listeners:
-        one.close()
+    for server in listeners:
+        server.close()
     answer["udp"] = None if packets.sizes is None else dict(packets.sizes)  # more packets can still arrive
     answer["tasks"] = tasks() if answer["engine"]["version"] else []
-    answer["ipsec"] = has_ipsec(given["ipsec"])
+    answer["ipsec"] = has_ipsec(request["ipsec"])
     answer["end"] = time.time()
     return answer
 
@@ -97,16 +99,15 @@ class Packets:
     packet says whether it has full size, and whether its sender needs nothing more from the receiver.
     """
 
-    def __init__(self, given: dict[str, Any]) -> None:
+    def __init__(self, request: dict[str, Any]) -> None:
         self.sizes: dict[str, int] | None = {}
         self.connected = threading.Event()  # our TCP connections have been tried
-        self.end = time.monotonic() + given["seconds"]
-        self._me, self._peers, self._ports = given["me"], given["peers"], given["udp"]
+        self.end = time.monotonic() + request["seconds"]
+        self._me, self._peers, self._ports = request["me"], request["peers"], request["udp"]
         self._full: set[tuple[str, int]] = set()
         self._content: set[str] = set()  # the nodes that need nothing more from us
 
     def receive(self) -> None:
-        """Note the packets of the others."""
         try:
             receiver = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_UDP)
         except OSError:
@@ -173,11 +174,11 @@ def listen_on(port: int) -> list[socket.socket]:
 def tcp(peers: dict[str, Any], end: float) -> dict[str, dict[str, str]]:
     """{name: {port: "" or the reason why it cannot be reached}}. Refused connections are retried until `end`."""
     asked = [(name, peer["address"], port) for name, peer in peers.items() for port in peer["tcp"]]
-    found: dict[str, dict[str, str]] = {name: {} for name in peers}
+    reasons: dict[str, dict[str, str]] = {name: {} for name in peers}
     with ThreadPoolExecutor(max_workers=32) as pool:
-        for (name, _, port), why in zip(asked, pool.map(lambda one: connect(one[1], one[2], end), asked)):  # noqa: B905 - 3.9
-            found[name][str(port)] = why
-    return found
+        for (name, _, port), why in zip(asked, pool.map(lambda target: connect(target[1], target[2], end), asked)):  # noqa: B905 - 3.9
+            reasons[name][str(port)] = why
+    return reasons
 
 
 def connect(address: str, port: int, end: float) -> str:
@@ -204,7 +205,7 @@ def mtu(address: str) -> int:
     """The MTU of the interface with this address, or 0."""
     done = run(["ip", "-j", "-4", "addr"])
     for link in json.loads(done or "[]"):
-        if any(one.get("local") == address for one in link.get("addr_info", ())):
+        if any(entry.get("local") == address for entry in link.get("addr_info", ())):
             return int(link.get("mtu", 0))
     return 0
 
@@ -237,13 +238,13 @@ def engine(seconds: float = ENGINE) -> dict[str, Any]:
         slow = isinstance(error, (socket.timeout, BlockingIOError))  # the second means that too many connections wait
         why = f"no answer within {seconds:g} s" if slow else getattr(error, "strerror", None) or type(error).__name__
         return {"version": "", "error": why, "slow": slow}
-    encrypts = any("encrypted" in (one.get("Options") or {}) for one in overlays())
+    encrypts = any("encrypted" in (network.get("Options") or {}) for network in overlays())
     return {"version": version, "error": "", "encrypts": encrypts}
 
 
 def overlays() -> list[dict[str, Any]]:
     """The overlay networks that this node knows, except for `ingress`, which has no names."""
-    return [one for one in listed("/networks", driver=["overlay"]) if not one.get("Ingress")]
+    return [network for network in listed("/networks", driver=["overlay"]) if not network.get("Ingress")]
 
 
 def tasks() -> list[dict[str, str]]:
@@ -251,21 +252,23 @@ def tasks() -> list[dict[str, str]]:
 
     `network` is the ID of the network, and `domain` its name.
     """
-    networks, found = {network["Id"]: network["Name"] for network in overlays()}, {}
-    for one in listed("/containers/json", label=[SERVICE], health=["healthy", "none"], status=["running"]):
-        named = {"id": one["Id"], "name": one["Names"][0].lstrip("/"), "service": one["Labels"][SERVICE]}
-        every = one["NetworkSettings"]["Networks"].values() if time.time() - one["Created"] >= SETTLED else ()
-        for link in (link for link in every if link["NetworkID"] in networks and link["IPAddress"]):
+    networks, by_service = {network["Id"]: network["Name"] for network in overlays()}, {}
+    for container in listed("/containers/json", label=[SERVICE], health=["healthy", "none"], status=["running"]):
+        name, service = container["Names"][0].lstrip("/"), container["Labels"][SERVICE]
+        named = {"id": container["Id"], "name": name, "service": service}
+        settled = time.time() - container["Created"] >= SETTLED
+        links = container["NetworkSettings"]["Networks"].values() if settled else ()
+        for link in (link for link in links if link["NetworkID"] in networks and link["IPAddress"]):
             place = {"network": link["NetworkID"], "domain": networks[link["NetworkID"]], "address": link["IPAddress"]}
-            found[named["service"], link["NetworkID"]] = {**named, **place}
-    return [found[key] for key in sorted(found)][:TASKS]
+            by_service[named["service"], link["NetworkID"]] = {**named, **place}
+    return [by_service[key] for key in sorted(by_service)][:TASKS]
 
 
 def find_missing(wanted: list[dict[str, str]]) -> list[dict[str, str]] | None:
     """The tasks whose own name or service name does not resolve `inside` a container; None if that cannot be tried."""
     try:
         with ThreadPoolExecutor(max_workers=len(wanted)) as pool:
-            return [task for task, found in zip(wanted, pool.map(resolves, wanted)) if not found]  # noqa: B905 - 3.9
+            return [task for task, resolved in zip(wanted, pool.map(resolves, wanted)) if not resolved]  # noqa: B905 - 3.9
     except (*NO_ANSWER, KeyError):
         return None
 
@@ -284,7 +287,7 @@ def resolves(task: dict[str, str]) -> bool:
 
 def look_up(name: str, address: bytes) -> bool:
     """Whether the engine's resolver answers a question for this name, with this address; b"" means any."""
-    labels = b"".join(bytes([len(one)]) + one for one in name.encode().split(b"."))
+    labels = b"".join(bytes([len(label)]) + label for label in name.encode().split(b"."))
     question = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!BHH", 0, 1, 1)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as peer:
         peer.settimeout(CONNECT)
@@ -317,14 +320,13 @@ def ingress_mtu() -> int:
 def listed(path: str, **filters: list[str]) -> list[dict[str, Any]]:
     """The objects that match the filters; [] without an answer."""
     try:
-        found = ask(f"{path}?filters={quote(json.dumps(filters))}")
+        objects = ask(f"{path}?filters={quote(json.dumps(filters))}")
     except NO_ANSWER:
         return []
-    return found if isinstance(found, list) else []
+    return objects if isinstance(objects, list) else []
 
 
 def ask(path: str, seconds: float = ENGINE) -> Any:
-    """The engine's answer."""
     connection = http.client.HTTPConnection("docker", timeout=seconds)
     connection.sock = socket.socket(socket.AF_UNIX)
     connection.sock.settimeout(seconds)

@@ -21,9 +21,13 @@ _DOES = {"boot": "boots", "engine": "starts its engine", "joining": "joins the s
 
 def shorten_list(items: Iterable[str], between: str = ", ") -> str:
     """The first items and the number of the others: `a, b, c, and 4 more`."""
-    every = list(items)
-    more = [f"and {len(every) - MANY} more"] if len(every) > MANY else []
-    return between.join([*every[:MANY], *more])
+    texts = list(items)
+    more = [f"and {len(texts) - MANY} more"] if len(texts) > MANY else []
+    return between.join([*texts[:MANY], *more])
+
+
+def may_respond(machine: Instance) -> bool:
+    return machine.state == "running" and not (machine.fault and machine.fault.silent)
 
 
 def doing(machine: Instance) -> str:
@@ -44,7 +48,6 @@ class Problem:
     fix: str
 
     def as_json(self) -> ProblemEntry:
-        """The entry of `status`."""
         return {"code": self.code, "node": self.node, "message": self.message, "fix": self.fix}
 
 
@@ -101,7 +104,6 @@ class Facts:
 
     @property
     def nodes(self) -> list[NodeStatus]:
-        """The nodes of the status document."""
         return self.document["nodes"]
 
     @property
@@ -115,8 +117,7 @@ class Facts:
         return self.view.document if isinstance(self.view, View) else None
 
     def machine(self, instance: str | None) -> Instance | None:
-        """The machine with this instance ID."""
-        return next((one for one in self.instances if one.id == instance), None)
+        return next((machine for machine in self.instances if machine.id == instance), None)
 
 
 class FeatureHealth(NamedTuple):

@@ -47,10 +47,10 @@ class TargetSurvey:
 
     def _of_active_nodes(self, facts: Facts, state: str) -> Iterator[tuple[NodeStatus, Target]]:
         """Each node once, with its first target in this state."""
-        found = {one.instance: one for one in reversed(self.targets) if one.state == state}
+        targets = {target.instance: target for target in reversed(self.targets) if target.state == state}
         for node in facts.nodes:
-            if node["instance"] in found and (node["state"], node["availability"]) == ("ready", "active"):
-                yield node, found[node["instance"]]
+            if node["instance"] in targets and (node["state"], node["availability"]) == ("ready", "active"):
+                yield node, targets[node["instance"]]
 
 
 def _is_own(cluster: Cluster, node: NodeStatus, target: Target) -> bool:
@@ -75,7 +75,6 @@ def survey_targets(provider: Provider) -> TargetSurvey:
 
 
 def check_targets(facts: Facts, provider: Provider) -> FeatureHealth | None:
-    """The targets, if the nodes are known."""
     if not isinstance(facts.view, View):
         return None
     survey = survey_targets(provider)
@@ -92,9 +91,9 @@ def check_setbacks(facts: Facts, provider: Provider) -> FeatureHealth | None:
         return FeatureHealth(notes=[_unseen("the state of snapshots and scaling", error)])
 
 
-def _as_problem(one: Setback) -> Problem:
-    if one.work == "snapshot":
-        return Problem("snapshot_failed", None, one.what, one.fix)
-    if one.work == "scaling":
-        return Problem("scaling_failed", None, one.what, one.fix)
-    return Problem("disk_unusable", None, one.what, one.fix)
+def _as_problem(setback: Setback) -> Problem:
+    if setback.work == "snapshot":
+        return Problem("snapshot_failed", None, setback.what, setback.fix)
+    if setback.work == "scaling":
+        return Problem("scaling_failed", None, setback.what, setback.fix)
+    return Problem("disk_unusable", None, setback.what, setback.fix)

@@ -10,7 +10,7 @@ from typing import Any
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import DataDiskState
 from bootstrap.agent.protocol.control import NO_CONTROL, DiskEntry
-from bootstrap.core.health import Facts, FeatureHealth, Note, Problem
+from bootstrap.core.health import Facts, FeatureHealth, Note, Problem, may_respond
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance, Provider
@@ -30,29 +30,28 @@ class DiskSurvey:
 
     cluster: Cluster
     listed: Mapping[str, DiskEntry] = field(default_factory=dict)  # the disks in the control object
-    found: Sequence[Disk] = ()
+    disks: Sequence[Disk] = ()
     instances: Sequence[Instance] = ()
     reports: Mapping[str, DataDiskState] = field(default_factory=dict)
     complete: bool = True  # whether the provider has listed all zones
     unattached: Mapping[str, str] = field(default_factory=dict)  # by instance ID: why the cloud refuses its disk
 
     def document(self) -> list[dict[str, Any]]:
-        """The `disks` of the status."""
-        names, current = {one.id: one.hostname for one in self.instances}, current_disks(self.found)
+        names, current = {machine.id: machine.hostname for machine in self.instances}, current_disks(self.disks)
         wanted = {name for pool in self.cluster.pools for name in pool.disks}
         return [
             {
-                "name": one.name, "id": one.id, "pool": one.pool, "zone": one.zone, "size_gib": one.size,
-                "type": one.type or None, "machine": names.get(one.machine), "instance": one.machine or None,
-                "kept": one.name not in wanted or one != current[one.name],
-                "free_bytes": self.reports.get(one.machine, {}).get("free"), "last_snapshot": one.snapshot or None,
+                "name": disk.name, "id": disk.id, "pool": disk.pool, "zone": disk.zone, "size_gib": disk.size,
+                "type": disk.type or None, "machine": names.get(disk.machine), "instance": disk.machine or None,
+                "kept": disk.name not in wanted or disk != current[disk.name],
+                "free_bytes": self.reports.get(disk.machine, {}).get("free"), "last_snapshot": disk.snapshot or None,
             }
-            for one in sorted(self.found, key=lambda one: (one.pool, len(one.name), one.name, -one.generation))
+            for disk in sorted(self.disks, key=lambda disk: (disk.pool, len(disk.name), disk.name, -disk.generation))
         ]  # fmt: skip
 
     def problems(self) -> Iterator[Problem]:
         """Every disk of the inventory exists, and its machine can write to it."""
-        file, current, ids = self.cluster.file, current_disks(self.found), {one.id for one in self.found}
+        file, current, ids = self.cluster.file, current_disks(self.disks), {disk.id for disk in self.disks}
         for name in (name for pool in self.cluster.pools for name in pool.disks):
             known = self.listed.get(name, {}).get("id")
             if not self.complete and known not in ids:  # it may be in a zone that is not listed
@@ -72,7 +71,7 @@ class DiskSurvey:
         name, disk, problem = machine.hostname, machine.disk, report.get("problem")
         logs = f"bootstrap logs {self.cluster.file} {name}"
         waits = f"its engine waits for disk {disk}: {problem['what']}" if problem else ""
-        if machine.id in self.unattached and all(one.machine != machine.id for one in self.found):
+        if machine.id in self.unattached and all(other.machine != machine.id for other in self.disks):
             what = f"the cloud refuses to attach disk {disk}: {self.unattached[machine.id]}"
             fix = "check the disk's state and key, and the managers' policy; the leader keeps trying"
             yield Problem("disk_unusable", name, what, fix)
@@ -111,8 +110,8 @@ def check_disks(facts: Facts, provider: Provider) -> FeatureHealth | None:
             return Agent(provider.runner(machine), machine.hostname).call(verbs.DATA_DISK, timeout=_ANSWER)
         return {}
 
-    on = [one for one in instances if one.disk and one.state == "running" and not (one.fault and one.fault.silent)]
-    reports = dict(zip((one.id for one in on), ask_all(ask, on), strict=True))
+    on = [machine for machine in instances if machine.disk and may_respond(machine)]
+    reports = dict(zip((machine.id for machine in on), ask_all(ask, on), strict=True))
     disks, complete = provider.disks(), not facts.unlisted
     survey = DiskSurvey(cluster, control["disks"], disks, instances, reports, complete, control["unattached"])
     return FeatureHealth(survey.problems(), survey.notes(), survey.document())

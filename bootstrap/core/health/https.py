@@ -19,11 +19,11 @@ from bootstrap.providers.entry import Exposing
 from bootstrap.swarm.https import read_report
 from bootstrap.swarm.view import View
 
-SOON, SHARE = 21 * 86400, 0.2  # a certificate expires soon within these seconds and this share of its lifetime
+SOON = 21 * 86400  # a certificate expires soon within these seconds
+SHARE = 0.2  # and within this share of its lifetime
 
 
 def check_https(facts: Facts, provider: Provider) -> FeatureHealth | None:
-    """Ask the provider and a manager about a cluster with `https`."""
     cluster, view, machines = facts.cluster, facts.view, facts.instances
     if cluster.https is None or not facts.control:
         return None
@@ -32,7 +32,8 @@ def check_https(facts: Facts, provider: Provider) -> FeatureHealth | None:
     elif cluster.by_hosts:  # a host's address in the swarm can be a private one
         addresses = [host.address for pool in cluster.groups if pool.name == cluster.https.pool for host in pool.hosts]
     else:
-        addresses = [one.address for one in machines if (one.pool, one.state) == (cluster.https.pool, "running")]
+        entry = cluster.https.pool
+        addresses = [machine.address for machine in machines if (machine.pool, machine.state) == (entry, "running")]
     survey = HttpsSurvey(cluster.https, addresses, read_report(view) if isinstance(view, View) else {})
     return FeatureHealth(survey.problems(facts), survey.notes(facts), survey.document())
 
@@ -47,14 +48,16 @@ class HttpsSurvey:
 
     def document(self) -> dict[str, Any]:
         """The value of `https` in the status. It includes the sites of the user's Caddyfile."""
-        wanted = {one.name: one for one in self.https.sites}
+        wanted = {site.name: site for site in self.https.sites}
         sites = [
             {
                 "name": name,
                 "tls": self._sites[name]["tls"] if name in self._sites else wanted[name].tls,
                 "certificate": self._state(name),
                 "expires": _format_time(self._sites[name]["expires"] if name in self._sites else None),
-                "services": [f"{one.service}:{one.port}" for one in wanted[name].backends] if name in wanted else [],
+                "services": [f"{backend.service}:{backend.port}" for backend in wanted[name].backends]
+                if name in wanted
+                else [],
             }
             for name in dict.fromkeys((*wanted, *self._sites))
         ]
@@ -82,9 +85,8 @@ class HttpsSurvey:
         yield from self._entry_problems(facts)
         expired = [name for name in self._sites if self._state(name) == "expired"]
         lasting = [name for name in expired if self._sites[name]["failure"] or self._sites[name]["tls"] == OWN]
-        lasting = (
-            [] if (stack := _stack(facts)) and stack["updating"] else lasting
-        )  # the update may bring a new certificate
+        if (stack := _stack(facts)) and stack["updating"]:  # the update may bring a new certificate
+            lasting = []
         if pending := [
             name for name in self._sites if self._state(name) in {"pending", "expired"} and name not in lasting
         ]:
@@ -116,7 +118,7 @@ class HttpsSurvey:
         elif not entries and not late:
             fix = f"give the pool an active node; {facts.wait}"
             yield Problem("entry_down", None, f"no proxy runs in the pool {self.https.pool}", fix)
-        elif "sites" not in self.report and not late and not all(one["error"] for one in entries.values()):
+        elif "sites" not in self.report and not late and not all(entry["error"] for entry in entries.values()):
             fix = f"{facts.wait}; {_show_log(facts, CERTS)}"
             yield Problem("https_starting", None, "the certificate service does not answer", fix)
 
@@ -135,12 +137,12 @@ class HttpsSurvey:
 
     def _find_backends(self, state: str) -> dict[str, str]:
         """The services and ports in this state, each with the names of its sites."""
-        found: dict[str, list[str]] = {}
+        sites: dict[str, list[str]] = {}
         for site in self.https.sites:
-            for backend in (f"{one.service}:{one.port}" for one in site.backends):
+            for backend in (f"{backend.service}:{backend.port}" for backend in site.backends):
                 if (self.report.get("backends") or {}).get(backend) == state:
-                    found.setdefault(backend, []).append(site.name)
-        return {backend: shorten_list(names) for backend, names in found.items()}
+                    sites.setdefault(backend, []).append(site.name)
+        return {backend: shorten_list(names) for backend, names in sites.items()}
 
     def _renew(self, facts: Facts, name: str) -> str:
         tls = self._sites[name]["tls"]
@@ -153,7 +155,7 @@ class HttpsSurvey:
 
 def _stack(facts: Facts) -> StackReport | None:
     stacks = facts.view.stacks if isinstance(facts.view, View) else ()
-    return next((one for one in stacks if one["name"] == STACK), None)
+    return next((stack for stack in stacks if stack["name"] == STACK), None)
 
 
 def _on_manager(facts: Facts, *words: str) -> str:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import LogsState
-from bootstrap.core.health import Facts, FeatureHealth, Note, shorten_list
+from bootstrap.core.health import Facts, FeatureHealth, Note, may_respond, shorten_list
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.logs import SETTING
@@ -25,7 +25,6 @@ Reports = Mapping[str, LogsState]  # by hostname
 
 
 def check_logs(facts: Facts, provider: Provider) -> FeatureHealth | None:
-    """Ask the nodes of a cluster with `logs`."""
     if not facts.cluster.logs:
         return None
     ready = {node["instance"] for node in facts.nodes if node["state"] == "ready"}
@@ -41,26 +40,26 @@ def _ask_nodes(machines: Sequence[Instance], runner: Callable[[Instance], Runner
             return Agent(runner(machine), machine.hostname).call(verbs.LOGS_STATE, timeout=_ANSWER)
         return None
 
-    on = [one for one in machines if one.state == "running" and not (one.fault and one.fault.silent)]
+    on = [machine for machine in machines if may_respond(machine)]
     on = on[:: -(-len(on) // MOST) or 1]
-    return {one.hostname: report for one, report in zip(on, ask_all(ask, on, 16), strict=True) if report}
+    return {machine.hostname: report for machine, report in zip(on, ask_all(ask, on, 16), strict=True) if report}
 
 
 def log_notes(cluster: Cluster, reports: Reports) -> Iterator[Note]:
     """The nodes that do not send their logs, and those that have lost lines in the last day."""
-    stopped = [name for name, one in reports.items() if not one["running"]]
+    stopped = [name for name, report in reports.items() if not report["running"]]
     if stopped:
         cause = "see `journalctl -u bootstrap-logs` on the node; the unit starts again with the engine"
         fix = f"run `bootstrap up {cluster.file}` if `logs` is new; otherwise {cause}"
         yield Note("logs_stopped", None, f"no logs are collected on {shorten_list(stopped)}", fix)
-    failing = {name: one for name, one in reports.items() if one["running"] and one["failing_s"] >= _BRIEF}
+    failing = {name: report for name, report in reports.items() if report["running"] and report["failing_s"] >= _BRIEF}
     if failing:
-        worst = max(failing.values(), key=lambda one: one["waiting_bytes"])
+        worst = max(failing.values(), key=lambda report: report["waiting_bytes"])
         state = f"up to {worst['waiting_bytes'] / (1 << 20):.1f} MiB wait on a node"
         what = f"cannot send the logs of {shorten_list(failing)} for {worst['failing_s']} s ({worst['error']}); {state}"
         fix = "check the log store; services keep running, and the oldest lines are dropped when `logs.buffer` is full"
         yield Note("logs_waiting", None, what, fix)
-    for name, lost in ((name, one["lost"]) for name, one in reports.items()):
+    for name, lost in ((name, report["lost"]) for name, report in reports.items()):
         if lost and lost["ago_s"] < _DAY:
             lines = f"{lost['lines']} log lines" if lost["lines"] else "log lines"
             what = f"{lines} were dropped, the last ones {lost['ago_s'] // 60} min ago"
@@ -69,7 +68,7 @@ def log_notes(cluster: Cluster, reports: Reports) -> Iterator[Note]:
 
 def note_new_containers(plan: Plan) -> Iterator[Note]:
     """The note of a plan that turns `logs` on in a running cluster."""
-    fields = (one for change in plan.changes if change.resource.kind == "node" for one in change.fields)
-    if any(one.name == f"daemon.{SETTING}" and one.old is None for one in fields):
+    fields = (field for change in plan.changes if change.resource.kind == "node" for field in change.fields)
+    if any(field.name == f"daemon.{SETTING}" and field.old is None for field in fields):
         what = "Docker applies log settings only to new containers, and earlier lines are not sent to the store"
         yield Note("logs_begin", None, what, "nothing to do: the restart of an engine replaces the tasks of its node")

@@ -13,18 +13,17 @@ from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 
 _BOOTING = {"boot", "engine", "joining"}
-_OUTSIDE = {"boot", "engine"}  # the engine is in no swarm; the managers notice some seconds later that it has left
+# The engine is in no swarm; the managers notice some seconds later that it has left.
+_OUTSIDE = {"boot", "engine"}
 _LITTLE = 2 << 30  # bytes of free disk space, or a tenth of a small disk; the agent uses the same limit
 
 
 def unlisted(facts: Facts) -> Iterator[Problem]:
-    """The provider lists the machines of all zones."""
     if facts.unlisted:
         yield Problem("zone_unknown", None, describe_unlisted(facts.unlisted), facts.wait)
 
 
 def describe_unlisted(zones: Collection[str]) -> str:
-    """What is unknown about these zones."""
     return (
         f"the cloud does not list the machines in zone {', '.join(sorted(zones))} at the moment: their state is unknown"
     )
@@ -32,13 +31,13 @@ def describe_unlisted(zones: Collection[str]) -> str:
 
 def machines(facts: Facts) -> Iterator[Problem]:
     """Every machine is on and has no injected fault."""
-    for one in facts.instances:
-        if one.state == "stopped":
-            yield Problem("machine_stopped", one.hostname, "its machine is off", facts.up)
-        elif one.fault is not None and one.fault.full:
-            yield Problem("disk_full", one.hostname, one.fault.what, one.fault.fix)
-        elif one.fault is not None:
-            yield Problem("machine_fault", one.hostname, one.fault.what, one.fault.fix)
+    for machine in facts.instances:
+        if machine.state == "stopped":
+            yield Problem("machine_stopped", machine.hostname, "its machine is off", facts.up)
+        elif machine.fault is not None and machine.fault.full:
+            yield Problem("disk_full", machine.hostname, machine.fault.what, machine.fault.fix)
+        elif machine.fault is not None:
+            yield Problem("machine_fault", machine.hostname, machine.fault.what, machine.fault.fix)
 
 
 def readiness(facts: Facts) -> Iterator[Problem]:
@@ -67,7 +66,7 @@ def _without_machine(facts: Facts, node: NodeStatus) -> Problem:
     if LABEL_INSTANCE in node["labels"] or node["state"] == "down":
         who, fix = facts.by_leader("removes the node automatically")
         instance = node["labels"].get(LABEL_INSTANCE)
-        back = any(one["instance"] == instance for one in facts.nodes) if instance else False
+        back = any(other["instance"] == instance for other in facts.nodes) if instance else False
         what = "has joined again as another node" if back else "no longer exists"
         message = f"the machine of node {node['id'][:12]} {what}; {who}"
         first = facts.wait if facts.upkeep else f"run `{fix}`"
@@ -107,7 +106,7 @@ def _unknown_state(facts: Facts, names: list[str]) -> Problem:
 def managers(facts: Facts) -> Iterator[Problem]:
     """The health that each manager reports. The swarm shows a manager with a full disk as reachable."""
     names = {node["instance"]: node["hostname"] for node in facts.nodes if node["instance"]}
-    reported = {one.hostname for one in facts.instances if one.fault is not None and one.fault.full}
+    reported = {machine.hostname for machine in facts.instances if machine.fault is not None and machine.fault.full}
     if facts.agent is None:
         return
     for instance, report in facts.agent["health"].items():
@@ -125,7 +124,6 @@ def managers(facts: Facts) -> Iterator[Problem]:
 
 
 def roles(facts: Facts) -> Iterator[Problem]:
-    """The machines of managers are managers in the swarm."""
     for node in facts.nodes:
         machine = facts.machine(node["instance"])
         if machine is None or machine.state != "running" or machine.fault is not None or node["state"] != "ready":
@@ -145,7 +143,7 @@ def _promote(facts: Facts, node: NodeStatus) -> tuple[str, str]:
 def _is_otherwise_healthy(facts: Facts, instance: str) -> bool:
     """Whether the node has no other problem that explains why its manager does not report."""
     machine = facts.machine(instance)
-    node = next(one for one in facts.nodes if one["instance"] == instance)
+    node = next(node for node in facts.nodes if node["instance"] == instance)
     return machine is not None and machine.state == "running" and not machine.fault and node["state"] == "ready"
 
 
@@ -194,7 +192,6 @@ def availability(facts: Facts) -> Iterator[Problem]:
 
 
 def labels(facts: Facts) -> Iterator[Problem]:
-    """Every node has the labels of the inventory."""
     for node in facts.nodes:
         pool = facts.cluster.pool(node["pool"]) if node["pool"] else None
         if pool is None or not node["instance"] or _unrecognised(facts, node):
@@ -215,5 +212,4 @@ def _applied(facts: Facts, pool: Pool, key: str) -> Any:
 
 
 def _host_settings(facts: Facts, node: NodeStatus) -> HostRecord:
-    """The settings of this host, if the inventory lists hosts."""
     return (facts.control or NO_CONTROL)["machines"].get(node["instance"] or "", {})

@@ -26,7 +26,6 @@ _SETTLED = 60.0  # seconds after which a new manager should have booted, joined 
 
 
 def notes(facts: Facts) -> Iterator[Note]:
-    """All notes of a status."""
     yield from configuration_notes(facts)
     yield from _unknown(facts)
     yield from _misdescribed(facts)
@@ -64,8 +63,8 @@ def configuration_notes(facts: Facts) -> Iterator[Note]:
 
 def costs(cluster: Cluster, plan: Plan) -> Iterator[Note]:
     """The cost of each group if the inventory has prices, and of the billed settings that the plan turns on."""
-    for one, old in ((one.resource, one.old) for one in plan.changes if one.action is not Action.DELETE):
-        if isinstance(one, Billed) and (added := one.describe_added_cost(old)):
+    for change in (change for change in plan.changes if change.action is not Action.DELETE):
+        if isinstance(change.resource, Billed) and (added := change.resource.describe_added_cost(change.old)):
             yield Note("cost", None, *added)
     for group, cost in monthly_cost(cluster).items():
         what = "calculated with on-demand prices, without disks and traffic"
@@ -73,7 +72,6 @@ def costs(cluster: Cluster, plan: Plan) -> Iterator[Note]:
 
 
 def _unknown(facts: Facts) -> Iterator[Note]:
-    """What this status could not determine."""
     if (facts.control or NO_CONTROL)["phase"] != FORMED:
         return
     if not isinstance(facts.view, View):
@@ -82,12 +80,11 @@ def _unknown(facts: Facts) -> Iterator[Note]:
         yield Note("unseen", None, message, f"run `{facts.command('doctor')}` to check each machine")
         return
     reports = facts.view.document["health"]
-    silent = [node["hostname"] for node in facts.nodes
-              if node["role"] == "manager" and _is_settled(facts, node) and node["instance"] not in reports]  # fmt: skip
+    settled = (node for node in facts.nodes if node["role"] == "manager" and _is_settled(facts, node))
+    silent = [node["hostname"] for node in settled if node["instance"] not in reports]
     if silent:
-        yield Note(
-            "unseen", None, f"these managers have not reported their health yet: {', '.join(silent)}", facts.wait
-        )
+        message = f"these managers have not reported their health yet: {', '.join(silent)}"
+        yield Note("unseen", None, message, facts.wait)
     if facts.document["tokens"]["published_is_live"] is None:
         yield Note("unseen", None, "it is unknown whether the published join token is valid", facts.wait)
 
@@ -104,7 +101,7 @@ def _scaled(facts: Facts) -> Iterator[Note]:
     """Why the leader has changed the size of a pool, and services whose tasks no pool can run."""
     control, events = facts.control or NO_CONTROL, f"`{facts.command('events')}` lists all changes"
     pools = control["pools"]
-    following = {name for name, one in pools.items() if one.get("scale")}  # what the leader recorded of others is old
+    following = {name for name, pool in pools.items() if pool.get("scale")}  # what the leader recorded of others is old
     for pool in facts.cluster.pools:
         if pool.follows_tasks and pool.name in pools and pool.name not in following:
             message = f"pool {pool.name} does not follow its tasks: the cluster does not have this rule yet, or an older version of bootstrap has removed it"
@@ -125,14 +122,13 @@ def _scaled(facts: Facts) -> Iterator[Note]:
 
 def _reserve(facts: Facts) -> Iterator[Note]:
     """The stopped machines that a pool starts first."""
-    for pool, one in (facts.document["reserve"] or {}).items():
-        late = "" if one["ready"] >= one["wanted"] else "; the others are being prepared"
-        message = f"pool {pool} has {one['ready']} of {one['wanted']} machines in reserve{late}"
+    for pool, counts in (facts.document["reserve"] or {}).items():
+        late = "" if counts["ready"] >= counts["wanted"] else "; the others are being prepared"
+        message = f"pool {pool} has {counts['ready']} of {counts['wanted']} machines in reserve{late}"
         yield Note("reserve", None, message, facts.wait if late else "they start when the pool grows")
 
 
 def scaling_rules(cluster: Cluster) -> Iterator[Note]:
-    """The rule of each pool whose size follows its tasks."""
     for pool in cluster.pools:
         rule, size = pool.autoscale or {}, pool.size
         if rule.get("tasks"):
@@ -149,9 +145,7 @@ def _is_settled(facts: Facts, node: NodeStatus) -> bool:
 
 
 def _misdescribed(facts: Facts) -> Iterator[Note]:
-    """Nodes that the swarm shows with the description of another node. We do not rely on it, but placement by hostname
-    does.
-    """
+    """Nodes that the swarm shows with another node's description. Placement by hostname relies on it; we do not."""
     names = {node["id"]: node["hostname"] for node in facts.nodes}
     for raw in facts.view.nodes if isinstance(facts.view, View) else ():
         if raw["described_as"]:
@@ -161,7 +155,6 @@ def _misdescribed(facts: Facts) -> Iterator[Note]:
 
 
 def _upgrading(facts: Facts) -> Iterator[Note]:
-    """Nodes that are drained for an upgrade of their engine."""
     for node in facts.nodes:
         if is_suspended(node["labels"]):
             fix = f"if that run was interrupted, continue it with `{facts.command('roll', '--in-place')}`"
@@ -170,9 +163,9 @@ def _upgrading(facts: Facts) -> Iterator[Note]:
 
 def _late_rotation(facts: Facts) -> Iterator[Note]:
     """The join tokens are more than twice as old as `tokens.rotate_every`."""
-    every, age = facts.cluster.rotate_every, _age((facts.control or NO_CONTROL)["rotated_at"])
-    if every and age > 2 * every:
-        message = f"the join tokens are {age / 3600:.0f} h old and should be rotated every {every / 3600:.0f} h"
+    interval, age = facts.cluster.rotate_every, _age((facts.control or NO_CONTROL)["rotated_at"])
+    if interval and age > 2 * interval:
+        message = f"the join tokens are {age / 3600:.0f} h old and should be rotated every {interval / 3600:.0f} h"
         yield Note("rotation_late", None, message, f"run `{facts.command('logs', facts.leader)}` to see the cause")
 
 
@@ -187,14 +180,14 @@ def _age(stamp: Any) -> float:
 def _missing_backup(facts: Facts) -> Iterator[Note]:
     """The managers wanted to make a scheduled backup, and had a reason not to, or did not finish it."""
     control, backup = facts.control or NO_CONTROL, facts.cluster.backup
-    every = backup.every if backup.folder or not facts.cluster.by_hosts else None
+    interval = backup.every if backup.folder or not facts.cluster.by_hosts else None
     run, last = control["backup_run"] or {}, last_backup_time(control)
     why = run.get("why")
     if not why and _age(run.get("at")) > _LATE:
         why = f"a manager was chosen for it at {run['at']}, and has not finished"
-    elif not why and every and _age(last) > 2 * every:
+    elif not why and interval and _age(last) > 2 * interval:
         why = f"the last one is of {last}"
-    if every and why:
+    if interval and why:
         fix = f"run `{facts.command('backup')}`; `backup.allow_downtime: true` lets the schedule interrupt services"
         yield Note("backup_late", None, f"the scheduled backup was not made: {why}", fix)
 
@@ -208,7 +201,7 @@ def with_notes(plan: Plan, cluster: Cluster, control: Control) -> Plan:
         *costs(cluster, plan),
         *exposure_notes(cluster, plan),
     )
-    return replace(plan, notes=(*plan.notes, *(one.as_json() for one in added)))
+    return replace(plan, notes=(*plan.notes, *(note.as_json() for note in added)))
 
 
 def mixed_engines(
@@ -218,15 +211,14 @@ def mixed_engines(
 
     A host that existed before may have its own `engine_version`.
     """
-    hosts = {one.name: str(getattr(one, "engine_version", "")) for one in desired if one.kind == "host"}
-    nodes = {str(one["hostname"]): str(one["engine"]) for one in view.nodes} if isinstance(view, View) else {}
+    hosts = {host.name: str(getattr(host, "engine_version", "")) for host in desired if host.kind == "host"}
+    nodes = {str(node["hostname"]): str(node["engine"]) for node in view.nodes} if isinstance(view, View) else {}
     future = future_engines(cluster, control)
-    found = (*incompatible_engines({**hosts, **nodes, **future}), *refused_clients(nodes.values(), future.values()))
-    return tuple(one.as_json() for one in found)
+    warnings = (*incompatible_engines({**hosts, **nodes, **future}), *refused_clients(nodes.values(), future.values()))
+    return tuple(note.as_json() for note in warnings)
 
 
 def newer_agent(view: View | Silence) -> tuple[ProblemEntry, ...]:
-    """A note if the nodes have a newer agent than `up` would install."""
     if not isinstance(view, View) or not is_superseded(view):
         return ()
     message = "the nodes have the agent of a newer version of bootstrap, so `up` does not update it"
@@ -248,8 +240,8 @@ def incompatible_engines(engines: Mapping[str, str]) -> Iterator[Note]:
     """A note if encrypted networks do not work between some nodes. `engines` is the version by hostname."""
     groups = split_incompatible(engines.values())
     if all(groups):
-        one, other = (_describe(engines, versions) for versions in groups)
-        message = f"encrypted overlay networks do not work between {one} and {other}"
+        first, second = (_describe(engines, versions) for versions in groups)
+        message = f"encrypted overlay networks do not work between {first} and {second}"
         fix = f"install the same engine version on all nodes; {NEWEST} is the newest tested one"
         yield Note("engine_mix", None, message, fix)
 
@@ -261,18 +253,16 @@ def _describe(engines: Mapping[str, str], versions: list[str]) -> str:
 
 
 def future_engines(cluster: Cluster, control: Control | None) -> dict[str, str]:
-    """The version that new machines of each pool get. Hosts of the inventory are left out, because they may have an
-    engine.
-    """
+    """The version that new machines of each pool get. Hosts of the inventory are left out: they may have an engine."""
     known = engine_of(control)
-    pools = [] if cluster.by_hosts else [one for one in cluster.groups if one.docker.packages is Packages.DOCKER_CE]
-    return {f"new machines of {one.name}": one.docker.version or known for one in pools}
+    pools = [] if cluster.by_hosts else [pool for pool in cluster.groups if pool.docker.packages is Packages.DOCKER_CE]
+    return {f"new machines of {pool.name}": pool.docker.version or known for pool in pools}
 
 
 def default_with_flaws(cluster: Cluster, control: Control | None) -> Iterator[Note]:
     """A note if the cluster keeps a version with known flaws, because the inventory sets none."""
     version = engine_of(control)
-    uses = any(one.docker.packages is Packages.DOCKER_CE and one.docker.version is None for one in cluster.groups)
+    uses = any(pool.docker.packages is Packages.DOCKER_CE and pool.docker.version is None for pool in cluster.groups)
     if uses and (known := flaws(version)):
         message = f"new machines get engine {version}, because the cluster was created with it: {known[0]}"
         fix = f'set `docker: {{version: "{NEWEST}"}}` in the inventory, then run `bootstrap roll`'
@@ -302,7 +292,7 @@ def monthly_cost(cluster: Cluster) -> Mapping[str, Cost]:
     currency = str(getattr(cluster.settings, "currency", ""))
     costs: dict[str, Cost] = {}
     for pool in cluster.groups:
-        hourly = [prices[one] for one in pool.machines if one in prices]
+        hourly = [prices[machine] for machine in pool.machines if machine in prices]
         if hourly and len(hourly) == len(pool.machines):
             least, most = pool.size.minimum * min(hourly), pool.size.maximum * max(hourly)
             costs[pool.name] = Cost(least * HOURS, most * HOURS, currency)

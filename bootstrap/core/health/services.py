@@ -43,7 +43,6 @@ def call_if_known(
 
 
 def ask_workload(agent: Agent, file: str, after: str = "", wait: float = 0.0) -> Workload:
-    """Return a manager's report of services and tasks."""
     waiting = ("--after", after, "--timeout", f"{wait:g}") if after else ()
     return call_if_known(agent, file, "services", verbs.WORKLOAD, *waiting, timeout=wait + STATUS_DEADLINE)
 
@@ -73,13 +72,13 @@ def with_services(cluster: Cluster, survey: Survey, workload: Workload | Bootstr
     judge = _Judge(cluster, {**document, "nodes": nodes}, survey.control or NO_CONTROL)
     services = [
         {
-            **{key: value for key, value in one.items() if key not in _INTERNAL},
-            "failures": [{**failure, "node": names.get(failure["node"])} for failure in one["failures"]],
-            **dict(zip(("state", "message", "fix"), judge.judge(one), strict=True)),
+            **{key: value for key, value in service.items() if key not in _INTERNAL},
+            "failures": [{**failure, "node": names.get(failure["node"])} for failure in service["failures"]],
+            **dict(zip(("state", "message", "fix"), judge.judge(service), strict=True)),
         }
-        for one in workload["services"]
+        for service in workload["services"]
     ]
-    piles = (one.as_json() for one in pile_notes(cluster, nodes, workload["services"]))
+    piles = (note.as_json() for note in pile_notes(cluster, nodes, workload["services"]))
     return {
         **document,
         "nodes": nodes,
@@ -197,14 +196,16 @@ class _Judge:
             for node in suited
             if (size := node["resources"]) and all(size[key] >= need[key] for key in need)
         }
-        free = (name for name, one in self._document["pools"].items() if one["size"] < one["max"] and name in fitting)
+        pools = self._document["pools"]
+        free = (name for name, pool in pools.items() if pool["size"] < pool["max"] and name in fitting)
         return next(free, None) if any(need.values()) and service["mode"] != "global" else None
 
     def _describe_growth(self, pools: list[str]) -> str:
-        coming = [one for one in self._document["unjoined"] if one["pool"] in pools and one["state"] != "terminating"]
+        unjoined = self._document["unjoined"]
+        coming = [machine for machine in unjoined if machine["pool"] in pools and machine["state"] != "terminating"]
         if not coming:
             return f"the leader adds machines to pool {' or '.join(pools)}"
-        count, names = len(coming), " and ".join(sorted({one["pool"] for one in coming}))
+        count, names = len(coming), " and ".join(sorted({machine["pool"] for machine in coming}))
         return (
             f"1 machine of pool {names} is starting" if count == 1 else f"{count} machines of pool {names} are starting"
         )
@@ -218,13 +219,10 @@ def _describe_shortage(service: ServiceSummary, suited: list[NodeStatus]) -> str
     constraints = ", ".join(service["constraints"])
     if constraints and not suited:
         return f"no node meets its constraints ({constraints})"
-    sizes = [
-        size
-        for one in suited
-        if (size := one["resources"]) and (one["state"], one["availability"]) == ("ready", "active")
-    ]
+    active = (node for node in suited if (node["state"], node["availability"]) == ("ready", "active"))
+    sizes = [size for node in active if (size := node["resources"])]
     for key, show, unit in (("memory_bytes", format_bytes, " of memory"), ("cpus", format_cpus, "")):
-        most = max((one[key] - one[f"reserved_{key}"] for one in sizes), default=None)
+        most = max((size[key] - size[f"reserved_{key}"] for size in sizes), default=None)
         if most is not None and service["reserved"][key] > most + 1e-9:
             nodes = f"no node with {constraints}" if constraints else "no node"
             free = f"more than {show(most)} free" if most > 1e-9 else "any left"

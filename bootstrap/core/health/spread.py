@@ -23,7 +23,7 @@ def move_notes(facts: Facts) -> Iterator[Note]:
     if moving := facts.view.swarm["moving"]:
         message = f"tasks of these services are being moved to other nodes: {shorten_list(moving)}"
         yield Note("tasks_moving", None, message, f"`{facts.command('events')}` lists each move with its reason")
-    for node in (one for one in facts.view.nodes if one["emptying"]):
+    for node in (node for node in facts.view.nodes if node["emptying"]):
         fix = "if that run was interrupted, the leader returns the node to service a minute after the last move"
         yield Note("emptying", node["hostname"], "it is paused while its tasks are moved to other nodes", fix)
 
@@ -37,19 +37,15 @@ def pool_notes(facts: Facts) -> Iterator[Note]:
             yield Note("spread_off", None, message, fix)
     for name, record in (facts.control or NO_CONTROL)["enlarged"].items():
         message = f"pool {name} has additional machines to replace {shorten_list(record['machines'].values())}"
-        yield Note(
-            "enlarged",
-            None,
-            message,
-            f"if that run was interrupted, repeat it; otherwise `{facts.up}` deletes the additional machines",
-        )
+        fix = f"if that run was interrupted, repeat it; otherwise `{facts.up}` deletes the additional machines"
+        yield Note("enlarged", None, message, fix)
 
 
 def pile_notes(cluster: Cluster, nodes: Sequence[_Document], services: Sequence[_Document]) -> Iterator[Note]:
     """Services that one failure would stop. `nodes` are those of the status with their resources."""
     by_id = {node["id"]: node for node in nodes}
-    for service in (one for one in services if one.get("piled")):
-        used = [by_id[key] for key in dict.fromkeys(one[0] for one in service["placed"]) if key in by_id]
+    for service in (service for service in services if service.get("piled")):
+        used = [by_id[key] for key in dict.fromkeys(place[0] for place in service["placed"]) if key in by_id]
         others = [by_id[key] for key in service["suited"] if key in by_id and _has_room(by_id[key], service)]
         name, free = service["name"], [node for node in others if node not in used]
         runs = f"all {service['running']} replicas of service {name} run"

@@ -9,14 +9,14 @@ from bootstrap.core.health import Facts, Note, Problem
 from bootstrap.model.resource import Change
 from bootstrap.swarm.view import View
 
-STUCK = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired"})  # only a person can solve these
+STUCK = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired"})  # need a person
 OF_SERVICES = STUCK | {"stack_starting", "stack_failing", "https_starting", "entry_down", "site_down"}
 UPDATING = "service_updating"
 
 
 def _ours(facts: Facts) -> list[StackReport]:
     names = {stack.name for stack in facts.cluster.stacks}
-    return [one for one in facts.view.stacks if one["name"] in names] if isinstance(facts.view, View) else []
+    return [stack for stack in facts.view.stacks if stack["name"] in names] if isinstance(facts.view, View) else []
 
 
 def _list_tasks(facts: Facts, service: str) -> str:
@@ -25,9 +25,8 @@ def _list_tasks(facts: Facts, service: str) -> str:
 
 
 def drift(facts: Facts) -> Iterator[Problem]:
-    """Networks and stacks match the inventory."""
-    foreign = {one["name"] for one in _ours(facts) if one["ours"] is False}
-    for change in (one for one in facts.drift.changes if one.resource.kind in {"network", "stack"}):
+    foreign = {stack["name"] for stack in _ours(facts) if stack["ours"] is False}
+    for change in (change for change in facts.drift.changes if change.resource.kind in {"network", "stack"}):
         kind, name = change.resource.kind, change.resource.name
         if kind == "stack" and name in foreign:
             yield Problem("drift", None, f"stack {name} exists, but bootstrap did not deploy it", facts.command("plan"))
@@ -41,9 +40,9 @@ def drift(facts: Facts) -> Iterator[Problem]:
 
 def _find_rollbacks(facts: Facts, change: Change) -> Mapping[str, str]:
     """The services of a stack whose update to the inventory's present version was rolled back, with their errors."""
-    if change.resource.kind != "stack" or change.old is None or any(one.name == "hash" for one in change.fields):
+    if change.resource.kind != "stack" or change.old is None or any(field.name == "hash" for field in change.fields):
         return {}
-    return next((one["rolled_back"] for one in _ours(facts) if one["name"] == change.resource.name), {})
+    return next((stack["rolled_back"] for stack in _ours(facts) if stack["name"] == change.resource.name), {})
 
 
 def _rolled_back(facts: Facts, stack: str, service: str, error: str) -> Problem:
@@ -64,9 +63,8 @@ def repeated_versions(facts: Facts) -> Iterator[Note]:
 
 
 def services(facts: Facts) -> Iterator[Problem]:
-    """Every service has as many tasks as it should."""
     for stack in _ours(facts):
-        yield from (_waiting(facts, one) for one in stack["waiting"] if not one["ended"])
+        yield from (_waiting(facts, service) for service in stack["waiting"] if not service["ended"])
 
 
 def _waiting(facts: Facts, service: LateService) -> Problem:
@@ -98,16 +96,16 @@ def stack_notes(facts: Facts) -> Iterator[Note]:
         for name in stack["updating"]:
             yield Note("service_updating", None, f"swarm is updating service {name}", _list_tasks(facts, name))
         # An end is right for a migration, and for a job that a scheduler has started, but not for a server.
-        for one in (one for one in stack["waiting"] if one["ended"] and one["name"] not in scaled):
+        for service in (service for service in stack["waiting"] if service["ended"] and service["name"] not in scaled):
             fix = f"if it should run all the time, set `condition: any` in its `restart_policy`, then run `{facts.up}`"
-            yield Note("service_ended", None, f"service {one['name']}: {one['error']}", fix)
+            yield Note("service_ended", None, f"service {service['name']}: {service['error']}", fix)
 
 
 def missing_ipsec(facts: Facts) -> Iterator[Note]:
     """Encrypted networks on a kernel without IPsec. Their tasks run, but cannot reach those on other nodes."""
     if not isinstance(facts.view, View) or facts.view.document["ipsec"] is not False:
         return
-    if len(facts.nodes) > 1 and (names := [one["name"] for one in facts.view.networks if one["encrypted"]]):
+    if len(facts.nodes) > 1 and (names := [network["name"] for network in facts.view.networks if network["encrypted"]]):
         message = f"its kernel has no IPsec, so encrypted networks carry no packets between nodes: {', '.join(names)}"
         fix = f"use a kernel with IPsec, or networks without `encrypted`; `{facts.command('doctor')}` checks all nodes"
         yield Note("no_ipsec", facts.view.agent.where, message, fix)

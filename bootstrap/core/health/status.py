@@ -56,27 +56,29 @@ def status_document(
     """The document without the features. If no manager responds, `nodes` is empty and `problems` has the reason."""
     answered = view if isinstance(view, View) else None
     nodes = _list_nodes(answered, instances)
-    late = [one for one in _without_node(instances, nodes) if answered or _may_be_booting(one, control)]
+    late = [machine for machine in _without_node(instances, nodes) if answered or _may_be_booting(machine, control)]
     document: Status = {
         "cluster": cluster.name,
         "provider": cluster.provider,
         "swarm_id": control["swarm_id"] if control else None,
         "epoch": control["epoch"] if control else None,
-        "healthy": False, "problems": [], "notes": [],
+        "healthy": False,
+        "problems": [],
+        "notes": [],
         "quorum": _quorum(nodes) if answered else _describe_quorum(len(known_managers(control)), 0),
         "zones": _zones(cluster, nodes),
         "pools": {pool.name: _describe_pool(pool, sizes) for pool in cluster.groups},
         "nodes": nodes,
         "services": None,  # see services.py
-        "unjoined": [_unjoined(one) for one in late if not _is_for_reserve(one, reserve or {})],
+        "unjoined": [_unjoined(machine) for machine in late if not _is_for_reserve(machine, reserve or {})],
         "reserve": {pool: dict(counts) for pool, counts in (reserve or {}).items()},
         "disks": [],
-        "outdated": [{"name": one.name, "why": one.why} for one in outdated],
+        "outdated": [{"name": machine.name, "why": machine.why} for machine in outdated],
         "tokens": _tokens(control, answered),
         "last_backup": last_backup_time(control or NO_CONTROL),
         "https": None,
         "running": None,
-    }  # fmt: skip
+    }
     facts = Facts(cluster, document, dict(sizes), control, view, drift, instances, lacking, unlisted)
     problem_entries, note_entries = ([entry.as_json() for entry in check(facts)] for check in (problems, notes))
     return {**document, "healthy": not problem_entries, "problems": problem_entries, "notes": note_entries}
@@ -89,30 +91,28 @@ def _list_nodes(view: View | None, instances: Sequence[Instance]) -> list[NodeSt
 
 def _without_node(instances: Sequence[Instance], nodes: Sequence[NodeStatus]) -> list[Instance]:
     joined = {node["instance"] for node in nodes}
-    return [one for one in instances if one.id not in joined]
+    return [machine for machine in instances if machine.id not in joined]
 
 
 def unlisted_machines(view: View | Silence, listed: Iterable[Instance], zones: Collection[str]) -> list[Instance]:
     """The machines in `zones` that the provider does not list, as the swarm's nodes describe them."""
-    known, found = {one.id for one in listed}, {}
+    known, machines = {machine.id for machine in listed}, {}
     for node in view.nodes if isinstance(view, View) and zones else ():
         labels, instance = node["labels"], node["instance"]
         if instance and instance not in known and labels.get(LABEL_ZONE) in zones:
             place = (labels.get(LABEL_POOL, ""), labels[LABEL_ZONE], node["address"])
-            found[instance] = Instance(instance, node["hostname"], Role(node["role"]), *place, "unknown", 0.0)
-    return list(found.values())
+            machines[instance] = Instance(instance, node["hostname"], Role(node["role"]), *place, "unknown", 0.0)
+    return list(machines.values())
 
 
 def describe_nodes(raws: Sequence[NodeReport], instances: Sequence[Instance]) -> list[NodeStatus]:
-    """Every node with its machine. If several nodes have the same machine, only one is real, because a wiped machine
-    joins again.
-    """
-    known = {one.id: one for one in instances}
+    """Every node with its machine. A wiped machine joins again, so of its several nodes only one gets it."""
+    known = {machine.id: machine for machine in instances}
     owners: dict[str, NodeReport] = {}
-    for raw in sorted(raws, key=lambda one: _rank(one, known.get(str(one["instance"])))):
+    for raw in sorted(raws, key=lambda raw: _rank(raw, known.get(str(raw["instance"])))):
         owners.setdefault(str(raw["instance"]), raw)
-    mine = {raw["id"]: known.get(instance) for instance, raw in owners.items()}
-    return [_node(raw, mine.get(raw["id"])) for raw in raws]
+    machines = {raw["id"]: known.get(instance) for instance, raw in owners.items()}
+    return [_node(raw, machines.get(raw["id"])) for raw in raws]
 
 
 def _rank(raw: NodeReport, machine: Instance | None) -> tuple[bool, bool, bool]:
@@ -147,11 +147,11 @@ def _node(raw: NodeReport, instance: Instance | None) -> NodeStatus:
     }
 
 
-def describe_machine(one: Instance) -> str:
+def describe_machine(machine: Instance) -> str:
     """The state of the machine. The swarm may notice a failure half a minute later."""
-    if one.state == "stopped":
+    if machine.state == "stopped":
         return "off"
-    return one.fault.word if one.fault is not None else one.state
+    return machine.fault.word if machine.fault is not None else machine.state
 
 
 def plain_version(version: str) -> str:
@@ -187,29 +187,29 @@ def _describe_pool(pool: Pool, sizes: Mapping[str, int]) -> PoolStatus:
     return {"size": size, "min": pool.size.minimum, "max": pool.size.maximum, "follows_tasks": pool.follows_tasks}
 
 
-def _may_be_booting(one: Instance, control: Control | None) -> bool:
+def _may_be_booting(machine: Instance, control: Control | None) -> bool:
     """Whether the machine may not have joined yet, as far as this is known without a manager.
 
     A cloud's machine does not show its boot step. If there is a swarm, it may have joined.
     """
-    unseen = not one.step and (control or NO_CONTROL)["phase"] == FORMED
-    return one.state == "pending" or (one.state == "running" and one.step != "joined" and not unseen)
+    unseen = not machine.step and (control or NO_CONTROL)["phase"] == FORMED
+    return machine.state == "pending" or (machine.state == "running" and machine.step != "joined" and not unseen)
 
 
-def _is_for_reserve(one: Instance, reserve: Mapping[str, Any]) -> bool:
+def _is_for_reserve(machine: Instance, reserve: Mapping[str, Any]) -> bool:
     """Whether the machine may be shutting down because it is prepared for the reserve of its pool."""
-    return one.pool in reserve and one.state == "terminating"
+    return machine.pool in reserve and machine.state == "terminating"
 
 
-def _unjoined(one: Instance) -> UnjoinedMachine:
+def _unjoined(machine: Instance) -> UnjoinedMachine:
     return {
-        "instance": one.id,
-        "hostname": one.hostname,
-        "pool": one.pool,
-        "zone": one.zone,
-        "state": one.state,
-        "age_s": round(one.age),
-        "machine": describe_machine(one),
+        "instance": machine.id,
+        "hostname": machine.hostname,
+        "pool": machine.pool,
+        "zone": machine.zone,
+        "state": machine.state,
+        "age_s": round(machine.age),
+        "machine": describe_machine(machine),
     }
 
 
@@ -259,7 +259,7 @@ def find_cause(agent: Agent, fix: str = "") -> Cause | None:
         return None  # the managers' message is used instead
     if document["state"] == "locked":
         fix = ""  # the agent's own advice: to enter the unlock key
-    reason = next((one for one in document["problems"] if one["code"] == "not_joined"), None)
+    reason = next((problem for problem in document["problems"] if problem["code"] == "not_joined"), None)
     # The text before the colon is the name of the agent's next step.
     return (str(reason["what"]).partition(": ")[2], fix or str(reason["fix"] or "")) if reason else None
 
@@ -272,13 +272,17 @@ def add_causes(
     known: Answers,
 ) -> list[ProblemEntry]:
     """The problems, with the cause that the machine itself reports for nodes that are down. `known` caches answers."""
-    down = {one["node"] for one in problems if one["code"] == "node_not_ready"}
-    out = [one for one in machines if one.hostname in down and _should_be_in(one)][:MANY]
-    due = [one for one in out if one.hostname not in known or now - known[one.hostname][0] >= AGAIN]
+    down = {problem["node"] for problem in problems if problem["code"] == "node_not_ready"}
+    out = [machine for machine in machines if machine.hostname in down and _should_be_in(machine)][:MANY]
+    fresh = {name for name, (at, _) in known.items() if now - at < AGAIN}
+    due = [machine for machine in out if machine.hostname not in fresh]
     if due:
-        known.update({one.hostname: (now, cause) for one, cause in zip(due, ask_all(ask, due), strict=True)})
-    causes = {one.hostname: known[one.hostname][1] for one in out}
-    return [_with(one, causes.get(one["node"] or "")) if one["code"] == "node_not_ready" else one for one in problems]
+        known.update({machine.hostname: (now, cause) for machine, cause in zip(due, ask_all(ask, due), strict=True)})
+    causes = {machine.hostname: known[machine.hostname][1] for machine in out}
+    return [
+        _with(problem, causes.get(problem["node"] or "")) if problem["code"] == "node_not_ready" else problem
+        for problem in problems
+    ]
 
 
 def _should_be_in(machine: Instance) -> bool:

@@ -22,7 +22,6 @@ PHASES = {
 
 
 def missing(facts: Facts) -> Iterator[Problem]:
-    """There is no control object."""
     if facts.instances:
         fix = f"run `{facts.command('down')}`, then `{facts.up}`"
         yield Problem(
@@ -36,7 +35,7 @@ def unresponsive(facts: Facts) -> Iterator[Problem]:
     """The swarm is being created or deleted, or has lost its quorum."""
     phase = (facts.control or NO_CONTROL)["phase"]
     outside = facts.view.outside if isinstance(facts.view, Silence) else frozenset()
-    if phase == FORMED and outside and all(one.hostname in outside for one in _managers(facts)):
+    if phase == FORMED and outside and all(machine.hostname in outside for machine in _managers(facts)):
         message = f"all managers of the swarm are lost, and new ones wait ({facts.view})"
         yield Problem("no_quorum", None, message, facts.command("recover", "--from", "BACKUP"))
     elif phase == FORMED:
@@ -82,15 +81,15 @@ def _restore_quorum(facts: Facts) -> str:
     If enough managers are running, wait for an election. Otherwise end faults first, then start machines that are off.
     """
     managers = _managers(facts)
-    lifts = list(dict.fromkeys(one.fault.fix for one in managers if one.fault is not None))
-    if any(one.state == "stopped" for one in managers) and facts.up not in lifts:
+    lifts = list(dict.fromkeys(machine.fault.fix for machine in managers if machine.fault is not None))
+    if any(machine.state == "stopped" for machine in managers) and facts.up not in lifts:
         lifts.append(facts.up)  # last, because `up` does not wait while faults prevent a quorum
     if _down(facts):  # this changes nothing on managers whose engine runs
         lifts.append(facts.command("exec", "--role", "manager", "--", "systemctl", "start", "docker"))
-    commands = "; ".join(f"`{one}`" if one.startswith("bootstrap ") else one for one in lifts)
+    commands = "; ".join(f"`{lift}`" if lift.startswith("bootstrap ") else lift for lift in lifts)
     lost = f"if most managers are lost permanently, run `{facts.command('recover')}`"
     if lifts and not _enough(facts, managers):
-        by_itself = all(one.state != "stopped" for one in managers) and not facts.cluster.by_hosts
+        by_itself = all(machine.state != "stopped" for machine in managers) and not facts.cluster.by_hosts
         return "; ".join(lifts) if by_itself else f"run {commands}; {lost}"
     if isinstance(facts.view, Silence) and facts.view.locked:
         return (
@@ -110,13 +109,14 @@ def _enough(facts: Facts, managers: list[Instance]) -> bool:
     """Whether a majority of the managers runs with its engine and has no fault."""
     needed: int = facts.document["quorum"]["needed"]
     down = _down(facts)
-    return sum(one.state == "running" and one.fault is None and one.hostname not in down for one in managers) >= needed
+    able = (machine for machine in managers if machine.state == "running" and machine.fault is None)
+    return sum(machine.hostname not in down for machine in able) >= needed
 
 
 def _all_broken(facts: Facts, managers: list[Instance]) -> bool:
     """Whether the engine of every manager is in the state `error`, which does not end by itself."""
     broken = facts.view.broken if isinstance(facts.view, Silence) else frozenset()
-    return bool(managers) and broken >= {one.hostname for one in managers}
+    return bool(managers) and broken >= {machine.hostname for machine in managers}
 
 
 def _down(facts: Facts) -> frozenset[str]:
@@ -125,23 +125,21 @@ def _down(facts: Facts) -> frozenset[str]:
 
 
 def _forming(facts: Facts, phase: str) -> Problem:
-    """The first manager has not created the swarm yet."""
-    slow = [one for one in _managers(facts) if one.state in {"pending", "running"}]
-    steps = ", ".join(f"{one.hostname} {doing(one)}" for one in slow)
+    slow = [machine for machine in _managers(facts) if machine.state in {"pending", "running"}]
+    steps = ", ".join(f"{machine.hostname} {doing(machine)}" for machine in slow)
     message = f"the swarm does not exist yet: {PHASES.get(phase, phase)}" + (f"; {steps}" if steps else "")
     # A cloud's machine starts by itself; a host of the inventory needs a run of `up`.
     if not slow or (facts.cluster.by_hosts and not slow[0].step):
         return Problem("forming", None, message, facts.up)
-    first = min(slow, key=lambda one: STEPS.index(one.step) if one.step in STEPS else 0)
+    first = min(slow, key=lambda machine: STEPS.index(machine.step) if machine.step in STEPS else 0)
     return Problem("forming", None, message, facts.wait_or(facts.command("logs", first.hostname)))
 
 
 def _managers(facts: Facts) -> list[Instance]:
-    return [one for one in facts.instances if one.role is Role.MANAGER]
+    return [machine for machine in facts.instances if machine.role is Role.MANAGER]
 
 
 def sizes(facts: Facts) -> Iterator[Problem]:
-    """Every pool has the right number of nodes."""
     for pool, wanted in facts.sizes.items():
         have = sum(1 for node in facts.nodes if node["pool"] == pool and node["instance"])
         if have < wanted:
@@ -154,7 +152,7 @@ def _long(facts: Facts, pool: str, have: int, wanted: int) -> Problem:
     """If the group has already chosen the machines that it terminates, the leader removes their nodes."""
     message = f"pool {pool} has {have} nodes instead of {wanted}"
     ours = [machine for node in facts.nodes if node["pool"] == pool and (machine := facts.machine(node["instance"]))]
-    leaving = [one.hostname for one in ours if one.state == "terminating"]
+    leaving = [machine.hostname for machine in ours if machine.state == "terminating"]
     if have - len(leaving) > wanted or not facts.upkeep:
         return Problem("pool_long", None, message, facts.up)
     return Problem("pool_long", None, f"{message}: {shorten_list(leaving)} will be drained and removed", facts.wait)
@@ -163,7 +161,8 @@ def _long(facts: Facts, pool: str, have: int, wanted: int) -> Problem:
 def _short(facts: Facts, pool: str, have: int, wanted: int) -> Problem:
     """If enough machines exist, those that have not joined are the cause."""
     joined, coming = {node["instance"] for node in facts.nodes}, {"pending", "running"}
-    late = [one for one in facts.instances if one.pool == pool and one.state in coming and one.id not in joined]
+    machines = (machine for machine in facts.instances if machine.pool == pool)
+    late = [machine for machine in machines if machine.state in coming and machine.id not in joined]
     message = f"pool {pool} has {have} of {wanted} nodes"
     if have + len(late) < wanted:
         why = facts.lacking().get(pool)
@@ -202,10 +201,9 @@ def _refused(facts: Facts, message: str) -> Problem:
 
 def _late(machines: Sequence[Instance]) -> str:
     """Machines that are still booting, and those that joined but are not in the swarm any more."""
-    coming = shorten_list(
-        f"{one.hostname} ({doing(one)}, {one.age:.0f} s old)" for one in machines if one.step != "joined"
-    )
-    lost = shorten_list(one.hostname for one in machines if one.step == "joined")
+    booting = (machine for machine in machines if machine.step != "joined")
+    coming = shorten_list(f"{machine.hostname} ({doing(machine)}, {machine.age:.0f} s old)" for machine in booting)
+    lost = shorten_list(machine.hostname for machine in machines if machine.step == "joined")
     groups = (("not joined yet", coming), ("joined before, but not in the swarm now", lost))
     return "; ".join(f"{what}: {names}" for what, names in groups if names)
 
@@ -215,7 +213,6 @@ def _boot(machine: Instance) -> tuple[str, ...]:
 
 
 def spread(facts: Facts) -> Iterator[Problem]:
-    """The managers are evenly spread across the zones."""
     zones = facts.document["zones"]
     counts = {zone: zones[zone]["managers"] for zone in facts.cluster.zones}
     if counts and max(counts.values()) - min(counts.values()) > 1:
@@ -224,7 +221,6 @@ def spread(facts: Facts) -> Iterator[Problem]:
 
 
 def tokens(facts: Facts) -> Iterator[Problem]:
-    """The published join tokens are valid."""
     if facts.document["tokens"]["published_is_live"] is not False:
         return
     who, fix = facts.by_leader("publishes the current one within a minute")

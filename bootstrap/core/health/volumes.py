@@ -31,8 +31,8 @@ def interruption_notes(
 ) -> Iterator[Note]:
     """The same for each service that is interrupted on these nodes, or on those whose engines restart."""
     emptied = _find_emptied(cluster, nodes, plan, sizes or {})
-    restarted = {one.resource.id for one in plan.changes if isinstance(one.resource, NodeSettings)}
-    certain = [Absence([node for fate, found in emptied.items() if fate is not Fate.AT_RISK for node in found])]
+    restarted = {change.resource.id for change in plan.changes if isinstance(change.resource, NodeSettings)}
+    certain = [Absence([node for fate, group in emptied.items() if fate is not Fate.AT_RISK for node in group])]
     certain += [Absence([node], restart=True) for node in nodes if node["id"] in restarted]
     fix = "to avoid this, give the service a second replica or `update_config.order: start-first`, and room on another node"
     for name, sentence in describe_interruptions(view, certain):
@@ -45,21 +45,21 @@ def _find_emptied(
     cluster: Cluster, nodes: Sequence[NodeStatus], plan: Plan, sizes: Mapping[str, int]
 ) -> dict[Fate, list[NodeStatus]]:
     """The nodes by the fate of their data. A cloud's group chooses by itself which machines it deletes, except with disks."""
-    removed = {one.resource.id for one in plan.changes if isinstance(one.resource, Node)}
+    removed = {change.resource.id for change in plan.changes if isinstance(change.resource, Node)}
     staying = Counter(node["pool"] for node in nodes if node["id"] not in removed and node["instance"])
-    found: dict[Fate, list[NodeStatus]] = {}
+    by_fate: dict[Fate, list[NodeStatus]] = {}
     for node in nodes:
         pool = cluster.pool(node["pool"] or "")
         disk = node["labels"].get(LABEL_DISK) if pool and pool.data and not cluster.by_hosts else None
         if node["id"] in removed or (pool is None and node["instance"]) or (pool and disk and disk not in pool.disks):
-            found.setdefault(fate_of_leaving(cluster), []).append(node)
+            by_fate.setdefault(fate_of_leaving(cluster), []).append(node)
         elif (
             pool
             and node["role"] == "worker"
             and not disk
             and staying[pool.name] > sizes.get(pool.name, pool.size.maximum)
         ):
-            found.setdefault(Fate.AT_RISK, []).append(node)
+            by_fate.setdefault(Fate.AT_RISK, []).append(node)
         elif pool and pool.availability is Availability.DRAIN and node["availability"] != "drain":
-            found.setdefault(Fate.STAYS, []).append(node)
-    return found
+            by_fate.setdefault(Fate.STAYS, []).append(node)
+    return by_fate

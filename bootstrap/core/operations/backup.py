@@ -49,11 +49,8 @@ class Place:
     @property
     def effect(self) -> str:
         """What the backup interrupts, in a sentence."""
-        tasks = (
-            f"; it has {self.tasks} task{'s' * (self.tasks != 1)}, and those that cannot move first stop"
-            if self.tasks
-            else ""
-        )
+        count = f"{self.tasks} task{'s' * (self.tasks != 1)}"
+        tasks = f"; it has {count}, and those that cannot move first stop" if self.tasks else ""
         quorum = "; until it is back, the swarm cannot change" if self.downtime else ""
         return f"{self.manager.hostname}: the engine restarts to copy the swarm's state{tasks}{quorum}"
 
@@ -68,7 +65,7 @@ def choose_manager(session: Session) -> Place:
         what, fix = "the agents are too old to make a backup", f"run `bootstrap up {session.cluster.file}`"
         raise BootstrapError(what, where=session.cluster.name, fix=fix, code="old_agent") from error
     chosen = next((node["instance"] for node in session.nodes() if node["id"] == answer["node"]), None)
-    manager = next((one for one in session.instances() if one.id == chosen), None)
+    manager = next((machine for machine in session.instances() if machine.id == chosen), None)
     if manager is None:
         what = f"the machine of manager {answer['hostname']} is unknown"
         raise BootstrapError(what, where=session.cluster.name, fix="see `bootstrap status`", code="no_node")
@@ -86,14 +83,14 @@ def back_up(session: Session, place: Place, *, read: bool) -> tuple[answers.Back
         report_interrupted(moved, agent.where, session.say)
     stored = not session.cluster.by_hosts or bool(session.cluster.backup.folder)
     options = (*(("--downtime",) if place.downtime else ()), *(() if stored else ("--give",)))
-    made = agent.call(verbs.BACKUP, *options, "--timeout", f"{STABLE:g}", timeout=STABLE + RESTART)
-    content = b64decode(made.pop("content", ""))
-    return made, session.provider.read_backup(str(made["name"])) if read and stored else content
+    backup = agent.call(verbs.BACKUP, *options, "--timeout", f"{STABLE:g}", timeout=STABLE + RESTART)
+    content = b64decode(backup.pop("content", ""))
+    return backup, session.provider.read_backup(str(backup["name"])) if read and stored else content
 
 
-def record_kept(session: Session, made: answers.Backup, size: int) -> None:
+def record_kept(session: Session, backup: answers.Backup, size: int) -> None:
     """Publish the time of a backup that only this machine keeps, now that it is written."""
-    kept: answers.Backup = {**made, "size": size}
+    kept: answers.Backup = {**backup, "size": size}
     try:
         session.ask().agent.call(verbs.RECORD_BACKUP, document=kept)
     except CommandFailed as error:
@@ -103,7 +100,7 @@ def record_kept(session: Session, made: answers.Backup, size: int) -> None:
 
 @dataclass(frozen=True)
 class Backup:
-    """A backup of this cluster. `described` is explained in bootstrap/agent/recovery/backup.py."""
+    """A backup of this cluster."""
 
     described: answers.Backup
     content: bytes = field(repr=False)
@@ -120,13 +117,13 @@ def read_backup(session: Session, source: str, *, older: bool = False) -> Backup
     `older` allows one that is not the newest.
     """
     control = session.control() or _lost_control(session)
-    file, every = Path(source), session.provider.backups()
-    known = [name for name in every if _is_ours(session, name, control["uid"])]
+    file, stored = Path(source), session.provider.backups()
+    known = [name for name in stored if _is_ours(session, name, control["uid"])]
     if source == NEWEST and known:
         source, file = known[-1], Path()
-    if not file.is_file() and source not in every:
+    if not file.is_file() and source not in stored:
         last = ", ".join(reversed(known[-5:])) or "none"
-        former = f"; {len(every)} are of earlier clusters of this name" if every and not known else ""
+        former = f"; {len(stored)} are of earlier clusters of this name" if stored and not known else ""
         what, fix = f"there is no backup '{source}'", f"use a file, or a name; the newest ones are: {last}{former}"
         raise BootstrapError(what, where=session.cluster.name, fix=fix, code="no_backup")
     content = file.read_bytes() if file.is_file() else session.provider.read_backup(source)
@@ -185,7 +182,6 @@ class NewManagers:
 
     @property
     def last(self) -> Agent:
-        """The manager that continues the swarm."""
         return self.successor or self.first
 
 
@@ -203,12 +199,13 @@ def prepare_hosts(session: Session, backup: Backup, *, parallel: int) -> Iterato
     if not isinstance(session.provider, Restoring):
         return
     session.provider.begin_restoration(backup.described)
-    able = {one.hostname for one in session.instances() if one.fault is None}
-    wanted, found = (
-        [one for one in resources if one.kind == "host" and is_manager(one) and one.name in able]
+    able = {machine.hostname for machine in session.instances() if machine.fault is None}
+    wanted, existing = (
+        [host for host in resources if host.kind == "host" and is_manager(host) and host.name in able]
         for resources in (session.provider.desired(), session.provider.existing())
     )
-    changes = (one for one in diff(session.cluster.name, wanted, found).changes if one.action is not Action.DELETE)
+    plan = diff(session.cluster.name, wanted, existing)
+    changes = (change for change in plan.changes if change.action is not Action.DELETE)
     yield from session.apply(Plan(session.cluster.name, tuple(changes)), parallel=parallel)
 
 
@@ -218,15 +215,15 @@ def find_new_managers(session: Session, backup: Backup) -> NewManagers:
     lost = backup.described["address"]
     start = session.clock.now()
     while True:
-        found = _ready_managers(session, lost)
-        if len(found) > 1 or (found and found[0].address == lost):
-            agents = [Agent(session.runner(one), one.hostname, sends=True) for one in found[:2]]
-            return NewManagers(agents[0], None if found[0].address == lost else agents[1])
-        if session.clock.now() >= start + _patience(session, found):
+        ready = _ready_managers(session, lost)
+        if len(ready) > 1 or (ready and ready[0].address == lost):
+            agents = [Agent(session.runner(machine), machine.hostname, sends=True) for machine in ready[:2]]
+            return NewManagers(agents[0], None if ready[0].address == lost else agents[1])
+        if session.clock.now() >= start + _patience(session, ready):
             break
         session.clock.sleep(POLL)
     file = session.cluster.file
-    what = f"two new managers must respond, because none has the old address {lost}, but only {len(found)} did"
+    what = f"two new managers must respond, because none has the old address {lost}, but only {len(ready)} did"
     fix = f"run `bootstrap up {file}` to create new managers, then run the same command again"
     if session.cluster.managers.size.desired == 1:
         fix = f"write `managers: {{count: 3}}`, {fix}"
@@ -240,30 +237,33 @@ def _patience(session: Session, ready: Sequence[Instance]) -> float:
     if session.cluster.by_hosts:
         return 0.0
     managers = session.cluster.managers
-    waiting = {one.id for one in session.instances() if one.role is Role.MANAGER and one.step != "joined"}
+    machines = session.instances()
+    waiting = {machine.id for machine in machines if machine.role is Role.MANAGER and machine.step != "joined"}
     if not waiting:
         return 0.0
-    if waiting - {one.id for one in ready}:
+    if waiting - {machine.id for machine in ready}:
         return managers.timeouts.boot
     return GROUP if managers.size.desired > 1 else 0.0
 
 
 def _ready_managers(session: Session, lost: str) -> list[Instance]:
     """The managers whose agent responds and whose engine runs, the one with the address `lost` first."""
-    able = [one for one in session.instances() if one.role is Role.MANAGER and one.state == "running"]
-    found = []
-    for machine in sorted(able, key=lambda one: (one.address != lost, one.hostname)):
+    able = [machine for machine in session.instances() if machine.role is Role.MANAGER and machine.state == "running"]
+    ready = []
+    for machine in sorted(able, key=lambda machine: (machine.address != lost, machine.hostname)):
         with suppress(BootstrapError):
             if Agent(session.runner(machine), machine.hostname).status("--local", timeout=60.0)["state"] != "error":
-                found.append(machine)
-    return found
+                ready.append(machine)
+    return ready
 
 
 def _refuse_survivors(session: Session, created: str) -> None:
     """Raise BootstrapError if a manager still has the swarm's data, or earlier data that is newer than the backup."""
     try:
-        found = find_loss(session).survivors
-        names = ", ".join(one.name for one in found if not one.aside or (one.seen["aside"] or {})["written"] > created)
+        survivors = find_loss(session).survivors
+        names = ", ".join(
+            member.name for member in survivors if not member.aside or (member.seen["aside"] or {})["written"] > created
+        )
     except BootstrapError as error:
         if error.code != "swarm_lost":
             raise
@@ -282,11 +282,11 @@ def restore(
     yield Note(f"{first.where}: creates the swarm from the backup {backup.described['name']}")
     content = b64encode(backup.content).decode()
     document = Restore(backup=content, key=key.reveal() if key else "")
-    made = first.call(verbs.RESTORE, document=document, timeout=RESTORE)
+    restored = first.call(verbs.RESTORE, document=document, timeout=RESTORE)
     if successor is not None:
         yield Note(f"{successor.where}: continues the swarm, because its managers must have new addresses")
         if session.cluster.by_hosts:  # they have no store from which the successor could read the join token
-            made = {**made, "invitation": first.call(verbs.INVITE, "manager")}
-        successor.call(verbs.INHERIT, document=made, timeout=RESTORE)
+            restored = {**restored, "invitation": first.call(verbs.INVITE, "manager")}
+        successor.call(verbs.INHERIT, document=restored, timeout=RESTORE)
     loss = find_loss(session)  # this manager is now like one that survived
     yield from restore_quorum(session, loss, loss.survivors[0], parallel=parallel)

@@ -19,6 +19,7 @@ from bootstrap.agent.protocol.names import is_suspended
 from bootstrap.agent.protocol.verbs import Verb
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
+from bootstrap.core.health import may_respond
 from bootstrap.core.operations.remove import apply_single, leads
 from bootstrap.core.operations.roll import OutdatedMember, Step
 from bootstrap.core.operations.targets import wait_for_targets
@@ -37,7 +38,8 @@ from bootstrap.remote.runner import CommandFailed, Result, Runner
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.userdata import render_upgrade
 
-LOOK, ANSWER = 600.0, 60.0  # seconds for the package sources of a busy host, and for an agent's answer
+LOOK = 600.0  # seconds for the package sources of a busy host
+ANSWER = 60.0  # seconds for an agent's answer
 PARALLEL = 8
 BUSY = 75  # exit code of `install` while another program installs packages
 ENGINES = ("docker.io", "docker-ce", "docker", "moby-engine")  # the packages that contain dockerd
@@ -60,8 +62,8 @@ class HostEngine(NamedTuple):
 def read_engine(printed: str, version: str | None, *, reboot: bool) -> HostEngine:
     """The engine of a host from the output of `look`. `version` is the wanted one, or None for that of its packages."""
     lines = printed.splitlines()
-    found = re.search(r"^Docker version (\d[\d.]*)", printed, re.MULTILINE)
-    have, changes = found[1].rstrip(".") if found else "", dict(_changes(lines))
+    match = re.search(r"^Docker version (\d[\d.]*)", printed, re.MULTILINE)
+    have, changes = match[1].rstrip(".") if match else "", dict(_changes(lines))
     wanted = version or next((plain for name in ENGINES if (plain := _plain(changes.get(name, "")))), have)
     reasons = [
         "an installation of packages was interrupted" if "interrupted" in lines else "",
@@ -77,10 +79,10 @@ def read_engine(printed: str, version: str | None, *, reboot: bool) -> HostEngin
 def _changes(lines: Sequence[str]) -> Iterator[tuple[str, str]]:
     """(name, new version) of each package that an upgrade changes, as apt or dnf prints them."""
     for line in lines:
-        if found := re.match(r"Inst (\S+) (?:\[.*?\] )?\((\S+)", line) or re.match(
+        if match := re.match(r"Inst (\S+) (?:\[.*?\] )?\((\S+)", line) or re.match(
             r"([\w.-]+)\.\w+ +(\S+) +\S+$", line
         ):
-            yield found[1], found[2]
+            yield match[1], match[2]
 
 
 def _plain(version: str) -> str:
@@ -89,9 +91,7 @@ def _plain(version: str) -> str:
 
 
 class InPlace:
-    """Upgrades running hosts. With `explicit`, also engines that bootstrap did not install; with `reboot`, it reboots
-    the hosts too.
-    """
+    """Upgrades running hosts. `explicit` includes engines that bootstrap did not install; `reboot` reboots the hosts."""
 
     doing = "upgrading"
 
@@ -106,42 +106,44 @@ class InPlace:
     def find(self, session: Session, pool: str | None) -> list[OutdatedMember]:
         """See Way. Every host is asked once in a run, because it updates the indexes of its package sources."""
         nodes = {node["instance"]: node for node in session.nodes()}
-        pools = {one.name for one in session.cluster.groups if pool in {None, one.name}}  # `up` removes other machines
-        there = [one for one in session.instances() if one.state == "running" and one.pool in pools]
-        machines = [one for one in there if one.id in nodes]
-        self._look(session, [one for one in machines if one.id not in self._engines])
-        members = [self._member(nodes[one.id], one) for one in machines]
-        wanted = [one for one in members if one.begun or one.why]
-        self.kept = [one.name for one in wanted if not one.begun and not self._may_upgrade(session, one)]
-        return [one for one in wanted if one.name not in self.kept]
+        # `up` removes the machines of pools that the inventory lacks.
+        pools = {group.name for group in session.cluster.groups if pool in {None, group.name}}
+        there = [machine for machine in session.instances() if machine.state == "running" and machine.pool in pools]
+        machines = [machine for machine in there if machine.id in nodes]
+        self._look(session, [machine for machine in machines if machine.id not in self._engines])
+        members = [self._member(nodes[machine.id], machine) for machine in machines]
+        wanted = [member for member in members if member.begun or member.why]
+        self.kept = [member.name for member in wanted if not member.begun and not self._may_upgrade(session, member)]
+        return [member for member in wanted if member.name not in self.kept]
 
     def complete(self, session: Session, parallel: int) -> Iterator[Event]:
         """Complete upgrades that an interrupted run has begun. Without that, `up` waits for engines that are down."""
         # A host that is lost must not keep `up` from removing it.
-        machines = [one for one in session.instances() if one.state == "running" and not _is_silent(one)]
+        machines = [machine for machine in session.instances() if may_respond(machine)]
         try:
             nodes = session.nodes()
         except BootstrapError as error:
             if error.code != "no_quorum":
                 raise
-            if not (yield from self._repair(session, [one for one in machines if one.role is Role.MANAGER])):
+            managers = [machine for machine in machines if machine.role is Role.MANAGER]
+            if not (yield from self._repair(session, managers)):
                 return  # `up` starts engines that were stopped
             nodes = session.nodes()
         suspended = {node["instance"]: node for node in nodes if is_suspended(node["labels"])}
-        machines = [one for one in machines if one.id in suspended]
+        machines = [machine for machine in machines if machine.id in suspended]
         self._look(session, machines)
-        self._refuse_lone_reboot(session, [self._member(suspended[one.id], one) for one in machines])
-        for one in machines:
-            yield Note(f"{one.hostname}: completing its upgrade")
-            yield from self.renew(session, [self._member(suspended[one.id], one)], parallel, leader_stays=False)
+        self._refuse_lone_reboot(session, [self._member(suspended[machine.id], machine) for machine in machines])
+        for machine in machines:
+            yield Note(f"{machine.hostname}: completing its upgrade")
+            yield from self.renew(session, [self._member(suspended[machine.id], machine)], parallel, leader_stays=False)
 
     def _repair(self, session: Session, managers: Sequence[Instance]) -> Generator[Event, None, bool]:
         """Complete interrupted installations if the quorum is missing. Returns whether there were any."""
         self._look(session, managers)
-        broken = [one for one in managers if self._engines[one.id].broken]
-        for one in broken:
-            yield Note(f"{one.hostname}: completing the installation of its engine")
-            host = HostPackages(session, one)
+        broken = [machine for machine in managers if self._engines[machine.id].broken]
+        for machine in broken:
+            yield Note(f"{machine.hostname}: completing the installation of its engine")
+            host = HostPackages(session, machine)
             host.run("fetch", host.timeout)
             host.install(session.clock, lambda: None)
         return bool(broken)
@@ -152,14 +154,14 @@ class InPlace:
         why = "its upgrade was interrupted" if begun else self._engines[machine.id].why
         return OutdatedMember(node, machine, why=why, begun=begun)
 
-    def _may_upgrade(self, session: Session, one: OutdatedMember) -> bool:
+    def _may_upgrade(self, session: Session, member: OutdatedMember) -> bool:
         """Whether the engine may be upgraded. One that was there before us belongs to the host's owner."""
-        pool = session.cluster.pool(one.pool)
-        named = pool is not None and pool.docker_of(one.name).version is not None
-        return self._explicit or named or self._engine(one).ours
+        pool = session.cluster.pool(member.pool)
+        named = pool is not None and pool.docker_of(member.name).version is not None
+        return self._explicit or named or self._engine(member).ours
 
-    def _engine(self, one: OutdatedMember) -> HostEngine:
-        return self._engines[one.instance.id if one.instance else ""]
+    def _engine(self, member: OutdatedMember) -> HostEngine:
+        return self._engines[member.instance.id if member.instance else ""]
 
     def _look(self, session: Session, machines: Sequence[Instance]) -> None:
         """Ask hosts for their engines. Raises all their errors together."""
@@ -172,10 +174,11 @@ class InPlace:
                 if failing := result.stderr.strip():  # without them, newer packages may be missed
                     session.say(f"{host.name}: these package sources fail: {failing}")
                 printed = result.stdout
-                found = read_engine(printed, host.version, reboot=self._reboot)
-                if host.pool.docker.version is None and parsed(found.version) > parsed(found.wanted):
-                    found = read_engine(printed, found.version, reboot=self._reboot)  # newer than the cluster's default
-                self._engines[machine.id] = found
+                engine = read_engine(printed, host.version, reboot=self._reboot)
+                if host.pool.docker.version is None and parsed(engine.version) > parsed(engine.wanted):
+                    # It is newer than the cluster's default.
+                    engine = read_engine(printed, engine.version, reboot=self._reboot)
+                self._engines[machine.id] = engine
             except BootstrapError as error:
                 errors.append(error)
 
@@ -188,23 +191,23 @@ class InPlace:
         del pool
         view = session.ask()
         self._refuse_lone_reboot(session, left)
-        managers = [one for one in left if one.manager and one.works]
+        managers = [member for member in left if member.manager and member.works]
         if managers and is_pair(sum(node["reachability"] is not None for node in view.nodes)):
             file = session.cluster.file
             fix = f"add a third manager to {file} and run `bootstrap up {file}`, then the same command again"
             what = "cannot upgrade one of two managers: the other one has no quorum alone"
             raise BootstrapError(what, where=managers[0].name, fix=fix, code="guard")
-        encrypted = {str(one["name"]) for one in view.networks if one["encrypted"]}
+        encrypted = {str(network["name"]) for network in view.networks if network["encrypted"]}
         present = {str(node["engine"]) for node in view.nodes if node["engine"]}
-        for one in left:
-            engine = self._engine(one)
+        for member in left:
+            engine = self._engine(member)
             if engine.version:
-                old = Engine(one.name, one.pool, engine.version, outdated=True)
+                old = Engine(member.name, member.pool, engine.version, outdated=True)
                 refuse_version(session.cluster, old, engine.wanted, present, encrypted)
 
     def _refuse_lone_reboot(self, session: Session, members: Sequence[OutdatedMember]) -> None:
         """Over SSH, the managers hold the lock of this run. A reboot of the only one would end it."""
-        managers = [one.name for one in members if one.manager]
+        managers = [member.name for member in members if member.manager]
         if managers and self._reboot and session.cluster.by_hosts and session.cluster.managers.size.desired == 1:
             file = session.cluster.file
             fix = f"leave out --reboot, then run `bootstrap ssh {file} {managers[0]} -- systemctl reboot`"
@@ -212,21 +215,23 @@ class InPlace:
             raise BootstrapError(what, where=managers[0], fix=fix, code="guard")
 
     def renew(self, session: Session, step: Step, parallel: int, *, leader_stays: bool) -> Generator[Event, None, Step]:
-        yield from wait_for_targets(session, [one.instance for one in step if one.instance])
+        yield from wait_for_targets(session, [member.instance for member in step if member.instance])
         self._postponed.clear()
         postponed = self._postponed if leader_stays else None
         changes = tuple(
-            self._change(session, one.instance, one.node, postponed) for one in step if one.instance and one.node
+            self._change(session, member.instance, member.node, postponed)
+            for member in step
+            if member.instance and member.node
         )
         yield from apply_single(session, Plan(session.cluster.name, changes), parallel)
-        for one in (one for one in step if one.node and one.node["id"] in self._postponed):
-            yield Note(f"{one.name} was elected as the leader meanwhile, so the other managers are upgraded first")
-        done = [one for one in step if one.node and one.node["id"] not in self._postponed]
-        for one in done:
-            if one.instance:
-                engine = self._engines[one.instance.id]
-                self.upgraded.append({"node": one.name, "from": engine.version, "to": engine.wanted})
-                self._engines[one.instance.id] = engine._replace(version=engine.wanted, why="")
+        for member in (member for member in step if member.node and member.node["id"] in self._postponed):
+            yield Note(f"{member.name} was elected as the leader meanwhile, so the other managers are upgraded first")
+        done = [member for member in step if member.node and member.node["id"] not in self._postponed]
+        for member in done:
+            if member.instance:
+                engine = self._engines[member.instance.id]
+                self.upgraded.append({"node": member.name, "from": engine.version, "to": engine.wanted})
+                self._engines[member.instance.id] = engine._replace(version=engine.wanted, why="")
         return done
 
     def _change(self, session: Session, machine: Instance, node: NodeStatus, postponed: set[str] | None) -> Change:
@@ -239,17 +244,13 @@ class InPlace:
         return Change(Action.UPDATE, new, replace(new, engine=engine.version), fields)
 
 
-def _is_silent(machine: Instance) -> bool:
-    return machine.fault is not None and machine.fault.silent
-
-
 class HostPackages:
     """A running host, the script for it, and the wanted version of docker-ce; None for other packages."""
 
     def __init__(self, session: Session, machine: Instance) -> None:
         self.name = machine.hostname
-        found = session.cluster.pool(machine.pool) or session.cluster.managers
-        self.pool = replace(found, docker=found.docker_of(machine.hostname))
+        pool = session.cluster.pool(machine.pool) or session.cluster.managers
+        self.pool = replace(pool, docker=pool.docker_of(machine.hostname))
         self.find: Callable[[], Runner] = lambda: session.runner(machine)
         self._cluster = _with_engine(session.cluster, session.control())
         self.version = self._cluster.engine_for(self.pool.docker)
@@ -282,11 +283,9 @@ class HostPackages:
                 return
 
     def boot_id(self) -> str:
-        """The ID of the host's present boot."""
         return self.find().run(BOOT_ID, timeout=10.0).stdout.strip()
 
     def is_rebooted(self, before: str) -> bool:
-        """Whether the host responds in another boot than `before`."""
         try:
             return self.boot_id() != before
         except LockedError:
@@ -330,9 +329,8 @@ class EngineUpgrade(Resource):
         try:
             self._suspend()
             reach("upgrade.suspended")
-            if self.postponed is not None and leads(
-                self.session, {"id": self.id, "hostname": self.name}
-            ):  # both steps take minutes
+            # Both steps take minutes, in which it may have been elected.
+            if self.postponed is not None and leads(self.session, {"id": self.id, "hostname": self.name}):
                 self._ask(verbs.ACTIVATE)
                 self.postponed.add(self.id)
                 return
@@ -396,7 +394,7 @@ class EngineUpgrade(Resource):
             raise
         except BootstrapError:
             return False
-        return own["state"] == "active" and any(one["id"] == self.id and responds(one) for one in nodes)
+        return own["state"] == "active" and any(node["id"] == self.id and responds(node) for node in nodes)
 
     def _end(self, error: BootstrapError) -> None:
         """Return the node to service after a failure, if its engine runs and nothing changes it any more."""

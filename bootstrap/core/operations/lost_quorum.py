@@ -21,6 +21,7 @@ from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, RECOVERING, Con
 from bootstrap.agent.protocol.requests import Recover
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
+from bootstrap.core.health import may_respond
 from bootstrap.core.operations.replace import manager_changes
 from bootstrap.core.session import Session
 from bootstrap.core.wait.ready import ELECTION, POLL, grouped, wait_in_service
@@ -34,9 +35,12 @@ from bootstrap.remote.background import ask_all
 from bootstrap.swarm.node import is_manager
 
 T = TypeVar("T")
-LOOK, STOP, FORCE = 90.0, 200.0, 400.0  # seconds for a step of the agent: an engine without a leader responds slowly
+LOOK = 90.0  # seconds, like the next two: an engine without a leader responds slowly
+STOP = 200.0
+FORCE = 400.0
 NO_KEY = frozenset({"no_key", "unavailable", "unlock_key"})  # codes of errors that a key from a person solves
-ROTATE, LEADERLESS = 150.0, 180.0
+ROTATE = 150.0  # seconds
+LEADERLESS = 180.0  # seconds for which a step is repeated during an election
 WATCHED = 5.0  # minimum number of seconds between two looks: a machine that reboots is off for a moment
 SETTLING = 60.0  # seconds for the effects of the new managers, such as tasks that move
 
@@ -107,21 +111,21 @@ class Loss:
         Earlier data counts only if no other is left.
         """
 
-        def rank(one: FormerMember) -> tuple[bool, bool, int, int, str]:
-            term, index = one.position
-            continues = bool(one.seen["quorum"] and one.seen["recovery"])
-            return one.node_id != self.begun, not continues, -term, -index, one.name
+        def rank(member: FormerMember) -> tuple[bool, bool, int, int, str]:
+            term, index = member.position
+            continues = bool(member.seen["quorum"] and member.seen["recovery"])
+            return member.node_id != self.begun, not continues, -term, -index, member.name
 
-        return sorted([one for one in self.members if one.survives] or self.earlier, key=rank)
+        return sorted([member for member in self.members if member.survives] or self.earlier, key=rank)
 
     @property
     def is_unclear(self) -> bool:
         """Whether a person must choose the survivor: the newest data is unknown, or everything newer is lost."""
-        found = self.survivors
-        if found[0].aside:
+        survivors = self.survivors
+        if survivors[0].aside:
             return True
-        chosen = self.resumes or found[0].node_id == self.begun
-        return len(found) > 1 and not chosen and not all(one.position[1] for one in found)
+        chosen = self.resumes or survivors[0].node_id == self.begun
+        return len(survivors) > 1 and not chosen and not all(member.position[1] for member in survivors)
 
 
 Answers = dict[str, Remains]
@@ -137,14 +141,14 @@ def find_loss(session: Session, given_up: Collection[str] = ()) -> Loss:
         fix = f"run `bootstrap recover {session.cluster.file} --from {control['restoring']}` again"
         raise _error(session, "a backup is being restored, and this has not finished", fix, code="restoring")
     first = _look(session, {})
-    if unknown := set(given_up) - {one.hostname for one in first.machines}:
+    if unknown := set(given_up) - {machine.hostname for machine in first.machines}:
         raise _error(session, f"there is no manager {', '.join(sorted(unknown))}", "see `bootstrap status`", "no_node")
     # Longer than between two health reports, and than a machine is off while it reboots.
     session.clock.sleep(max(WATCHED, timer(control, "stable") / 4))
     second = _look(session, first.agents)
     loss = _describe_loss(session, control, second, given_up)
-    if any(one["quorum"] for one in second.answers.values()):
-        if any(one["quorum"] and one["recovery"] for one in second.answers.values()):
+    if any(seen["quorum"] for seen in second.answers.values()):
+        if any(seen["quorum"] and seen["recovery"] for seen in second.answers.values()):
             return changed(loss, resumes=True)
         raise _error(session, "the managers have a quorum: there is nothing to recover", "see `bootstrap status`")
     _refuse_distant_quorum(session, first.answers, second.answers)
@@ -152,7 +156,9 @@ def find_loss(session: Session, given_up: Collection[str] = ()) -> Loss:
     _require_survivor(session, loss)
     until = session.clock.now() + ELECTION
     while (
-        len(loss.survivors) > 1 and not all(one.position[1] for one in loss.survivors) and session.clock.now() < until
+        len(loss.survivors) > 1
+        and not all(member.position[1] for member in loss.survivors)
+        and session.clock.now() < until
     ):
         session.clock.sleep(WATCHED)
         again = _describe_loss(session, control, _look(session, second.agents), given_up)
@@ -170,31 +176,31 @@ class _Look(NamedTuple):
 
 
 def _look(session: Session, known: Mapping[str, Agent]) -> _Look:
-    machines = [one for one in session.instances() if one.role is Role.MANAGER]
-    agents = {**known, **_connect(session, [one for one in machines if one.hostname not in known])}
+    machines = [machine for machine in session.instances() if machine.role is Role.MANAGER]
+    agents = {**known, **_connect(session, [machine for machine in machines if machine.hostname not in known])}
     answers = _ask(agents, LOOK)
     return _Look(machines, {name: agents[name] for name in answers}, answers)
 
 
 def _describe_loss(session: Session, control: Control, look: _Look, given_up: Collection[str]) -> Loss:
-    machines = {one.id: one for one in look.machines}
+    machines = {machine.id: machine for machine in look.machines}
     members = [
         _describe(session, node_id, machines.get(instance), look.answers, given_up)
         for node_id, instance in _members(control).items()
     ]
     begun = str(control["managers"][0]["node_id"]) if control["phase"] == RECOVERING else ""
     earlier = list(_find_earlier_data(look, control))
-    return Loss(sorted(members, key=lambda one: one.name), look.agents, begun, earlier=earlier)
+    return Loss(sorted(members, key=lambda member: member.name), look.agents, begun, earlier=earlier)
 
 
 def _find_earlier_data(look: _Look, control: Control) -> Iterator[FormerMember]:
     """The managers that kept the swarm's data when it was recovered without them."""
     for machine in look.machines:
         seen = look.answers.get(machine.hostname, {})
-        found = seen.get("aside") or {}
-        if found.get("swarm_id") == control["swarm_id"]:
-            what = f"it has only the data from before the recovery, last written at {found['written']}"
-            yield FormerMember(machine.hostname, found["node_id"], machine, seen, what, aside=True)
+        aside = seen.get("aside") or {}
+        if aside.get("swarm_id") == control["swarm_id"]:
+            what = f"it has only the data from before the recovery, last written at {aside['written']}"
+            yield FormerMember(machine.hostname, aside["node_id"], machine, seen, what, aside=True)
 
 
 def _formed_control(session: Session) -> Control:
@@ -210,22 +216,22 @@ def _members(control: Control) -> dict[str, str]:
     A manager that has just joined is published without its instance, which its seat may have.
     """
     removed = set(control["removed"]) if control["phase"] == FORMED else set()
-    every = {seat["node_id"]: instance for instance, seat in control["seats"].items() if not seat.get("lost")}
-    for one in control["managers"]:
-        every[one["node_id"]] = one["instance"] or every.get(one["node_id"], "")
-    return {node_id: instance for node_id, instance in every.items() if node_id and node_id not in removed}
+    instances = {seat["node_id"]: instance for instance, seat in control["seats"].items() if not seat.get("lost")}
+    for manager in control["managers"]:
+        instances[manager["node_id"]] = manager["instance"] or instances.get(manager["node_id"], "")
+    return {node_id: instance for node_id, instance in instances.items() if node_id and node_id not in removed}
 
 
 def _connect(session: Session, machines: Sequence[Instance]) -> dict[str, Agent]:
     """This version's agent for every manager that may respond, by hostname."""
-    able = [one for one in machines if one.state == "running" and not (one.fault and one.fault.silent)]
+    able = [machine for machine in machines if may_respond(machine)]
 
     def start(machine: Instance) -> Agent | None:
         with suppress(BootstrapError):
             return Agent(session.runner(machine), machine.hostname, sends=True)
         return None
 
-    return {one.where: one for one in ask_all(start, able) if one is not None}
+    return {agent.where: agent for agent in ask_all(start, able) if agent is not None}
 
 
 def _ask(agents: Mapping[str, Agent], timeout: float) -> Answers:
@@ -236,14 +242,13 @@ def _ask(agents: Mapping[str, Agent], timeout: float) -> Answers:
             return agent.call(verbs.RECOVER_LOOK, document=Recover(), timeout=timeout)
         return None
 
-    found = dict(zip(agents, ask_all(call, agents.values()), strict=True))
-    return {name: answer for name, answer in found.items() if answer is not None}
+    answers = dict(zip(agents, ask_all(call, agents.values()), strict=True))
+    return {name: answer for name, answer in answers.items() if answer is not None}
 
 
 def _describe(
     session: Session, node_id: str, machine: Instance | None, answers: Answers, given_up: Collection[str]
 ) -> FormerMember:
-    """The state of one member, and whether it can vote again."""
     if machine is None:
         return FormerMember(node_id, node_id, None, {}, "its machine does not exist any more")
     name, seen = machine.hostname, answers.get(machine.hostname, {})
@@ -281,9 +286,9 @@ def _judge(session: Session, seen: Remains) -> tuple[str, bool, str]:
 def _refuse_distant_quorum(session: Session, before: Answers, after: Answers) -> None:
     """Managers that this machine does not reach may still report to the store that they have a leader."""
     old, new = (
-        {key: beat for one in answers.values() for key, beat in one["beats"].items()} for answers in (before, after)
+        {key: beat for seen in answers.values() for key, beat in seen["beats"].items()} for answers in (before, after)
     )
-    names = {one.id: one.hostname for one in session.instances() if one.hostname not in after}
+    names = {machine.id: machine.hostname for machine in session.instances() if machine.hostname not in after}
     led = [key for key, beat in new.items() if beat.get("led") and beat.get("n") != old.get(key, beat).get("n")]
     if where := ", ".join(sorted(names[key] for key in led if key in names)):
         fix = "repair the network between the managers, then run `bootstrap status`"
@@ -298,11 +303,11 @@ def _refuse_possible_quorum(session: Session, loss: Loss, *, begun: bool) -> Non
     the swarm where it cannot be reached from here.
     """
     needed = majority(len(loss.members))
-    able = [one for one in loss.members if one.returns and not (begun and one.seen)]
-    if len(able) >= needed or any(one.node_id == loss.begun for one in able):
-        found = "; ".join(map(str, able))
-        fixes = [f"`{one}`" for one in dict.fromkeys(one.fix for one in able) if one]
-        lost = " ".join(f"--lost {one.name}" for one in able if not one.seen)
+    able = [member for member in loss.members if member.returns and not (begun and member.seen)]
+    if len(able) >= needed or any(member.node_id == loss.begun for member in able):
+        states = "; ".join(map(str, able))
+        fixes = [f"`{fix}`" for fix in dict.fromkeys(member.fix for member in able) if fix]
+        lost = " ".join(f"--lost {member.name}" for member in able if not member.seen)
         again = f"`bootstrap recover {session.cluster.file} {lost}`"
         meaning = (
             "switch them off for good first: they must never start again with their present disks"
@@ -311,18 +316,18 @@ def _refuse_possible_quorum(session: Session, loss: Loss, *, begun: bool) -> Non
         )
         rest = f"; if they are lost for good, run {again} ({meaning})" if lost else ""
         first = f"run {'; '.join(fixes)}" if fixes else f"wait with `bootstrap status {session.cluster.file} --wait 5m`"
-        what = f"a quorum is still possible: {len(able)} of {len(loss.members)} managers can return: {found}"
+        what = f"a quorum is still possible: {len(able)} of {len(loss.members)} managers can return: {states}"
         raise _error(session, what, f"{first}{rest}")
 
 
 def _require_survivor(session: Session, loss: Loss) -> None:
     """Raise BootstrapError if no manager with the swarm's data responds, with the code `swarm_lost` if none has them."""
-    if any(one.survives for one in loss.members):
+    if any(member.survives for member in loss.members):
         return
-    if hidden := [one for one in loss.members if one.may_have_data]:
-        found = "; ".join(map(str, hidden))
+    if hidden := [member for member in loss.members if member.may_have_data]:
+        states = "; ".join(map(str, hidden))
         fix = f"start one of them, for example with `bootstrap up {session.cluster.file}`, then run the same command again"
-        raise _error(session, f"no manager with the swarm's data responds: {found}", fix, code="unreachable")
+        raise _error(session, f"no manager with the swarm's data responds: {states}", fix, code="unreachable")
     if loss.earlier:
         return
     fix = f"restore a backup with `bootstrap recover {session.cluster.file} --from BACKUP`"
@@ -351,7 +356,8 @@ def restore_quorum(
     are rotated. `key`: see `check_unlock_key`.
     """
     session = changed(session, again="recover")
-    agent, others = loss.agents[chosen.name], {name: one for name, one in loss.agents.items() if name != chosen.name}
+    agent = loss.agents[chosen.name]
+    others = {name: other for name, other in loss.agents.items() if name != chosen.name}
     if not loss.resumes:
         yield Note(f"{chosen.name}: continues the swarm; the other managers are kept out of it")
         agent.call(verbs.RECOVER_BEGIN, document=Recover(aside=chosen.aside), timeout=STOP)
@@ -362,13 +368,13 @@ def restore_quorum(
     control = session.control() or NO_CONTROL
     fenced: Recover = {"epoch": control["epoch"], "removed": control["removed"]}
     if control["phase"] == RECOVERING or not loss.resumes or _is_alone(session):
-        given: Recover = {"gone": _gone(session, loss, chosen), "key": key.reveal() if key else ""}
-        answer = _force(agent, others, given)
+        request: Recover = {"gone": _gone(session, loss, chosen), "key": key.reveal() if key else ""}
+        answer = _force(agent, others, request)
         reach("quorum.forced")
         yield Note(f"{chosen.name}: the swarm has a quorum again; it has {answer['services']} services")
         fenced = {"epoch": answer["epoch"], "removed": answer["removed"]}
-    for one in others.values():
-        _repeat(session, partial(one.call, verbs.RECOVER_RELEASE, document=fenced, timeout=FORCE))
+    for other in others.values():
+        _repeat(session, partial(other.call, verbs.RECOVER_RELEASE, document=fenced, timeout=FORCE))
     reach("quorum.released")
     if isinstance(session.provider, Restoring) and (loss.begun or loss.resumes):
         _repeat(session, session.provider.admit_workers)  # after a backup, also if `recover` completes its restoration
@@ -393,57 +399,60 @@ def _repeat(session: Session, step: Callable[[], T]) -> T:
             session.clock.sleep(POLL)
 
 
-def _force(agent: Agent, others: Mapping[str, Agent], given: Recover) -> Recovered:
+def _force(agent: Agent, others: Mapping[str, Agent], request: Recover) -> Recovered:
     """Create the new cluster. If the managers have a quorum again, start the others that were stopped for it."""
     try:
-        return agent.call(verbs.RECOVER_FORCE, document=given, timeout=FORCE)
+        return agent.call(verbs.RECOVER_FORCE, document=request, timeout=FORCE)
     except BootstrapError as error:
         if error.code == "quorum":
-            for one in others.values():
-                one.call(verbs.RECOVER_RELEASE, document=Recover(epoch=0, removed=[]), timeout=FORCE)
+            for other in others.values():
+                other.call(verbs.RECOVER_RELEASE, document=Recover(epoch=0, removed=[]), timeout=FORCE)
         raise
 
 
 def _is_alone(session: Session) -> bool:
-    """Whether the chosen manager is still the only one."""
     return sum(node["reachability"] is not None for node in session.ask().nodes) == 1
 
 
 def _stop_engines(loss: Loss, others: Mapping[str, Agent]) -> None:
     """Stop the engines of the other managers that have a raft log."""
-    members = {one.name for one in loss.members if one.seen.get("has_log")}
+    members = {member.name for member in loss.members if member.seen.get("has_log")}
     with ThreadPoolExecutor(max(1, len(others)), "stop") as threads:
-        stops = [threads.submit(partial(one.call, verbs.RECOVER_STOP, document=Recover(), timeout=STOP))
-                 for name, one in others.items() if name in members]  # fmt: skip
-        for one in stops:
-            one.result()
+        stops = [
+            threads.submit(partial(agent.call, verbs.RECOVER_STOP, document=Recover(), timeout=STOP))
+            for name, agent in others.items()
+            if name in members
+        ]
+        for stop in stops:
+            stop.result()
 
 
 def _delete_given_up(session: Session, loss: Loss) -> None:
     """Delete the machines of given up managers, because they may still run. Hosts of the inventory stay off."""
-    silent = [one.machine for one in loss.members if one.given_up and not one.seen and not session.cluster.by_hosts]
+    given_up = (member for member in loss.members if member.given_up)
+    silent = [member.machine for member in given_up if not member.seen and not session.cluster.by_hosts]
     for machine in filter(None, silent):
         session.provider.leave(machine, shrink=False)
-        for one in session.provider.existing():
-            if one.kind == "host" and one.name == machine.hostname:
-                one.delete()
+        for resource in session.provider.existing():
+            if resource.kind == "host" and resource.name == machine.hostname:
+                resource.delete()
 
 
 def _gone(session: Session, loss: Loss, chosen: FormerMember) -> list[str]:
     """The old node IDs that must not return. On hosts of the inventory, only those of managers that respond."""
-    others = (one for one in loss.members if one.name != chosen.name)
-    return [one.node_id for one in others if one.seen or not session.cluster.by_hosts]
+    others = (member for member in loss.members if member.name != chosen.name)
+    return [member.node_id for member in others if member.seen or not session.cluster.by_hosts]
 
 
 def _add_managers(session: Session, loss: Loss, parallel: int) -> Iterator[Event]:
     """Create, start or invite managers until there are as many as the inventory wants, and wait for them."""
-    out = {one.name for one in loss.members if session.cluster.by_hosts and not one.seen}
+    out = {member.name for member in loss.members if session.cluster.by_hosts and not member.seen}
     plan = _repeat(session, lambda: manager_changes(session.plan_up()))
-    makes = (one for one in plan.changes if one.action in {Action.CREATE, Action.UPDATE})
-    joining = Plan(plan.cluster, tuple(one for one in makes if one.resource.name not in out))
+    makes = (change for change in plan.changes if change.action in {Action.CREATE, Action.UPDATE})
+    joining = Plan(plan.cluster, tuple(change for change in makes if change.resource.name not in out))
     yield from session.apply(joining, parallel=parallel)
     reach("quorum.added")
-    names = {one.name for one in session.provider.desired() if one.kind == "host" and is_manager(one)} - out
+    names = {host.name for host in session.provider.desired() if host.kind == "host" and is_manager(host)} - out
     wanted = (lambda _: names) if session.provider.places else grouped(MANAGERS, session.sizes()[MANAGERS], ())
     managers = session.cluster.managers
     patience = session.patience(float(managers.timeouts.boot + managers.timeouts.healthy))

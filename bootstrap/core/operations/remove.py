@@ -34,7 +34,6 @@ class Member:
 
     @property
     def name(self) -> str:
-        """The hostname."""
         return self.instance.hostname if self.instance else self.node["hostname"] if self.node else self.place
 
     @property
@@ -60,7 +59,7 @@ class Member:
 
 def leads(session: Session, node: NodeName | None) -> bool:
     """Whether the node is the swarm's leader now. It can be elected at any time."""
-    return node is not None and any(one["id"] == node["id"] and one["leader"] for one in session.ask().nodes)
+    return node is not None and any(other["id"] == node["id"] and other["leader"] for other in session.ask().nodes)
 
 
 def describe_removal(session: Session, member: Member) -> list[str]:
@@ -98,16 +97,14 @@ def _remove(session: Session, member: Member, shrink: bool, parallel: int) -> It
 
 
 def may_shrink(session: Session, member: Member) -> bool:
-    """Whether the size of the member's group is reduced by one. BootstrapError for a working manager that the inventory
-    needs.
-    """
+    """Whether the member's group shrinks by one. BootstrapError for a working manager that the inventory needs."""
     machine = member.instance
     if machine is None or machine.state == "terminating":
         return False
     pool, sizes = session.cluster.pool(machine.pool), session.provider.sizes()
     if pool is not None and machine.disk in pool.disks:  # a smaller `count` removes the last disk's machine, no other
         return False
-    there = sum(one.pool == machine.pool and one.state != "terminating" for one in session.instances())
+    there = sum(other.pool == machine.pool and other.state != "terminating" for other in session.instances())
     floor = 0 if pool is None else sizes[MANAGERS] if pool.name == MANAGERS else pool.size.minimum
     size = there if pool is None or pool.size.fixed else sizes[pool.name]
     if size > floor:
@@ -178,7 +175,8 @@ def apply_single(session: Session, plan: Plan, parallel: int) -> Iterator[Event]
 def plan_for(plan: Plan, *hostnames: str) -> Plan:
     """The changes to these machines and their nodes. BootstrapError if no manager responds."""
     require_known(plan, ", ".join(hostnames))
-    return Plan(plan.cluster, tuple(one for one in plan.changes if any(_concerns(one, name) for name in hostnames)))
+    changes = (change for change in plan.changes if any(_concerns(change, name) for name in hostnames))
+    return Plan(plan.cluster, tuple(changes))
 
 
 def require_known(plan: Plan, where: str) -> None:
@@ -197,7 +195,7 @@ def _concerns(change: Change, hostname: str) -> bool:
 
 def only_deletions(plan: Plan) -> Plan:
     """The plan without creating anything: `up` does that."""
-    gone = (Change(Action.DELETE, one.old, one.old) for one in plan.changes if one.old is not None)
+    gone = (Change(Action.DELETE, change.old, change.old) for change in plan.changes if change.old is not None)
     return Plan(plan.cluster, tuple(gone))
 
 

@@ -53,12 +53,8 @@ def replace(session: Session, member: Member, *, parallel: int, leader_stays: bo
     if replacing is None and member.manager and member.works and member.instance is not None:
         if session.cluster.by_hosts:
             fix = f"replace the host in {session.cluster.path}, then run `bootstrap up`, which adds the new host first"
-            raise BootstrapError(
-                "cannot replace a working manager: no other host can take over its role",
-                where=member.name,
-                fix=fix,
-                code="no_spare",
-            )
+            what = "cannot replace a working manager: no other host can take over its role"
+            raise BootstrapError(what, where=member.name, fix=fix, code="no_spare")
         refuse_pair(session.cluster, member.name)
         replacing = describe_replacement(member.instance)
     if replacing is None and not member.manager:
@@ -86,7 +82,7 @@ def replace_workers(session: Session, members: Sequence[Member], *, parallel: in
 
 
 def _replace_workers(session: Session, members: Sequence[Member], parallel: int) -> Replacing:
-    machines, enlarged = [one.instance for one in members if one.instance], needs_successors(session, members)
+    machines, enlarged = [member.instance for member in members if member.instance], needs_successors(session, members)
     if enlarged:
         yield from enlarge(session, machines, parallel)
     pool = find_enlarged_pool(session, members[0])
@@ -107,11 +103,11 @@ def _replace_workers(session: Session, members: Sequence[Member], parallel: int)
 def _are_succeeded(session: Session, machines: Sequence[Instance]) -> bool:
     """Whether an interrupted run has started the successors of these machines, and marked them for deletion."""
     old = {key for record in read_enlarged(session).values() for key in record["machines"]}
-    return bool(machines) and all(one.id in old and one.state == "terminating" for one in machines)
+    return bool(machines) and all(machine.id in old and machine.state == "terminating" for machine in machines)
 
 
 def _plan_deletions(session: Session, members: Sequence[Member], replacing: Replacement | None) -> Plan:
-    return only_deletions(plan_for(session.plan_replacing(replacing), *(one.name for one in members)))
+    return only_deletions(plan_for(session.plan_replacing(replacing), *(member.name for member in members)))
 
 
 def _check_allowed(session: Session, member: Member, control: Control) -> None:
@@ -122,12 +118,8 @@ def _check_allowed(session: Session, member: Member, control: Control) -> None:
     other = control["surge"]["hostname"] if control["surge"] else member.name
     if other != member.name:
         fix = f"run `bootstrap replace {file} {other}` or `bootstrap up {file}` to complete that first"
-        raise BootstrapError(
-            f"{other} is being replaced, and only one manager can be replaced at a time",
-            where=member.name,
-            fix=fix,
-            code="change_in_flight",
-        )
+        what = f"{other} is being replaced, and only one manager can be replaced at a time"
+        raise BootstrapError(what, where=member.name, fix=fix, code="change_in_flight")
     if not control["reconcile"]:
         fix = f"run `bootstrap reconcile {file} on` first"
         what = "automatic upkeep is paused, so a new machine would stay drained"
@@ -166,7 +158,6 @@ def _replace_manager(
 
 
 def _postpone(session: Session, member: Member, parallel: int) -> Replacing:
-    """Keep the manager, and remove the additional one."""
     yield Note(f"{member.name} was elected as the leader meanwhile, so the other managers are replaced first")
     yield from _remove_additional(session, parallel)
     return False
@@ -177,7 +168,6 @@ def _remove_additional(session: Session, parallel: int) -> Iterator[Event]:
 
 
 def _add_manager(session: Session, member: Member, replacing: Replacement, parallel: int) -> Iterator[Event]:
-    """Create an additional manager."""
     yield Note(f"{member.name}: adding a manager in zone {replacing['zone']} while this one is replaced")
     yield from apply_single(
         session, _creations(manager_changes(session.plan_replacing(replacing)), besides=member.name), parallel
@@ -198,13 +188,13 @@ def _replace_in_group(
     The group of a working manager first grows by one, and shrinks when the old manager is removed. Otherwise the group
     creates the new machines as soon as the old ones are deleted.
     """
-    machines = [one.instance for one in members if one.instance is not None]
+    machines = [member.instance for member in members if member.instance is not None]
     if not machines:  # the group has already created another machine
         yield from remove_node(session, members[0], parallel)
         if replacing is not None:
             yield from _remove_additional(session, parallel)
         return True
-    before = {one.id for one in session.instances()}
+    before = {machine.id for machine in session.instances()}
     if replacing is not None:
         if isinstance(session.provider, Templating):
             session.provider.update_template(MANAGERS)
@@ -227,12 +217,13 @@ def _successors(session: Session, replaced: Sequence[Instance], before: Collecti
     `before` are the IDs of all machines before the replacement. A successor can have the ID of the replaced machine,
     which is `terminating` until then.
     """
-    pool, others = session.cluster.pool(replaced[0].pool), set(before) - {one.id for one in replaced}
+    pool, others = session.cluster.pool(replaced[0].pool), set(before) - {machine.id for machine in replaced}
     if pool is None or pool.size.fixed:
         return grouped(replaced[0].pool, len(replaced), others)
 
     def wanted(machines: Sequence[Instance]) -> Collection[str]:
-        there = sum(one.pool == pool.name and one.id in others and one.state != "terminating" for one in machines)
+        staying = (machine for machine in machines if machine.id in others and machine.state != "terminating")
+        there = sum(machine.pool == pool.name for machine in staying)
         return grouped(pool.name, min(len(replaced), session.sizes()[pool.name] - there), others)(machines)
 
     return wanted
@@ -242,17 +233,17 @@ def _replace_machines(
     session: Session, members: Sequence[Member], replacing: Replacement | None, parallel: int
 ) -> Replacing:
     """Remove the nodes, delete their machines and create new ones with the same names."""
-    names = [one.name for one in members]
+    names = [member.name for member in members]
 
     def plan() -> Plan:
-        found = plan_for(session.plan_replacing(replacing), *names)
-        if all(one.action is Action.DELETE for one in found.changes):
+        planned = plan_for(session.plan_replacing(replacing), *names)
+        if all(change.action is Action.DELETE for change in planned.changes):
             fix = f"run `bootstrap up {session.cluster.file}` to remove it"
             what = "the inventory no longer needs this machine"
             raise BootstrapError(what, where=", ".join(names), fix=fix, code="no_place")
-        return found
+        return planned
 
-    machines = [one.instance for one in members if one.instance is not None]
+    machines = [member.instance for member in members if member.instance is not None]
     if machines:
         yield from remove_machines(session, machines, plan, shrink=False, parallel=parallel)
     else:
@@ -271,24 +262,24 @@ def _plan_end(session: Session, plan: Callable[[], Plan]) -> Plan:
     """
     until = session.clock.now() + ELECTION
     while True:
-        found = manager_changes(plan())
-        alone = any(isinstance(one.resource, Node) and one.resource.asks_itself for one in found.changes)
+        planned = manager_changes(plan())
+        alone = any(isinstance(change.resource, Node) and change.resource.asks_itself for change in planned.changes)
         if not alone or session.clock.now() >= until:
-            return found
+            return planned
         session.clock.sleep(POLL)
 
 
 def manager_changes(plan: Plan) -> Plan:
     """The changes to managers: their number, groups and machines. BootstrapError if no manager responds."""
     require_known(plan, MANAGERS)
-    chosen = (one for one in plan.changes if one.resource.kind == "control" or _is_managers(one.resource))
+    chosen = (change for change in plan.changes if change.resource.kind == "control" or _is_managers(change.resource))
     return Plan(plan.cluster, tuple(chosen))
 
 
 def _creations(plan: Plan, besides: str) -> Plan:
     """The changes that create or start something, except for the machine `besides`."""
-    makes = (one for one in plan.changes if one.action in {Action.CREATE, Action.UPDATE})
-    return Plan(plan.cluster, tuple(one for one in makes if one.resource.name != besides))
+    makes = (change for change in plan.changes if change.action in {Action.CREATE, Action.UPDATE})
+    return Plan(plan.cluster, tuple(change for change in makes if change.resource.name != besides))
 
 
 def _is_managers(resource: Any) -> bool:
@@ -296,7 +287,7 @@ def _is_managers(resource: Any) -> bool:
 
 
 def _wanted_managers(session: Session, replacing: Replacement) -> list[str]:
-    return [one.name for one in session.provider.desired(replacing) if one.kind == "host" and is_manager(one)]
+    return [host.name for host in session.provider.desired(replacing) if host.kind == "host" and is_manager(host)]
 
 
 def end_replacement(session: Session, *, parallel: int) -> Iterator[Event]:

@@ -40,12 +40,10 @@ class OutdatedMember(Member):
 
     @property
     def pool(self) -> str:
-        """The name of its pool."""
         return self.instance.pool if self.instance else ""
 
     @property
     def leads(self) -> bool:
-        """Whether it is the swarm's leader."""
         return bool(self.node and self.node["leader"])
 
     def __str__(self) -> str:
@@ -83,15 +81,15 @@ def next_step(left: Sequence[OutdatedMember], batches: Mapping[str, int], *, fir
     Machines that do not work come before all others, because renewing them interrupts nothing. The `first` step of a
     run renews a single machine, a worker if there is one: if this fails, all others stay as they are.
     """
-    managers = sorted((one for one in left if one.manager), key=lambda one: (one.leads, one.name))
-    workers = [one for one in left if not one.manager]
-    if broken := [one for one in (*managers, *workers) if one.begun or not one.works]:
+    managers = sorted((member for member in left if member.manager), key=lambda member: (member.leads, member.name))
+    workers = [member for member in left if not member.manager]
+    if broken := [member for member in (*managers, *workers) if member.begun or not member.works]:
         return broken[:1]
     if first and workers:
         return workers[:1]
     if managers:
         return managers[:1]
-    return [one for one in workers if one.pool == workers[0].pool][: batches[workers[0].pool]]
+    return [member for member in workers if member.pool == workers[0].pool][: batches[workers[0].pool]]
 
 
 def all_steps(left: Sequence[OutdatedMember], batches: Mapping[str, int]) -> list[Step]:
@@ -99,12 +97,11 @@ def all_steps(left: Sequence[OutdatedMember], batches: Mapping[str, int]) -> lis
     steps: list[Step] = []
     while left:
         steps.append(next_step(left, batches, first=not steps))
-        left = [one for one in left if one not in steps[-1]]
+        left = [member for member in left if member not in steps[-1]]
     return steps
 
 
 def require_cluster(session: Session) -> None:
-    """Raise BootstrapError if the cluster does not exist yet."""
     if session.control() is None:
         raise no_cluster_error(session.cluster)
 
@@ -118,7 +115,7 @@ class NewMachines:
         return find_outdated(session, pool)
 
     def check(self, session: Session, left: Sequence[OutdatedMember], pool: str | None) -> None:
-        if managers := [one.name for one in left if one.manager and one.works]:
+        if managers := [member.name for member in left if member.manager and member.works]:
             refuse_pair(session.cluster, managers[0])
         _check_engines(session, pool)
 
@@ -147,26 +144,26 @@ def plan_roll(session: Session, pool: str | None, way: Way = NEW_MACHINES) -> li
 
 def _check_engines(session: Session, pool: str | None) -> None:
     """Raise BootstrapError if the new engines do not work together with the present ones."""
-    view, machines = session.ask(), {one.id: one for one in session.instances()}
-    old = {one.name for one in session.provider.outdated()}
+    view, machines = session.ask(), {machine.id: machine for machine in session.instances()}
+    old = {machine.name for machine in session.provider.outdated()}
     engines = [
         Engine(machine.hostname, machine.pool, str(node["engine"]), machine.hostname in old)
         for node in view.nodes
         if node["engine"] and (machine := machines.get(node["instance"] or "")) is not None
     ]
-    encrypted = {str(one["name"]) for one in view.networks if one["encrypted"]}
+    encrypted = {str(network["name"]) for network in view.networks if network["encrypted"]}
     refuse_upgrade(session.cluster, session.control(), engines, encrypted, pool)
 
 
 def find_outdated(session: Session, pool: str | None) -> list[OutdatedMember]:
     """The outdated machines by name, of all pools or only one. BootstrapError if no manager responds."""
-    why = {one.name: one.why for one in session.provider.outdated()}
-    there = [one for one in session.instances() if one.state != "terminating" and pool in {None, one.pool}]
-    machines = [one for one in there if one.hostname in why]
+    why = {entry.name: entry.why for entry in session.provider.outdated()}
+    there = [machine for machine in session.instances() if machine.state != "terminating"]
+    machines = [machine for machine in there if pool in {None, machine.pool} and machine.hostname in why]
     if not machines:
         return []
     nodes = {node["instance"]: node for node in session.nodes()}
-    return [OutdatedMember(nodes.get(one.id), one, why=why[one.hostname]) for one in machines]
+    return [OutdatedMember(nodes.get(machine.id), machine, why=why[machine.hostname]) for machine in machines]
 
 
 def roll(session: Session, pool: str | None, *, parallel: int, way: Way = NEW_MACHINES) -> Iterator[Event]:
@@ -179,8 +176,8 @@ def roll(session: Session, pool: str | None, *, parallel: int, way: Way = NEW_MA
     postponed = set[str]()  # managers that were elected as the leader before their turn was over, each at most once
     first, healthy, suspects = True, False, frozenset[str]()
     while left := _left(session, pool, way, seen, replaced):
-        seen |= {one.instance.id for one in left if one.instance}
-        broken = frozenset(one.name for one in left if not one.works)
+        seen |= {member.instance.id for member in left if member.instance}
+        broken = frozenset(member.name for member in left if not member.works)
         if not broken <= suspects or not (healthy or broken):
             healthy, suspects = (yield from _wait_healthy(session, broken=bool(broken))), broken
             continue  # the leader may be another one now, or another machine may have failed
@@ -188,18 +185,17 @@ def roll(session: Session, pool: str | None, *, parallel: int, way: Way = NEW_MA
         step = next_step(left, _batches(session), first=first)
         reach("roll.step")
         yield Note(f"{way.doing} {', '.join(map(str, step))}; {len(left) - len(step)} left after that")
-        stays = (
-            step[0].name not in postponed and step[0].manager and any(one.manager for one in left if one not in step)
-        )
+        more_managers = any(member.manager for member in left if member not in step)
+        stays = step[0].name not in postponed and step[0].manager and more_managers
         done = yield from way.renew(session, step, parallel, leader_stays=stays)
-        postponed |= {one.name for one in step if one not in done}
-        for one in done:
-            with session.noted("roll", one.name):
+        postponed |= {member.name for member in step if member not in done}
+        for member in done:
+            with session.noted("roll", member.name):
                 pass  # the trail names each machine that was renewed
         reach("roll.replaced")
         if isinstance(way, NewMachines):  # a machine that an autoscaler adds meanwhile is upgraded like all others
-            replaced |= {one.pool for one in done}
-            seen -= {one.instance.id for one in done if one.instance}  # its successor can have the same ID
+            replaced |= {member.pool for member in done}
+            seen -= {member.instance.id for member in done if member.instance}  # its successor can have the same ID
         first, healthy, suspects = False, False, frozenset()
 
 
@@ -219,13 +215,17 @@ def find_successors(
     steps: Sequence[Step], before: Sequence[Instance], nodes: Sequence[NodeStatus], machines: Sequence[Instance]
 ) -> list[dict[str, Any]]:
     """For each replaced machine: {"node", "id", "instance", "replaced"}, like the result of `replace`."""
-    known, ids = {one.id for one in before}, {node["instance"]: node["id"] for node in nodes}
-    renewed = {one.instance.id for step in steps for one in step if one.instance}  # a successor can have the same ID
-    new = [one for one in machines if one.id not in known or (one.id in renewed and one.state != "terminating")]
+    known, ids = {machine.id for machine in before}, {node["instance"]: node["id"] for node in nodes}
+    renewed = {member.instance.id for step in steps for member in step if member.instance}
+    new = [
+        machine
+        for machine in machines  # a successor can have the ID of the renewed machine
+        if machine.id not in known or (machine.id in renewed and machine.state != "terminating")
+    ]
     old_steps = [[member.instance for member in step if member.instance] for step in steps]
     return [
-        {"node": old.hostname, "id": ids.get(made.id), "instance": made.id, "replaced": old.id}
-        for old, made in _pair(old_steps, new)
+        {"node": old.hostname, "id": ids.get(machine.id), "instance": machine.id, "replaced": old.id}
+        for old, machine in _pair(old_steps, new)
     ]
 
 
@@ -235,17 +235,17 @@ def _pair(steps: Sequence[Sequence[Instance]], new: Sequence[Instance]) -> Itera
     Within a step the zone counts, and also for managers, whose order changes with the leader.
     """
     names = {old.hostname for step in steps for old in step}
-    namesakes = {made.hostname: made for made in new if made.hostname in names}
-    left = sorted((made for made in new if made.hostname not in names), key=lambda made: -made.age)
+    namesakes = {machine.hostname: machine for machine in new if machine.hostname in names}
+    left = sorted((machine for machine in new if machine.hostname not in names), key=lambda machine: -machine.age)
     for step in steps:
         renamed = sum(old.hostname not in namesakes for old in step)
         for old in step:
             if old.hostname in namesakes:
                 yield old, namesakes[old.hostname]
-            elif candidates := [made for made in left if made.pool == old.pool][
+            elif candidates := [machine for machine in left if machine.pool == old.pool][
                 : None if old.pool == MANAGERS else renamed
             ]:
-                successor = next((made for made in candidates if made.zone == old.zone), candidates[0])
+                successor = next((machine for machine in candidates if machine.zone == old.zone), candidates[0])
                 left.remove(successor)
                 renamed -= 1
                 yield old, successor
@@ -256,38 +256,42 @@ def _left(session: Session, pool: str | None, way: Way, seen: set[str], replaced
 
     Before that, a cloud's group can create machines from its old template.
     """
-    found = way.find(session, pool)
-    if again := [one for one in found if one.pool in replaced and one.instance and one.instance.id not in seen]:
+    outdated = way.find(session, pool)
+    unseen = (member for member in outdated if member.instance and member.instance.id not in seen)
+    if again := [member for member in unseen if member.pool in replaced]:
         raise BootstrapError(
             f"the new machine is outdated too: {again[0].why}",
             where=again[0].name,
             fix=f"run `bootstrap up {session.cluster.file}`, so that new machines follow the inventory",
             code="still_outdated",
         )
-    return found
+    return outdated
 
 
 def keep_availability(session: Session, members: Sequence[Member]) -> None:
     """Let the leader give successors the availability that a person has set, even if this run is killed."""
     held: dict[str, Held] = {
-        one.instance.id: {
-            "place": one.name if session.provider.places else one.instance.pool,
+        member.instance.id: {
+            "place": member.name if session.provider.places else member.instance.pool,
             "availability": availability,
         }
-        for one in members
-        if one.instance and one.node and (availability := _set_by_hand(one.node))
+        for member in members
+        if member.instance and member.node and (availability := _set_by_hand(member.node))
     }
     if held:  # see agent/leader/duties.py
-        session.provider.change_control(lambda now: {**now, "held": {**now["held"], **held}})
+        session.provider.change_control(lambda control: {**control, "held": {**control["held"], **held}})
 
 
 def forget_availability(session: Session, members: Sequence[Member]) -> None:
     """Undo `keep_availability` for machines that stay. Otherwise, the next new manager could get it."""
-    stay = {one.instance.id for one in members if one.instance}
+    stay = {member.instance.id for member in members if member.instance}
     held = (session.control() or NO_CONTROL)["held"]
     if stay & set(held):
         session.provider.change_control(
-            lambda now: {**now, "held": {key: one for key, one in now["held"].items() if key not in stay}}
+            lambda control: {
+                **control,
+                "held": {key: entry for key, entry in control["held"].items() if key not in stay},
+            }
         )
 
 

@@ -37,7 +37,7 @@ def rotate_ca(session: Session, document: dict[str, Any]) -> Iterator[Event]:
         late, now = state["late"], clock.now()
         ended = now if ended is None and not state["rotating"] else ended
         yield Note(f"{state['nodes'] - len(late)} of {state['nodes']} nodes use the new CA")
-        if not late or any(one["state"] != "down" for one in late):
+        if not late or any(node["state"] != "down" for node in late):
             alive = now
         if state["rotating"] and (now - alive >= DOWN or now - begun >= limit):
             raise _delayed_error(session, late)
@@ -67,7 +67,7 @@ def _refuse_nodes_that_are_down(session: Session) -> None:
 
 
 def _delayed_error(session: Session, late: Sequence[Mapping[str, Any]]) -> BootstrapError:
-    ids = {one["id"] for one in late}
+    ids = {node["id"] for node in late}
     nodes = [node for node in session.nodes() if node["id"] in ids]
     what = f"the rotation of the CA waits for these nodes: {_names(nodes)}; until it ends, the old CA stays valid"
     return BootstrapError(what, where=session.cluster.name, fix=_fix(session, nodes), code="ca_delayed")

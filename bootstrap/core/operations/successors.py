@@ -1,10 +1,7 @@
 """Enlarge a pool while workers are replaced, so that their tasks have room and are not interrupted.
 
 In a cloud's group, the additional machines are the successors. Where a successor gets the name of the old machine, they
-are only there in between. The control object records it under `enlarged`, so that the next run can continue or undo it:
-{pool: {"size", "machines", "known", "settings"}}. These are the pool's size without the additional machines, the hostnames
-of the old machines by instance ID, the IDs of all machines that the pool had, and a digest of its settings in the
-inventory, which the records of older versions lack.
+are only there in between. The control object records it under `enlarged`, so that the next run can continue or undo it.
 """
 
 from __future__ import annotations
@@ -31,7 +28,7 @@ from bootstrap.swarm.moves import Absence, ask_interruptions
 
 def can_enlarge(session: Session, members: Sequence[Member]) -> bool:
     """Whether other machines can take these members' tasks: they are workers in service, without data disks."""
-    return isinstance(session.provider, Enlarging) and all(_can_hand_over(session, one) for one in members)
+    return isinstance(session.provider, Enlarging) and all(_can_hand_over(session, member) for member in members)
 
 
 def _can_hand_over(session: Session, member: Member) -> bool:
@@ -44,26 +41,27 @@ def _can_hand_over(session: Session, member: Member) -> bool:
 
 def describe_absence(session: Session, members: Sequence[Member]) -> Absence:
     """The absence of members that are replaced together. An additional manager takes tasks too."""
-    covered = all(one.manager for one in members) and not session.cluster.by_hosts
-    return Absence([one.node for one in members if one.node], successors=covered or can_enlarge(session, members))
+    covered = all(member.manager for member in members) and not session.cluster.by_hosts
+    nodes = [member.node for member in members if member.node]
+    return Absence(nodes, successors=covered or can_enlarge(session, members))
 
 
 def needs_successors(session: Session, members: Sequence[Member]) -> bool:
     """Whether the pool is enlarged for these members: they have tasks, or an interrupted run has moved these."""
     if not can_enlarge(session, members):
         return False
-    machines = [one.instance for one in members if one.instance]
+    machines = [member.instance for member in members if member.instance]
     record = read_enlarged(session).get(machines[0].pool)
     if record and record["machines"].keys() == {machine.id for machine in machines}:
         return True
-    absence = Absence([one.node for one in members if one.node])
+    absence = Absence([member.node for member in members if member.node])
     return bool(ask_interruptions(session.ask(), [absence])[0]["tasks"]) and not has_changes(session, machines[0].pool)
 
 
 def has_changes(session: Session, pool: str) -> bool:
     """Whether `up` would change the pool's group or machines. The end of an enlargement would apply that unasked."""
     changes = () if pool in read_enlarged(session) else _plan_pool(session, pool).changes
-    return any(not one.resource.kind.endswith("template") for one in changes)
+    return any(not change.resource.kind.endswith("template") for change in changes)
 
 
 def find_enlarged_pool(session: Session, member: Member) -> str:
@@ -91,25 +89,20 @@ def _digest_settings(cluster: Cluster, pool: str) -> str:
 
 
 def read_enlarged(session: Session) -> Mapping[str, Enlargement]:
-    """The pools that are enlarged now."""
     return (session.control() or NO_CONTROL)["enlarged"]
 
 
 def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> Iterator[Event]:
     """Add a machine to the pool for each of these, and wait until they accept tasks."""
-    provider, pool, old = session.provider, machines[0].pool, {one.id: one.hostname for one in machines}
+    provider, pool, old = session.provider, machines[0].pool, {machine.id: machine.hostname for machine in machines}
     if not isinstance(provider, Enlarging):
         raise TypeError(provider)
     if (earlier := read_enlarged(session).get(pool)) and earlier["machines"] != old:
         yield from end_enlargement(session, parallel, pool)
-    present, known = session.sizes()[pool], [one.id for one in session.instances() if one.pool == pool]
+    present, known = session.sizes()[pool], [machine.id for machine in session.instances() if machine.pool == pool]
     settings = _digest_settings(session.cluster, pool)
-    record = read_enlarged(session).get(pool) or {
-        "size": present,
-        "machines": old,
-        "known": known,
-        "settings": settings,
-    }
+    new: Enlargement = {"size": present, "machines": old, "known": known, "settings": settings}
+    record = read_enlarged(session).get(pool) or new
     more = "another machine" if len(old) == 1 else f"{len(old)} more machines"
     yield Note(f"{', '.join(old.values())}: starting {more} in pool {pool} for the tasks")
     _write_record(session, pool, record)
@@ -158,9 +151,8 @@ def _find_additional(session: Session, pool: str, record: Enlargement) -> Wanted
 
 def _list_additional(machines: Sequence[Instance], pool: str, record: Enlargement) -> list[Instance]:
     """Their age does not identify them, since a machine from the reserve is as old as its first start."""
-    return [
-        one for one in machines if one.pool == pool and one.state != "terminating" and one.id not in record["known"]
-    ]
+    staying = (machine for machine in machines if machine.pool == pool and machine.state != "terminating")
+    return [machine for machine in staying if machine.id not in record["known"]]
 
 
 def end_enlargement(session: Session, parallel: int, only: str | None = None) -> Iterator[Event]:
@@ -180,9 +172,8 @@ def _end_places(session: Session, pool: str, record: Enlargement, parallel: int)
     """The additional machines have the last places. They keep their tasks until all other places are in service."""
     session.set_size(pool, max(record["size"], session.sizes()[pool] - len(record["machines"])))
     plan = _plan_pool(session, pool)
-    names = [
-        one.resource.name for one in plan.changes if one.resource.kind == "host" and one.action is not Action.DELETE
-    ]
+    kept = (change.resource for change in plan.changes if change.action is not Action.DELETE)
+    names = [resource.name for resource in kept if resource.kind == "host"]
     if names:
         yield from apply_single(session, plan_for(plan, *names), parallel)
         yield from wait_for_machines(session, lambda _: names)
@@ -194,13 +185,13 @@ def _end_group(session: Session, pool: str, record: Enlargement, parallel: int) 
 
     A group that is only made smaller would choose by itself.
     """
-    there = [one for one in session.instances() if one.pool == pool and one.state != "terminating"]
+    there = [machine for machine in session.instances() if machine.pool == pool and machine.state != "terminating"]
     additional = sorted(_list_additional(there, pool, record), key=lambda machine: machine.age)
     leaving = additional[: max(0, min(len(record["machines"]), len(there) - record["size"]))]
     for machine in leaving:
         session.provider.leave(machine, shrink=True)
     plan = _plan_pool(session, pool)
-    yield from apply_single(session, plan_for(plan, *(one.resource.name for one in plan.changes)), parallel)
+    yield from apply_single(session, plan_for(plan, *(change.resource.name for change in plan.changes)), parallel)
     size = session.sizes()[pool]
     if (missing := min(len(record["machines"]) - len(leaving), size - record["size"])) > 0:
         session.set_size(pool, size - missing)  # the group is still trying to start them
@@ -211,11 +202,11 @@ def _plan_pool(session: Session, pool: str) -> Plan:
     session.ask()  # waits for an election
     plan = session.plan_up()
     require_known(plan, f"pool {pool}")
-    return Plan(plan.cluster, tuple(one for one in plan.changes if getattr(one.resource, "pool", None) == pool))
+    changes = (change for change in plan.changes if getattr(change.resource, "pool", None) == pool)
+    return Plan(plan.cluster, tuple(changes))
 
 
 def wait_for_machines(session: Session, wanted: Wanted) -> Iterator[Event]:
-    """Wait until new machines are in service."""
-    limit = float(max(one.timeouts.boot + one.timeouts.healthy for one in session.cluster.groups))
+    limit = float(max(pool.timeouts.boot + pool.timeouts.healthy for pool in session.cluster.groups))
     patience, recovery = session.patience(limit), session.recovery
     yield from wait_in_service(session.status, session.provider.instances, wanted, patience, recovery)

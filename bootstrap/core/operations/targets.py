@@ -29,15 +29,13 @@ def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[
     entry = cluster.https is not None and cluster.https.pool == pool.name
     patience = session.patience(pool.timeouts.healthy if entry else min(RECOVERY, pool.timeouts.healthy))
     nodes = session.nodes()
-    names = {one["instance"]: one["hostname"] for one in nodes}
-    drained = {one["instance"] for one in nodes if one["availability"] != "active"}
+    names = {node["instance"]: node["hostname"] for node in nodes}
+    drained = {node["instance"] for node in nodes if node["availability"] != "active"}
     progress = patience.start()
-    while others := (yield from _list_others(session, {one.id for one in leaving}, drained)):
+    while others := (yield from _list_others(session, {machine.id for machine in leaving}, drained)):
         late = find_late(others, entry=entry)
-        lines = {
-            names.get(one.instance, one.instance): f"{one.group} does not use it: {one.reason or one.state}"
-            for one in late
-        }
+        named = ((names.get(target.instance, target.instance), target) for target in late)
+        lines = {name: f"{target.group} does not use it: {target.reason or target.state}" for name, target in named}
         if not lines:
             return
         if patience.is_over(progress):
@@ -63,23 +61,23 @@ def _list_others(
         raise survey.error
     if survey.error:
         yield Note(f"warning: cannot wait for the load balancer: {survey.error.what}; {survey.error.fix}")
-    groups = {one.group for one in survey.targets if one.instance in leaving and one.state == "healthy"}
+    groups = {target.group for target in survey.targets if target.instance in leaving and target.state == "healthy"}
     ignored = {*leaving, *drained}
-    return [one for one in survey.targets if one.group in groups and one.instance not in ignored]
+    return [target for target in survey.targets if target.group in groups and target.instance not in ignored]
 
 
 def find_late(others: Sequence[Target], *, entry: bool) -> list[Target]:
     """The targets to wait for: new ones, failing entry nodes, and all of a group that has no healthy one."""
     states, unserved = {"initial", "unhealthy"} if entry else {"initial"}, _find_unserved(others)
-    return [one for one in others if one.state in states or one.group in unserved]
+    return [target for target in others if target.state in states or target.group in unserved]
 
 
 def _find_unserved(targets: Sequence[Target]) -> set[str]:
-    return {one.group for one in targets} - {one.group for one in targets if one.state == "healthy"}
+    return {target.group for target in targets} - {target.group for target in targets if target.state == "healthy"}
 
 
 def _last_target_error(session: Session, leaving: Sequence[Instance], why: str) -> BootstrapError:
-    file, names = session.cluster.file, [one.hostname for one in leaving]
+    file, names = session.cluster.file, [machine.hostname for machine in leaving]
     return BootstrapError(
         f"the load balancer would have no healthy target left ({why})",
         where=", ".join(names),

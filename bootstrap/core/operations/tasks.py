@@ -22,7 +22,6 @@ FIRST_BOOT = 300.0  # seconds for which the first stacks wait for machines
 
 
 def list_interruptions(session: Session, absences: Sequence[Absence]) -> list[str]:
-    """A line for each service that is interrupted."""
     if not absences:
         return []
     view = session.ask()
@@ -39,33 +38,35 @@ def wait_for_pools(session: Session) -> Iterator[Event]:
     def wanted(machines: Sequence[Instance]) -> list[str]:
         return [name for pool, size in sizes.items() for name in grouped(pool, size, ())(machines)]
 
-    limit = min(FIRST_BOOT, max(one.timeouts.boot for one in session.cluster.groups))
+    limit = min(FIRST_BOOT, max(pool.timeouts.boot for pool in session.cluster.groups))
     with suppress(BootstrapError):  # the wait for a healthy cluster reports the cause
         yield from wait_in_service(session.status, session.instances, wanted, session.patience(limit), session.recovery)
 
 
 def wait_for_tasks(session: Session) -> Iterator[Event]:
     """Wait until all services run their tasks. Those that fail get a warning; BootstrapError if one takes too long."""
-    timeout = float(max(one.timeouts.healthy for one in session.cluster.groups))
+    timeout = float(max(pool.timeouts.healthy for pool in session.cluster.groups))
     late = moves.await_tasks(session.ask(), timeout)
-    lines = {one["name"]: f"service {one['name']} runs {one['running']} of {one['desired']} tasks" for one in late}
-    yield from (Note(f"warning: {lines[one['name']]}: {one['error']}") for one in late if one["error"])
-    if slow := [lines[one["name"]] for one in late if not one["error"]]:
+    lines = {
+        service["name"]: f"service {service['name']} runs {service['running']} of {service['desired']} tasks"
+        for service in late
+    }
+    yield from (Note(f"warning: {lines[service['name']]}: {service['error']}") for service in late if service["error"])
+    if slow := [lines[service["name"]] for service in late if not service["error"]]:
         fix = f"run `bootstrap status {session.cluster.file} --services` to see the cause"
         raise BootstrapError(f"after {timeout:g} s, {'; '.join(slow)}", fix=fix, code="tasks_lost")
 
 
-def spread_tasks(session: Session, wish: Spread) -> list[SpreadService]:
+def spread_tasks(session: Session, request: Spread) -> list[SpreadService]:
     """Spread tasks once, within the longest `timeouts.drain`: see `moves.spread`."""
     view = session.ask()
-    if not wish.get("dry_run") and not moves.moves_tasks(view):  # an older leader would not complete a move
+    if not request.get("dry_run") and not moves.moves_tasks(view):  # an older leader would not complete a move
         what, fix = "the agents are too old to move tasks", f"run `bootstrap up {session.cluster.file}`"
         raise BootstrapError(what, where=session.cluster.name, fix=fix, code="old_agent")
-    return moves.spread(view, wish, float(max(one.timeouts.drain for one in session.cluster.groups)))
+    return moves.spread(view, request, float(max(pool.timeouts.drain for pool in session.cluster.groups)))
 
 
 def describe_spread(service: SpreadService) -> str:
-    """A result of `spread_tasks` in a line."""
     before, after = (
         ", ".join(f"{node} {count}" for node, count in service[key].items()) for key in ("before", "after")
     )
@@ -88,17 +89,17 @@ def spread_new_stacks(session: Session, plan: Plan) -> Iterator[Event]:
 
 
 def _spread(session: Session, work: str, **selection: Unpack[Spread]) -> Iterator[Event]:
-    wish: Spread = {**selection, "reason": f"to spread its tasks after {work}"}
+    request: Spread = {**selection, "reason": f"to spread its tasks after {work}"}
     if moves.moves_tasks(session.ask()):
-        yield from (Note(f"tasks of service {describe_spread(one)}") for one in spread_tasks(session, wish))
+        yield from (Note(f"tasks of service {describe_spread(service)}") for service in spread_tasks(session, request))
 
 
 def spread_after_plan(session: Session, plan: Plan) -> Iterator[Event]:
     """Spread the tasks that a plan has moved off the nodes whose engines it restarted."""
-    pools = {one.resource.group for one in plan.changes if isinstance(one.resource, NodeSettings)}
+    pools = {change.resource.group for change in plan.changes if isinstance(change.resource, NodeSettings)}
     yield from spread_after(session, "the restart of engines", pools=pools)
 
 
 def list_new_stacks(plan: Plan) -> list[str]:
-    """The names of the stacks that a plan creates."""
-    return [one.resource.name for one in plan.changes if (one.resource.kind, one.action) == ("stack", Action.CREATE)]
+    created = (change.resource for change in plan.changes if change.action is Action.CREATE)
+    return [resource.name for resource in created if resource.kind == "stack"]

@@ -59,7 +59,6 @@ def order(plan: Plan) -> Waits:
 
 
 def steps(change: Change) -> tuple[Step, ...]:
-    """The steps of one change, in their order."""
     key = change.resource.key
     if change.action is Action.REPLACE:
         return Step(key, Part.DELETE), Step(key, Part.MAKE)
@@ -140,7 +139,7 @@ def _run_steps(
                 return
             ended, _ = wait(running, return_when=FIRST_COMPLETED)
             on_step_end()
-            for future in sorted(ended, key=lambda one: running[one]):
+            for future in sorted(ended, key=lambda future: running[future]):
                 yield from work.ended(running.pop(future), future.exception())
         except KeyboardInterrupt:
             if work.interrupted:  # the second time, wait only as long as the thread pool does
@@ -174,7 +173,6 @@ class _Progress:
         return all(self._changes[key].resource.alone for key in self._errors)
 
     def do(self, step: Step) -> None:
-        """Call the method of the resource."""
         change = self._changes[step.key]
         verb = verb_of(change.action, step.part)
         place = f"apply.{change.resource.kind}.{verb}"
@@ -194,7 +192,6 @@ class _Progress:
             yield ChangeStarted(self._changes[step.key])
 
     def ended(self, step: Step, error: BaseException | None) -> Iterator[Event]:
-        """Note that a step ended."""
         change = self._changes[step.key]
         if error is not None:
             self._errors[step.key] = _as_bootstrap_error(error, step.key)
@@ -206,7 +203,6 @@ class _Progress:
             yield ChangeDone(change, self._clock() - self._began[step.key])
 
     def skipped(self) -> Iterator[Event]:
-        """An event for every change that was not completed."""
         because = "interrupted" if self.interrupted else f"{', '.join(sorted(self._errors))} failed"
         for key, change in self._changes.items():
             if key not in self._done and key not in self._errors:

@@ -1,7 +1,6 @@
 """The data disks in the plan of `up`: which ones it creates or changes, and what it refuses so that no data is lost.
 
-The control object lists the disks of the cluster by name: {"id", "generation", "source", "blank"}. A node formats its
-disk only while it is `blank`, which ends before the node gets tasks. `creating` is the generation that a run creates.
+The control object lists the disks of the cluster: see DiskEntry.
 """
 
 from __future__ import annotations
@@ -39,7 +38,6 @@ class DataDisk(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object, which lists it."""
         return (f"control/{self.cluster}",)
 
     def create(self) -> None:
@@ -110,8 +108,8 @@ def plan_disks(
 def _refuse_changed_pools(cluster: Cluster, instances: Sequence[Instance]) -> Iterator[BootstrapError]:
     """A machine gets or loses its disk only by being replaced, and its services would then find empty volumes."""
     for pool in cluster.pools:
-        machines = (one for one in instances if one.pool == pool.name and one.state != "terminating")
-        if names := [one.hostname for one in machines if bool(one.disk) != bool(pool.data)]:
+        machines = (machine for machine in instances if machine.pool == pool.name and machine.state != "terminating")
+        if names := [machine.hostname for machine in machines if bool(machine.disk) != bool(pool.data)]:
             what = f"cannot add `data`: a new disk would hide the volumes on {shorten_list(names)}"
             if pool.data is None:
                 what = f"cannot remove `data`: the successors of {shorten_list(names)} would have empty volumes"
@@ -130,15 +128,15 @@ class _Planner:
     cluster: Cluster
     provider: Storing
     control: Control
-    found: Sequence[Disk]
+    disks: Sequence[Disk]
     plan: DiskPlan
     kept: list[Disk] = field(default_factory=list)
 
     def add_pool(self, pool: Pool) -> None:
         if pool.data is None or not pool.disks:
             return
-        current, before = current_disks(self.found), len(self.plan.desired)
-        for name, zone in disk_zones(self.cluster, pool, self.found).items():
+        current, before = current_disks(self.disks), len(self.plan.desired)
+        for name, zone in disk_zones(self.cluster, pool, self.disks).items():
             source, old = pool.data.sources.get(name, ""), current.get(name)
             if self._needs_new(name, source, old):
                 self._add_new(pool.data, Disk(name, pool.name, zone, pool.data.size, "", 0, "", source), old)
@@ -154,7 +152,7 @@ class _Planner:
         """Whether to create a disk. An empty one never takes the place of one with data unless the user says so."""
         entry, choice = self._entry(name), self.cluster.kept_disks
         announced = old is not None and old.generation == entry.get("creating")
-        lost = "id" in entry and not announced and all(one.id != entry["id"] for one in self.found)
+        lost = "id" in entry and not announced and all(disk.id != entry["id"] for disk in self.disks)
         if not lost and (old is None or (source and source != old.source)):
             return True
         if lost and source and source != entry["source"]:
@@ -207,14 +205,14 @@ class _Planner:
 
     def _add_cost(self, pool: Pool, wanted: Sequence[DataDisk]) -> None:
         """Only a plan that changes the pool's disks shows their cost."""
-        if any(one not in self.plan.existing for one in wanted):
-            size = sum(one.size for one in wanted)
+        if any(disk not in self.plan.existing for disk in wanted):
+            size = sum(disk.size for disk in wanted)
             what = f"disks of pool {pool.name}: {size} GiB, {self.provider.describe_disk_cost(wanted[0].type, size)}"
             self.plan.notes.append(Note("cost", None, what, "`down` keeps them; only `down --purge` deletes them"))
 
     def refuse_kept(self) -> None:
         if self.kept:
-            names = ", ".join(f"{one.name} ({one.size} GiB)" for one in self.kept)
+            names = ", ".join(f"{disk.name} ({disk.size} GiB)" for disk in self.kept)
             what = f"an earlier cluster with this name has left data disks: {names}"
             use = f"run `bootstrap up {self.cluster.file} --use-disks` to continue with their data"
             fix = f"{use}; --new-disks creates empty disks and keeps these"

@@ -37,13 +37,13 @@ def refuse_upgrade(
     `encrypted` are the names of the encrypted networks, whose traffic some versions do not exchange with others. If such
     versions are already mixed, replacing the rest ends this, and is allowed.
     """
-    for pool in (one for one in cluster.groups if only in {None, one.name}):
-        old = [one for one in engines if one.pool == pool.name and one.outdated]
+    for pool in (pool for pool in cluster.groups if only in {None, pool.name}):
+        old = [engine for engine in engines if engine.pool == pool.name and engine.outdated]
         version = _future_engine(cluster, control, pool, engines)
         if not old or version is None:
             continue
-        newest = max(old, key=lambda one: parsed(one.version))
-        refuse_version(cluster, newest, version, {one.version for one in engines}, encrypted)
+        newest = max(old, key=lambda engine: parsed(engine.version))
+        refuse_version(cluster, newest, version, {engine.version for engine in engines}, encrypted)
 
 
 def refuse_version(
@@ -61,8 +61,8 @@ def _future_engine(cluster: Cluster, control: Control | None, pool: Pool, engine
 
     A new machine with the same image and packages shows it. Images can contain another engine than the inventory names.
     """
-    alike = {one.name for one in cluster.groups if (one.image, _source(one)) == (pool.image, _source(pool))}
-    if new := [one.version for one in engines if one.pool in alike and not one.outdated]:
+    alike = {other.name for other in cluster.groups if (other.image, _source(other)) == (pool.image, _source(pool))}
+    if new := [engine.version for engine in engines if engine.pool in alike and not engine.outdated]:
         return max(new, key=parsed)
     if pool.docker.packages is Packages.DOCKER_CE:
         return pool.docker.version or engine_of(control)
@@ -103,11 +103,11 @@ def outdated_engines(cluster: Cluster, view: View | Silence, instances: Sequence
     if not cluster.by_hosts or isinstance(view, Silence):
         return []
     versions = {node["instance"]: str(node["engine"]) for node in view.nodes}
-    found = []
-    for one in instances:
-        pool, have = cluster.pool(one.pool), versions.get(one.id, "")
-        wanted = pool.docker_of(one.hostname).version if pool else None
+    outdated = []
+    for machine in instances:
+        pool, have = cluster.pool(machine.pool), versions.get(machine.id, "")
+        wanted = pool.docker_of(machine.hostname).version if pool else None
         if wanted and () < parsed(have) < parsed(wanted):
             why = f"its engine is {have.partition('+')[0]}, and `docker.version` is {wanted}"
-            found.append(Outdated(one.hostname, why))
-    return found
+            outdated.append(Outdated(machine.hostname, why))
+    return outdated

@@ -61,7 +61,7 @@ def _needed_replacement(
     swarm = view()
     if isinstance(swarm, Silence):
         return replacing
-    on = {one.id for one in provider.instances() if one.state == "running"}
+    on = {machine.id for machine in provider.instances() if machine.state == "running"}
     ready = (node for node in swarm.nodes if node["state"] == "ready" and node["reachability"] == "reachable")
     well = {node["instance"] for node in ready} & on
     needed = replacing["instance"] not in well and len(well) <= provider.sizes()[MANAGERS]
@@ -86,7 +86,7 @@ def plan_replacing(
     if isinstance(view, View):
         listed = _with_swarm(cluster, provider, listed, view, say)
     else:  # machines that may be members are not deleted until a manager responds
-        desired, existing = (_without_hosts(one, listed.leaving) for one in (listed.desired, listed.existing))
+        desired, existing = (_without_hosts(side, listed.leaving) for side in (listed.desired, listed.existing))
         listed = replace(listed, desired=desired, existing=existing)
     disks = plan_disks(cluster, provider, control, listed.instances)
     logs = provider.plan_logs() if cluster.logs_in_cloud and isinstance(provider, Logging) else ((), ())
@@ -94,14 +94,14 @@ def plan_replacing(
         cluster.name,
         [*listed.desired, *disks.desired, *logs[0]],
         [*listed.existing, *disks.existing, *logs[1]],
-        outdated=[one for one in _outdated(cluster, provider, view, listed) if one.name not in listed.leaving],
-        unknown=() if isinstance(view, View) else unknown_kinds(cluster, made=bool(listed.existing)),
+        outdated=[old for old in _outdated(cluster, provider, view, listed) if old.name not in listed.leaving],
+        unknown=() if isinstance(view, View) else unknown_kinds(cluster, exists=bool(listed.existing)),
     )
     refusals = (*disks.refusals, *find_refusals(cluster, control, view, plan.changes))
     notes = (
         *mixed_engines(cluster, control, view, listed.desired),
         *newer_agent(view),
-        *(one.as_json() for one in (*disks.notes, *_consequences(cluster, view, plan, listed.instances))),
+        *(note.as_json() for note in (*disks.notes, *_consequences(cluster, view, plan, listed.instances))),
     )
     agents = diff(cluster.name, *outdated_agents(view, provider, listed.instances, listed.leaving))
     return replace(plan, notes=notes, agents=agents.changes, refusals=refusals)
@@ -154,30 +154,29 @@ def _with_swarm(
     """The same with what is inside the swarm: nodes to remove, networks, stacks and engine settings."""
     if cluster.by_hosts and listed.coming and view.agent.where in listed.leaving:
         # Only this manager responds, so it must admit the new one. It is removed when `up` ends the replacement.
-        leaving = {name: one for name, one in listed.leaving.items() if name != view.agent.where}
+        leaving = {name: machine for name, machine in listed.leaving.items() if name != view.agent.where}
         listed = replace(listed, existing=_without_hosts(listed.existing, {view.agent.where}), leaving=leaving)
-    wanted, found = changed_settings(cluster, view, provider, listed.instances, listed.leaving, say=say)
-    behind = tuple(one.key for one in (*wanted, *listed.coming))
+    wanted, reported = changed_settings(cluster, view, provider, listed.instances, listed.leaving, say=say)
+    behind = tuple(resource.key for resource in (*wanted, *listed.coming))
     nodes = leaving_nodes(cluster, view, listed.leaving, say, behind)
     members = mark_lost_members(listed.existing, view, listed.instances)
-    hosts = tuple(one.key for one in listed.desired if one.kind == "host")
+    hosts = tuple(resource.key for resource in listed.desired if resource.kind == "host")
     leader = find_leader(provider, view, listed.instances)
     options, present = changed_options(cluster, view, leader, hosts if cluster.by_hosts else ())
     return replace(
         listed,
         desired=[*listed.desired, *options, *_inside_desired(cluster, view, read_logins(cluster, say), say), *wanted],
-        existing=[*members, *nodes, *present, *_inside_existing(cluster, view), *found],
+        existing=[*members, *nodes, *present, *_inside_existing(cluster, view), *reported],
     )
 
 
 def _without_hosts(resources: Iterable[Resource], names: Collection[str]) -> list[Resource]:
-    return [one for one in resources if one.kind != "host" or one.name not in names]
+    return [resource for resource in resources if resource.kind != "host" or resource.name not in names]
 
 
 def _seated(control: Control | None, instances: Iterable[Instance]) -> set[str]:
-    """The hostnames of the managers that have joined."""
     seats = (control or NO_CONTROL)["seats"]
-    return {one.hostname for one in instances if one.id in seats and seats[one.id]["node_id"]}
+    return {machine.hostname for machine in instances if machine.id in seats and seats[machine.id]["node_id"]}
 
 
 def drift_of(cluster: Cluster, view: View) -> Plan:
@@ -211,16 +210,14 @@ def refuse_unfinished_run(cluster: Cluster, control: Control | None) -> None:
         )
 
 
-def unknown_kinds(cluster: Cluster, *, made: bool) -> tuple[str, ...]:
+def unknown_kinds(cluster: Cluster, *, exists: bool) -> tuple[str, ...]:
     """The kinds of resources that cannot be compared without a manager."""
-    kinds = (("node", made), ("network", cluster.networks), ("stack", cluster.stacks))
+    kinds = (("node", exists), ("network", cluster.networks), ("stack", cluster.stacks))
     return ("swarm", *(kind for kind, wanted in kinds if wanted))
 
 
 def list_ejectable(provider: Provider, cluster: Cluster) -> Sequence[Resource]:
-    """What we installed on the machines. BootstrapError if groups create the machines, because nothing would delete
-    them.
-    """
+    """What we installed on the machines. BootstrapError if groups create them, because nothing would delete them."""
     if isinstance(provider, Ejecting):
         return provider.ejected()
     fix = f"`bootstrap down {cluster.file}` deletes the cluster; `bootstrap reconcile {cluster.file} off` pauses its upkeep"
@@ -242,17 +239,17 @@ def diff(
     the order of the arguments. ValueError for duplicate keys and for resources that are `after` each other.
     """
     blind = frozenset(unknown)
-    wanted = _by_key(one for one in desired if one.kind not in blind)
-    found = _by_key(one for one in existing if one.kind not in blind)
-    changes = [_change(wanted[key], found.get(key)) for key in _ordered(wanted)]
-    gone = [key for key in reversed(_ordered(found)) if key not in wanted]
+    wanted = _by_key(resource for resource in desired if resource.kind not in blind)
+    present = _by_key(resource for resource in existing if resource.kind not in blind)
+    changes = [_change(wanted[key], present.get(key)) for key in _ordered(wanted)]
+    gone = [key for key in reversed(_ordered(present)) if key not in wanted]
     return Plan(
         cluster=cluster,
         changes=(
             *(change for change in changes if change is not None),
-            *(Change(Action.DELETE, found[key], found[key]) for key in gone),
+            *(Change(Action.DELETE, present[key], present[key]) for key in gone),
         ),
-        outdated=tuple(sorted(outdated, key=lambda one: (one.name, one.why))),
+        outdated=tuple(sorted(outdated, key=lambda machine: (machine.name, machine.why))),
         unknown=tuple(sorted(blind)),
     )
 
@@ -260,18 +257,17 @@ def diff(
 def _by_key(resources: Iterable[Resource]) -> dict[str, Resource]:
     """The resources by key; ValueError for a duplicate."""
     known: dict[str, Resource] = {}
-    for one in resources:
-        if one.key in known:
-            raise ValueError(f"two resources have the key {one.key}")
-        known[one.key] = one
+    for resource in resources:
+        if resource.key in known:
+            raise ValueError(f"two resources have the key {resource.key}")
+        known[resource.key] = resource
     return known
 
 
 def _ordered(resources: Mapping[str, Resource]) -> list[str]:
     """The keys, each behind those that it is `after`, otherwise by name."""
-    sorter = TopologicalSorter(
-        {key: [name for name in one.after if name in resources] for key, one in resources.items()}
-    )
+    graph = {key: [name for name in resource.after if name in resources] for key, resource in resources.items()}
+    sorter = TopologicalSorter(graph)
     sorter.prepare()
     keys: list[str] = []
     while ready := sorted(sorter.get_ready()):
@@ -280,18 +276,17 @@ def _ordered(resources: Mapping[str, Resource]) -> list[str]:
     return keys
 
 
-def _change(wanted: Resource, found: Resource | None) -> Change | None:
-    """The change from `found` to `wanted`, or None if they are equal."""
+def _change(wanted: Resource, present: Resource | None) -> Change | None:
     new = shown_fields(wanted)
-    old = {} if found is None else shown_fields(found)
+    old = {} if present is None else shown_fields(present)
     fields = tuple(
         FieldChange(name, old.get(name), new.get(name))
         for name in {**new, **old}
-        if found is None or old.get(name) != new.get(name)
+        if present is None or old.get(name) != new.get(name)
     )
-    if found is None:
+    if present is None:
         return Change(Action.CREATE, wanted, None, fields)
     if not fields:
         return None
     replaced = any(field.name in wanted.immutable for field in fields)
-    return Change(Action.REPLACE if replaced else Action.UPDATE, wanted, found, (*fields, *wanted.details(found)))
+    return Change(Action.REPLACE if replaced else Action.UPDATE, wanted, present, (*fields, *wanted.details(present)))

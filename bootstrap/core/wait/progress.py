@@ -24,20 +24,16 @@ class Clock(Protocol):
         """Seconds that never decrease, from an arbitrary start."""
         ...
 
-    def sleep(self, seconds: float) -> None:
-        """Wait."""
-        ...
+    def sleep(self, seconds: float) -> None: ...
 
 
 class SystemClock:
     """The machine's own clock."""
 
     def now(self) -> float:
-        """Seconds that never decrease."""
         return time.monotonic()
 
     def sleep(self, seconds: float) -> None:
-        """Wait."""
         time.sleep(seconds)
 
 
@@ -57,7 +53,6 @@ class WaitProgress:
 
     @property
     def waited(self) -> float:
-        """Seconds since the wait started."""
         return self._clock.now() - self._start
 
     def settled(self, machines: Sequence[Instance]) -> float:
@@ -66,25 +61,24 @@ class WaitProgress:
         Must be called at each poll.
         """
         now = self._clock.now()
-        if any(_starts(one) for one in machines) or all(one.fault is None or one.fault.alone for one in machines):
+        starting = any(_starts(machine) for machine in machines)
+        if starting or all(machine.fault is None or machine.fault.alone for machine in machines):
             self._settled = now
         return now - self._settled
 
     def lost(self, problems: Sequence[ProblemEntry]) -> float:
         """Seconds for which no manager has responded with a quorum. Must be called at each poll."""
         now = self._clock.now()
-        gone = any(one["code"] == "no_quorum" for one in problems)
+        gone = any(problem["code"] == "no_quorum" for problem in problems)
         self._lost = (now if self._lost is None else self._lost) if gone else None
         return 0.0 if self._lost is None else now - self._lost
 
     def explain(self, problems: Sequence[ProblemEntry], machines: Sequence[Instance] = ()) -> Iterator[Note]:
-        """Report the reasons for waiting, once the machines had time to boot. Unchanged reasons are repeated every
-        REMIND seconds.
-        """
-        now, reasons = self._clock.now(), [(one["code"], one["node"]) for one in problems]
+        """Report the reasons for waiting, once the machines had time to boot, and again every REMIND seconds."""
+        now, reasons = self._clock.now(), [(problem["code"], problem["node"]) for problem in problems]
         if reasons != self._reasons:
             self._reasons, self._since = reasons, now
-        booting = boots(machines) or any(one["code"] in {"no_quorum", "no_leader"} for one in problems)
+        booting = boots(machines) or any(problem["code"] in {"no_quorum", "no_leader"} for problem in problems)
         patient = self.waited < PATIENCE and (booting or now - self._since < MOMENT)
         if not problems or patient or (reasons == self._shown_reasons and now - self._shown_at < REMIND):
             return
@@ -106,7 +100,7 @@ class WaitProgress:
 
 def in_words(problems: Sequence[ProblemEntry]) -> str:
     """`prod-web-1: its engine is down; prod-web-2: …; and 2 more`."""
-    return shorten_list([": ".join(filter(None, (one["node"], one["message"]))) for one in problems], "; ")
+    return shorten_list([": ".join(filter(None, (problem["node"], problem["message"]))) for problem in problems], "; ")
 
 
 def step(machine: Instance) -> str:
@@ -118,7 +112,7 @@ def step(machine: Instance) -> str:
 
 def steps(machines: Sequence[Instance], nodes: Sequence[NodeStatus]) -> dict[str, str]:
     """The step of each machine. For nodes, it is their state in the swarm."""
-    reported = {one.hostname: step(one) for one in machines}
+    reported = {machine.hostname: step(machine) for machine in machines}
     for node in nodes:
         if node["instance"] and reported.get(node["hostname"]) in {"", "joined"}:
             reported[node["hostname"]] = _in_swarm(node)
@@ -126,8 +120,8 @@ def steps(machines: Sequence[Instance], nodes: Sequence[NodeStatus]) -> dict[str
 
 
 def boots(machines: Sequence[Instance]) -> bool:
-    """Whether one of the machines is booting."""
-    return any(one.fault is None and (one.state == "pending" or one.step in BOOTING) for one in machines)
+    faultless = (machine for machine in machines if machine.fault is None)
+    return any(machine.state == "pending" or machine.step in BOOTING for machine in faultless)
 
 
 def _starts(machine: Instance) -> bool:

@@ -35,7 +35,7 @@ LASTING = 30.0  # seconds of a refusal, because a machine that is being terminat
 BY_HAND = frozenset({"machine_fault", "disk_full"})  # codes of problems that a person caused and must end
 # Codes of problems that the leader repairs.
 UPKEEP = frozenset({"ghost", "availability", "token_stale", "manager_demoted"})
-FEWER = frozenset({"pool_short", "zones"})  # codes of problems that follow from a machine that does not join
+FEWER = frozenset({"pool_short", "zones"})  # these follow from a machine that does not join
 
 
 @dataclass(frozen=True)
@@ -53,11 +53,9 @@ class Patience:
     file: str = "FILE"
 
     def start(self) -> WaitProgress:
-        """Start a wait."""
         return WaitProgress(self.clock, self.reported)
 
     def is_over(self, progress: WaitProgress) -> bool:
-        """Whether the timeout has passed."""
         return progress.waited >= self.timeout
 
     def pause(self) -> Iterator[Event]:
@@ -79,21 +77,21 @@ def wait_formed(
     while True:
         reach("wait.quorum")
         control, machines = provider.control(), provider.instances()
-        yield from progress.advance({one.hostname: step(one) for one in machines})
+        yield from progress.advance({machine.hostname: step(machine) for machine in machines})
         phase = (control or NO_CONTROL)["phase"]
         view = observe(provider, control, machines) if phase == FORMED else Silence()
         if isinstance(view, View):
             return
-        managers = [one for one in machines if one.role is Role.MANAGER]
-        if managers and all(one.state == "running" and one.hostname in view.outside for one in managers):
+        managers = [machine for machine in machines if machine.role is Role.MANAGER]
+        if managers and all(machine.state == "running" and machine.hostname in view.outside for machine in managers):
             raise _swarm_lost_error(patience)
-        if found := find_forming_blocker(control, managers, progress.settled(managers)):
-            raise found.error(patience.cluster, patience.again, "not_formed")
+        if blocker := find_forming_blocker(control, managers, progress.settled(managers)):
+            raise blocker.error(patience.cluster, patience.again, "not_formed")
         if refusals is not None:
             refusals.check_forming(managers=bool(managers))
         yield from recovery.restore(machines, view.down)
         short = describe_refusals(provider.lacking())
-        missing = [Problem("pool_short", None, one, "").as_json() for one in short]
+        missing = [Problem("pool_short", None, reason, "").as_json() for reason in short]
         yield from progress.explain(
             [*missing, *(_no_quorum(view, patience) if was_formed else _late_machines(machines))], machines
         )
@@ -125,14 +123,14 @@ def wait_healthy(
         yield from progress.advance(steps(machines, document["nodes"]))
         if is_settled(document) or (document["healthy"] and patience.is_over(progress)):
             return
-        _require_disks(document, [one.hostname for one in machines])
+        _require_disks(document, [machine.hostname for machine in machines])
         if error := _stuck_error(document):
             raise error
-        if found := find_health_blocker(document, machines, progress.lost(document["problems"])):
-            raise found.error(document["cluster"], patience.again, "unhealthy")
+        if blocker := find_health_blocker(document, machines, progress.lost(document["problems"])):
+            raise blocker.error(document["cluster"], patience.again, "unhealthy")
         if recovery is not None:
             yield from recovery.restore(
-                machines, [one["hostname"] for one in document["nodes"] if one["state"] != "ready"]
+                machines, [node["hostname"] for node in document["nodes"] if node["state"] != "ready"]
             )
         yield from progress.explain(document["problems"] or _updates(document), machines)
         if patience.is_over(progress):
@@ -146,23 +144,23 @@ def is_settled(document: Status) -> bool:
 
 
 def _updates(document: Status) -> list[ProblemEntry]:
-    return [one for one in document["notes"] or () if one["code"] in {UPDATING, STARTING}]
+    return [note for note in document["notes"] or () if note["code"] in {UPDATING, STARTING}]
 
 
 def _stuck_error(document: Status) -> BootstrapError | None:
     """The error for updates that swarm has given up, once nothing but services is left to wait for."""
-    stuck = [one for one in document["problems"] if one["code"] in STUCK]
-    if not stuck or any(one["code"] not in OF_SERVICES for one in document["problems"]):
+    stuck = [problem for problem in document["problems"] if problem["code"] in STUCK]
+    if not stuck or any(problem["code"] not in OF_SERVICES for problem in document["problems"]):
         return None
-    what, fix = ("; ".join(one[key] for one in stuck) for key in ("message", "fix"))
+    what, fix = ("; ".join(problem[key] for problem in stuck) for key in ("message", "fix"))
     return BootstrapError(what, where=document["cluster"], fix=fix, code="unhealthy")
 
 
 def _require_disks(document: Status, awaited: Collection[str]) -> None:
     """Raise BootstrapError if the engine of one of these machines waits until a person has repaired its data disk."""
-    for one in document["problems"]:
-        if one["code"] == UNUSABLE and one["node"] in awaited:
-            raise BootstrapError(one["message"], where=one["node"] or "", fix=one["fix"], code="unhealthy")
+    for problem in document["problems"]:
+        if problem["code"] == UNUSABLE and problem["node"] in awaited:
+            raise BootstrapError(problem["message"], where=problem["node"] or "", fix=problem["fix"], code="unhealthy")
 
 
 def healthy_timeout(cluster: Cluster, document: Status) -> float:
@@ -172,15 +170,16 @@ def healthy_timeout(cluster: Cluster, document: Status) -> float:
     drain, and proxies behind a load balancer their time to stop.
     """
     limits = [pool.timeouts for pool in cluster.groups]
-    boot = max(one.boot for one in limits)
-    short = any(one["code"] == "pool_short" for one in document["problems"])  # perhaps they do not even exist yet
-    age = min((one["age_s"] for one in document["unjoined"]), default=0 if short else boot)
+    boot = max(limit.boot for limit in limits)
+    # The missing machines may not even exist yet.
+    short = any(problem["code"] == "pool_short" for problem in document["problems"])
+    age = min((machine["age_s"] for machine in document["unjoined"]), default=0 if short else boot)
     starting = max(0, boot - age) if cluster.managers.machines else 0
     leaving = any(node["machine"] == "terminating" for node in document["nodes"])
     https = cluster.https
     proxies = https.time_to_update(sum(node["pool"] == https.pool for node in document["nodes"])) if https else 0
     return float(
-        max(one.healthy for one in limits) + proxies + max(starting, max(one.drain for one in limits) * leaving)
+        max(limit.healthy for limit in limits) + proxies + max(starting, max(limit.drain for limit in limits) * leaving)
     )
 
 
@@ -202,14 +201,14 @@ def _no_quorum(view: Silence, patience: Patience) -> list[ProblemEntry]:
 
 
 def _late_machines(machines: Sequence[Instance]) -> list[ProblemEntry]:
-    """One sentence for all machines that have not joined yet."""
-    late = [f"{one.hostname} ({step(one) or one.state})" for one in machines if step(one) != "joined"]
+    booting = (machine for machine in machines if step(machine) != "joined")
+    late = [f"{machine.hostname} ({step(machine) or machine.state})" for machine in booting]
     return [Problem("late", None, f"not joined yet: {shorten_list(late)}", "").as_json()] if late else []
 
 
 def _not_formed_error(what: str, machines: Sequence[Instance], patience: Patience) -> BootstrapError:
-    late = [one for one in machines if step(one) != "joined"]
-    slow = ", ".join(f"{one.hostname} ({step(one) or one.state})" for one in late)
+    late = [machine for machine in machines if step(machine) != "joined"]
+    slow = ", ".join(f"{machine.hostname} ({step(machine) or machine.state})" for machine in late)
     return BootstrapError(
         f"{what}; not joined yet: {slow or 'none'}",
         fix=_look(patience, late[0].hostname if late else "", "--boot"),
@@ -218,9 +217,10 @@ def _not_formed_error(what: str, machines: Sequence[Instance], patience: Patienc
 
 
 def _unhealthy_error(document: Status, patience: Patience) -> BootstrapError:
-    problems = "; ".join(": ".join(filter(None, (one["node"], one["message"]))) for one in document["problems"])
-    stuck = any(one["code"] in STUCK for one in document["problems"])  # another run would repeat that update
-    again = "" if stuck else f", then `{patience.again}` to continue"
+    texts = (": ".join(filter(None, (problem["node"], problem["message"]))) for problem in document["problems"])
+    problems = "; ".join(texts)
+    stuck = any(problem["code"] in STUCK for problem in document["problems"])
+    again = "" if stuck else f", then `{patience.again}` to continue"  # another run would repeat a stuck update
     return BootstrapError(
         f"not healthy within {patience.timeout:.0f} s: {problems}",
         where=document["cluster"],
@@ -241,9 +241,9 @@ def grouped(pool: str, count: int, besides: Collection[str]) -> Wanted:
     """
 
     def wanted(machines: Sequence[Instance]) -> list[str]:
-        ours = (one for one in machines if one.pool == pool and one.id not in besides and one.state != "terminating")
-        found = [one.hostname for one in ours]
-        return [*found, *(f"{pool} {number}" for number in range(len(found) + 1, count + 1))]
+        ours = (machine for machine in machines if machine.pool == pool and machine.id not in besides)
+        names = [machine.hostname for machine in ours if machine.state != "terminating"]
+        return [*names, *(f"{pool} {number}" for number in range(len(names) + 1, count + 1))]
 
     return wanted
 
@@ -263,30 +263,30 @@ def wait_in_service(
     progress = patience.start()
     while True:
         reach("wait.service")
-        every = instances()
-        names = wanted(every)
-        machines = {one.hostname: one for one in every if one.hostname in names}
+        listed = instances()
+        names = wanted(listed)
+        machines = {machine.hostname: machine for machine in listed if machine.hostname in names}
         document = status()
         nodes = {node["instance"]: node for node in document["nodes"] if responds(node)}
-        in_service = {name for name, one in machines.items() if serves(one, nodes.get(one.id))}
+        in_service = {name for name, machine in machines.items() if serves(machine, nodes.get(machine.id))}
         yield from progress.advance(
-            {name: "active" if name in in_service else step(one) for name, one in machines.items()}
+            {name: "active" if name in in_service else step(machine) for name, machine in machines.items()}
         )
         late = sorted(set(names) - in_service)
         if not late:
             return
         _require_disks(document, late)
-        found = [machines[name] for name in late if name in machines]
-        settled, lost = progress.settled(found), progress.lost(document["problems"])
-        blocker = find_quorum_blocker(document, every, lost)
-        if len(found) == len(late):
-            blocker = blocker or find_service_blocker(document, found, settled)
+        existing = [machines[name] for name in late if name in machines]
+        settled, lost = progress.settled(existing), progress.lost(document["problems"])
+        blocker = find_quorum_blocker(document, listed, lost)
+        if len(existing) == len(late):
+            blocker = blocker or find_service_blocker(document, existing, settled)
         if blocker:
             raise blocker.error(patience.cluster, patience.again, "unhealthy")
         yield from recovery.restore(list(machines.values()))
         yield from progress.explain(_waiting(document, late), list(machines.values()))
         if patience.is_over(progress):
-            raise _timeout_error(late, found, patience)
+            raise _timeout_error(late, existing, patience)
         yield from patience.pause()
 
 
@@ -296,26 +296,24 @@ def _look(patience: Patience, name: str, *options: str) -> str:
     return f"run `{command}` to see the cause, then `{patience.again}` to continue"
 
 
-def _timeout_error(late: Sequence[str], found: Sequence[Instance], patience: Patience) -> BootstrapError:
-    """The error for machines that are `late`. `found` are those that exist."""
+def _timeout_error(late: Sequence[str], existing: Sequence[Instance], patience: Patience) -> BootstrapError:
+    """The error for machines that are `late`. `existing` are those that exist."""
     return BootstrapError(
         f"not in service within {patience.timeout:.0f} s",
         where=", ".join(late),
-        fix=_look(patience, found[0].hostname if found else ""),
+        fix=_look(patience, existing[0].hostname if existing else ""),
         code="unhealthy",
     )
 
 
 def _waiting(document: Status, late: Sequence[str]) -> list[ProblemEntry]:
     """The reasons for waiting: the problems of these machines in the status, or else that they are not in service."""
-    problems = [one for one in document["problems"] if one["node"] in late]
+    problems = [problem for problem in document["problems"] if problem["node"] in late]
     return problems or [Problem("late", name, "it is not in service yet", "").as_json() for name in late]
 
 
 def serves(machine: Instance, node: NodeStatus | None) -> bool:
-    """Whether the machine's node has the right role and is in service. New nodes stay drained until the leader labels
-    them.
-    """
+    """Whether the machine's node has the right role and is in service. A new one is drained until the leader labels it."""
     return (
         node is not None
         and machine.state == "running"
@@ -333,7 +331,7 @@ class Blocker:
 
     def error(self, where: str, again: str, code: str) -> BootstrapError:
         """The error that ends the wait. `again` is the command that continues afterwards."""
-        first = "; ".join(f"`{one}`" for one in dict.fromkeys(self.fixes))
+        first = "; ".join(f"`{fix}`" for fix in dict.fromkeys(self.fixes))
         return BootstrapError(
             f"waiting does not help: {self.what}", where=where, fix=f"run {first}; then `{again}`", code=code
         )
@@ -344,21 +342,22 @@ def find_health_blocker(document: Status, machines: Sequence[Instance], lost: fl
 
     `lost` is how long the quorum has been lost (s).
     """
-    hurt = {one.hostname for one in machines if one.fault is not None}
+    hurt = {machine.hostname for machine in machines if machine.fault is not None}
     off = resume_upkeep(document)
-    by_hand = [one for one in document["problems"] if one["code"] in BY_HAND and one["node"] in hurt]
-    undone = [one for one in document["problems"] if off and one["code"] in UPKEEP and one not in by_hand]
+    by_hand = [problem for problem in document["problems"] if problem["code"] in BY_HAND and problem["node"] in hurt]
+    paused = document["problems"] if off else []
+    undone = [problem for problem in paused if problem["code"] in UPKEEP and problem not in by_hand]
     if by_hand and lacks_managers(machines, document["quorum"]["needed"], lost):
         return _blocker(by_hand, [], "")
-    rest = (one for one in document["problems"] if one not in by_hand and one not in undone)
-    if not (by_hand or undone) or not all(_follows(one, document, machines, hurt) for one in rest):
+    rest = (problem for problem in document["problems"] if problem not in by_hand and problem not in undone)
+    if not (by_hand or undone) or not all(_follows(problem, document, machines, hurt) for problem in rest):
         return None
     return _blocker(by_hand, undone, off)
 
 
 def find_quorum_blocker(document: Status, machines: Sequence[Instance], lost: float) -> Blocker | None:
     """What prevents a quorum that has been `lost` for this long (s). None if there is one or may be one soon."""
-    gone = any(one["code"] == "no_quorum" for one in document["problems"])
+    gone = any(problem["code"] == "no_quorum" for problem in document["problems"])
     hurt = lacks_managers(machines, document["quorum"]["needed"], lost) if gone else []
     return _blocker(_faults(hurt), [], "") if hurt else None
 
@@ -379,20 +378,21 @@ def find_service_blocker(document: Status, late: Sequence[Instance], waited: flo
     by_hand = _faults(machine for machine in late if _is_blocked(machine, waited))
     nodes = document["nodes"] if upkeep else ()
     newcomers = {node["instance"] for node in nodes if node["state"] == "ready" and node["availability"] == "drain"}
-    drained = [one for one in late if one.fault is None and one.step == "joined" and one.id in newcomers]
-    waiting = [Problem("availability", one.hostname, "it joined, but stays drained", "").as_json() for one in drained]
+    joined = (machine for machine in late if machine.fault is None and machine.step == "joined")
+    drained = [machine.hostname for machine in joined if machine.id in newcomers]
+    waiting = [Problem("availability", name, "it joined, but stays drained", "").as_json() for name in drained]
     return _blocker(by_hand, waiting, upkeep) if late and len(by_hand) + len(waiting) == len(late) else None
 
 
 def resume_upkeep(document: Status) -> str:
     """The command that resumes the automatic upkeep, or "" if it is not paused."""
-    return next((str(one["fix"]) for one in document["notes"] or () if one["code"] == "reconcile_off"), "")
+    return next((str(note["fix"]) for note in document["notes"] or () if note["code"] == "reconcile_off"), "")
 
 
 def lacks_managers(machines: Sequence[Instance], needed: int, waited: float) -> list[Instance]:
     """The managers with faults, if the others are fewer than `needed`; else none."""
-    managers = [one for one in machines if one.role is Role.MANAGER and one.state != "terminating"]
-    hurt = [one for one in managers if _is_blocked(one, waited)]
+    managers = [machine for machine in machines if machine.role is Role.MANAGER and machine.state != "terminating"]
+    hurt = [machine for machine in managers if _is_blocked(machine, waited)]
     return hurt if len(managers) - len(hurt) < needed else []
 
 
@@ -405,9 +405,9 @@ def _follows(problem: ProblemEntry, document: Status, machines: Sequence[Instanc
     """Whether the problem is only a consequence of those that a person must solve."""
     if problem["code"] not in FEWER:
         return problem["node"] in hurt
-    ids = {one["instance"] for one in document["unjoined"]}
-    out = [one for one in machines if one.id in ids]
-    return bool(out) and all(one.hostname in hurt or _has_no_seat(one, document) for one in out)
+    ids = {machine["instance"] for machine in document["unjoined"]}
+    out = [machine for machine in machines if machine.id in ids]
+    return bool(out) and all(machine.hostname in hurt or _has_no_seat(machine, document) for machine in out)
 
 
 def _has_no_seat(machine: Instance, document: Status) -> bool:
@@ -424,9 +424,9 @@ def _faults(machines: Iterable[Instance]) -> list[ProblemEntry]:
 
 def _blocker(by_hand: Sequence[ProblemEntry], undone: Sequence[ProblemEntry], upkeep: str) -> Blocker:
     """Only the first clause of each message is used: the second one says that the leader repairs it."""
-    first: list[ProblemEntry] = [{**one, "message": one["message"].partition(";")[0]} for one in undone]
+    first: list[ProblemEntry] = [{**problem, "message": problem["message"].partition(";")[0]} for problem in undone]
     because = ["automatic upkeep is paused"] if undone else []
-    fixes = [*(one["fix"] for one in by_hand), *([upkeep] if undone else [])]
+    fixes = [*(problem["fix"] for problem in by_hand), *([upkeep] if undone else [])]
     return Blocker("; ".join([in_words([*by_hand, *first]), *because]), tuple(fixes))
 
 
@@ -449,19 +449,20 @@ class Refusals:
 
     def check_health(self, document: Status) -> None:
         """Raise BootstrapError once only refused machines are missing. `document` is that of `status`."""
-        short = any(one["code"] == "pool_short" for one in document["problems"])
+        short = any(problem["code"] == "pool_short" for problem in document["problems"])
         self._check(only="", waits=not short or bool(document["unjoined"]))
 
     def _check(self, *, only: str, waits: bool) -> None:
-        found = {} if waits or not isinstance(self.provider, Refusing) else self.provider.refused()
-        lasting = {pool: one for pool, one in found.items() if only in {"", pool} and one.at >= self.started}
+        refused = {} if waits or not isinstance(self.provider, Refusing) else self.provider.refused()
+        recent = ((pool, refusal) for pool, refusal in refused.items() if refusal.at >= self.started)
+        lasting = {pool: refusal for pool, refusal in recent if only in {"", pool}}
         if not lasting:
             self._since = None
             return
         self._since = self.clock.now() if self._since is None else self._since
         if self.clock.now() - self._since >= LASTING:
-            what = "; ".join(f"pool {pool}: {one.what}" for pool, one in lasting.items())
-            fixes = "; ".join(dict.fromkeys(one.fix for one in lasting.values()))
+            what = "; ".join(f"pool {pool}: {refusal.what}" for pool, refusal in lasting.items())
+            fixes = "; ".join(dict.fromkeys(refusal.fix for refusal in lasting.values()))
             raise BootstrapError(
                 f"waiting does not help: {what}", fix=f"{fixes}; then run `{self.again}` to continue", code="refused"
             )

@@ -42,7 +42,7 @@ class Recovery:
         """
         if self._repair is not None:
             yield from self._repair.look(machines, down)
-        off = {one.hostname for one in machines if one.state == "stopped"}
+        off = {machine.hostname for machine in machines if machine.state == "stopped"}
         now = self._clock.now()
         self._since = {name: self._since.get(name, now) for name in off}
         due = sorted(name for name in off if now - self._since[name] >= MOMENT and self._times[name] < TIMES)
@@ -55,7 +55,7 @@ class Recovery:
         """Start the machines. A failure is reported and does not end the wait, which may succeed without them."""
         try:
             if plan := self._plan(due):
-                on = shorten_list([one.resource.name for one in plan.changes])
+                on = shorten_list([change.resource.name for change in plan.changes])
                 yield Note(f"starting machines that stopped: {on}")
                 yield from self._apply(plan)
         except BootstrapError as error:
@@ -67,12 +67,12 @@ class Recovery:
 def plan_start(provider: Provider, names: Collection[str]) -> Plan:
     """The changes that start these machines. Empty where a group replaces stopped machines."""
     replacing = (provider.control() or NO_CONTROL)["surge"]
-    wanted, found = (
-        [one for one in every if one.kind == "host" and one.name in names]
-        for every in (provider.desired(replacing), provider.existing())
+    wanted, existing = (
+        [resource for resource in resources if resource.kind == "host" and resource.name in names]
+        for resources in (provider.desired(replacing), provider.existing())
     )
-    plan = diff("", wanted, found)
-    return Plan(plan.cluster, tuple(one for one in plan.changes if one.action is Action.UPDATE))
+    plan = diff("", wanted, existing)
+    return Plan(plan.cluster, tuple(change for change in plan.changes if change.action is Action.UPDATE))
 
 
 class EngineRepair:
@@ -89,14 +89,13 @@ class EngineRepair:
         BootstrapError if an engine refuses the settings of the inventory too.
         """
         now = self._clock.now()
-        suspects = [one for one in machines if _may_be_down(one, down)]
-        self._since = {one.hostname: self._since.get(one.hostname, now) for one in suspects}
-        due = [
-            one for one in suspects if now - self._since[one.hostname] >= PATIENCE and one.hostname not in self._done
-        ]
+        suspects = [machine for machine in machines if _may_be_down(machine, down)]
+        self._since = {machine.hostname: self._since.get(machine.hostname, now) for machine in suspects}
+        untried = (machine for machine in suspects if machine.hostname not in self._done)
+        due = [machine for machine in untried if now - self._since[machine.hostname] >= PATIENCE]
         if not due:
             return
-        self._done.update(one.hostname for one in due)
+        self._done.update(machine.hostname for machine in due)
         with ThreadPoolExecutor(8) as threads:
             answers = list(threads.map(self._repaired, due))
         for machine, answer in zip(due, answers, strict=True):
@@ -113,9 +112,8 @@ class EngineRepair:
             return {}
 
     def _refuse(self, machines: Sequence[Instance], answers: Sequence[Mapping[str, Any]]) -> None:
-        refused = {
-            one.hostname: said["refused"] for one, said in zip(machines, answers, strict=True) if said.get("refused")
-        }
+        replies = zip(machines, answers, strict=True)
+        refused = {machine.hostname: answer["refused"] for machine, answer in replies if answer.get("refused")}
         if refused:
             raise BootstrapError(
                 f"the engine refuses these settings: {next(iter(refused.values()))}",

@@ -49,7 +49,6 @@ class Pace(NamedTuple):
 
 
 def choose_pace(provider: Provider) -> Pace:
-    """The pace that suits the cost of the provider's calls."""
     if isinstance(provider, Starting):  # each command is stored
         return Pace(machines=5.0, status=120.0, retry=15.0, wait=60.0, usage=15.0, logs=900.0)
     if isinstance(provider, Contacting):  # a list of machines is a command on each one
@@ -156,7 +155,6 @@ class Follower:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether a page has asked recently."""
         return self._now() - self._wanted_at < IDLE
 
     def restart(self) -> None:
@@ -201,7 +199,7 @@ class Follower:
 
     def measure_usage(self, instance: str) -> Mapping[str, Any]:
         """What a machine uses now: see `measure` in the agent's commands/usage.py. Raises BootstrapError."""
-        machine = next((one for one in self.snapshot.machines if one.id == instance), None)
+        machine = next((machine for machine in self.snapshot.machines if machine.id == instance), None)
         if machine is None or machine.state == "stopped" or (machine.fault and machine.fault.silent):
             raise BootstrapError("its machine does not respond", code="unreachable")
         at, usage = self._usage.get(instance, (-math.inf, {}))
@@ -232,10 +230,10 @@ class Follower:
         self._machines_due = self._now() + self.pace.machines
         if math.isinf(self.pace.machines):
             return
-        machines = [replace(one, age=0.0) for one in self._session.known_instances()[0]]
-        found = (machines, self._session.running())
-        if found != self._machines:
-            self._machines, self._due = found, 0.0
+        machines = [replace(machine, age=0.0) for machine in self._session.known_instances()[0]]
+        state = (machines, self._session.running())
+        if state != self._machines:
+            self._machines, self._due = state, 0.0
 
     def _read_status(self) -> None:
         began, self._due = self._now(), math.inf  # a change during the survey makes the next one due
@@ -243,9 +241,8 @@ class Follower:
         survey = session.survey()
         now, view = self._now(), survey.view
         events = read_events(session, now) if survey.control else ()
-        machine = next(
-            (one for one in survey.instances if isinstance(view, View) and one.hostname == view.agent.where), None
-        )
+        responder = view.agent.where if isinstance(view, View) else None
+        machine = next((machine for machine in survey.instances if machine.hostname == responder), None)
         if machine is None or self._manager is None or self._manager.where != machine.hostname:
             self._choose_manager(Agent(session.runner(machine), machine.hostname) if machine else None)
         with self._lock:

@@ -10,10 +10,11 @@ from bootstrap.core.trail import BEGAN, DONE
 
 HOUR = 3600.0
 MOST = 100  # changes that are listed
-_SAME = 10.0  # seconds: swarm starts an update a moment after the service was changed, and then reports that time
+# Seconds: swarm starts an update a moment after the service was changed, and then reports that time.
+_SAME = 10.0
 _OF_AGENTS = {"claim": "create the swarm on", "rotate": "rotate keys"}  # other actions need no explanation
 _ROUTINE = "publish"  # follows other events, and adds nothing to them
-_USUAL = {"active": "ready", "pause": "paused", "drain": "drained"}  # conditions of a working node, by availability
+_USUAL = {"active": "ready", "pause": "paused", "drain": "drained"}  # by availability
 _Document = Mapping[str, Any]
 Change = dict[str, Any]  # {"time", "what", "who", "detail", "failed"}
 
@@ -43,18 +44,19 @@ class History:
         if document["services"] is not None:
             self._changes += self._compare_services(document["services"], format_time(now))
         for service in document["services"] or ():
-            for one in service["failures"]:
-                self._failures.setdefault((service["name"], one["error"]), set()).add((one["time"], one["node"] or ""))
+            for failure in service["failures"]:
+                occurrences = self._failures.setdefault((service["name"], failure["error"]), set())
+                occurrences.add((failure["time"], failure["node"] or ""))
         oldest = format_time(now - HOUR)
-        self._changes = [one for one in self._changes if one["time"] >= oldest]
-        recent = ((key, {one for one in found if one[0] >= oldest}) for key, found in self._failures.items())
-        self._failures = {key: found for key, found in recent if found}
+        self._changes = [change for change in self._changes if change["time"] >= oldest]
+        recent = ((key, {failure for failure in seen if failure[0] >= oldest}) for key, seen in self._failures.items())
+        self._failures = {key: seen for key, seen in recent if seen}
 
     def changes(self, events: Sequence[_Document]) -> list[Change]:
         """The newest changes first, with these events of the audit trail."""
-        failures = (_describe_failures(*key, found) for key, found in self._failures.items())
-        every = [*_describe_events(events), *self._changes, *failures]
-        return sorted(every, key=lambda one: str(one["time"]))[::-1][:MOST]
+        failures = (_describe_failures(*key, seen) for key, seen in self._failures.items())
+        changes = [*_describe_events(events), *self._changes, *failures]
+        return sorted(changes, key=lambda change: str(change["time"]))[::-1][:MOST]
 
     def _compare_nodes(self, nodes: Sequence[_Document], time: str) -> Iterator[Change]:
         before, self._nodes = self._nodes, {node["id"]: (node["hostname"], _condition(node)) for node in nodes}
@@ -66,19 +68,20 @@ class History:
             elif before and before[key][1] not in {condition, ""}:
                 yield _change(time, f"{name} is {condition}", failed=condition not in _USUAL.values())
         yield from (
-            _change(time, f"{one[0]} has left") for key, one in (before or {}).items() if key not in self._nodes
+            _change(time, f"{node[0]} has left") for key, node in (before or {}).items() if key not in self._nodes
         )
 
     def _find_stopped(self, problems: Sequence[_Document], time: str) -> Iterator[Change]:
         """Without a quorum, only the problems name the machines that are off."""
-        stopped, known = {one["node"] for one in problems if one["code"] == "machine_stopped"}, self._nodes or {}
+        stopped = {problem["node"] for problem in problems if problem["code"] == "machine_stopped"}
+        known = self._nodes or {}
         for key, (name, condition) in known.items():
             if name in stopped and condition != "off":
                 known[key] = (name, "off")
                 yield _change(time, f"{name} is off", failed=True)
 
     def _compare_quorum(self, document: _Document, time: str) -> Iterator[Change]:
-        before, self._lost = self._lost, any(one["code"] == "no_quorum" for one in document["problems"])
+        before, self._lost = self._lost, any(problem["code"] == "no_quorum" for problem in document["problems"])
         if before is False and self._lost:
             yield _change(time, "no manager responds with a quorum", failed=True)
         elif before and not self._lost and document["nodes"]:
@@ -86,7 +89,8 @@ class History:
 
     def _compare_services(self, services: Sequence[_Document], time: str) -> Iterator[Change]:
         before = self._services or {}
-        self._services = {one["name"]: (one["changed_at"], one["change"]) for one in services if one["changed_at"]}
+        changed = (service for service in services if service["changed_at"])
+        self._services = {service["name"]: (service["changed_at"], service["change"]) for service in changed}
         for name, (at, text) in self._services.items():
             old = before.get(name)
             if text != "unchanged" and (old is None or old[1] != text or _seconds_between(old[0], at) > _SAME):
@@ -111,24 +115,24 @@ def _change(time: str, what: str, who: str = "", detail: str = "", *, failed: bo
     return {"time": time, "what": what, "who": who, "detail": detail, "failed": failed}
 
 
-def _describe_failures(service: str, error: str, found: set[tuple[str, str]]) -> Change:
-    time, node = max(found)
-    tasks = f"{len(found)} tasks have" if len(found) > 1 else f"a task on {node} has" if node else "a task has"
+def _describe_failures(service: str, error: str, failures: set[tuple[str, str]]) -> Change:
+    time, node = max(failures)
+    tasks = f"{len(failures)} tasks have" if len(failures) > 1 else f"a task on {node} has" if node else "a task has"
     return _change(time, f"service {service}: {tasks} failed", detail=error, failed=True)
 
 
 def _describe_events(events: Sequence[_Document]) -> Iterator[Change]:
     """One change for each run: its end replaces its start."""
-    ended = {one.get("run") or one.get("what") for one in events if one.get("outcome") != BEGAN}
-    for one in events:
-        outcome, who = str(one.get("outcome")), str(one.get("who") or "")
-        if one.get("what") == _ROUTINE or (outcome == BEGAN and (one.get("run") or one.get("what")) in ended):
+    ended = {event.get("run") or event.get("what") for event in events if event.get("outcome") != BEGAN}
+    for event in events:
+        outcome, who = str(event.get("outcome")), str(event.get("who") or "")
+        if event.get("what") == _ROUTINE or (outcome == BEGAN and (event.get("run") or event.get("what")) in ended):
             continue
-        what, node = str(one.get("what") or ""), str(one.get("node") or "")
+        what, node = str(event.get("what") or ""), str(event.get("node") or "")
         by_agent = who.startswith("agent:")
         what = _OF_AGENTS.get(what, what) if by_agent else f"bootstrap {what}"
         what += f" {node}" if node and node not in what else ""
         what += {DONE: "", BEGAN: ": running"}.get(outcome, f": {outcome}")
         who = "automatic" if by_agent else who
-        time = f"{str(one.get('time'))[:19]}Z"
-        yield _change(time, what, who, str(one.get("detail") or ""), failed=outcome not in {DONE, BEGAN})
+        time = f"{str(event.get('time'))[:19]}Z"
+        yield _change(time, what, who, str(event.get("detail") or ""), failed=outcome not in {DONE, BEGAN})

@@ -60,7 +60,7 @@ class Timeline:
     def read(self) -> Iterator[list[Line]]:
         """The lines that are new since the last call."""
         for group in self._reader.read():
-            if new := [one for one in sorted(group) if self._grep.search(one.message) and self._is_new(one.id)]:
+            if new := [line for line in sorted(group) if self._grep.search(line.message) and self._is_new(line.id)]:
                 yield new
 
     def _is_new(self, key: str) -> bool:
@@ -85,10 +85,10 @@ class CloudReader:
         """See Reader. The last millisecond of a page is held back, because the next page can continue it."""
         begun, held = datetime.now(UTC), list[Line]()
         for page in self._provider.read_logs(self._query):
-            lines = [*held, *(one for one in page if one.time >= self._query.since)]
-            last = max((one.time[:23] for one in lines), default="")
-            held = [one for one in lines if one.time >= last]
-            yield [one for one in lines if one.time < last]
+            lines = [*held, *(line for line in page if line.time >= self._query.since)]
+            last = max((line.time[:23] for line in lines), default="")
+            held = [line for line in lines if line.time >= last]
+            yield [line for line in lines if line.time < last]
             if last > format_time(begun + LATE):  # a service can write faster than its lines are read
                 break
         yield held
@@ -123,7 +123,7 @@ class VolumeReader:
         self._machine = machine
 
     def _ask(self, machine: Instance, query: Query, offsets: Mapping[str, int], after: str = "") -> LogPage:
-        wish: LogQuery = {
+        request: LogQuery = {
             "service": query.service,
             "since": query.since,
             "grep": query.grep,
@@ -131,13 +131,13 @@ class VolumeReader:
             "offsets": offsets,
             "after": after,
         }
-        return _ask_node(self._session, machine, wish)
+        return _ask_node(self._session, machine, request)
 
     def _find_machine(self) -> Instance:
         """The machine with the volume: the one that `to` names, or else the first one that has it."""
         assert self._logs is not None  # noqa: S101 - see open_reader
         host, machines = str(self._logs.to).partition("://")[2].rpartition(":")[0], _list_machines(self._session)
-        named = [one for one in machines if host in {one.hostname, one.address}]
+        named = [machine for machine in machines if host in {machine.hostname, machine.address}]
         why = ""
         for machine in named or machines:
             try:
@@ -162,7 +162,7 @@ class NodeReader:
 
     def read(self) -> Iterator[Sequence[Line]]:
         """See Reader. BootstrapError if no node responds."""
-        machines = [one for one in _list_machines(self._session) if one.state != "pending"]
+        machines = [machine for machine in _list_machines(self._session) if machine.state != "pending"]
         answers = dict(zip(machines, ask_all(self._ask, machines), strict=True))
         silent = [machine.hostname for machine, answer in answers.items() if answer is None]
         if len(silent) == len(machines):
@@ -170,9 +170,9 @@ class NodeReader:
             raise BootstrapError(what, where=self._session.cluster.name, fix=fix, code="unreachable")
         if silent:
             self._say(f"the lines of these nodes are missing, because they do not respond: {shorten_list(silent)}")
-        if any(one["cut"] for one in answers.values() if one):
+        if any(page["cut"] for page in answers.values() if page):
             self._say("only the last 20,000 lines of each task are read")
-        yield [line for one in answers.values() if one for line in _parse_lines(one["lines"])]
+        yield [line for page in answers.values() if page for line in _parse_lines(page["lines"])]
 
     def _ask(self, machine: Instance) -> LogPage | None:
         if machine.state == "stopped" or (machine.fault and machine.fault.silent):
@@ -200,9 +200,11 @@ def _list_machines(session: Session) -> Sequence[Instance]:
     return machines
 
 
-def _ask_node(session: Session, machine: Instance, wish: LogQuery) -> LogPage:
-    return Agent(session.runner(machine), machine.hostname).call_or_send(verbs.READ_LOGS, document=wish, timeout=ANSWER)
+def _ask_node(session: Session, machine: Instance, request: LogQuery) -> LogPage:
+    return Agent(session.runner(machine), machine.hostname).call_or_send(
+        verbs.READ_LOGS, document=request, timeout=ANSWER
+    )
 
 
 def _parse_lines(lines: Iterable[Mapping[str, str]]) -> list[Line]:
-    return [Line(*(one[key] for key in Line._fields)) for one in lines]
+    return [Line(*(line[key] for key in Line._fields)) for line in lines]
