@@ -38,19 +38,19 @@ def _join(context: Context, _: SimpleNamespace) -> Any:
     return {"ended": Membership(context).run()}
 
 
-def _admit(context: Context, given: SimpleNamespace) -> Any:
+def _admit(context: Context, args: SimpleNamespace) -> Any:
     from .member.admit import admit
 
-    return admit(context, read_document(given.input))
+    return admit(context, read_document(args.input))
 
 
-def _reconcile(context: Context, given: SimpleNamespace) -> Any:
-    if given.once:
+def _reconcile(context: Context, args: SimpleNamespace) -> Any:
+    if args.once:
         from .reconcile import Reconciler
 
         Reconciler(context).tick()
     else:
-        _stay(context, given.version)
+        _stay(context, args.version)
     return {"ended": True}
 
 
@@ -64,9 +64,9 @@ def _stay(context: Context, version: str) -> None:
     wake = threading.Event()
 
     def answer(argv: list[str], text: str) -> tuple[int, str]:
-        given = _parse(argv)
-        result = _run(given, version, io.StringIO(text), wake.set)
-        if given.verb == "record-machine":
+        args = _parse(argv)
+        result = _run(args, version, io.StringIO(text), wake.set)
+        if args.verb == "record-machine":
             wake.set()  # the leader labels and activates new nodes
         return result
 
@@ -108,7 +108,6 @@ _VERBS = {"boot": _boot, "join": _join, "reconcile": _reconcile, "admit": _admit
 
 
 def _parse(argv: list[str]) -> SimpleNamespace:
-    """The verb and its arguments."""
     words = [word for word in argv if word != "--json"]
     if len(words) == 1 and words[0] in _VERBS:
         return SimpleNamespace(verb=words[0], json=len(argv) > 1, root="/", once=False)
@@ -127,27 +126,27 @@ def _find(verb: str) -> Callable[[Context, SimpleNamespace], Any]:
 
 def main(argv: list[str] | None = None, version: str = "source") -> int:
     """Run one verb. Returns 0 on success, 1 if it failed or was refused; such errors never print a traceback."""
-    given = _parse(sys.argv[1:] if argv is None else argv)
-    code, output = _run(given, version, sys.stdin)
+    args = _parse(sys.argv[1:] if argv is None else argv)
+    code, output = _run(args, version, sys.stdin)
     sys.stdout.write(output)
     return code
 
 
-def _run(given: SimpleNamespace, version: str, text: TextIO, wake: Callable[[], None] | None = None) -> tuple[int, str]:
+def _run(args: SimpleNamespace, version: str, text: TextIO, wake: Callable[[], None] | None = None) -> tuple[int, str]:
     """Run a verb and return its exit code and output. `wake` is given by the resident agent: see `Service`."""
-    given.version, given.input = version, text
+    args.version, args.input = version, text
     try:
-        context = open_context(given.root, engine_is_off=given.verb == "boot", agent=version)
+        context = open_context(args.root, engine_is_off=args.verb == "boot", agent=version)
         if wake is not None:
             context = context._replace(service=SystemdService(wake))
-        document, code = _find(given.verb)(context, given), 0
+        document, code = _find(args.verb)(context, args), 0
     except AgentError as error:
         document, code = {"error": {"code": error.code, "what": error.what, "where": error.where, "fix": error.fix}}, 1
     except RETRYABLE as error:
         document, code = {"error": {"code": "failed", "what": explain(error), "where": "", "fix": ""}}, 1
-    if not given.json and code:
-        log(f"{given.verb}: {document['error']['what']}")
-    return code, json.dumps(document) + "\n" if given.json else ""
+    if not args.json and code:
+        log(f"{args.verb}: {document['error']['what']}")
+    return code, json.dumps(document) + "\n" if args.json else ""
 
 
 if __name__ == "__main__":

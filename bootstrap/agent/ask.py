@@ -10,7 +10,8 @@ import socket
 import sys
 
 SOCKET = "/run/bootstrap/agent.sock"
-TAKEN, WITH_INPUT = b"+", b"<"  # the first byte of the resident agent's answer
+TAKEN = b"+"  # the first byte of the resident agent's answer
+WITH_INPUT = b"<"  # the same, if it needs the command's input
 _PATIENCE = 2.0  # seconds: a resident agent that is stopped accepts connections, but does not answer
 
 
@@ -41,7 +42,6 @@ def ask(version: str, argv: list[str], path: str = SOCKET) -> int | None:
 
 
 def takes_commands(version: str, path: str = SOCKET) -> bool:
-    """Whether a resident agent of this version takes commands."""
     peer = socket.socket(socket.AF_UNIX)
     try:
         return _offer(peer, path, f"{version}\0status\0--local") == TAKEN
@@ -62,6 +62,6 @@ def _offer(peer: socket.socket, path: str, command: str) -> bytes:
 
 def _keep_input() -> bytes:
     """Read stdin, and replace it, so that this process can read it again."""
-    given = sys.stdin.buffer.read()
-    sys.stdin = io.TextIOWrapper(io.BytesIO(given), encoding="utf-8")
-    return given
+    data = sys.stdin.buffer.read()
+    sys.stdin = io.TextIOWrapper(io.BytesIO(data), encoding="utf-8")
+    return data

@@ -43,8 +43,8 @@ def _obey(name: str) -> None:
     _count[name] = number = _count.get(name, 0) + 1
     with open(f"{FILE}.reached", "a", encoding="utf-8") as file:
         file.write(f"{name}\n")
-    wishes = dict(line.strip().partition("=")[::2] for line in text.splitlines())
-    mode = wishes.get(f"{name}:{number}") or (wishes.get(name) if number == 1 else None)
+    modes = dict(line.strip().partition("=")[::2] for line in text.splitlines())
+    mode = modes.get(f"{name}:{number}") or (modes.get(name) if number == 1 else None)
     if mode == "kill":
         log(f"checkpoint: kill at {name}")
         os.unlink(FILE)
@@ -58,8 +58,8 @@ def _read() -> str | None:
     """The requests, if only root can have written them."""
     try:
         with open(FILE, encoding="utf-8") as file:
-            seen = os.fstat(file.fileno())
-            return file.read() if seen.st_uid == os.geteuid() and not seen.st_mode & 0o022 else None
+            stat = os.fstat(file.fileno())
+            return file.read() if stat.st_uid == os.geteuid() and not stat.st_mode & 0o022 else None
     except OSError:
         return None
 

@@ -36,7 +36,6 @@ class Clock:
         return time.time()
 
     def sleep(self, seconds: float) -> None:
-        """Wait."""
         time.sleep(seconds)
 
 
@@ -101,7 +100,6 @@ def open_context(root: str = "/", *, engine_is_off: bool = False, agent: str = "
 
 
 def open_store(config: Mapping[str, Any], engine: Any = None) -> Store:
-    """The store for the `store` section of agent.json."""
     if config.get("kind") == "directory":
         from .store.directory import DirectoryStore
 
@@ -122,8 +120,8 @@ def open_metadata(config: Mapping[str, Any], store: Store | None = None) -> Meta
     if config.get("kind") == "local":
         return LocalMetadata(config["url"])
     if config.get("kind") in CLOUDS:
-        found: Metadata = import_cloud(config["kind"], "metadata").open_metadata(config, store)
-        return found
+        metadata: Metadata = import_cloud(config["kind"], "metadata").open_metadata(config, store)
+        return metadata
     if config.get("kind") == "inventory" and store is not None:
         return InventoryMetadata(config["path"], store)
     raise AgentError(f"no metadata service of kind {config.get('kind')!r}", where="agent.json", code="config")
@@ -137,7 +135,6 @@ def import_cloud(kind: str, module: str) -> Any:
 
 
 def read_document(text: TextIO) -> Any:
-    """The JSON on a verb's stdin."""
     try:
         return json.load(text)
     except ValueError:
@@ -163,7 +160,6 @@ def _data_root(context: Context) -> Any:
 
 
 def membership_lock(context: Context) -> contextlib.AbstractContextManager[None]:
-    """Hold the lock for membership changes on this node."""
     return machine_lock(context, "lock")
 
 

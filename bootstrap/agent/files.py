@@ -16,12 +16,10 @@ class Paths(NamedTuple):
     root: str = "/"
 
     def at(self, path: str) -> str:
-        """The absolute path below `root`."""
         return os.path.join(self.root, path.lstrip("/"))
 
     @property
     def config(self) -> str:
-        """The agent's configuration."""
         return self.at(AGENT_CONFIG)
 
     @property
@@ -41,7 +39,6 @@ class Paths(NamedTuple):
 
     @property
     def daemon(self) -> str:
-        """The engine's configuration."""
         return self.at("/etc/docker/daemon.json")
 
 
@@ -73,7 +70,7 @@ def read_file(path: str) -> str:
 def read_json(path: str) -> dict[str, Any]:
     """The JSON object in a file; {} if there is none."""
     try:
-        found = json.loads(read_file(path))
+        document = json.loads(read_file(path))
     except ValueError:
         return {}
-    return found if isinstance(found, dict) else {}
+    return document if isinstance(document, dict) else {}

@@ -29,7 +29,6 @@ class Managers(NamedTuple):
 
 
 def majority(count: int) -> int:
-    """The quorum of `count` managers."""
     return count // 2 + 1
 
 

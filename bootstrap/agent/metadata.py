@@ -205,12 +205,12 @@ class Absence:
         An instance that was listed as terminated is not kept. Clouds remove it from the list later.
         """
         now, known = self._now(), set(known)
-        ended = {key: one for key, one in self._seen.items() if one.state == "terminated"}
+        ended = {key: machine for key, machine in self._seen.items() if machine.state == "terminated"}
         wanted = (known | set(self._seen)) - set(listed) - set(ended)
-        before = {key: one for key, one in self._missing.items() if key not in listed and now - one[1] < _FORGOTTEN}
+        before = {key: span for key, span in self._missing.items() if key not in listed and now - span[1] < _FORGOTTEN}
         self._missing = {**before, **{key: (before.get(key, (now,))[0], now) for key in wanted}}
         kept = {key: self._seen.get(key, _unseen(key)) for key in wanted if now - self._missing[key][0] < LASTING}
-        self._seen = {**{key: one for key, one in ended.items() if key in known}, **kept, **listed}
+        self._seen = {**{key: machine for key, machine in ended.items() if key in known}, **kept, **listed}
         return {**kept, **listed}
 
 
@@ -232,10 +232,10 @@ class LocalMetadata(Metadata):
     def machines(self, known: Iterable[str] = ()) -> dict[str, Machine]:
         """See Metadata. This list is complete."""
         del known
-        found = self._get("instances").get("instances")
-        if not isinstance(found, list):
+        listed = self._get("instances").get("instances")
+        if not isinstance(listed, list):
             raise MetadataUnavailable("the list of instances is malformed", where=self._host)
-        return {machine.instance: machine for machine in map(parse, found)}
+        return {machine.instance: machine for machine in map(parse, listed)}
 
     def disk_device(self, disk_id: str) -> str:
         del disk_id
@@ -256,10 +256,10 @@ class LocalMetadata(Metadata):
     def is_busy(self) -> bool:
         return bool(self._get("groups")["busy"])
 
-    def _get(self, path: str, given: dict[str, Any] | None = None) -> dict[str, Any]:
-        """The answer of the service. With `given`, the request changes something."""
+    def _get(self, path: str, payload: dict[str, Any] | None = None) -> dict[str, Any]:
+        """The answer of the service. With `payload`, the request changes something."""
         address, _, port = self._host.partition(":")
-        method, body = ("GET", None) if given is None else ("POST", json.dumps(given))
+        method, body = ("GET", None) if payload is None else ("POST", json.dumps(payload))
         head = [f"{method} /bootstrap/v1/{path} HTTP/1.1", f"Host: {self._host}", "X-Bootstrap-Metadata: 1"]
         try:
             response = unix_http.exchange((address, int(port or 80)), head, body, self._timeout)
@@ -291,10 +291,10 @@ class InventoryMetadata(Metadata):
     def machines(self, known: Iterable[str] = ()) -> dict[str, Machine]:
         """See Metadata. This list is complete."""
         del known
-        found = self._store.read()[0]["machines"]
-        if not found:
+        hosts = self._store.read()[0]["machines"]
+        if not hosts:
             raise MetadataUnavailable("the control object has no machines", where="swarm")
-        return {instance: parse({**one, "instance": instance}) for instance, one in found.items()}
+        return {instance: parse({**host, "instance": instance}) for instance, host in hosts.items()}
 
     def is_busy(self) -> bool:
         holder = read_file(_LOCK_HOLDER).strip()

@@ -17,7 +17,10 @@ from .context import Context, save_docker_root
 from .engine.api import classify
 from .files import read_file, replace_file
 
-BOOT, ENGINE, JOINING, JOINED = "boot", "engine", "joining", "joined"  # the contents of the progress file
+BOOT = "boot"  # the contents of the progress file
+ENGINE = "engine"
+JOINING = "joining"
+JOINED = "joined"
 _PEM = re.compile(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)
 
 
@@ -42,12 +45,10 @@ def remember(context: Context, **facts: Any) -> None:
 
 
 def reset(context: Context, instance: str) -> None:
-    """Delete all remembered facts and start over as `instance`."""
     replace_file(_memory(context), json.dumps({"instance": instance}))
 
 
 def boot_id(context: Context) -> str:
-    """The kernel's ID of this boot."""
     return read_file(context.paths.at("/proc/sys/kernel/random/boot_id")).strip()
 
 
@@ -65,7 +66,6 @@ def unset_joined(context: Context) -> None:
 
 
 def mark_prepared(context: Context) -> None:
-    """Record that this boot has prepared the engine's start."""
     replace_file(os.path.join(context.paths.run, "prepared"), boot_id(context), lasting=False)
 
 
@@ -75,17 +75,16 @@ def is_prepared(context: Context) -> bool:
     return bool(noted) and noted == boot_id(context) and bool(recall(context).get("instance"))
 
 
-def set_left(context: Context, wish: bool) -> None:
+def set_left(context: Context, left: bool) -> None:
     """Record until the next boot whether an operator made this node leave the swarm."""
     path = os.path.join(context.paths.run, "left")
-    if wish:
+    if left:
         replace_file(path, "", lasting=False)
     elif os.path.exists(path):
         os.unlink(path)
 
 
 def has_left(context: Context) -> bool:
-    """True if an operator made this node leave the swarm."""
     return os.path.exists(os.path.join(context.paths.run, "left"))
 
 
@@ -147,8 +146,8 @@ def observe(context: Context) -> Local:
         address=swarm.get("NodeAddr") or "",
         engine=info.get("ServerVersion") or "",
         managers=tuple(
-            (str(one.get("NodeID")), str(one.get("Addr")).rpartition(":")[0].strip("[]"))
-            for one in swarm.get("RemoteManagers") or ()
+            (str(peer.get("NodeID")), str(peer.get("Addr")).rpartition(":")[0].strip("[]"))
+            for peer in swarm.get("RemoteManagers") or ()
         ),
     )
 
@@ -156,14 +155,14 @@ def observe(context: Context) -> Local:
 @lru_cache(maxsize=8)
 def ca_digests(pem: str) -> tuple[str, ...]:
     """The SHA-256 of every certificate in `pem`. Managers and workers get the same digests."""
-    found = []
+    digests = []
     for body in _PEM.findall(pem):
         try:
             der = base64.b64decode("".join(body.split()), validate=True)
         except (binascii.Error, ValueError):
             continue
-        found.append(digest(der))
-    return tuple(dict.fromkeys(found))
+        digests.append(digest(der))
+    return tuple(dict.fromkeys(digests))
 
 
 def is_ours(control: Control, local: Local) -> bool:
@@ -184,7 +183,6 @@ def remembers(control: Control, local: Local) -> bool:
 
 
 def digest(data: bytes) -> str:
-    """The SHA-256 in hexadecimal digits."""
     return hashlib.sha256(data).hexdigest()
 
 
@@ -195,5 +193,5 @@ def fingerprint(secret: str) -> str:
 
 def root_digest(swarm: dict[str, Any]) -> str:
     """The digest of the root CA in the answer of GET /swarm; "" if it has none."""
-    found = ca_digests((swarm.get("TLSInfo") or {}).get("TrustRoot") or "")
-    return found[0] if found else ""
+    digests = ca_digests((swarm.get("TLSInfo") or {}).get("TrustRoot") or "")
+    return digests[0] if digests else ""

@@ -34,10 +34,10 @@ def unpack(version: str, names: Collection[str], read: Callable[[str], bytes], r
 def _is_ours(folder: str) -> bool:
     """True if only this user can write to the folder."""
     try:
-        seen = os.stat(folder)
+        stat = os.stat(folder)
     except FileNotFoundError:
         return False
-    return seen.st_uid == os.geteuid() and not seen.st_mode & 0o022
+    return stat.st_uid == os.geteuid() and not stat.st_mode & 0o022
 
 
 def _make(folder: str, names: Collection[str], read: Callable[[str], bytes]) -> None:

@@ -34,15 +34,16 @@ class Answer(NamedTuple):
     headers: dict[str, str]
 
 
-def exchange(url: str, ask: Ask, timeout: float = 5.0) -> Answer:
+def exchange(url: str, request: Ask, timeout: float = 5.0) -> Answer:
     """Send one request on a new connection. Raises OSError."""
-    timeout += len(ask.body) / 1e6  # Python's limit is for the whole body, and backups are large
+    timeout += len(request.body) / 1e6  # Python's limit is for the whole body, and backups are large
     scheme, _, host = url.partition("://")
     line = http.client.HTTPConnection(host, timeout=timeout)
     if scheme == "https":
         line = http.client.HTTPSConnection(host, timeout=timeout, context=_trust())
     try:
-        line.request(ask.method, ask.path + ("?" + ask.query if ask.query else ""), ask.body or None, ask.headers)
+        path = request.path + ("?" + request.query if request.query else "")
+        line.request(request.method, path, request.body or None, request.headers)
         answer = line.getresponse()
         return Answer(answer.status, answer.read(), {key.lower(): value for key, value in answer.getheaders()})
     except http.client.HTTPException as error:

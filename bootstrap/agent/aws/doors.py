@@ -42,8 +42,8 @@ class RefusedError(OSError):
 
 def code(answer: Answer) -> str:
     """AWS's code for an error, such as `NoSuchKey` or `InvalidInstanceID.NotFound`; "" if there is none."""
-    found = _CODE.search(answer.body)
-    return (found[1] or found[2]).decode() if found else ""
+    match = _CODE.search(answer.body)
+    return (match[1] or match[2]).decode() if match else ""
 
 
 def good(answer: Answer) -> bytes:
@@ -63,16 +63,15 @@ def tree(answer: Answer) -> Element:
         raise ValueError("the answer is not XML") from None
 
 
-def query(aws: Aws, service: str, action: str, given: dict[str, str], tries: int = 4) -> Element:
+def query(aws: Aws, service: str, action: str, params: dict[str, str], tries: int = 4) -> Element:
     """Call one action of EC2 or Auto Scaling. Raises OSError, or ValueError if the answer is not XML."""
-    form = {"Action": action, "Version": _VERSIONS[service], **given}
+    form = {"Action": action, "Version": _VERSIONS[service], **params}
     headers = {"content-type": "application/x-www-form-urlencoded; charset=utf-8"}
     return tree(aws.call(service, Ask("POST", headers=headers, body=encode(form).encode()), tries))
 
 
 @contextmanager
 def translated(kind: type[Unavailable], where: str) -> Iterator[None]:
-    """Translate errors of AWS and of its answers into `kind`."""
     try:
         yield
     except (OSError, ValueError, LookupError, TypeError) as error:
@@ -85,7 +84,7 @@ def parameter_path(cluster: str, role: str, name: str) -> str:
 
 
 class NodeDoors:
-    """See store.objects.Doors. `keys` has the KMS key of each role."""
+    """See store.objects.CloudStores. `keys` has the KMS key of each role."""
 
     def __init__(self, aws: Aws, cluster: str, keys: Mapping[str, str]) -> None:
         self._aws, self._cluster, self._keys = aws, cluster, keys
@@ -98,7 +97,7 @@ class NodeDoors:
             return good(answer), _tag(answer)
 
     def put(self, key: str, body: bytes, *, match: str | None = None, absent: bool = False) -> str:
-        """See Doors. A conditional write is sent once: a second one could fail because the first has succeeded."""
+        """See CloudStores. A conditional write is sent once: a second one could fail because the first has succeeded."""
         condition = {"if-match": match} if match is not None else {"if-none-match": "*"} if absent else {}
         with translated(StoreUnavailable, key):
             answer = self._s3(Ask("PUT", key, headers=condition, body=body), tries=1 if condition else 4)
@@ -112,37 +111,37 @@ class NodeDoors:
             good(self._s3(Ask("DELETE", key)))
 
     def keys(self, prefix: str) -> list[str]:
-        found, wanted = [], {"list-type": "2", "prefix": prefix}
+        keys, params = [], {"list-type": "2", "prefix": prefix}
         with translated(StoreUnavailable, prefix):
             while True:
-                page = tree(self._s3(Ask("GET", "", encode(wanted))))
-                found += [str(one.text) for one in page.iterfind("Contents/Key")]
+                page = tree(self._s3(Ask("GET", "", encode(params))))
+                keys += [str(key.text) for key in page.iterfind("Contents/Key")]
                 if page.findtext("IsTruncated") != "true":
-                    return sorted(found)
-                wanted["continuation-token"] = page.findtext("NextContinuationToken") or ""
+                    return sorted(keys)
+                params["continuation-token"] = page.findtext("NextContinuationToken") or ""
 
     def secret(self, role: str, name: str, version: str) -> str:
         path = f"{parameter_path(self._cluster, role, name)}:{version}"
         return str(self._ssm("GetParameter", "Parameter", Name=path, WithDecryption=True)["Value"])
 
     def set_secret(self, role: str, name: str, value: str) -> str:
-        """See Doors. If the answer is lost, it is written again: an additional version does no harm."""
+        """See CloudStores. If the answer is lost, it is written again: an additional version does no harm."""
         kind = {"Type": "SecureString", "KeyId": self._keys[role], "Overwrite": True}
         path = parameter_path(self._cluster, role, name)
         return str(self._ssm("PutParameter", "Version", Name=path, Value=value, **kind))
 
-    def _s3(self, ask: Ask, tries: int = 4) -> Answer:
-        return self._aws.call("s3", ask._replace(path=f"/{self._aws.bucket()}/{quote(ask.path)}"), tries)
+    def _s3(self, request: Ask, tries: int = 4) -> Answer:
+        return self._aws.call("s3", request._replace(path=f"/{self._aws.bucket()}/{quote(request.path)}"), tries)
 
-    def _ssm(self, action: str, wanted: str, **given: Any) -> Any:
+    def _ssm(self, action: str, field: str, **params: Any) -> Any:
         headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": f"AmazonSSM.{action}"}
-        with translated(StoreUnavailable, given["Name"]):
-            answer = self._aws.call("ssm", Ask("POST", headers=headers, body=json.dumps(given).encode()))
-            return json.loads(good(answer))[wanted]
+        with translated(StoreUnavailable, params["Name"]):
+            answer = self._aws.call("ssm", Ask("POST", headers=headers, body=json.dumps(params).encode()))
+            return json.loads(good(answer))[field]
 
 
 def open_doors(store: Mapping[str, Any]) -> NodeDoors:
-    """The doors for the section `store` of agent.json: {"cluster", "region", "keys"}."""
+    """The stores for the section `store` of agent.json: {"cluster", "region", "keys"}."""
     return NodeDoors(Aws(store["region"]), store["cluster"], store["keys"])
 
 
@@ -158,9 +157,9 @@ def read_handed(store: Mapping[str, Any], name: str, sleep: Callable[[float], No
     doors, key = NodeDoors(Aws(store["region"]), store["cluster"], {}), f"{store['cluster']}/handed/{name}"
     for pause in (*PAUSES, 0.0):
         try:
-            found = doors.get(key)
-            if found is not None:
-                return found[0]
+            stored = doors.get(key)
+            if stored is not None:
+                return stored[0]
             why = StoreUnavailable("the file that the command line left for this machine is missing", where=key)
         except StoreUnavailable as error:  # without the permission to list, S3 refuses to read missing objects
             why = error

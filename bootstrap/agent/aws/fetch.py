@@ -18,15 +18,15 @@ PATIENCE = 8.0  # seconds after which a call is not retried
 BUSY = re.compile(rb"Throttl|RequestLimitExceeded|TooManyRequests")
 
 
-def sign(ask: Ask, keys: dict[str, str], region: str, service: str, now: float) -> Ask:
+def sign(request: Ask, keys: dict[str, str], region: str, service: str, now: float) -> Ask:
     """Sign a request (version 4), whose headers must have the host. `keys` are as IMDS returns them."""
-    stamp, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now)), hashlib.sha256(ask.body).hexdigest()
-    headers = {key.lower(): " ".join(value.split()) for key, value in ask.headers.items()}
+    stamp, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now)), hashlib.sha256(request.body).hexdigest()
+    headers = {key.lower(): " ".join(value.split()) for key, value in request.headers.items()}
     headers.update({"x-amz-date": stamp, "x-amz-content-sha256": digest, "x-amz-security-token": keys["Token"]})
     names = ";".join(sorted(headers))
     lines = "".join(f"{name}:{headers[name]}\n" for name in sorted(headers))
-    path = ask.path if service == "s3" else quote(ask.path)  # other services expect it encoded twice
-    whole = f"{ask.method}\n{path}\n{ask.query}\n{lines}\n{names}\n{digest}"
+    path = request.path if service == "s3" else quote(request.path)  # other services expect it encoded twice
+    whole = f"{request.method}\n{path}\n{request.query}\n{lines}\n{names}\n{digest}"
     scope = f"{stamp[:8]}/{region}/{service}/aws4_request"
     text = f"AWS4-HMAC-SHA256\n{stamp}\n{scope}\n{hashlib.sha256(whole.encode()).hexdigest()}"
     key = f"AWS4{keys['SecretAccessKey']}".encode()
@@ -34,7 +34,7 @@ def sign(ask: Ask, keys: dict[str, str], region: str, service: str, now: float) 
         key = hmac.new(key, part.encode(), "sha256").digest()
     who = f"Credential={keys['AccessKeyId']}/{scope}"
     headers["authorization"] = f"AWS4-HMAC-SHA256 {who}, SignedHeaders={names}, Signature={key.hex()}"
-    return ask._replace(headers=headers)
+    return request._replace(headers=headers)
 
 
 class Aws:
@@ -65,20 +65,20 @@ class Aws:
             raise OSError("this machine has no tag bootstrap:store yet")
         return self._bucket
 
-    def _imds_text(self, ask: Ask) -> str | None:
-        answer = exchange(self._imds, ask, 2.0)
+    def _imds_text(self, request: Ask) -> str | None:
+        answer = exchange(self._imds, request, 2.0)
         if answer.status not in (200, 404):
             raise (PermissionError if answer.status == 401 else OSError)(f"metadata service: HTTP {answer.status}")
         return answer.body.decode() if answer.status == 200 else None
 
-    def call(self, service: str, ask: Ask, tries: int = 4) -> Answer:
+    def call(self, service: str, request: Ask, tries: int = 4) -> Answer:
         """Return the answer, whatever its status. Retries if the service is busy or not reachable. Raises OSError."""
         end = time.monotonic() + PATIENCE
         while True:
             tries -= 1
             last = not tries or time.monotonic() > end
             try:
-                answer = self._call(service, ask)
+                answer = self._call(service, request)
                 if last or answer.status < 400 or not (answer.status >= 500 or BUSY.search(answer.body)):
                     return answer
             except OSError:
@@ -86,10 +86,10 @@ class Aws:
                     raise
             time.sleep(random.uniform(0.1, 1.5))  # noqa: S311 - jitter
 
-    def _call(self, service: str, ask: Ask) -> Answer:
+    def _call(self, service: str, request: Ask) -> Answer:
         url = self._endpoint.format(service)
-        ask = ask._replace(headers={**ask.headers, "host": url.partition("://")[2]})
-        answer = exchange(url, sign(ask, self._role(), self._region, service, time.time()))
+        request = request._replace(headers={**request.headers, "host": url.partition("://")[2]})
+        answer = exchange(url, sign(request, self._role(), self._region, service, time.time()))
         if answer.status in (400, 403):
             self._keys = {"Expiration": ""}  # they may have been revoked
         return answer

@@ -12,13 +12,14 @@ from bootstrap.agent.web import Answer, Ask
 from .doors import code, good
 from .fetch import Aws
 
-# The limits of one call: its events, their bytes with an overhead for each, and the milliseconds between them.
-_EVENTS, _BYTES, _OVERHEAD, _SPAN = 10_000, 1 << 20, 26, 23 * 3600 * 1000
+_EVENTS = 10_000  # of one call
+_BYTES = 1 << 20  # of one call's events, with an overhead for each
+_OVERHEAD = 26  # bytes
+_SPAN = 23 * 3600 * 1000  # milliseconds between the events of one call
 _Event = tuple[int, str]  # milliseconds since 1970, and the text
 
 
 def group_name(cluster: str) -> str:
-    """The name of the cluster's log group."""
     return f"/bootstrap/{cluster}"
 
 
@@ -45,27 +46,27 @@ class CloudWatch:
     def _put(self, stream: str, events: list[_Event]) -> int:
         """Returns the number of events that are rejected, because they are too old or too new."""
         place = {"logGroupName": self._group, "logStreamName": stream}
-        given = {**place, "logEvents": [{"timestamp": time, "message": text} for time, text in events]}
-        answer = self._call("PutLogEvents", given)
+        payload = {**place, "logEvents": [{"timestamp": time, "message": text} for time, text in events]}
+        answer = self._call("PutLogEvents", payload)
         if answer.status >= 400 and code(answer) == "ResourceNotFoundException":
             created = self._call("CreateLogStream", place)
             if code(created) != "ResourceAlreadyExistsException":
                 good(created)
-            answer = self._call("PutLogEvents", given)
+            answer = self._call("PutLogEvents", payload)
         rejected = json.loads(good(answer)).get("rejectedLogEventsInfo") or {}
         old = max(rejected.get("tooOldLogEventEndIndex", 0), rejected.get("expiredLogEventEndIndex", 0))
         return int(old + len(events) - rejected.get("tooNewLogEventStartIndex", len(events)))
 
-    def _call(self, action: str, given: Mapping[str, Any]) -> Answer:
+    def _call(self, action: str, payload: Mapping[str, Any]) -> Answer:
         headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": f"Logs_20140328.{action}"}
-        return self._aws.call("logs", Ask("POST", headers=headers, body=json.dumps(given).encode()), 2)
+        return self._aws.call("logs", Ask("POST", headers=headers, body=json.dumps(payload).encode()), 2)
 
 
 def _split(events: list[_Event]) -> Iterator[list[_Event]]:
     """The events in the order of time, in parts that one call accepts."""
     part: list[_Event] = []
     total = 0
-    for event in sorted(events, key=lambda one: one[0]):
+    for event in sorted(events, key=lambda event: event[0]):
         size = len(event[1].encode("utf-8", "replace")) + _OVERHEAD
         if part and (len(part) == _EVENTS or total + size > _BYTES or event[0] - part[0][0] > _SPAN):
             yield part

@@ -69,13 +69,13 @@ class AwsMetadata(Metadata):
     def machines(self, known: Iterable[str] = ()) -> dict[str, Machine]:
         me = self.identity()
         with translated(MetadataUnavailable, "ec2"):
-            items = {one.findtext("instanceId", ""): one for one in self._instances(me)}
-            listed = {instance: _machine(one) for instance, one in items.items()}
+            items = {item.findtext("instanceId", ""): item for item in self._instances(me)}
+            listed = {instance: _machine(item) for instance, item in items.items()}
             if me.instance not in listed:
                 raise LookupError("the list lacks this machine")
-            for instance, (group, found) in self._lifecycles(list(listed)).items():
-                state = found.removeprefix("Warmed:")
-                if state != found and not state.startswith("Terminating"):
+            for instance, (group, lifecycle) in self._lifecycles(list(listed)).items():
+                state = lifecycle.removeprefix("Warmed:")
+                if state != lifecycle and not state.startswith("Terminating"):
                     del listed[instance]  # in reserve: it belongs to the cluster only when its group has started it
                     continue
                 if state.startswith("Terminating") and listed[instance].state != "terminated":
@@ -95,9 +95,9 @@ class AwsMetadata(Metadata):
 
     def registry_login(self, registry: str) -> tuple[str, str]:
         """See Metadata. It is valid for 12 hours, and only in the registry's region."""
-        found = re.fullmatch(self.registries, registry)
+        match = re.fullmatch(self.registries, registry)
         with translated(MetadataUnavailable, registry):
-            region, end = (found[2], found[3] or "") if found else ("", "")
+            region, end = (match[2], match[3] or "") if match else ("", "")
             aws = Aws(region, endpoint=f"https://api.{{}}.{region}.amazonaws.com{end}")
             target = "AmazonEC2ContainerRegistry_V20150921.GetAuthorizationToken"
             headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": target}
@@ -108,15 +108,15 @@ class AwsMetadata(Metadata):
 
     def disk_device(self, disk_id: str) -> str:
         """See Metadata. Xen does not show the IDs of volumes. On Nitro, its names can be links to any volume."""
-        named = (one for one in (XEN_DATA_DEVICE, DATA_DEVICE) if os.path.exists(one) and not os.path.islink(one))
+        named = (path for path in (XEN_DATA_DEVICE, DATA_DEVICE) if os.path.exists(path) and not os.path.islink(path))
         return next(named, _BY_ID + disk_id.replace("-", ""))
 
     def attach_disk(self, machine: Machine, disk_id: str) -> str:
         """See Metadata. EC2 refuses a volume that is attached, so a repeated or late call changes nothing."""
-        given = {"InstanceId": machine.instance, "VolumeId": disk_id, "Device": DATA_DEVICE}
+        params = {"InstanceId": machine.instance, "VolumeId": disk_id, "Device": DATA_DEVICE}
         with translated(MetadataUnavailable, f"disk {machine.disk} ({disk_id})"):
             try:
-                query(self._aws, "ec2", "AttachVolume", given, tries=1)  # the next round repeats it
+                query(self._aws, "ec2", "AttachVolume", params, tries=1)  # the next round repeats it
             except RefusedError as error:
                 if error.status < 500 and error.code and error.code not in _PASSING:
                     return error.code
@@ -147,22 +147,22 @@ class AwsMetadata(Metadata):
     def sizes(self) -> dict[str, int]:
         me = self.identity()
         with translated(MetadataUnavailable, "autoscaling"):
-            return {name: int(one.findtext("DesiredCapacity", "")) for name, one in self._groups(me)}
+            return {name: int(group.findtext("DesiredCapacity", "")) for name, group in self._groups(me)}
 
     def resize(self, pool: str, size: int) -> None:
         """See Metadata. An operator or the rule for CPU usage may have added more machines: a smaller size ends some."""
-        given = {"DesiredCapacity": str(size), "HonorCooldown": "false"}
+        params = {"DesiredCapacity": str(size), "HonorCooldown": "false"}
         if self.sizes().get(pool, 0) >= size:
             return
         with translated(MetadataUnavailable, f"pool {pool}"):
-            query(self._aws, "autoscaling", "SetDesiredCapacity", {"AutoScalingGroupName": self._group(pool), **given})
+            query(self._aws, "autoscaling", "SetDesiredCapacity", {"AutoScalingGroupName": self._group(pool), **params})
 
     def terminate(self, machine: Machine) -> None:
         """See Metadata. This is sent once: if only the answer was lost, another call could reduce the size again."""
-        given = {"InstanceId": machine.instance, "ShouldDecrementDesiredCapacity": "true"}
+        params = {"InstanceId": machine.instance, "ShouldDecrementDesiredCapacity": "true"}
         with translated(MetadataUnavailable, machine.instance):
             try:
-                query(self._aws, "autoscaling", "TerminateInstanceInAutoScalingGroup", given, tries=1)
+                query(self._aws, "autoscaling", "TerminateInstanceInAutoScalingGroup", params, tries=1)
             except RefusedError as error:
                 if error.code != "ScalingActivityInProgress":  # an earlier call was successful, but its answer was lost
                     raise
@@ -182,32 +182,32 @@ class AwsMetadata(Metadata):
     def _groups(self, me: Machine) -> Iterator[tuple[str, Element]]:
         """The groups of exactly this cluster's pools, by pool."""
         tags = {"bootstrap:cluster": me.cluster, "bootstrap:uid": me.uid}
-        wanted = {"MaxRecords": "100"}
+        params = {"MaxRecords": "100"}
         for number, (key, value) in enumerate(tags.items(), 1):
-            wanted.update(
+            params.update(
                 {f"Filters.member.{number}.Name": f"tag:{key}", f"Filters.member.{number}.Values.member.1": value}
             )
         while True:
-            page = query(self._aws, "autoscaling", "DescribeAutoScalingGroups", wanted)
-            for one in page.iterfind("DescribeAutoScalingGroupsResult/AutoScalingGroups/member"):
-                name, start = one.findtext("AutoScalingGroupName", ""), self._group("")
-                owned = {tag.findtext("Key"): tag.findtext("Value") for tag in one.iterfind("Tags/member")}
+            page = query(self._aws, "autoscaling", "DescribeAutoScalingGroups", params)
+            for group in page.iterfind("DescribeAutoScalingGroupsResult/AutoScalingGroups/member"):
+                name, start = group.findtext("AutoScalingGroupName", ""), self._group("")
+                owned = {tag.findtext("Key"): tag.findtext("Value") for tag in group.iterfind("Tags/member")}
                 if name.startswith(start) and tags.items() <= owned.items():
-                    yield name[len(start) :], one
-            wanted["NextToken"] = page.findtext("DescribeAutoScalingGroupsResult/NextToken") or ""
-            if not wanted["NextToken"]:
+                    yield name[len(start) :], group
+            params["NextToken"] = page.findtext("DescribeAutoScalingGroupsResult/NextToken") or ""
+            if not params["NextToken"]:
                 return
 
     def _answer_arrival(self, machine: Machine, group: str) -> bool:
         awaited = machine._replace(taken_by=group)
         return self._answer(awaited, "CompleteLifecycleAction", {"LifecycleActionResult": "CONTINUE"}, ARRIVAL_HOOK)
 
-    def _answer(self, machine: Machine, action: str, given: dict[str, str], hook: str = DRAIN_HOOK) -> bool:
+    def _answer(self, machine: Machine, action: str, params: dict[str, str], hook: str = DRAIN_HOOK) -> bool:
         """Answer a lifecycle hook of the group `taken_by`. False if the group does not wait for this answer."""
         who = {"AutoScalingGroupName": machine.taken_by, "LifecycleHookName": hook, "InstanceId": machine.instance}
         with translated(MetadataUnavailable, machine.taken_by):
             try:
-                query(self._aws, "autoscaling", action, {**who, **given})
+                query(self._aws, "autoscaling", action, {**who, **params})
             except RefusedError as error:
                 if error.code != "ValidationError":
                     raise
@@ -222,36 +222,36 @@ class AwsMetadata(Metadata):
         )  # fmt: skip
 
     def _must(self, path: str) -> str:
-        found = self._aws.metadata(path)
-        if not found:
+        value = self._aws.metadata(path)
+        if not value:
             raise LookupError(f"{path} is missing")
-        return found
+        return value
 
     def _instances(self, me: Machine) -> Iterator[Element]:
         """The instances with exactly this cluster's tags: EC2's filters treat them as patterns."""
         tags = {"bootstrap:cluster": me.cluster, "bootstrap:uid": me.uid}
-        wanted = {"MaxResults": "1000"}
+        params = {"MaxResults": "1000"}
         for number, (key, value) in enumerate(tags.items(), 1):
-            wanted.update({f"Filter.{number}.Name": f"tag:{key}", f"Filter.{number}.Value.1": value})
+            params.update({f"Filter.{number}.Name": f"tag:{key}", f"Filter.{number}.Value.1": value})
         while True:
-            page = query(self._aws, "ec2", "DescribeInstances", wanted)
-            found = page.iterfind("reservationSet/item/instancesSet/item")
-            yield from (one for one in found if tags.items() <= _tags(one).items())
-            wanted["NextToken"] = page.findtext("nextToken") or ""
-            if not wanted["NextToken"]:
+            page = query(self._aws, "ec2", "DescribeInstances", params)
+            items = page.iterfind("reservationSet/item/instancesSet/item")
+            yield from (item for item in items if tags.items() <= _tags(item).items())
+            params["NextToken"] = page.findtext("nextToken") or ""
+            if not params["NextToken"]:
                 return
 
     def _lifecycles(self, instances: list[str]) -> dict[str, tuple[str, str]]:
         """Instance -> (group, state), for instances that belong to a group."""
-        found = {}
+        states = {}
         for first in range(0, len(instances), _BATCH):
             batch = enumerate(instances[first : first + _BATCH], 1)
-            wanted = {f"InstanceIds.member.{number}": instance for number, instance in batch}
-            page = query(self._aws, "autoscaling", "DescribeAutoScalingInstances", wanted)
-            for one in page.iterfind("DescribeAutoScalingInstancesResult/AutoScalingInstances/member"):
-                state = (one.findtext("AutoScalingGroupName", ""), one.findtext("LifecycleState", ""))
-                found[one.findtext("InstanceId", "")] = state
-        return found
+            params = {f"InstanceIds.member.{number}": instance for number, instance in batch}
+            page = query(self._aws, "autoscaling", "DescribeAutoScalingInstances", params)
+            for item in page.iterfind("DescribeAutoScalingInstancesResult/AutoScalingInstances/member"):
+                state = (item.findtext("AutoScalingGroupName", ""), item.findtext("LifecycleState", ""))
+                states[item.findtext("InstanceId", "")] = state
+        return states
 
 
 def open_metadata(config: Mapping[str, Any], _store: object) -> AwsMetadata:
@@ -266,7 +266,7 @@ def _tags(item: Element) -> dict[str, str]:
 def _machine(item: Element) -> Machine:
     tags = _tags(item)
     ours = {key: tags.get(f"bootstrap:{key}", "") for key in ("cluster", "uid", "role", "pool", "disk")}
-    mapped = {one.findtext("deviceName"): one for one in item.iterfind("blockDeviceMapping/item")}
+    mapped = {entry.findtext("deviceName"): entry for entry in item.iterfind("blockDeviceMapping/item")}
     if ours["disk"] and DATA_DEVICE in mapped and mapped[DATA_DEVICE].findtext("ebs/status") != "detached":
         ours["disk_id"] = mapped[DATA_DEVICE].findtext("ebs/volumeId", "")
     instance, state = item.findtext("instanceId", ""), item.findtext("instanceState/name", "")
@@ -274,7 +274,7 @@ def _machine(item: Element) -> Machine:
     if "bootstrap:leaving" in tags and state != "terminated":
         state = "terminating"
     address = item.findtext("privateIpAddress") or NOWHERE
-    others = {one.text or "" for one in item.iterfind(_ADDRESSES)} - {"", address}
+    others = {entry.text or "" for entry in item.iterfind(_ADDRESSES)} - {"", address}
     return Machine(
         instance=instance, hostname=instance, zone=item.findtext("placement/availabilityZone", "")[-1:],
         address=address, state=state, others=" ".join(sorted(others)), **ours,

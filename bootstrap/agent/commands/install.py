@@ -33,10 +33,10 @@ def version_of(path: str) -> str:
 
     try:
         with zipfile.ZipFile(path) as archive:
-            found = re.search(r"^version, names = '([^']*)'", archive.read("__main__.py").decode(), re.MULTILINE)
+            match = re.search(r"^version, names = '([^']*)'", archive.read("__main__.py").decode(), re.MULTILINE)
     except (OSError, KeyError, ValueError, zipfile.BadZipFile):
         return ""
-    return found[1] if found else ""
+    return match[1] if match else ""
 
 
 def install(context: Context, source: str, units: Mapping[str, str]) -> dict[str, str]:

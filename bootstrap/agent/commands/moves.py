@@ -21,11 +21,11 @@ def list_interruptions(context: Context, steps: list[Absence]) -> dict[str, list
         "steps": [
             {
                 "services": layout.find_interruptions(
-                    one["nodes"], restart=one["restart"], successors=one["successors"]
+                    step["nodes"], restart=step["restart"], successors=step["successors"]
                 ),
-                "tasks": sum(counts.get(node, 0) for counts in layout.counts.values() for node in one["nodes"]),
+                "tasks": sum(counts.get(node, 0) for counts in layout.counts.values() for node in step["nodes"]),
             }
-            for one in steps
+            for step in steps
         ]
     }
 
@@ -40,32 +40,30 @@ def vacate(context: Context, node_id: str, timeout: float) -> Emptied:
     return answer
 
 
-def list_late(context: Context, patience: float) -> list[LateService]:
-    """The services whose missing tasks may yet start: see `tasks.waiting`. From `patience` on, those without errors."""
-    late = [one for one in tasks.waiting(context.engine, record.read_deployed(context.engine)) if not one["ended"]]
-    return [
-        one for one in late if _is_coming(context, one["name"]) and (not one["error"] or context.clock.now() < patience)
-    ]
+def list_late(context: Context, deadline: float) -> list[LateService]:
+    """The services whose missing tasks may yet start: see `tasks.waiting`. From `deadline` on, those without errors."""
+    waiting = tasks.waiting(context.engine, record.read_deployed(context.engine))
+    coming = (late for late in waiting if not late["ended"] and _is_coming(context, late["name"]))
+    return [late for late in coming if not late["error"] or context.clock.now() < deadline]
 
 
 def _is_coming(context: Context, service: str) -> bool:
     """Whether swarm may start a task of the service. It starts none if the restart policy is used up."""
-    found = tasks.read_tasks(context.engine, service)
-    return not found or any(
-        one.get("DesiredState") in tasks.WANTED and tasks.state_of(one) != "running" for one in found
+    own_tasks = tasks.read_tasks(context.engine, service)
+    return not own_tasks or any(
+        task.get("DesiredState") in tasks.WANTED and tasks.state_of(task) != "running" for task in own_tasks
     )
 
 
 def await_tasks(context: Context, timeout: float) -> dict[str, list[LateService]]:
     """Wait until all services run their tasks. Returns {"late": those that do not}."""
     clock = context.clock
-    end, patience = clock.now() + timeout, clock.now() + FAILING
-    while nodes.ask_leader(clock, lambda: list_late(context, patience)) and clock.now() < end:
+    end, deadline = clock.now() + timeout, clock.now() + FAILING
+    while nodes.ask_leader(clock, lambda: list_late(context, deadline)) and clock.now() < end:
         clock.sleep(1)
     return {"late": nodes.ask_leader(clock, lambda: list_late(context, float("inf")))}
 
 
 def spread(context: Context, request: Spread, timeout: float) -> dict[str, list[SpreadService]]:
-    """Run `spreading.spread`."""
     selection = spreading.Selection(request.get("services", ()), request.get("stacks", ()), request.get("pools", ()))
     return spreading.spread(context, selection, timeout, request["reason"], dry_run=request.get("dry_run", False))

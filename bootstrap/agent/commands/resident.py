@@ -51,8 +51,8 @@ def _take(peer: socket.socket, version: str, answer: Answer) -> None:
             return
         peer.settimeout(None)  # the input comes over the caller's connection, which can be slow
         peer.sendall(taken)
-        given = file.read().decode()
-        code, output = answer(argv, given)
+        text = file.read().decode()
+        code, output = answer(argv, text)
         peer.sendall(f"{code}\n{output}".encode())
 
 

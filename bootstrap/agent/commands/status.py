@@ -39,7 +39,8 @@ from bootstrap.agent.this_node import Local, observe
 T = TypeVar("T")
 # Seconds per call to the engine, which may not answer for half a minute during an election. After the first answer, a
 # late one only means that the engine is busy.
-_FIRST, _LATER = 2.0, 5.0
+_FIRST = 2.0
+_LATER = 5.0
 
 
 def report(context: Context, version: str, local_only: bool = False) -> Report:
@@ -47,7 +48,7 @@ def report(context: Context, version: str, local_only: bool = False) -> Report:
     problems: list[Failure] = []
     context.engine.deadline = _FIRST
     seen = _try(problems, lambda: observe(context))
-    if any(one["code"] == "engine_slow" for one in problems) and context.service.fails_to_start():
+    if any(problem["code"] == "engine_slow" for problem in problems) and context.service.fails_to_start():
         problems = [_describe_problem(EngineError("the engine does not start", kind="down"))]
     context.engine.deadline = _LATER
     local = seen or Local("error")
@@ -60,8 +61,8 @@ def report(context: Context, version: str, local_only: bool = False) -> Report:
     if local.control_available and not local_only:
         machines = list_machines(context.metadata) if me else None  # a service that just failed is not asked again
         swarm, alive = _describe_swarm(context, problems, control, machines)
-    own = next((one for one in (swarm["nodes"] if swarm else ()) if one["id"] == local.node_id), None)
-    encrypts = swarm and any(one["encrypted"] for one in swarm["networks"])
+    own = next((node for node in (swarm["nodes"] if swarm else ()) if node["id"] == local.node_id), None)
+    encrypts = swarm and any(network["encrypted"] for network in swarm["networks"])
     return {
         "agent": version,
         "instance": me.instance if me else this_node.recall(context).get("instance"),
@@ -88,7 +89,7 @@ def _describe_swarm(
     """The swarm as the managers see it; (None, None) without a quorum."""
     engine = context.engine
     try:
-        found, swarm = identify(control, nodes.read(engine), machines), engine.swarm()
+        all_nodes, swarm = identify(control, nodes.read(engine), machines), engine.swarm()
         services = read_deployed(engine)
         overlays = networks.read(engine, context.config["cluster"])
         document: SwarmReport = {
@@ -96,12 +97,15 @@ def _describe_swarm(
             "created_at": swarm.get("CreatedAt"),
             "options": swarm_settings.options(swarm),
             "fixed": swarm_settings.fixed(swarm),
-            "nodes": [_describe_node(one) for one in sorted(found, key=lambda one: one.hostname)],
+            "nodes": [_describe_node(node) for node in sorted(all_nodes, key=lambda node: node.hostname)],
             "networks": overlays,
             "stacks": describe_stacks(engine, services),
-            "services": _describe_services(services, [one for one in overlays if one["ours"]]),
-            "moving": sorted(one["Spec"]["Name"] for one in services if one.get("Moving")),
-            "counts": {"services": len(services), "replicated": sum(replicas_of(one["Spec"]) > 1 for one in services)},
+            "services": _describe_services(services, [network for network in overlays if network["ours"]]),
+            "moving": sorted(service["Spec"]["Name"] for service in services if service.get("Moving")),
+            "counts": {
+                "services": len(services),
+                "replicated": sum(replicas_of(service["Spec"]) > 1 for service in services),
+            },
         }
     except EngineError as error:
         problems.append(_describe_problem(error))
@@ -114,14 +118,14 @@ def _describe_services(services: list[Any], ours: list[NetworkReport]) -> list[S
     """The services that publish ports or use our networks."""
     described: Iterator[ServiceReport] = (
         {
-            "name": one["Spec"]["Name"],
-            "stack": stack_of(one),
-            "ports": published_ports(one["Spec"].get("EndpointSpec")),
-            "networks": [network["name"] for network in ours if networks.is_used(network, one)],
+            "name": service["Spec"]["Name"],
+            "stack": stack_of(service),
+            "ports": published_ports(service["Spec"].get("EndpointSpec")),
+            "networks": [network["name"] for network in ours if networks.is_used(network, service)],
         }
-        for one in services
+        for service in services
     )
-    return [one for one in described if one["ports"] or one["networks"]]
+    return [service for service in described if service["ports"] or service["networks"]]
 
 
 def _describe_health(
@@ -132,15 +136,15 @@ def _describe_health(
     The age of a report can only be judged over time, so `ailing` comes from this node's reconciler.
     """
     reports = _try(problems, context.store.beats) or {}
-    seen, found = load_recent(context), dict[str, Beat]()
-    names = {one["instance"]: one["hostname"] for one in (swarm["nodes"] if swarm else ())}
-    for instance in sorted(one["instance"] for one in control["managers"] if one["instance"] in reports):
+    seen, health = load_recent(context), dict[str, Beat]()
+    names = {node["instance"]: node["hostname"] for node in (swarm["nodes"] if swarm else ())}
+    for instance in sorted(manager["instance"] for manager in control["managers"] if manager["instance"] in reports):
         facts, ailing = reports[instance], seen["ailing"].get(instance, "") if seen else None
-        found[instance] = {**facts, "ailing": ailing}
+        health[instance] = {**facts, "ailing": ailing}
         free, total = int(facts.get("disk_free") or 0), int(facts.get("disk_total") or 0)
         if is_full(free, total) and "silent" not in (ailing or ""):
             problems.append(_describe_full_disk(names.get(instance, instance), free, total))
-    return found
+    return health
 
 
 def _describe_full_disk(hostname: str, free: int, total: int) -> Failure:

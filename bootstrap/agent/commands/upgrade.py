@@ -35,10 +35,10 @@ def suspend(context: Context, node_id: str, timeout: float) -> Emptied:
 
 def _drain(spec: dict[str, Any]) -> None:
     nodes.end_emptying(spec)
-    labels, now = spec["Labels"], spec["Availability"]
+    labels, present = spec["Labels"], spec["Availability"]
     if not is_suspended(labels):  # the leader may not have labelled an operator's change yet
-        by_hand = LABEL_HOLD in labels or labels.get(APPLIED, now) != now
-        labels[LABEL_HOLD] = f"{HOLD_FOR_UPGRADE}:{now}" if by_hand else HOLD_FOR_UPGRADE
+        by_hand = LABEL_HOLD in labels or labels.get(APPLIED, present) != present
+        labels[LABEL_HOLD] = f"{HOLD_FOR_UPGRADE}:{present}" if by_hand else HOLD_FOR_UPGRADE
     spec["Labels"], spec["Availability"] = labels, "drain"
 
 
@@ -55,8 +55,8 @@ def resume(context: Context, node_id: str) -> Done:
             labels[LABEL_HOLD] = "by-hand"
         else:
             labels.pop(APPLIED, None)  # so that the leader applies the pool's availability again
-        wish = duties.wanted_availability(control, labels.get(LABEL_POOL, ""), labels.get(LABEL_INSTANCE, ""))
-        spec["Availability"] = by_hand or wish
+        wanted = duties.wanted_availability(control, labels.get(LABEL_POOL, ""), labels.get(LABEL_INSTANCE, ""))
+        spec["Availability"] = by_hand or wanted
 
     nodes.change(context.engine, node_id, edit)
     return {"activated": True}
@@ -78,10 +78,10 @@ def _wait(context: Context, end: float, reason: Callable[[], str]) -> None:
 
 def _missing_tasks(context: Context) -> Callable[[], str]:
     """Why the next node must not be drained yet: a service lacks tasks that may run on the previous one again."""
-    patience = context.clock.now() + FAILING
+    deadline = context.clock.now() + FAILING
 
     def reason() -> str:
-        names = [one["name"] for one in list_late(context, patience)]
+        names = [service["name"] for service in list_late(context, deadline)]
         return f"these services lack tasks: {', '.join(names)}" if names else ""
 
     return reason
@@ -89,11 +89,12 @@ def _missing_tasks(context: Context) -> Callable[[], str]:
 
 def _find_obstacle(context: Context, watch: Watch, node_id: str) -> str:
     """Why the node's engine must not stop yet, or ""."""
-    found = watch.sample()
-    node = nodes.find(found, node_id)
+    all_nodes = watch.sample()
+    node = nodes.find(all_nodes, node_id)
     if node is not None and node.member:
-        late = delaying({one.id for one in found if one.member}, watch.history.stable(context.clock.now()), node_id)
-        if names := sorted(_describe(one, watch) for one in found if one.id in late):
+        members = {other.id for other in all_nodes if other.member}
+        late = delaying(members, watch.history.stable(context.clock.now()), node_id)
+        if names := sorted(_describe(other, watch) for other in all_nodes if other.id in late):
             return f"these managers are not stable: {', '.join(names)}"
     if node is None or node.state == "down":  # swarm shows its last tasks as running for a day
         return ""

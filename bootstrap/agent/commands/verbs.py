@@ -44,7 +44,6 @@ def parse(argv: list[str]) -> SimpleNamespace:
 
 
 def _add_verbs(verb: Callable[..., None]) -> None:
-    """Each verb with its help text and its arguments."""
     flag = {"action": "store_true"}
     seconds = ("--timeout", {"type": float, "default": 900.0, "help": "seconds"})
     node, name = ("node", {"metavar": "NODE_ID"}), ("name", {"metavar": "NAME"})
@@ -118,48 +117,48 @@ def _add_install_verbs(verb: Callable[..., None]) -> None:
     verb("install", "install this agent and its units in place of an older one; JSON on stdin")
 
 
-def _rotate(context: Context, given: SimpleNamespace) -> Any:
+def _rotate(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.leader.tokens import Wish, rotate
 
-    roles = ROLES if given.role == "all" else (given.role,)
+    roles = ROLES if args.role == "all" else (args.role,)
     try:
-        return rotate(context, Wish(roles, given.if_older_than, given.if_due))
+        return rotate(context, Wish(roles, args.if_older_than, args.if_due))
     finally:
-        if given.if_due:  # the timer's run, which also makes the scheduled backups, even if no token can be stored
+        if args.if_due:  # the timer's run, which also makes the scheduled backups, even if no token can be stored
             from bootstrap.agent.recovery.backup import run_scheduled
 
             run_scheduled(context)
 
 
-def _backup(context: Context, given: SimpleNamespace) -> Any:
+def _backup(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.recovery import backup
 
-    if given.choose:
+    if args.choose:
         node, tasks, downtime = backup.choose(context)
         return BackupPlace(node=node.id, hostname=node.hostname, tasks=tasks, downtime=downtime)
-    if given.kept:
-        document = read_document(given.input)
+    if args.kept:
+        document = read_document(args.input)
         return {"last_backup": backup.publish(context, document, int(document["size"]))["last_backup"]}
-    if not given.give:
-        return backup.back_up(context, downtime=given.downtime, timeout=given.timeout)
-    described, content = backup.make(context, downtime=given.downtime, timeout=given.timeout)
+    if not args.give:
+        return backup.back_up(context, downtime=args.downtime, timeout=args.timeout)
+    described, content = backup.make(context, downtime=args.downtime, timeout=args.timeout)
     return {**described, "content": base64.b64encode(content).decode()}
 
 
-def _restore(context: Context, given: SimpleNamespace) -> Any:
+def _restore(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.recovery import restore
 
-    document = read_document(given.input)
-    if given.step == "inherit":
+    document = read_document(args.input)
+    if args.step == "inherit":
         return restore.inherit(context, document)
     return restore.restore(context, base64.b64decode(document["backup"]), str(document.get("key") or ""))
 
 
-def _unlock(context: Context, given: SimpleNamespace) -> Any:
+def _unlock(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.member import unlock
     from bootstrap.agent.this_node import observe
 
-    key = str(read_document(given.input).get("key") or "")
+    key = str(read_document(args.input).get("key") or "")
     with membership_lock(context):  # the join service may be trying the stored keys
         if observe(context).state != "locked":
             return {"unlocked": False}
@@ -167,19 +166,19 @@ def _unlock(context: Context, given: SimpleNamespace) -> Any:
     return {"unlocked": True}
 
 
-def _configure_swarm(context: Context, given: SimpleNamespace) -> Any:
+def _configure_swarm(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.leader import swarm_settings
 
-    return swarm_settings.configure(context, read_document(given.input))
+    return swarm_settings.configure(context, read_document(args.input))
 
 
-def _rotate_ca(context: Context, given: SimpleNamespace) -> Any:
+def _rotate_ca(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.leader import swarm_settings
 
-    return swarm_settings.rotate_ca(context, begin=given.begin)
+    return swarm_settings.rotate_ca(context, begin=args.begin)
 
 
-def _leave(context: Context, given: SimpleNamespace) -> Any:
+def _leave(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.leader import removal
     from bootstrap.agent.member import hooks
     from bootstrap.agent.this_node import observe, recall, set_left
@@ -187,7 +186,7 @@ def _leave(context: Context, given: SimpleNamespace) -> Any:
     with membership_lock(context):
         if not context.metadata.rejoins and not {"uid", "epoch"} & recall(context).keys():
             return {"left": False}  # a host on ssh that never was in the cluster's swarm, but can be in another one
-        if not given.force and observe(context).control_available:  # without a quorum, the engine answers late
+        if not args.force and observe(context).control_available:  # without a quorum, the engine answers late
             fix = "demote it with `remove` on another manager, or use --force, which loses its raft seat"
             raise AgentError("this node is a manager", fix=fix, code="is_manager")
         set_left(context, True)
@@ -212,109 +211,109 @@ def _leave_swarm(context: Context) -> None:
         context.engine.leave()
 
 
-def _status(context: Context, given: SimpleNamespace) -> Any:
+def _status(context: Context, args: SimpleNamespace) -> Any:
     from .status import report
 
-    answer = report(context, given.version, given.local)
+    answer = report(context, args.version, args.local)
     return {**answer, "control": answer["control"] and stored_form(answer["control"])}
 
 
-def _drain(context: Context, given: SimpleNamespace) -> Any:
+def _drain(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.leader import removal
 
     from . import upgrade
 
-    if given.upgrade:
-        return upgrade.suspend(context, given.node, given.timeout)
-    return {"drained": True, **removal.drain(context, given.node, given.timeout, given.hold)}
+    if args.upgrade:
+        return upgrade.suspend(context, args.node, args.timeout)
+    return {"drained": True, **removal.drain(context, args.node, args.timeout, args.hold)}
 
 
-def _move(context: Context, given: SimpleNamespace) -> Any:
+def _move(context: Context, args: SimpleNamespace) -> Any:
     from . import moves
 
-    if given.verb == "interruptions":
-        return moves.list_interruptions(context, read_document(given.input)["steps"])
-    if given.verb == "vacate":
-        return moves.vacate(context, given.node, given.timeout)
-    if given.verb == "await-tasks":
-        return moves.await_tasks(context, given.timeout)
-    return moves.spread(context, read_document(given.input), given.timeout)
+    if args.verb == "interruptions":
+        return moves.list_interruptions(context, read_document(args.input)["steps"])
+    if args.verb == "vacate":
+        return moves.vacate(context, args.node, args.timeout)
+    if args.verb == "await-tasks":
+        return moves.await_tasks(context, args.timeout)
+    return moves.spread(context, read_document(args.input), args.timeout)
 
 
-def _activate(context: Context, given: SimpleNamespace) -> Any:
+def _activate(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.leader import duties, emptying
     from bootstrap.agent.swarm import nodes
 
     from . import upgrade
 
-    if given.upgrade:
-        return upgrade.resume(context, given.node)
-    emptying.await_moves(context, given.node)
+    if args.upgrade:
+        return upgrade.resume(context, args.node)
+    emptying.await_moves(context, args.node)
     control, _ = context.store.read()
-    node = nodes.parse(context.engine.request("GET", f"/nodes/{given.node}"))
-    wish = duties.wanted_availability(control, node.labels.get(LABEL_POOL, ""), node.labels.get(LABEL_INSTANCE, ""))
-    nodes.set_availability(context.engine, given.node, wish, hold=False)
+    node = nodes.parse(context.engine.request("GET", f"/nodes/{args.node}"))
+    wanted = duties.wanted_availability(control, node.labels.get(LABEL_POOL, ""), node.labels.get(LABEL_INSTANCE, ""))
+    nodes.set_availability(context.engine, args.node, wanted, hold=False)
     return {"activated": True}
 
 
-def _record_machine(context: Context, given: SimpleNamespace) -> Any:
+def _record_machine(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.swarm import nodes
 
-    if len(given.pairs) % 2:
-        raise AgentError("the last node has no machine", where=given.pairs[-1], code="usage")
-    for node, instance in zip(given.pairs[::2], given.pairs[1::2]):
+    if len(args.pairs) % 2:
+        raise AgentError("the last node has no machine", where=args.pairs[-1], code="usage")
+    for node, instance in zip(args.pairs[::2], args.pairs[1::2]):
         nodes.record_machine(context.engine, node, instance)
     return {"recorded": True}
 
 
-def _record_agent(context: Context, given: SimpleNamespace) -> Any:
+def _record_agent(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.stacks.record import add_missing_replicas
     from bootstrap.agent.swarm import nodes
 
-    nodes.ask_leader(context.clock, lambda: nodes.record_agent(context.engine, given.node, given.recorded))
+    nodes.ask_leader(context.clock, lambda: nodes.record_agent(context.engine, args.node, args.recorded))
     with contextlib.suppress(EngineError):  # the update of another node's agent does the same at this moment
         add_missing_replicas(context.engine)
     return {"recorded": True}
 
 
-def _install(context: Context, given: SimpleNamespace) -> Any:
+def _install(context: Context, args: SimpleNamespace) -> Any:
     from .install import install
 
-    return install(context, sys.argv[0], read_document(given.input)["units"])
+    return install(context, sys.argv[0], read_document(args.input)["units"])
 
 
-def _remove(context: Context, given: SimpleNamespace) -> Any:
+def _remove(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.leader import removal
 
-    return removal.remove(context, given.node, given.timeout)
+    return removal.remove(context, args.node, args.timeout)
 
 
-def _configure(context: Context, given: SimpleNamespace) -> Any:
+def _configure(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.member.configure import configure
 
-    return configure(context, read_document(given.input), given.timeout)
+    return configure(context, read_document(args.input), args.timeout)
 
 
-def _network(context: Context, given: SimpleNamespace) -> Any:
+def _network(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.swarm import networks
 
     cluster = context.config["cluster"]
-    if given.verb == "network-create":
-        return networks.create(context.engine, cluster, read_document(given.input))
-    return networks.remove(context.engine, cluster, given.name)
+    if args.verb == "network-create":
+        return networks.create(context.engine, cluster, read_document(args.input))
+    return networks.remove(context.engine, cluster, args.name)
 
 
-def _stack(context: Context, given: SimpleNamespace) -> Any:
+def _stack(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.stacks.deploy import deploy, remove
 
-    if given.verb == "stack-deploy":
-        wanted = read_document(given.input)
+    if args.verb == "stack-deploy":
+        wanted = read_document(args.input)
         if "https" in wanted:
             from bootstrap.agent.https.secrets import prepare_deployment
 
             wanted = prepare_deployment(context.engine, wanted)
-        return deploy(context, given.name, wanted)
-    return remove(context, given.name)
+        return deploy(context, args.name, wanted)
+    return remove(context, args.name)
 
 
 def _https(context: Context, _: SimpleNamespace) -> Any:
@@ -323,10 +322,10 @@ def _https(context: Context, _: SimpleNamespace) -> Any:
     return describe_https(context.engine)
 
 
-def _volumes(context: Context, given: SimpleNamespace) -> Any:
+def _volumes(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.stacks.volumes import find_volumes
 
-    return {"volumes": find_volumes(context.engine, given.nodes)}
+    return {"volumes": find_volumes(context.engine, args.nodes)}
 
 
 def _data_disk(context: Context, _: SimpleNamespace) -> Any:
@@ -335,10 +334,10 @@ def _data_disk(context: Context, _: SimpleNamespace) -> Any:
     return report(context)
 
 
-def _workload(context: Context, given: SimpleNamespace) -> Any:
+def _workload(context: Context, args: SimpleNamespace) -> Any:
     from .workload import report
 
-    return report(context, given.after, given.timeout)
+    return report(context, args.after, args.timeout)
 
 
 def _usage(context: Context, _: SimpleNamespace) -> Any:
@@ -347,44 +346,44 @@ def _usage(context: Context, _: SimpleNamespace) -> Any:
     return measure(context)
 
 
-def _logs(context: Context, given: SimpleNamespace) -> Any:
+def _logs(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.logs import containers, shipper, volume
 
-    if given.verb == "read-logs":
-        wish = read_document(given.input)
-        return volume.read(context, wish) if wish.get("volume") else containers.read(context, wish)
-    if given.verb == "send-logs":
+    if args.verb == "read-logs":
+        query = read_document(args.input)
+        return volume.read(context, query) if query.get("volume") else containers.read(context, query)
+    if args.verb == "send-logs":
         shipper.run(context)
     return shipper.report(context)
 
 
-def _found(context: Context, given: SimpleNamespace) -> Any:
+def _found(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.member.admit import create_swarm
 
-    return create_swarm(context, given.timeout)
+    return create_swarm(context, args.timeout)
 
 
-def _invite(context: Context, given: SimpleNamespace) -> Any:
+def _invite(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.member.admit import invitation
 
-    return invitation(context, given.role)
+    return invitation(context, args.role)
 
 
-def _control(context: Context, given: SimpleNamespace) -> Any:
-    if given.swap:
-        wanted: SwapControl = read_document(given.input)
+def _control(context: Context, args: SimpleNamespace) -> Any:
+    if args.swap:
+        wanted: SwapControl = read_document(args.input)
         with membership_lock(context):
             return {"generation": context.store.swap(parse_control(wanted["control"]), wanted["generation"])}
     control, generation = context.store.read()
     return {"control": stored_form(control) if exists(control) else {}, "generation": generation}
 
 
-def _recover(context: Context, given: SimpleNamespace) -> Any:
+def _recover(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.recovery import recover
 
-    if given.step not in recover.STEPS:
-        raise AgentError(f"there is no step {given.step}", where="recover", code="usage")
-    return recover.STEPS[given.step](context, read_document(given.input))
+    if args.step not in recover.STEPS:
+        raise AgentError(f"there is no step {args.step}", where="recover", code="usage")
+    return recover.STEPS[args.step](context, read_document(args.input))
 
 
 def _give_back(context: Context, _: SimpleNamespace) -> Any:
@@ -398,11 +397,11 @@ def _give_back(context: Context, _: SimpleNamespace) -> Any:
     return {"given": True}
 
 
-def _handed(context: Context, given: SimpleNamespace) -> Any:
+def _handed(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.context import import_cloud
 
     store = context.config["store"]
-    sys.stdout.buffer.write(import_cloud(store["kind"], "doors").read_handed(store, given.name, context.clock.sleep))
+    sys.stdout.buffer.write(import_cloud(store["kind"], "doors").read_handed(store, args.name, context.clock.sleep))
     return {}
 
 

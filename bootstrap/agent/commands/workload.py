@@ -75,22 +75,25 @@ class Workload:
         if moved := self._read_nodes(context):
             self._nodes_digest = _digest(self._nodes)
             self._entries = {
-                key: one._replace(key=None) if _depends_on(one.summary, moved) else one
-                for key, one in self._entries.items()
+                key: entry._replace(key=None) if _depends_on(entry.summary, moved) else entry
+                for key, entry in self._entries.items()
             }
         due = self._may_have_changed(context) or moved or not self._document
         if due and (self._read_tasks(context) or not self._document):
-            entries = sorted(self._entries.values(), key=lambda one: str(one.summary["name"]))
+            entries = sorted(self._entries.values(), key=lambda entry: str(entry.summary["name"]))
             self._document = {
-                "services": [one.summary for one in entries], "digest": _digest([one.digest for one in entries]),
-                "health": _digest([_judged(one.summary) for one in entries]),
-            }  # fmt: skip
+                "services": [entry.summary for entry in entries],
+                "digest": _digest([entry.digest for entry in entries]),
+                "health": _digest([_judged(entry.summary) for entry in entries]),
+            }
         health = _digest([self._nodes_digest, self._document["health"], is_full(*room(context))])
         return {
-            "version": f"{health}-{self._document['digest']}", "health": health, "services": self._document["services"],
-            "nodes": {key: {"cpus": one["cpus"], "memory_bytes": one["memory"]} for key, one in self._nodes.items()},
-            "states": {key: [one["state"], one["spec"].get("Availability")] for key, one in self._nodes.items()},
-        }  # fmt: skip
+            "version": f"{health}-{self._document['digest']}",
+            "health": health,
+            "services": self._document["services"],
+            "nodes": {key: {"cpus": node["cpus"], "memory_bytes": node["memory"]} for key, node in self._nodes.items()},
+            "states": {key: [node["state"], node["spec"].get("Availability")] for key, node in self._nodes.items()},
+        }
 
     def _read_nodes(self, context: Context) -> set[str]:
         """Read all nodes after an event, else only the managers, whose reachability causes none.
@@ -100,12 +103,12 @@ class Workload:
         engine, now, wall = context.engine, context.clock.now(), context.clock.wall()
         since, self._events_from = self._events_from, wall
         if now >= self._nodes_due or wall < since or _has_node_events(engine, since, wall):
-            found, self._nodes_due = _describe_nodes(engine.nodes()), now + _ANYWAY
+            current, self._nodes_due = _describe_nodes(engine.nodes()), now + _ANYWAY
         else:
             managers = engine.request("GET", "/nodes", filters=json.dumps({"role": ["manager"]})) or []
-            found = {**self._nodes, **_describe_nodes(managers)}
-        before, self._nodes = self._nodes, found
-        return {key for key in {*before, *found} if before.get(key) != found.get(key)}
+            current = {**self._nodes, **_describe_nodes(managers)}
+        before, self._nodes = self._nodes, current
+        return {key for key in {*before, *current} if before.get(key) != current.get(key)}
 
     def _may_have_changed(self, context: Context) -> bool:
         """Each change of a service or task is written to the raft log, and applied a moment later.
@@ -116,26 +119,26 @@ class Workload:
         if not self._log or self._log != before:
             self._written = now
         applied = self._written + ROUND
-        behind = any(one.due <= now and one.read < applied for one in self._entries.values())
+        behind = any(entry.due <= now and entry.read < applied for entry in self._entries.values())
         return behind or now >= self._listed + _ANYWAY or self._listed < applied
 
     def _read_tasks(self, context: Context) -> bool:
         """Summarise the services that may have changed. Returns whether there were any."""
         now = context.clock.now()
         services = read_deployed(context.engine)
-        self._listed, listed = now, {one["ID"] for one in services}
+        self._listed, listed = now, {service["ID"] for service in services}
         removed = self._entries.keys() - listed
-        self._entries = {key: one for key, one in self._entries.items() if key in listed}
-        stale = [one for one in services if _is_stale(self._entries.get(one["ID"]), one, now)]
+        self._entries = {key: entry for key, entry in self._entries.items() if key in listed}
+        stale = [service for service in services if _is_stale(self._entries.get(service["ID"]), service, now)]
         for start in range(0, len(stale), _BATCH):
             self._summarise(context, stale[start : start + _BATCH])
         return bool(stale or removed)
 
     def _summarise(self, context: Context, services: list[Service]) -> None:
-        tasks: dict[str, list[Any]] = {one["ID"]: [] for one in services}
+        tasks: dict[str, list[Any]] = {service["ID"]: [] for service in services}
         for task in context.engine.request("GET", "/tasks", filters=json.dumps({"service": list(tasks)})) or ():
             tasks[task["ServiceID"]].append(task)
-        down = {key for key, one in self._nodes.items() if one["state"] == "down"}
+        down = {key for key, node in self._nodes.items() if node["state"] == "down"}
         for service in services:
             own = tasks[service["ID"]]
             summary = summarise(context.engine, service, own, down, context.clock.wall())
@@ -150,22 +153,24 @@ class Workload:
         if before is not None and before.key != _key(service):
             pause = 0.0  # swarm changes the tasks a moment after their service or node
         elif unsettled:
-            every = max(unsettled, sum(one.unsettled for one in self._entries.values())) / _TASKS_PER_SECOND
-            pause = min(_SLOWEST, every, max(unsettled / _TASKS_PER_SECOND, (now - changed) / 2))
+            shared = max(unsettled, sum(entry.unsettled for entry in self._entries.values())) / _TASKS_PER_SECOND
+            pause = min(_SLOWEST, shared, max(unsettled / _TASKS_PER_SECOND, (now - changed) / 2))
         else:
             pause = _SETTLED
         return _Entry(_key(service), now, now + pause, summary, _digest(summary), changed, unsettled)
 
     def _describe_pile(self, service: Service, summary: ServiceSummary) -> dict[str, bool] | None:
         label = f"node.labels.{LABEL_ZONE}"
-        zones = {self._nodes[one[0]]["facts"].get(label) for one in summary["placed"] if one[0] in self._nodes}
+        zones = {self._nodes[place[0]]["facts"].get(label) for place in summary["placed"] if place[0] in self._nodes}
         several = summary["mode"] == "replicated" and summary["running"] == summary["desired"] > 1
         if not several or len(zones) > 1 or service.get("Moving") or refuse_spreading(service["Spec"]):
             return None
         return {"prefers_zones": label in list_preferences(service["Spec"])}
 
     def _find_suited(self, constraints: list[str]) -> list[str]:
-        return sorted(key for key, node in self._nodes.items() if all(holds(one, node["facts"]) for one in constraints))
+        return sorted(
+            key for key, node in self._nodes.items() if all(holds(rule, node["facts"]) for rule in constraints)
+        )
 
 
 _KNOWN = Workload()
@@ -191,7 +196,7 @@ def _stat_log(context: Context) -> dict[str, int]:
     """When each file of the raft log was written; {} if the engine keeps it elsewhere."""
     try:
         with os.scandir(os.path.join(context.swarm_dir, _LOG)) as files:
-            return {one.name: one.stat().st_mtime_ns for one in files}
+            return {file.name: file.stat().st_mtime_ns for file in files}
     except OSError:
         return {}
 

@@ -73,9 +73,8 @@ class EngineError(AgentError):
 
 
 def classify(message: str, status: int = 0) -> str:
-    """The kind of an error message of the engine."""
-    found = next((kind for text, kind in KINDS if text in message), "")
-    return found or ("not_found" if status == 404 else "unknown")
+    kind = next((kind for text, kind in KINDS if text in message), "")
+    return kind or ("not_found" if status == 404 else "unknown")
 
 
 class Engine:
@@ -137,7 +136,6 @@ class Engine:
         return [_dict(json.loads(line)) for line in answer.body.splitlines()]
 
     def info(self) -> dict[str, Any]:
-        """GET /info."""
         return _dict(self.request("GET", "/info"))
 
     def swarm(self) -> dict[str, Any]:
@@ -160,7 +158,6 @@ class Engine:
             self.deadline = usual
 
     def nodes(self) -> list[dict[str, Any]]:
-        """GET /nodes."""
         return list(self.request("GET", "/nodes") or [])
 
     def labelled(self, kind: str, label: str, **query: Any) -> list[dict[str, Any]]:
@@ -187,7 +184,7 @@ def _encode_query(query: dict[str, Any]) -> str:
 
 def _quoted(value: object) -> str:
     """A value for a URL. urllib.parse would take 5 ms of each start of the agent."""
-    return re.sub(rb"[^\w.~-]", lambda found: b"%%%02X" % found[0][0], str(value).encode()).decode()
+    return re.sub(rb"[^\w.~-]", lambda match: b"%%%02X" % match[0][0], str(value).encode()).decode()
 
 
 def encode(data: str) -> str:
@@ -210,10 +207,10 @@ def _negotiated(theirs: str) -> str:
 def _message(raw: bytes) -> str:
     text = raw.decode("utf-8", "replace").strip()
     try:
-        found: str | None = json.loads(text).get("message")
+        message: str | None = json.loads(text).get("message")
     except (ValueError, AttributeError):
-        found = None
-    return found or text or "no message"
+        message = None
+    return message or text or "no message"
 
 
 def _dict(value: Any) -> dict[str, Any]:

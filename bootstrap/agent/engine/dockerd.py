@@ -20,9 +20,12 @@ UNIT = "docker.service"
 FAIL_TOGETHER = (UNIT, "docker.socket", "bootstrap-boot.service")
 CONFIG = "/etc/docker/daemon.json"
 AGENT = "/etc/bootstrap/agent.json"
-SCRIPT, PREPARED = "/var/lib/bootstrap/node.sh", "/var/lib/bootstrap/prepared"  # of the first boot: see again.sh.j2
+SCRIPT = "/var/lib/bootstrap/node.sh"  # of the first boot: see again.sh.j2
+PREPARED = "/var/lib/bootstrap/prepared"  # likewise
 UNITS = ("docker-swarm-join.service", "bootstrap-agent.service", "bootstrap-rotate.timer")
-INSTANCE, SETTINGS, VERSION = "bootstrap.instance", "bootstrap.daemon", "bootstrap.agent"  # labels of the engine
+INSTANCE = "bootstrap.instance"  # labels of the engine
+SETTINGS = "bootstrap.daemon"
+VERSION = "bootstrap.agent"
 LEAVING = "bootstrap.leaving"  # another one, on a spot machine that will be terminated
 LOGS = "logs"  # the one setting of the inventory that is for the agent, and not for the engine
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -60,20 +63,20 @@ def program() -> str:
     """Path, size and date of the dockerd that would start; "" if there is none."""
     for folder in PATH.split(":"):
         try:
-            found = os.stat(f"{folder}/dockerd")
+            stat = os.stat(f"{folder}/dockerd")
         except OSError:
             continue
-        return f"{folder}/dockerd {found.st_size} {found.st_mtime_ns}"
+        return f"{folder}/dockerd {stat.st_size} {stat.st_mtime_ns}"
     return ""
 
 
 def show(*properties: str) -> dict[str, str]:
     """Properties of the engine's unit. The values of a repeated property are joined by newlines."""
-    found: dict[str, str] = {}
+    values: dict[str, str] = {}
     for line in run(["systemctl", "show", f"--property={','.join(properties)}", UNIT]).stdout.splitlines():
         key, _, value = line.partition("=")
-        found[key] = f"{found[key]}\n{value}" if key in found else value
-    return found
+        values[key] = f"{values[key]}\n{value}" if key in values else value
+    return values
 
 
 def flags() -> list[str]:
@@ -83,7 +86,7 @@ def flags() -> list[str]:
     words = command[1].split() if command else []
     if not words or os.path.basename(words[0]) != "dockerd":
         return []
-    variables = dict(one.partition("=")[::2] for one in _words(unit.get("Environment", "")))
+    variables = dict(pair.partition("=")[::2] for pair in _words(unit.get("Environment", "")))
     for line in unit.get("EnvironmentFiles", "").splitlines():
         variables.update(_variables(line.partition(" (")[0]))
     return [flag for word in words[1:] for flag in _expanded(word, variables)]
@@ -104,7 +107,7 @@ def _expanded(word: str, variables: dict[str, str]) -> list[str]:
     """Expand variables as systemd does: `$NAME` alone becomes several words, `${NAME}` stays in its word."""
     if re.fullmatch(r"\$\w+", word):
         return _words(variables.get(word[1:], ""))
-    return [re.sub(r"\$\{(\w+)\}", lambda found: variables.get(found[1], ""), word)]
+    return [re.sub(r"\$\{(\w+)\}", lambda match: variables.get(match[1], ""), word)]
 
 
 def _words(text: str) -> list[str]:
@@ -120,24 +123,23 @@ def refusal(path: str) -> str:
     """Why dockerd refuses the configuration in that file with the flags of its unit, or ""."""
     if not program():
         return ""
-    given = [*_without_config(flags()), "--config-file", path]
-    done = run(["dockerd", *given, "--validate"])
+    arguments = [*_without_config(flags()), "--config-file", path]
+    done = run(["dockerd", *arguments, "--validate"])
     output = (done.stderr or done.stdout).strip()
     if done.returncode and "unknown flag: --validate" in output:
         # Before 23.0. Without root, it reads its configuration and then ends.
         os.chmod(path, 0o644)
-        done = run(["dockerd", *given], user=NOBODY, group=NOBODY, extra_groups=[])
+        done = run(["dockerd", *arguments], user=NOBODY, group=NOBODY, extra_groups=[])
         output = (done.stderr or done.stdout).strip()
         if "needs to be started with root" in output:
             return ""
     return _plain(output, path) if done.returncode and output else ""
 
 
-def _without_config(given: list[str]) -> list[str]:
-    """The arguments without --config-file."""
+def _without_config(arguments: list[str]) -> list[str]:
     kept: list[str] = []
     skips = False
-    for word in given:
+    for word in arguments:
         if not skips and not word.startswith("--config-file"):
             kept.append(word)
         skips = word == "--config-file"
@@ -161,9 +163,7 @@ def _plain(output: str, path: str = "") -> str:
     ):
         text = text.replace(preamble, "")
     return re.sub(
-        r"json: cannot unmarshal (\w+) into Go struct field \S*?([\w-]+) of type (\w+)",
-        r"\2: \1 instead of a \3",
-        text,
+        r"json: cannot unmarshal (\w+) into Go struct field \S*?([\w-]+) of type (\w+)", r"\2: \1 instead of a \3", text
     )
 
 
@@ -242,19 +242,19 @@ def _read(path: str) -> str:
 def parsed(text: str) -> dict[str, Any] | None:
     """The configuration in a text; None if it is not valid. An empty text is an empty configuration."""
     try:
-        found = json.loads(text or "{}")
+        config = json.loads(text or "{}")
     except ValueError:
         return None
-    return found if isinstance(found, dict) else None
+    return config if isinstance(config, dict) else None
 
 
 def applied(config: dict[str, Any]) -> dict[str, Any] | None:
     """The inventory's settings in a daemon.json, from its label; None if bootstrap did not write the file."""
     labels = config.get("labels")
-    texts = [one for one in labels if isinstance(one, str)] if isinstance(labels, list) else []
-    if not any(one.startswith(f"{INSTANCE}=") for one in texts):
+    texts = [label for label in labels if isinstance(label, str)] if isinstance(labels, list) else []
+    if not any(label.startswith(f"{INSTANCE}=") for label in texts):
         return None
-    return parsed(next((one.partition("=")[2] for one in texts if one.startswith(f"{SETTINGS}=")), "")) or {}
+    return parsed(next((label.partition("=")[2] for label in texts if label.startswith(f"{SETTINGS}=")), "")) or {}
 
 
 def host_settings(config: dict[str, Any], kept: dict[str, Any]) -> dict[str, Any]:
@@ -266,7 +266,7 @@ def host_settings(config: dict[str, Any], kept: dict[str, Any]) -> dict[str, Any
     own.update({key: kept[key] for key in ours if key in kept})
     if kept.get("live-restore") and own.get("live-restore") is False:
         own["live-restore"] = True  # bootstrap had switched it off
-    labels = [one for one in config["labels"] if not str(one).startswith("bootstrap.")]
+    labels = [label for label in config["labels"] if not str(label).startswith("bootstrap.")]
     own.pop("labels")
     return {**own, "labels": labels} if labels else own
 
@@ -279,7 +279,6 @@ def merge_settings(own: dict[str, Any], settings: dict[str, Any]) -> dict[str, A
 
 
 def refusal_of(text: str) -> str:
-    """As `refusal`, for a text."""
     import tempfile
 
     with tempfile.NamedTemporaryFile("w", suffix=".json", encoding="utf-8") as file:
@@ -290,9 +289,9 @@ def refusal_of(text: str) -> str:
 
 def find_refusal(settings: dict[str, Any]) -> str:
     """Why the engine of this machine would not run with these settings of the inventory, or ""."""
-    now = parsed(_read(CONFIG)) or {}
-    config = merge_settings(host_settings(now, {}), settings)
-    if config.get("userns-remap") != now.get("userns-remap"):
+    present = parsed(_read(CONFIG)) or {}
+    config = merge_settings(host_settings(present, {}), settings)
+    if config.get("userns-remap") != present.get("userns-remap"):
         return "userns-remap moves the engine's data, so it would lose its images, containers and place in the swarm"
     return refusal_of(json.dumps(config)) or rehearse(config, _disk_of_engine())
 
@@ -350,8 +349,8 @@ def last_start_error() -> str:
     if show("Result", "ExecMainStatus") != {"Result": "exit-code", "ExecMainStatus": "1"}:
         return ""
     output = run(["journalctl", "--unit", UNIT, "--lines", "50", "--output", "cat", "--no-pager"]).stdout
-    found = [line for line in output.splitlines() if line.startswith("failed to start daemon: ")]
-    return _plain(found[-1]) if found else ""
+    failures = [line for line in output.splitlines() if line.startswith("failed to start daemon: ")]
+    return _plain(failures[-1]) if failures else ""
 
 
 def _replace(path: str, text: str) -> None:

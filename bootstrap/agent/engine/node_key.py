@@ -25,21 +25,20 @@ _QUARTERS = (
 
 
 def is_encrypted(text: str) -> bool:
-    """Whether a node key needs an unlock key."""
     return _PEM.search(text) is not None
 
 
 def decrypt(text: str, unlock_key: str) -> str:
     """The node key without encryption. Raises ValueError if this is the wrong unlock key."""
-    found = _PEM.search(text)
-    if found is None:
+    match = _PEM.search(text)
+    if match is None:
         return text
     raw = unlock_key.strip()[len(_PREFIX) :]
     key = base64.b64decode(raw + "=" * (-len(raw) % 4))
-    lines = (line.split(": ", 1) for line in found["headers"].splitlines())
+    lines = (line.split(": ", 1) for line in match["headers"].splitlines())
     # Version 0 is older than the swarm's unlock key, so the engine uses that again.
     headers = [f"{name}: {'0' if name == 'kek-version' else _reseal(value, key)}" for name, value in lines]
-    body = base64.encodebytes(_decrypt_pkcs8(base64.b64decode(found["body"]), key)).decode()
+    body = base64.encodebytes(_decrypt_pkcs8(base64.b64decode(match["body"]), key)).decode()
     return "\n".join([f"-----BEGIN {_KIND}-----", *headers, "", f"{body}-----END {_KIND}-----", ""])
 
 
@@ -94,7 +93,7 @@ def _open_box(box: bytes, nonce: bytes, key: bytes) -> bytes:
     tag, text = box[:16], box[16:]
     if not hmac.compare_digest(tag, _poly1305(text, stream[:32])):
         raise ValueError("the unlock key does not decrypt the keys of the raft log")
-    return bytes(one ^ other for one, other in zip(text, stream[32:]))
+    return bytes(byte ^ mask for byte, mask in zip(text, stream[32:]))
 
 
 def _state(key: bytes, middle: tuple[int, ...]) -> list[int]:
@@ -104,17 +103,17 @@ def _state(key: bytes, middle: tuple[int, ...]) -> list[int]:
 
 def _block(key: bytes, nonce: bytes, number: int) -> bytes:
     before = _state(key, (*struct.unpack("<2I", nonce), number, 0))
-    return struct.pack("<16I", *((one + other) & 0xFFFFFFFF for one, other in zip(before, _mix(before))))
+    return struct.pack("<16I", *((word + mixed) & 0xFFFFFFFF for word, mixed in zip(before, _mix(before))))
 
 
 def _mix(words: list[int]) -> list[int]:
     words = list(words)
     for _ in range(10):
         for first, second, third, fourth in _QUARTERS:
-            for target, one, other, turn in (
+            for target, left, right, turn in (
                 (second, first, fourth, 7), (third, second, first, 9), (fourth, third, second, 13), (first, fourth, third, 18),
             ):  # fmt: skip
-                total = (words[one] + words[other]) & 0xFFFFFFFF
+                total = (words[left] + words[right]) & 0xFFFFFFFF
                 words[target] ^= (total << turn | total >> (32 - turn)) & 0xFFFFFFFF
     return words
 

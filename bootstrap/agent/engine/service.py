@@ -19,7 +19,8 @@ from .api import SOCKET
 if TYPE_CHECKING:
     import subprocess
 
-UNIT, AGENT = dockerd.UNIT, "bootstrap-agent.service"
+UNIT = dockerd.UNIT
+AGENT = "bootstrap-agent.service"
 _PID = "/run/docker.pid"
 _PING = 2.0  # seconds in which a running engine answers
 _FAILURES = 2
@@ -140,7 +141,7 @@ class SystemdService:
     def check(self, text: str) -> str:
         """See Service. dockerd takes a tenth of a second, and only a flag can conflict with our own labels."""
         config = dockerd.parsed(text) or {}
-        ours = list(config) == ["labels"] and all(str(one).startswith("bootstrap.") for one in config["labels"])
+        ours = list(config) == ["labels"] and all(str(label).startswith("bootstrap.") for label in config["labels"])
         if ours and not any(flag.startswith("--label") for flag in dockerd.flags()):
             return ""
         return dockerd.refusal_of(text)

@@ -25,7 +25,7 @@ def secret_id(cluster: str, role: str, name: str) -> str:
 
 
 class GcpDoors:
-    """See store.objects.Doors. `place` is the section `store` of agent.json."""
+    """See store.objects.CloudStores. `place` is the section `store` of agent.json."""
 
     def __init__(self, google: Google, place: Mapping[str, str]) -> None:
         self._google, self._place = google, place
@@ -40,13 +40,13 @@ class GcpDoors:
         return answer.body, answer.headers["x-goog-generation"]
 
     def put(self, key: str, body: bytes, *, match: str | None = None, absent: bool = False) -> str:
-        """See Doors. A conditional write is sent once: a second one could fail because the first has succeeded."""
+        """See CloudStores. A conditional write is sent once: a second one could fail because the first has succeeded."""
         condition = {"ifGenerationMatch": "0" if absent else match} if absent or match is not None else {}
         query = urlencode({"uploadType": "media", "name": key, **condition})
         headers = {"Content-Type": "application/octet-stream"}
-        ask = Ask("POST", f"/upload/storage/v1/b/{self._place['bucket']}/o", query, headers, body)
+        request = Ask("POST", f"/upload/storage/v1/b/{self._place['bucket']}/o", query, headers, body)
         try:
-            answer = self._google.call(STORAGE, ask, once=bool(condition))
+            answer = self._google.call(STORAGE, request, once=bool(condition))
         except GcpError as error:
             if error.status == 412:
                 raise StaleWrite(key) from None
@@ -61,23 +61,23 @@ class GcpDoors:
                 raise StoreUnavailable(str(error), where=key) from None
 
     def keys(self, prefix: str) -> list[str]:
-        found: list[str] = []
+        keys: list[str] = []
         page: dict[str, str] = {}
         while True:
             query = urlencode({"prefix": prefix, "fields": "items(name),nextPageToken", **page})
             reply = self._ask(STORAGE, Ask("GET", f"/storage/v1/b/{self._place['bucket']}/o", query), prefix)
-            found += [str(one["name"]) for one in reply.get("items", ())]
+            keys += [str(item["name"]) for item in reply.get("items", ())]
             if not reply.get("nextPageToken"):
-                return sorted(found)
+                return sorted(keys)
             page = {"pageToken": reply["nextPageToken"]}
 
     def secret(self, role: str, name: str, version: str) -> str:
-        """See Doors. Only a version that is named by its number is consistent right after it was written."""
+        """See CloudStores. Only a version that is named by its number is consistent right after it was written."""
         reply = self._ask(SECRETS, Ask("GET", f"{self._secret(role, name)}/versions/{version}:access"), name)
         return base64.b64decode(reply["payload"]["data"]).decode()
 
     def set_secret(self, role: str, name: str, value: str) -> str:
-        """See Doors. If the answer is lost, it is written again: an additional version does no harm."""
+        """See CloudStores. If the answer is lost, it is written again: an additional version does no harm."""
         secret = self._secret(role, name)
         body = json.dumps({"payload": {"data": base64.b64encode(value.encode()).decode()}}).encode()
         added = self._ask(SECRETS, Ask("POST", f"{secret}:addVersion", body=body), name)
@@ -90,16 +90,16 @@ class GcpDoors:
         """Destroy versions that no node reads any more, since Google bills each one. The newest come first."""
         kept = _KEPT_UNLOCK_KEYS if name == "unlock-key" else _KEPT
         listed = self._ask(SECRETS, Ask("GET", f"{secret}/versions", "pageSize=25"), name)
-        for one in listed.get("versions", ()):
-            number = int(str(one["name"]).rsplit("/", 1)[1])
-            if number <= newest - kept and one.get("state") != "DESTROYED":
+        for version in listed.get("versions", ()):
+            number = int(str(version["name"]).rsplit("/", 1)[1])
+            if number <= newest - kept and version.get("state") != "DESTROYED":
                 self._ask(SECRETS, Ask("POST", f"{secret}/versions/{number}:destroy", body=b"{}"), name)
 
-    def _ask(self, host: str, ask: Ask, where: str) -> Any:
-        if ask.body:
-            ask = ask._replace(headers={"Content-Type": "application/json"})
+    def _ask(self, host: str, request: Ask, where: str) -> Any:
+        if request.body:
+            request = request._replace(headers={"Content-Type": "application/json"})
         try:
-            return json.loads(self._google.call(host, ask).body)
+            return json.loads(self._google.call(host, request).body)
         except GcpError as error:
             raise StoreUnavailable(str(error), where=where) from None
 
@@ -111,5 +111,5 @@ class GcpDoors:
 
 
 def open_doors(store: Mapping[str, str]) -> GcpDoors:
-    """The doors for the section `store` of agent.json: {"cluster", "project", "bucket"}."""
+    """The stores for the section `store` of agent.json: {"cluster", "project", "bucket"}."""
     return GcpDoors(Google(), store)

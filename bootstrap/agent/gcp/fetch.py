@@ -10,7 +10,8 @@ from urllib.parse import quote
 
 from bootstrap.agent.web import Answer, Ask, download, exchange
 
-METADATA, STORAGE = "http://169.254.169.254", "https://storage.googleapis.com"
+METADATA = "http://169.254.169.254"
+STORAGE = "https://storage.googleapis.com"
 PATIENCE = 8.0  # seconds after which a call is not retried
 
 
@@ -31,19 +32,19 @@ class Google:
 
     def metadata(self, path: str) -> str | None:
         """An entry of `computeMetadata/v1/instance`, or None if it is missing. Raises OSError."""
-        ask = Ask("GET", f"/computeMetadata/v1/instance/{path}", headers={"Metadata-Flavor": "Google"})
-        answer = exchange(self._metadata, ask, 2.0)
+        request = Ask("GET", f"/computeMetadata/v1/instance/{path}", headers={"Metadata-Flavor": "Google"})
+        answer = exchange(self._metadata, request, 2.0)
         if answer.status not in (200, 404):
             raise GcpError(f"metadata server: HTTP {answer.status}", answer.status)
         return answer.body.decode() if answer.status == 200 else None
 
-    def call(self, host: str, ask: Ask, *, once: bool = False) -> Answer:
+    def call(self, host: str, request: Ask, *, once: bool = False) -> Answer:
         """The answer to a request. Retries if Google is busy, unless `once`. Raises GcpError, also without an answer."""
         end = time.monotonic() + PATIENCE
         while True:
             try:
                 authorization = f"Bearer {self.token()}"
-                answer = exchange(host, ask._replace(headers={**ask.headers, "Authorization": authorization}))
+                answer = exchange(host, request._replace(headers={**request.headers, "Authorization": authorization}))
                 # Compute Engine answers 403 to too many calls.
                 status = 429 if answer.status == 403 and b"ateLimitExceeded" in answer.body else answer.status
                 error = GcpError(f"{_service(host)}: HTTP {status}", status)
@@ -63,10 +64,10 @@ class Google:
     def token(self) -> str:
         """The access token of the service account, renewed five minutes before it expires. Raises OSError."""
         if not self._token or time.monotonic() > self._until:
-            found = json.loads(self.metadata("service-accounts/default/token") or "{}")
-            if "access_token" not in found:
+            grant = json.loads(self.metadata("service-accounts/default/token") or "{}")
+            if "access_token" not in grant:
                 raise GcpError("this machine has no service account yet")
-            self._token, self._until = found["access_token"], time.monotonic() + float(found["expires_in"]) - 300
+            self._token, self._until = grant["access_token"], time.monotonic() + float(grant["expires_in"]) - 300
         return self._token
 
 
@@ -75,7 +76,6 @@ def _service(host: str) -> str:
 
 
 def object_path(bucket: str, key: str) -> str:
-    """The path of an object in requests to Cloud Storage."""
     return f"/storage/v1/b/{bucket}/o/{quote(key, safe='')}"
 
 
@@ -90,8 +90,8 @@ def agent_key(cluster: str, digest: str) -> str:
 
 def main(cluster: str, bucket: str, digest: str, target: str) -> None:
     """Download the agent with that SHA-256 into the file `target`."""
-    google, ask = Google(), Ask("GET", object_path(bucket, agent_key(cluster, digest)), "alt=media")
-    download(lambda: google.call(STORAGE, ask).body, digest, target)
+    google, request = Google(), Ask("GET", object_path(bucket, agent_key(cluster, digest)), "alt=media")
+    download(lambda: google.call(STORAGE, request).body, digest, target)
 
 
 if __name__ == "__main__":

@@ -15,7 +15,6 @@ _BYTES = 2 << 20  # of the entries of one call; Google accepts 10 MB
 
 
 def log_name(project: str, cluster: str) -> str:
-    """The full name of the cluster's log."""
     return f"projects/{project}/logs/bootstrap-{cluster}"
 
 

@@ -20,7 +20,8 @@ from bootstrap.agent.web import Ask
 
 from .fetch import STORAGE, GcpError, Google, object_path
 
-COMPUTE, CREDENTIALS = "https://compute.googleapis.com", "https://iamcredentials.googleapis.com"
+COMPUTE = "https://compute.googleapis.com"
+CREDENTIALS = "https://iamcredentials.googleapis.com"
 # The narrowest scope with which images can be pulled.
 _PULLING = {"scope": ["https://www.googleapis.com/auth/devstorage.read_only"]}
 GROUP = "the instance group"
@@ -56,12 +57,7 @@ class GcpMetadata(Metadata):
     passwords_last = True  # keys of service accounts
 
     def __init__(
-        self,
-        google: Google,
-        project: str,
-        absence: Absence | None = None,
-        store: Store | None = None,
-        bucket: str = "",
+        self, google: Google, project: str, absence: Absence | None = None, store: Store | None = None, bucket: str = ""
     ) -> None:
         self._google, self._project, self._absence = google, project, absence or Absence()
         self._store, self._bucket = store, bucket
@@ -95,13 +91,12 @@ class GcpMetadata(Metadata):
         """See Metadata. A machine in reserve belongs to the cluster only when its group has started it."""
         me, known = self.identity(), set(known)
         with _translated("compute"):
-            listed = {one.instance: one for one in self._instances(me)}
-            kept = {
-                name for pool in {one.pool for one in listed.values() if one.waits} for name in self._reserve(me, pool)
-            }
-        for one in [one for one in listed.values() if one.hostname in kept and not one.taken_by]:
-            if one.state != "running" or one.instance not in known:  # a node that will be stopped is still one
-                del listed[one.instance]
+            listed = {machine.instance: machine for machine in self._instances(me)}
+            pools = {machine.pool for machine in listed.values() if machine.waits}
+            kept = {name for pool in pools for name in self._reserve(me, pool)}
+        for machine in [machine for machine in listed.values() if machine.hostname in kept and not machine.taken_by]:
+            if machine.state != "running" or machine.instance not in known:  # a node that will be stopped is still one
+                del listed[machine.instance]
         if me.instance not in listed:
             raise MetadataUnavailable("the list lacks this machine", where="compute")
         return self._absence.fill(listed, known)
@@ -113,19 +108,19 @@ class GcpMetadata(Metadata):
     def _read_disk_id(self) -> str:
         """The ID of the attached data disk. The metadata server only knows the names of devices."""
         numbers = (self._google.metadata("disks/") or "").split()  # such as `0/`
-        return _only_data_disk(self._google.metadata(f"disks/{one}device-name") or "" for one in numbers)
+        return _only_data_disk(self._google.metadata(f"disks/{number}device-name") or "" for number in numbers)
 
     def _reserve(self, me: Machine, pool: str) -> set[str]:
         """The names of the machines that the pool's group has in reserve."""
         path = f"{self._regional(GROUPS)}/{me.cluster}-pool-{pool}/listManagedInstances"
         query = urlencode({"fields": "managedInstances(name,instanceStatus,targetStatus)"})
         try:
-            found = json.loads(self._google.call(COMPUTE, Ask("POST", path, query)).body)
+            page = json.loads(self._google.call(COMPUTE, Ask("POST", path, query)).body)
         except GcpError as error:
             if error.status != 404:  # the pool was deleted
                 raise
             return set()
-        return {str(one["name"]) for one in found.get("managedInstances", ()) if is_in_reserve(one)}
+        return {str(item["name"]) for item in page.get("managedInstances", ()) if is_in_reserve(item)}
 
     def registry_login(self, registry: str) -> tuple[str, str]:
         """See Metadata. An access token of the workers' service account, valid for an hour.
@@ -153,8 +148,10 @@ class GcpMetadata(Metadata):
         except GcpError as error:
             if error.status != 403 or not fallback:
                 raise
-            log("workers get a registry login with all rights of the managers, until both service accounts have the roles "
-                "that `bootstrap iam` prints")  # fmt: skip
+            log(
+                "workers get a registry login with all rights of the managers, until both service accounts have the roles "
+                "that `bootstrap iam` prints"
+            )
             return self._google.token()
         return str(json.loads(answer.body)["accessToken"])
 
@@ -172,7 +169,7 @@ class GcpMetadata(Metadata):
 
     def sizes(self) -> dict[str, int]:
         with _translated("compute"):
-            return {pool: int(one.get("targetSize") or 0) for pool, one in self._pools(GROUPS, "targetSize")}
+            return {pool: int(group.get("targetSize") or 0) for pool, group in self._pools(GROUPS, "targetSize")}
 
     def loads(self) -> dict[str, int]:
         """See Metadata. Google also calculates this size for an autoscaler that is off.
@@ -181,12 +178,13 @@ class GcpMetadata(Metadata):
         """
         fields = "recommendedSize,autoscalingPolicy(mode,cpuUtilization/utilizationTarget)"
         with _translated("compute"):
-            found = {
-                pool: (one, one.get("autoscalingPolicy") or {}) for pool, one in self._pools("autoscalers", fields)
+            scalers = {
+                pool: (scaler, scaler.get("autoscalingPolicy") or {})
+                for pool, scaler in self._pools("autoscalers", fields)
             }
             return {
-                pool: int(one.get("recommendedSize") or 0)
-                for pool, (one, policy) in found.items()
+                pool: int(scaler.get("recommendedSize") or 0)
+                for pool, (scaler, policy) in scalers.items()
                 if policy.get("mode") == "OFF" and (policy.get("cpuUtilization") or {}).get("utilizationTarget", 1) < 1
             }
 
@@ -199,8 +197,8 @@ class GcpMetadata(Metadata):
         """See Metadata. After a lost answer, the machine is not a member any more, and the size stays as it is."""
         with _translated("this machine's metadata"):
             name = f"zones/{self._region()}-{machine.zone}/instances/{machine.hostname}"
-        given = {"instances": [name], "skipInstancesOnValidationError": True}
-        self._change(machine.pool, "deleteInstances", json.dumps(given).encode())
+        body = {"instances": [name], "skipInstancesOnValidationError": True}
+        self._change(machine.pool, "deleteInstances", json.dumps(body).encode())
 
     def is_busy(self) -> bool:
         path = object_path(self._bucket, f"{self.identity().cluster}/lock/operator.json")
@@ -214,7 +212,6 @@ class GcpMetadata(Metadata):
             return is_held(answer.headers.get("date"), json.loads(answer.body).get("updated"))
 
     def _change(self, pool: str, verb: str, body: bytes = b"", query: str = "") -> None:
-        """Change the group of a pool."""
         headers = {"Content-Type": "application/json"} if body else {}
         with _translated(f"pool {pool}"):
             path = f"{self._regional(GROUPS)}/{self.identity().cluster}-pool-{pool}/{verb}"
@@ -234,9 +231,9 @@ class GcpMetadata(Metadata):
         query, start = {"fields": f"items(name,description,{fields}),nextPageToken"}, f"{me.cluster}-pool-"
         while True:
             page = json.loads(self._google.call(COMPUTE, Ask("GET", self._regional(kind), urlencode(query))).body)
-            for one in page.get("items", ()):
-                if one["name"].startswith(start) and one.get("description") == mark_of(me.cluster, me.uid):
-                    yield one["name"][len(start) :], one
+            for item in page.get("items", ()):
+                if item["name"].startswith(start) and item.get("description") == mark_of(me.cluster, me.uid):
+                    yield item["name"][len(start) :], item
             if not page.get("nextPageToken"):
                 return
             query["pageToken"] = page["nextPageToken"]
@@ -248,19 +245,19 @@ class GcpMetadata(Metadata):
         return self._must("zone").rsplit("/", 1)[-1].rpartition("-")[0]
 
     def _read_identity(self) -> Machine:
-        given = {key: self._must(f"attributes/bootstrap-{key}") for key in ("cluster", "uid", "role", "pool")}
+        marks = {key: self._must(f"attributes/bootstrap-{key}") for key in ("cluster", "uid", "role", "pool")}
         return Machine(
             instance=self._must("id"), hostname=self._must("name"), zone=self._must("zone")[-1],
             address=self._must("network-interfaces/0/ip"), state="running",
             waits=self._google.metadata(f"attributes/{RESERVE_MARK}") or "", disk=self._google.metadata(f"attributes/{DISK_MARK}") or "",
-            **given,
+            **marks,
         )  # fmt: skip
 
     def _must(self, path: str) -> str:
-        found = self._google.metadata(path)
-        if not found:
+        value = self._google.metadata(path)
+        if not value:
             raise LookupError(f"{path} is missing")
-        return found
+        return value
 
     def _instances(self, me: Machine) -> Iterator[Machine]:
         """The instances with exactly this cluster's labels, in all zones."""
@@ -298,7 +295,6 @@ def mark_of(cluster: str, uid: str) -> str:
 
 @contextmanager
 def _translated(where: str) -> Iterator[None]:
-    """Translate errors of the services into MetadataUnavailable."""
     try:
         yield
     except (OSError, ValueError, LookupError) as error:
@@ -312,15 +308,15 @@ def silent_scopes(page: Mapping[str, Any], region: str) -> list[str]:
     """
     items = page.get("items") or {}
     scopes = items.items() if isinstance(items, Mapping) else ()  # other lists have no scopes
-    silent = [key for key, found in scopes if (found.get("warning") or {}).get("code") == "UNREACHABLE"]
-    names = {str(one).rsplit("/", 1)[-1] for one in [*silent, *(page.get("unreachables") or ())]}
-    return sorted(one for one in names if one == region or one[:-1] == f"{region}-")
+    silent = [key for key, scope in scopes if (scope.get("warning") or {}).get("code") == "UNREACHABLE"]
+    names = {str(scope).rsplit("/", 1)[-1] for scope in [*silent, *(page.get("unreachables") or ())]}
+    return sorted(name for name in names if name == region or name[:-1] == f"{region}-")
 
 
 def _only_data_disk(names: Iterable[str]) -> str:
     """The ID of the data disk among the names of a machine's disks; "" if there is none, or more than one."""
-    found = [one for one in names if re.search(f"{DISK_ID_INFIX}[0-9]+$", one)]
-    return found[0] if len(found) == 1 else ""
+    data_disks = [name for name in names if re.search(f"{DISK_ID_INFIX}[0-9]+$", name)]
+    return data_disks[0] if len(data_disks) == 1 else ""
 
 
 def _machine(item: Mapping[str, Any]) -> Machine:
@@ -329,7 +325,7 @@ def _machine(item: Mapping[str, Any]) -> Machine:
     state = _STATES.get(item.get("status", ""), "pending")
     addresses = [str(card["networkIP"]) for card in cards if card.get("networkIP")] or [NOWHERE]
     disk, attached = labels.get(DISK_MARK, ""), item.get("disks", ())
-    devices = (one["deviceName"] for one in attached if one.get("source", "").endswith(f"/{one.get('deviceName')}"))
+    devices = (raw["deviceName"] for raw in attached if raw.get("source", "").endswith(f"/{raw.get('deviceName')}"))
     return Machine(
         instance=str(item["id"]), hostname=item["name"], zone=item["zone"][-1], address=addresses[0],
         state="terminating" if LEAVING_MARK in labels else state, others=" ".join(addresses[1:]),

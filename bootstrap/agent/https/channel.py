@@ -15,8 +15,10 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.stacks.tasks import read_tasks
 from bootstrap.agent.swarm import nodes
 
-PROXY, CERTS = "https_entry-proxy", "https_certs"
-SITE, PORT = "managers.bootstrap.invalid", 443
+PROXY = "https_entry-proxy"
+CERTS = "https_certs"
+SITE = "managers.bootstrap.invalid"
+PORT = 443
 _LONGEST = 1 << 20  # bytes of an answer
 
 
@@ -29,10 +31,10 @@ class Entry(NamedTuple):
 
 def find_entries(engine: Engine) -> list[Entry]:
     """The ready nodes with a running proxy, by name."""
-    tasks = (one for one in read_tasks(engine, PROXY) if one.get("DesiredState") == "running")
-    running = {one.get("NodeID") for one in tasks if one["Status"]["State"] == "running"}
-    ready = (one for one in nodes.read(engine) if one.id in running and one.state == "ready")
-    return sorted(Entry(one.hostname, one.address) for one in ready)
+    tasks = (task for task in read_tasks(engine, PROXY) if task.get("DesiredState") == "running")
+    running = {task.get("NodeID") for task in tasks if task["Status"]["State"] == "running"}
+    ready = (node for node in nodes.read(engine) if node.id in running and node.state == "ready")
+    return sorted(Entry(node.hostname, node.address) for node in ready)
 
 
 class Channel:
@@ -42,7 +44,6 @@ class Channel:
         self._trust, self._token = ssl.create_default_context(cadata=certificate), token
 
     def get(self, entry: Entry, path: str, timeout: float = 2.0) -> tuple[int, bytes]:
-        """The status and the body of the answer."""
         line = http.client.HTTPConnection(SITE)
         with socket.create_connection((entry.address, PORT), timeout) as plain:
             line.sock = self._trust.wrap_socket(plain, server_hostname=SITE)

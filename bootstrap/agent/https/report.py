@@ -24,7 +24,6 @@ _VALIDITY = re.compile(rb"\x30[\x1e\x20\x22][\x17\x18][\x0d\x0f](\d{12,14})Z[\x1
 
 
 def describe_https(engine: Engine) -> HttpsState:
-    """Ask the proxies, and through them the certificate service."""
     labels = secrets.read_labels(engine)
     channel = secrets.open_channel(labels)
     if channel is None:
@@ -32,22 +31,22 @@ def describe_https(engine: Engine) -> HttpsState:
     entries = find_entries(engine)
     with ThreadPoolExecutor(_PARALLEL) as pool:
         versions = dict(zip(entries, pool.map(partial(_ask_version, channel), entries)))
-        serving = [one for one in entries if not versions[one][1]]
+        serving = [entry for entry in entries if not versions[entry][1]]
         report = _ask_report(channel, serving)
         states = {
-            one.hostname: {"error": error, "current": version == report.get("version")}
-            for one, (version, error) in versions.items()
+            entry.hostname: {"error": error, "current": version == report.get("version")}
+            for entry, (version, error) in versions.items()
         }
         if not report:
             return {"entries": states}
-        current = [one for one in serving if states[one.hostname]["current"]]
+        current = [entry for entry in serving if states[entry.hostname]["current"]]
         probed = report["backends"] if current else []
         answers = dict(zip(probed, pool.map(partial(_probe, channel, current), probed)))
     mounted = secrets.find_mounted(engine.request("GET", f"/services/{CERTS}")).get("SecretName", "")
     return {
         "entries": states,
         "sites": {
-            name: _describe_site(one) for name, one in report["sites"].items() if one["tls"] != "own" or one["leaf"]
+            name: _describe_site(site) for name, site in report["sites"].items() if site["tls"] != "own" or site["leaf"]
         },
         "backends": _describe_backends(engine, answers),
         "copied": labels.get(mounted, {}).get(secrets.DIGEST) == report.get("copy", ""),
@@ -80,8 +79,8 @@ def _probe(channel: Channel, entries: list[Entry], backend: str) -> bool:
 
 
 def _describe_backends(engine: Engine, answers: dict[str, bool]) -> dict[str, str]:
-    specs = [] if all(answers.values()) else [one["Spec"] for one in engine.request("GET", "/services") or ()]
-    stopped = {one["Name"] for one in specs if (one["Mode"].get("Replicated") or {}).get("Replicas") == 0}
+    specs = [] if all(answers.values()) else [service["Spec"] for service in engine.request("GET", "/services") or ()]
+    stopped = {spec["Name"] for spec in specs if (spec["Mode"].get("Replicated") or {}).get("Replicas") == 0}
     return {
         key: "answers" if answered else "stopped" if key.partition(":")[0] in stopped else "silent"
         for key, answered in answers.items()
@@ -92,17 +91,17 @@ def _describe_site(site: dict[str, Any]) -> SiteState:
     begins, expires = read_validity(site["leaf"])
     failure = site.get("failure") or {}
     reason = str(failure.get("error") or "") if failure.get("ts", 0) > site.get("stored", 0) else ""
-    text = "".join(one if one.isprintable() else " " for one in reason[:_REASON])  # it can quote any server's answer
+    text = "".join(char if char.isprintable() else " " for char in reason[:_REASON])  # it can quote any server's answer
     return {"tls": site["tls"], "begins": begins, "expires": expires, "failure": text}
 
 
 def read_validity(pem: str) -> tuple[int | None, int | None]:
     """The Unix times at which a certificate begins and expires; None if the text has none."""
     try:
-        found = _VALIDITY.search(ssl.PEM_cert_to_DER_cert(pem))
+        match = _VALIDITY.search(ssl.PEM_cert_to_DER_cert(pem))
     except ValueError:
-        found = None
-    return (_parse_time(found[1].decode()), _parse_time(found[2].decode())) if found else (None, None)
+        match = None
+    return (_parse_time(match[1].decode()), _parse_time(match[2].decode())) if match else (None, None)
 
 
 def _parse_time(text: str) -> int:

@@ -20,9 +20,13 @@ from bootstrap.agent.stacks.tasks import UPDATING
 
 from .channel import CERTS, Channel, find_entries
 
-LINK, KEYS = "bootstrap.https.link", "bootstrap.https.keys"
+LINK = "bootstrap.https.link"
+KEYS = "bootstrap.https.keys"
 # Labels. Swarm never returns the content of a secret, so the managers keep there what they need.
-OURS, DIGEST, _CERTIFICATE, _TOKEN = "bootstrap.https", "bootstrap.digest", "bootstrap.certificate", "bootstrap.token"
+OURS = "bootstrap.https"
+DIGEST = "bootstrap.digest"
+_CERTIFICATE = "bootstrap.certificate"
+_TOKEN = "bootstrap.token"  # noqa: S105 - the name of a label
 _QUIET = 10.0  # seconds without a new certificate: a new copy restarts the service, which may be obtaining others
 _KEPT = 3  # copies; a rollback, or a deployment on another manager, may need an older one
 Labels = dict[str, dict[str, str]]  # of the secrets, by name
@@ -30,7 +34,7 @@ Labels = dict[str, dict[str, str]]  # of the secrets, by name
 
 def read_labels(engine: Engine) -> Labels:
     """The labels of these secrets; empty in a cluster without `https`."""
-    return {one["Spec"]["Name"]: one["Spec"]["Labels"] for one in engine.labelled("secrets", OURS)}
+    return {secret["Spec"]["Name"]: secret["Spec"]["Labels"] for secret in engine.labelled("secrets", OURS)}
 
 
 def open_channel(labels: Labels) -> Channel | None:
@@ -112,7 +116,7 @@ def update_copy(engine: Engine, turn: int) -> None:
 def find_mounted(service: dict[str, Any]) -> dict[str, Any]:
     """The reference to the copy in the spec of the certificate service; {} if it has none."""
     references = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Secrets") or ()
-    return next((one for one in references if one["SecretName"].startswith(COPY)), {})
+    return next((secret for secret in references if secret["SecretName"].startswith(COPY)), {})
 
 
 def _mount(engine: Engine, copy: str) -> None:

@@ -101,9 +101,9 @@ class Packing:
         index = self._first.get(alike, 0)
         while count and index < len(self._rooms):
             room = self._rooms[index]
-            if found := room.fits(need, count):
-                room.take(need, found)
-                count -= found
+            if fitting := room.fits(need, count):
+                room.take(need, fitting)
+                count -= fitting
             index += bool(count)
         if not need.limit:  # this limit concerns only the service itself
             self._first[alike] = index
@@ -111,11 +111,11 @@ class Packing:
 
     def add(self, room: Room, need: Need, count: int) -> int:
         """Add a machine if it has room for some of these tasks. Returns how many are left."""
-        found = room.fits(need, count)
-        if found:
-            room.take(need, found)
+        fitting = room.fits(need, count)
+        if fitting:
+            room.take(need, fitting)
             self._rooms.append(room)
-        return count - found
+        return count - fitting
 
 
 def _create_machine(pool: Pool, everywhere: Iterable[Need]) -> Room:
@@ -128,8 +128,8 @@ def _create_machine(pool: Pool, everywhere: Iterable[Need]) -> Room:
 
 def _price_of(pool: Pool) -> tuple[Any, ...]:
     """Machines with special resources, such as GPUs, come last, and unknown ones after them."""
-    found = pool.resources or {}
-    return pool.resources is None, len(found), found.get(MEMORY, 0), found.get(CPU, 0), pool.name
+    amounts = pool.resources or {}
+    return pool.resources is None, len(amounts), amounts.get(MEMORY, 0), amounts.get(CPU, 0), pool.name
 
 
 def _size_of(need: Need) -> tuple[Any, ...]:
@@ -155,7 +155,7 @@ class _Explanations:
         suitable = [room for room in self._rooms if room.suits(need)]
         if not suitable:
             return f"a node with {_describe_conditions(need)}"
-        short = [name for name, amount in need.amounts if all(one.free.get(name, 0) < amount for one in suitable)]
+        short = [name for name, amount in need.amounts if all(room.free.get(name, 0) < amount for room in suitable)]
         if short:
             return " and ".join(short)
         if need.ports and all(any(room.ports[port] for port in need.ports) for room in suitable):
@@ -163,7 +163,6 @@ class _Explanations:
         return "a node with fewer of its tasks" if need.limit else "a node with room"
 
     def obstacle(self, need: Need) -> str:
-        """Why no pool can run the task, in words."""
         if not self._pools:
             return "no pool that follows its tasks has `availability: active`"
         full = next((pool for pool in self._pools if self._machines[pool.name].fits(need, 1)), None)
@@ -174,8 +173,9 @@ class _Explanations:
         suitable = [room for room in self._machines.values() if room.suits(need)]
         if not suitable:
             return f"no pool has machines with {_describe_conditions(need)}"
-        short = [one for one in need.amounts if all(room.free.get(one[0], 0) < one[1] for room in suitable)]
-        return f"no pool has machines with {' and '.join(_describe_amount(*one) for one in short or need.amounts)} free"
+        short = [pair for pair in need.amounts if all(room.free.get(pair[0], 0) < pair[1] for room in suitable)]
+        amounts = " and ".join(_describe_amount(*pair) for pair in short or need.amounts)
+        return f"no pool has machines with {amounts} free"
 
 
 def _describe_conditions(need: Need) -> str:
@@ -203,7 +203,7 @@ def find_spare(state: State, nodes: Iterable[str], before: Container[str] = ()) 
     wanted = [node for node in nodes if node in state.rooms and node not in state.occupied]
     spare = {node: 0 for node in wanted if not state.movable.get(node)}
     loads = {node: sum(state.movable[node].values()) for node in wanted if node not in spare}
-    for node in sorted(loads, key=lambda one: (one not in before, loads[one], one))[:TRIED]:
+    for node in sorted(loads, key=lambda key: (key not in before, loads[key], key))[:TRIED]:
         others = [room for other, room in state.rooms.items() if other != node and other not in spare]
         if _fit_elsewhere(state.movable[node], others):
             spare[node] = loads[node]

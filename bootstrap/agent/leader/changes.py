@@ -12,9 +12,11 @@ from bootstrap.agent.errors import RETRYABLE
 if TYPE_CHECKING:
     from threading import Event
 
-NODE, SERVICE = "node", "service"
+NODE = "node"
+SERVICE = "service"
 _REQUEST = 2.0  # seconds of one request: an engine that is stopped waits for open requests
-_TICKS, _WINDOW = 5, 5.0  # events cause at most so many ticks in so many seconds, because a tick calls the cloud
+_TICKS = 5  # that events cause at most in _WINDOW, because a tick calls the cloud
+_WINDOW = 5.0  # seconds
 
 
 class Changes:
@@ -36,10 +38,10 @@ class Changes:
         try:
             while (left := end - clock.now()) > 0 and not wake.is_set():
                 asked, length = clock.now(), min(left, _REQUEST)
-                if found := self._read(kinds, length):
+                if changed := self._read(kinds, length):
                     clock.sleep(max(0.0, min(end, self._caused[0] + _WINDOW) - clock.now()))
                     self._caused.append(clock.now())
-                    return found | self._read(kinds, 0.0)
+                    return changed | self._read(kinds, 0.0)
                 wake.wait(max(0.0, asked + length - clock.now()))  # the engine may have ended the request early
         except RETRYABLE:
             wake.wait(max(0.0, end - clock.now()))  # the next tick reports the error
@@ -49,4 +51,4 @@ class Changes:
         """The kinds of all events since the tick began. If there are none yet, wait at most this time for one."""
         now = self._context.clock.wall()
         events = self._context.engine.events(kinds, min(self._since, now), now + seconds, first=seconds > 0)
-        return {str(one.get("Type")) for one in events}
+        return {str(event.get("Type")) for event in events}

@@ -29,7 +29,8 @@ _AGAIN = 60.0  # seconds between two such requests
 _TASK_NAME = "com.docker.swarm.task.name"  # label of containers
 ROUND = 10.0  # seconds after which a round handles no further machine
 # Seconds for the hooks of a spot worker, and for the moves of its tasks. It has two minutes, and notices that up to 15 s late.
-_SPOT_HOOKS, SPOT_MOVES = 60.0, 75.0
+_SPOT_HOOKS = 60.0
+SPOT_MOVES = 75.0
 
 
 class Departures:
@@ -45,31 +46,33 @@ class Departures:
         """These machines now. If the provider does not answer, the list is empty."""
         if machines is None:  # the times of the machines known so far are kept
             return []
-        now, departing = self._context.clock.now(), [one for one in machines.values() if one.taken_by]
-        self._since = {one.instance: self._since.get(one.instance, now) for one in departing}
+        now, departing = self._context.clock.now(), [machine for machine in machines.values() if machine.taken_by]
+        self._since = {machine.instance: self._since.get(machine.instance, now) for machine in departing}
         self._requested = {key: when for key, when in self._requested.items() if key in self._since}
         self._handled = {key: when for key, when in self._handled.items() if key in self._since}
         return departing
 
     def actions(
-        self, control: Control, found: list[Node], mine: str, watch: Watch | None, machines: Machines
+        self, control: Control, all_nodes: list[Node], own_id: str, watch: Watch | None, machines: Machines
     ) -> Iterator[Callable[[], object]]:
         """The actions of this round. `watch` is None while the leader is new: then nothing in the swarm is changed."""
         departing, end = self.current(machines), self._context.clock.now() + ROUND
-        for machine in sorted(departing, key=lambda one: self._handled.get(one.instance, 0.0)):
+        for machine in sorted(departing, key=lambda machine: self._handled.get(machine.instance, 0.0)):
             if self._context.clock.now() >= end:  # hundreds may leave at once, and the other duties must not wait
                 break
             self._handled[machine.instance] = self._context.clock.now()
-            own = [] if machine.state == "terminated" else _nodes_of(machine, found)
+            own = [] if machine.state == "terminated" else _nodes_of(machine, all_nodes)
             if own:
                 yield partial(self._keep, control, machine)
             if watch:
-                yield partial(self._empty, control, own, mine, machine, end) if own else partial(self._release, machine)
-        for node in found:
+                yield (
+                    partial(self._empty, control, own, own_id, machine, end) if own else partial(self._release, machine)
+                )
+        for node in all_nodes:
             if node.leaving and node.state == "ready":
                 yield partial(self._placement.empty, node, 2 * SPOT_MOVES, "the cloud takes this spot machine back")
         if watch:
-            yield partial(self._demote, control, found, mine, watch, departing)
+            yield partial(self._demote, control, all_nodes, own_id, watch, departing)
 
     def _keep(self, control: Control, machine: Machine) -> None:
         """Ask the group to wait, so that a timeout does not cost the quorum."""
@@ -83,7 +86,7 @@ class Departures:
         log(f"{machine.taken_by} may terminate {machine.hostname}: it has no node any more")
         self._context.metadata.release(machine)
 
-    def _empty(self, control: Control, own: list[Node], mine: str, machine: Machine, end: float) -> None:
+    def _empty(self, control: Control, own: list[Node], own_id: str, machine: Machine, end: float) -> None:
         """Move the tasks off the machine's nodes, drain them, and remove those that are empty and not managers."""
         reason = f"{machine.taken_by} is about to terminate the machine"
         left = self._since[machine.instance] + time_to_drain(control, machine.pool) - self._context.clock.now()
@@ -94,18 +97,20 @@ class Departures:
                 log(f"drain {node.hostname}: {machine.taken_by} is about to terminate it")
                 nodes.set_availability(self._context.engine, node.id, "drain")
             elif not node.member and self._context.clock.now() < end and self._is_empty(control, node, machine):
-                demote_and_remove(self._context, node, mine, lambda: None, force=True)
+                demote_and_remove(self._context, node, own_id, lambda: None, force=True)
 
-    def _demote(self, control: Control, found: list[Node], mine: str, watch: Watch, departing: list[Machine]) -> None:
+    def _demote(
+        self, control: Control, all_nodes: list[Node], own_id: str, watch: Watch, departing: list[Machine]
+    ) -> None:
         """Remove one empty manager, this one last. Raises Refused if the quorum would not survive it."""
-        every = [(node, machine) for machine in departing for node in _nodes_of(machine, found) if node.member]
+        managers = [(node, machine) for machine in departing for node in _nodes_of(machine, all_nodes) if node.member]
         why = ""
-        for node, machine in sorted(every, key=lambda one: one[0].id == mine):
+        for node, machine in sorted(managers, key=lambda pair: pair[0].id == own_id):
             if self._is_empty(control, node, machine):
                 gate = partial(watch.refusal, control, node.id, frozenset[str](), doomed=True)
                 against = gate()
                 if against is None:
-                    demote_and_remove(self._context, node, mine, gate, force=True)
+                    demote_and_remove(self._context, node, own_id, gate, force=True)
                     return
                 why = f"{machine.taken_by} is about to terminate {node.hostname}, which must stay for now: {against}"
         if why:
@@ -123,17 +128,18 @@ def time_to_drain(control: Control, pool: str) -> float:
     return float(control["pools"].get(pool, {}).get("drain", _DRAIN))
 
 
-def _nodes_of(machine: Machine, found: list[Node]) -> list[Node]:
+def _nodes_of(machine: Machine, all_nodes: list[Node]) -> list[Node]:
     """All nodes of the machine. A node that was not identified is matched by its address."""
     return [
-        node for node in found
+        node
+        for node in all_nodes
         if node.instance == machine.instance or (node.instance is None and node.address == machine.address)
-    ]  # fmt: skip
+    ]
 
 
 def _has_replicas(context: Context) -> bool:
     """Whether a task with a slot runs here. Its name is SERVICE.SLOT.ID; a global one has its node in place of the slot."""
-    names = (one["Labels"][_TASK_NAME] for one in context.engine.labelled("containers/json", _TASK_NAME))
+    names = (container["Labels"][_TASK_NAME] for container in context.engine.labelled("containers/json", _TASK_NAME))
     return any(part.isdigit() for name in names for part in name.split(".")[-2:-1])
 
 

@@ -12,15 +12,7 @@ from bootstrap.agent.metadata import GONE, Machine
 from bootstrap.agent.protocol.control import Control, Held, Manager, timer
 from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_HOLD, LABEL_INSTANCE, LABEL_POOL, LABEL_ZONE, is_suspended
 from bootstrap.agent.store import control as rules
-from bootstrap.agent.swarm.nodes import (
-    APPLIED,
-    POOL_KEYS,
-    Machines,
-    Node,
-    holders,
-    machine_of,
-    proven_gone,
-)
+from bootstrap.agent.swarm.nodes import APPLIED, POOL_KEYS, Machines, Node, holders, machine_of, proven_gone
 from bootstrap.agent.swarm.watch import History
 from bootstrap.agent.this_node import fingerprint, root_digest
 
@@ -36,7 +28,6 @@ class LabelChange(NamedTuple):
 
 
 def managers(nodes: list[Node]) -> list[Manager]:
-    """The managers as the control object lists them."""
     members = sorted((node for node in nodes if node.member), key=lambda node: node.id)
     return [{"instance": node.instance or "", "node_id": node.id, "address": node.address} for node in members]
 
@@ -58,7 +49,6 @@ def is_published(control: Control, nodes: list[Node], swarm: dict[str, Any], liv
 
 
 def tokens_are_live(control: Control, swarm: dict[str, Any]) -> bool:
-    """True if both published join tokens are valid in the swarm."""
     live = {role: fingerprint(swarm["JoinTokens"][role.title()]) for role in ("worker", "manager")}
     return all((control["secrets"].get(role) or {}).get("fp") == fp for role, fp in live.items())
 
@@ -83,12 +73,14 @@ def started_machines(control: Control, nodes: list[Node], machines: Machines) ->
     if machines is None:
         return list(control["started"])
     joined = {node.instance for node in nodes if node.state != "down"}  # else it may have to join again
-    return sorted(key for key, one in machines.items() if one.waits and one.state not in GONE and key not in joined)
+    return sorted(
+        key for key, machine in machines.items() if machine.waits and machine.state not in GONE and key not in joined
+    )
 
 
 def label_changes(control: Control, nodes: list[Node], machines: Machines) -> list[LabelChange]:
     """Nodes whose labels or availability have to change. A new node is only included when it is ready."""
-    found, awaited = [], awaited_successors(control, [node.labels for node in nodes])
+    changes, awaited = [], awaited_successors(control, [node.labels for node in nodes])
     # A worker leaves before its successor joins. While it is there, new machines of its pool are additional ones.
     workers = [node for node in nodes if node.role == "worker" and _state_of(node, machines) not in ("", *GONE)]
     for worker in workers:
@@ -101,14 +93,14 @@ def label_changes(control: Control, nodes: list[Node], machines: Machines) -> li
             continue
         if LABEL_POOL not in node.labels and node.state != "ready":
             continue
-        wish = wanted_availability(control, machine.pool, machine.instance)
-        availability, marks = _choose_availability(control, node, wish)
+        desired = wanted_availability(control, machine.pool, machine.instance)
+        availability, marks = _choose_availability(control, node, desired)
         if LABEL_POOL not in node.labels and (kept := _find_kept(nodes, machine, awaited)):
-            availability, marks = kept[0], {APPLIED: wish, LABEL_HOLD: kept[1]}
+            availability, marks = kept[0], {APPLIED: desired, LABEL_HOLD: kept[1]}
         wanted = {**_merge_labels(node, machine, _labels_of_pool(control, machine)), **marks}
         if (wanted, availability) != (node.labels, node.availability):
-            found.append(LabelChange(node, wanted, availability))
-    return found
+            changes.append(LabelChange(node, wanted, availability))
+    return changes
 
 
 def _find_kept(nodes: Iterable[Node], machine: Machine, awaited: dict[str, Held]) -> tuple[str, str] | None:
@@ -116,8 +108,10 @@ def _find_kept(nodes: Iterable[Node], machine: Machine, awaited: dict[str, Held]
 
     The machine has joined again, or it is an awaited successor. An upgrade returns only the former node to service.
     """
-    former = [one for one in nodes if LABEL_POOL in one.labels and one.labels.get(LABEL_INSTANCE) == machine.instance]
-    last = max(former, key=lambda one: one.created, default=None)
+    former = [
+        node for node in nodes if LABEL_POOL in node.labels and node.labels.get(LABEL_INSTANCE) == machine.instance
+    ]
+    last = max(former, key=lambda node: node.created, default=None)
     if last and LABEL_HOLD in last.labels and not is_suspended(last.labels):
         return last.availability, last.labels[LABEL_HOLD]
     rejoins = machine.instance in awaited  # its former node is removed
@@ -132,10 +126,10 @@ def awaited_successors(control: Control, labels: Iterable[Mapping[str, str]]) ->
     gets the availability, and its label LABEL_HOLD names the instance.
     """
     labels = list(labels)
-    made = {one.get(LABEL_HOLD, "").partition(":")[2] for one in labels}
+    succeeded = {marks.get(LABEL_HOLD, "").partition(":")[2] for marks in labels}
     # The operator has changed their mind. On ssh, new nodes get the label LABEL_INSTANCE before the leader labels them.
-    released = {one.get(LABEL_INSTANCE) for one in labels if LABEL_POOL in one and LABEL_HOLD not in one}
-    return {old: held for old, held in control["held"].items() if old not in made | released}
+    released = {marks.get(LABEL_INSTANCE) for marks in labels if LABEL_POOL in marks and LABEL_HOLD not in marks}
+    return {old: held for old, held in control["held"].items() if old not in succeeded | released}
 
 
 def find_held(node: Node) -> dict[str, Held]:
@@ -162,7 +156,7 @@ def _labels_of_pool(control: Control, machine: Machine) -> dict[str, str]:
     return {**control["pools"].get(machine.pool, {}).get("labels", {}), **own}
 
 
-def _choose_availability(control: Control, node: Node, wish: str) -> tuple[str, dict[str, str]]:
+def _choose_availability(control: Control, node: Node, desired: str) -> tuple[str, dict[str, str]]:
     """The node's availability, and the labels that record it.
 
     The availability of the inventory is applied once. If an operator changes it afterwards, or had set it before the
@@ -175,10 +169,11 @@ def _choose_availability(control: Control, node: Node, wish: str) -> tuple[str, 
         rejoined = node.labels[LABEL_HOLD] == f"by-hand:{own}" and own not in (control["held"])
         return node.availability, {LABEL_HOLD: "by-hand"} if rejoined else {}
     if node.id in control["adopted"] and APPLIED not in node.labels:
-        return node.availability, {APPLIED: wish, **({} if node.availability == wish else {LABEL_HOLD: "by-hand"})}
-    if node.labels.get(APPLIED) != wish:
-        return wish, {APPLIED: wish}
-    return node.availability, {} if node.availability == wish else {LABEL_HOLD: "by-hand"}
+        hold = {} if node.availability == desired else {LABEL_HOLD: "by-hand"}
+        return node.availability, {APPLIED: desired, **hold}
+    if node.labels.get(APPLIED) != desired:
+        return desired, {APPLIED: desired}
+    return node.availability, {} if node.availability == desired else {LABEL_HOLD: "by-hand"}
 
 
 def _merge_labels(node: Node, machine: Machine, pool: dict[str, str]) -> dict[str, str]:
@@ -193,14 +188,14 @@ def _merge_labels(node: Node, machine: Machine, pool: dict[str, str]) -> dict[st
 def without_disk(control: Control, machines: Machines) -> list[tuple[Machine, str]]:
     """The running machines that wait for their data disk, each with the disk's ID."""
     disks = control["disks"]
-    waiting = (one for one in (machines or {}).values() if one.state == "running" and not one.disk_id)
-    return [(one, disks[one.disk]["id"]) for one in waiting if "id" in disks.get(one.disk, {})]
+    waiting = (machine for machine in (machines or {}).values() if machine.state == "running" and not machine.disk_id)
+    return [(machine, disks[machine.disk]["id"]) for machine in waiting if "id" in disks.get(machine.disk, {})]
 
 
 def arrived(nodes: list[Node], machines: Machines) -> list[Machine]:
     """The machines that are in service, and for which their group still waits."""
     serving = {node.instance for node in nodes if node.state == "ready" and LABEL_POOL in node.labels}
-    return [one for one in (machines or {}).values() if one.awaited_by and one.instance in serving]
+    return [machine for machine in (machines or {}).values() if machine.awaited_by and machine.instance in serving]
 
 
 def end_blank(control: Control, machine: Machine) -> Control:
@@ -226,14 +221,14 @@ def orphans(control: Control, nodes: list[Node], machines: Machines, history: Hi
     down = [node for node in nodes if node.state == "down" and not node.member]
     limit = timer(control, "dead")
     gone = proven_gone(control, nodes, machines) | (_find_seatless(control, nodes) if machines is not None else set())
-    ready = [one for one in nodes if one.sure and one.state == "ready"]
-    back = {key: one.created for one in ready for key in (one.instance, one.address)}
-    new = {one.instance for one in ready if LABEL_POOL not in one.labels}
+    ready = [node for node in nodes if node.sure and node.state == "ready"]
+    back = {key: node.created for node in ready for key in (node.instance, node.address)}
+    new = {node.instance for node in ready if LABEL_POOL not in node.labels}
     return [
-        one for one in down
-        if one.id in gone and one.instance not in new
-        and ((one.sure and max(back.get(one.instance, ""), back.get(one.address, "")) > one.created)
-             or history.bad_for(one.id, now) >= limit)
+        node for node in down
+        if node.id in gone and node.instance not in new
+        and ((node.sure and max(back.get(node.instance, ""), back.get(node.address, "")) > node.created)
+             or history.bad_for(node.id, now) >= limit)
     ]  # fmt: skip
 
 
@@ -243,13 +238,13 @@ def too_many_doubtful(control: Control, nodes: list[Node], machines: Machines) -
     They disagree if a node is down but its machine runs, or if a node is up but its machine is gone. If both say that
     many machines are gone, that is true: an autoscaler may terminate most of a cluster in one night.
     """
-    gone, every = proven_gone(control, nodes, machines), {_name_of(node) for node in nodes}
+    gone, names = proven_gone(control, nodes, machines), {_name_of(node) for node in nodes}
     off = {node.id for node in nodes if _state_of(node, machines) in ("stopped", "terminating")}
     up = {_name_of(node) for node in nodes if node.state != "down"}
     out = gone | off | _find_seatless(control, nodes)
     missing = {_name_of(node) for node in nodes if node.state == "down" and node.id not in out} - up
     unlisted = {_name_of(node) for node in nodes if node.state != "down" and node.id in gone}
-    return len(missing | unlisted) > max(1, _TOO_MANY * len(every))
+    return len(missing | unlisted) > max(1, _TOO_MANY * len(names))
 
 
 def _name_of(node: Node) -> str:
@@ -261,7 +256,7 @@ def to_promote(control: Control, nodes: list[Node], machines: Machines) -> list[
     lost = _find_half_removed(control, nodes)
     if control["change"] or sum(node.member for node in nodes) >= control["managers_target"]:
         return []
-    return [one for one in nodes if one.id in lost and one.state == "ready" and _is_manager(one, machines)]
+    return [node for node in nodes if node.id in lost and node.state == "ready" and _is_manager(node, machines)]
 
 
 def _is_manager(node: Node, machines: Machines) -> bool:

@@ -71,7 +71,7 @@ class Emptying:
         self._judge(self._moved - moving.keys())
         left = {key for key in _list_services(engine, self._id) if self._after.get(key, 0.0) < math.inf}
         if now >= self._end + 2 * moves.POLL:
-            self.interrupted.update({one["Spec"]["Name"]: moves.OUTCOMES[moves.LATE] for one in self._read(left)})
+            self.interrupted.update({raw["Spec"]["Name"]: moves.OUTCOMES[moves.LATE] for raw in self._read(left)})
             return True
         if not self._moved and (not left or self.failed):
             return True
@@ -85,7 +85,7 @@ class Emptying:
 
     def _read(self, keys: set[str]) -> list[Service]:
         services = self._context.engine.request("GET", "/services", status="true") if keys else ()
-        return [one for one in services or () if one["ID"] in keys]
+        return [service for service in services or () if service["ID"] in keys]
 
     def _judge(self, ended: set[str]) -> None:
         """Look at the moves that have ended. If a deployment has cut one short, its service is moved again."""
@@ -113,11 +113,11 @@ class Emptying:
         reach("move.paused")
 
     def _begin(self, node: Node, due: set[str]) -> None:
-        if not (ready := [one for one in self._read(due) if self._is_ready(one)]):
+        if not (ready := [service for service in self._read(due) if self._is_ready(service)]):
             return
         layout = read_layout(self._context.engine)
         paused = {key for key, raw in layout.nodes.items() if nodes.parse(raw).emptying} | {self._id}
-        for service in (one for one in ready if one["ID"] in layout.services):
+        for service in (service for service in ready if service["ID"] in layout.services):
             key, name = service["ID"], service["Spec"]["Name"]
             if why := layout.refuse_emptying(key, paused, restart=self._restart):
                 log(f"service {name} is not moved off {node.hostname}: {why}")
@@ -157,8 +157,8 @@ class Emptying:
 
 def _list_services(engine: Engine, node_id: str) -> set[str]:
     """The IDs of the services with replicas that run or start on a node."""
-    wanted = (one for one in engine.tasks(node_id) if one.get("Slot") and one.get("DesiredState") in WANTED)
-    return {one["ServiceID"] for one in wanted if state_of(one) not in ENDED}
+    wanted = (task for task in engine.tasks(node_id) if task.get("Slot") and task.get("DesiredState") in WANTED)
+    return {task["ServiceID"] for task in wanted if state_of(task) not in ENDED}
 
 
 def empty(context: Context, node_id: str, timeout: float, reason: str, *, restart: bool = False) -> Emptied:

@@ -51,7 +51,6 @@ Allows = Callable[["Layout", Shift], bool]
 
 
 def uses_slots(spec: Mapping[str, Any]) -> bool:
-    """Whether a task's settings depend on its slot number."""
     return bool(_SLOT.search(str(spec["TaskTemplate"])))
 
 
@@ -67,8 +66,8 @@ def refuse_spreading(spec: Mapping[str, Any]) -> str:
 
 def list_preferences(spec: Mapping[str, Any]) -> tuple[str, ...]:
     """The labels over whose values swarm spreads a service's tasks, such as `node.labels.bootstrap.zone`."""
-    every = (spec["TaskTemplate"].get("Placement") or {}).get("Preferences") or ()
-    return tuple(str((one.get("Spread") or {}).get("SpreadDescriptor") or "") for one in every)
+    preferences = (spec["TaskTemplate"].get("Placement") or {}).get("Preferences") or ()
+    return tuple(str((entry.get("Spread") or {}).get("SpreadDescriptor") or "") for entry in preferences)
 
 
 def describe_update(service: Service) -> str:
@@ -81,10 +80,10 @@ class Layout:
     """The running tasks of each service by node, and the free room, from the answers of the Engine API."""
 
     def __init__(self, nodes: Sequence[Any], tasks: Sequence[Task], services: Sequence[Service]) -> None:
-        self.nodes = {one["ID"]: one for one in nodes}
-        self._pools = {one["ID"]: str((one["Spec"].get("Labels") or {}).get(LABEL_POOL, "")) for one in nodes}
-        self.services = {one["ID"]: as_deployed(one) for one in services}
-        self.last_moves = {one["ID"]: read_move(one.get("PreviousSpec")) for one in services}
+        self.nodes = {node["ID"]: node for node in nodes}
+        self._pools = {node["ID"]: str((node["Spec"].get("Labels") or {}).get(LABEL_POOL, "")) for node in nodes}
+        self.services = {service["ID"]: as_deployed(service) for service in services}
+        self.last_moves = {service["ID"]: read_move(service.get("PreviousSpec")) for service in services}
         state = workload.read_state(nodes, tasks, services)
         self._rooms, self._everywhere = state.rooms, state.everywhere
         self._fitting: dict[Any, list[str]] = {}
@@ -98,15 +97,12 @@ class Layout:
                 self._slots[key] = max(self._slots.get(key, 0), task.get("Slot") or 0)
 
     def name_of(self, node: str) -> str:
-        """The hostname of a node."""
         return str((self.nodes.get(node, {}).get("Description") or {}).get("Hostname") or node)
 
     def pool_of(self, node: str) -> str:
-        """The name of a node's pool."""
         return self._pools.get(node, "")
 
     def need_of(self, key: str) -> Need:
-        """What a new task of a service needs."""
         return workload.read_service_need(key, self.services[key]["Spec"])
 
     def list_crowded(self) -> Iterator[str]:
@@ -148,21 +144,23 @@ class Layout:
 
     def _shift_by_preferences(self, key: str, sources: list[str], need: Need, labels: tuple[str, ...]) -> Shift | None:
         """Swarm follows the preferences when it adds a task, but not when it removes one."""
-        counts, adds, found = self.counts[key], self.adds_first(key), list[str]()
+        counts, adds, targets = self.counts[key], self.adds_first(key), list[str]()
         most, sums = counts[sources[0]], Counter[Branch]()
         for node, count in counts.items():
             sums[self._branch(node, labels)] += count
-        emptiest = {one: _find_emptiest(nodes, counts) for one, nodes in self._group_fitting(need, labels).items()}
-        better = {one for one, nodes in emptiest.items() if counts.get(nodes[0], 0) <= most - 2}
+        emptiest = {
+            branch: _find_emptiest(nodes, counts) for branch, nodes in self._group_fitting(need, labels).items()
+        }
+        better = {branch for branch, nodes in emptiest.items() if counts.get(nodes[0], 0) <= most - 2}
         for own in {self._branch(node, labels) for node in sources}:
             chosen = _choose_branches(emptiest, sums if adds else {**sums, own: sums[own] - 1})
             # A task that is added to a full node is removed again, which does no harm.
             useless = not chosen & better or (not adds and not chosen <= better)
             # If its own branch has no emptier node, no later move could make the branches even again.
-            if useless or (own not in better and any(sums[one] >= sums[own] for one in chosen & better)):
+            if useless or (own not in better and any(sums[branch] >= sums[own] for branch in chosen & better)):
                 return None
-            found += [node for one in sorted(chosen & better) for node in emptiest[one]]
-        return Shift(key, sources, list(dict.fromkeys(found)))
+            targets += [node for branch in sorted(chosen & better) for node in emptiest[branch]]
+        return Shift(key, sources, list(dict.fromkeys(targets)))
 
     def _branch(self, node: str, labels: tuple[str, ...]) -> Branch:
         facts = self._rooms[node].facts if node in self._rooms else workload.facts_of(self.nodes[node])
@@ -183,7 +181,6 @@ class Layout:
         return self._fitting[alike]
 
     def apply(self, shift: Shift) -> None:
-        """Change this layout as the move will."""
         counts, need = self.counts[shift.service], self.need_of(shift.service)
         for node, change in ((shift.sources[0], -1), (shift.targets[0], 1)):
             self._rooms[node].take(need, change)
@@ -193,15 +190,15 @@ class Layout:
 
     def choose_shifts(self, services: Iterable[str], allows: Allows, most: int) -> list[Shift]:
         """At most one move for each of these crowded services, and `most` in all. They are applied to this layout."""
-        found: list[Shift] = []
+        shifts: list[Shift] = []
         for key in services:
-            if len(found) >= most:
+            if len(shifts) >= most:
                 break
             shift = self.find_shift(key)
             if shift and not self.find_obstacle(key) and allows(self, shift):
                 self.apply(shift)
-                found.append(shift)
-        return found
+                shifts.append(shift)
+        return shifts
 
     def needs_pull(self, key: str) -> bool:
         """Whether a new task of a service can start on a node that may lack its image."""
@@ -236,16 +233,16 @@ class Layout:
         new = [self._create_successor(node) for node in nodes if node in self.nodes] if successors else []
         rooms = [*new, *(room for node, room in self._rooms.items() if node not in nodes)]
         taken: list[tuple[Room, Need, int]] = []
-        found = {}
+        reasons = {}
         for key, counts in self.counts.items():
             if here := sum(counts.get(node, 0) for node in nodes):
                 why = self._foresee(key, here, nodes, restart=restart, alone=not new)
                 if why is None:
                     why = self._foresee_move(key, here, nodes, _place(rooms, self.need_of(key), here, taken))
-                found[str(self.services[key]["Spec"]["Name"])] = why
+                reasons[str(self.services[key]["Spec"]["Name"])] = why
         for room, need, count in taken:
             room.take(need, -count)
-        return {name: why for name, why in sorted(found.items()) if why}
+        return {name: why for name, why in sorted(reasons.items()) if why}
 
     def _foresee(self, key: str, here: int, nodes: Collection[str], *, restart: bool, alone: bool) -> str | None:
         """The reason for tasks that are not moved, "" if that does no harm, or None if they need room elsewhere."""
@@ -294,16 +291,16 @@ def _choose_branches(branches: Iterable[Branch], sums: Mapping[Branch, int], dep
         if depth == len(branch):
             return {branch}
         groups.setdefault(branch[: depth + 1], []).append(branch)
-    totals = {key: sum(count for one, count in sums.items() if one[: depth + 1] == key) for key in groups}
+    totals = {key: sum(count for other, count in sums.items() if other[: depth + 1] == key) for key in groups}
     share = (sum(totals.values()) + 1) / len(groups)
-    return {one for key in groups if totals[key] < share for one in _choose_branches(groups[key], sums, depth + 1)}
+    return {leaf for key in groups if totals[key] < share for leaf in _choose_branches(groups[key], sums, depth + 1)}
 
 
 def _place(rooms: Iterable[Room], need: Need, count: int, taken: list[tuple[Room, Need, int]]) -> int:
     """Place tasks on the first rooms in which they fit, and list that in `taken`. Returns how many are left."""
     for room in rooms:
-        if count and (found := room.fits(need, count)):
-            room.take(need, found)
-            taken.append((room, need, found))
-            count -= found
+        if count and (fitting := room.fits(need, count)):
+            room.take(need, fitting)
+            taken.append((room, need, fitting))
+            count -= fitting
     return count

@@ -28,9 +28,13 @@ from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, Task, error_of
 from bootstrap.agent.swarm import nodes
 
 POLL = 1.0  # seconds between two steps
-FAILED, NO_ROOM, LATE = "failed", "no room", "late"  # outcomes of a move that has not done all its work
+# Outcomes of a move that has not done all its work.
+FAILED = "failed"
+NO_ROOM = "no room"
+LATE = "late"
 OUTCOMES = {NO_ROOM: "swarm found no room for its tasks", LATE: "its move took too long"}
-_FAILURES, _FAILING = 3, 120.0  # failed tasks, and seconds, after which a move does not wait for a better moment to end
+_FAILURES = 3  # failed tasks after which a move does not wait for a better moment to end
+_FAILING = 120.0  # the same in seconds
 _LOGIN = 1200.0  # seconds for which a new login to a cloud's registry is used
 _SCHEDULING = 10.0  # seconds after which a task without a node counts as one for which there is no room
 _CONFLICTS = ("out_of_sequence", "not_found")
@@ -48,27 +52,26 @@ class Progress(NamedTuple):
 
 def read_progress(tasks: Iterable[Task], states: Mapping[str, str], after: int, now: float) -> Progress:
     """Sort the tasks of a service. `states` are those of all nodes, by ID; `after`: see Move."""
-    found = Progress([], [], [], [], [])
+    progress = Progress([], [], [], [], [])
     electing = "unknown" in states.values()  # a new leader places no task on nodes that have not contacted it
     for task in tasks:
         state, node = state_of(task), task.get("NodeID")
         if state in ("failed", "rejected") and version_of(task) > after:
-            found.failed.append(task)
+            progress.failed.append(task)
         if state in ENDED or (node and states.get(node, "down") == "down"):
             continue
         if task.get("DesiredState") not in WANTED:
-            found.stopping.extend([task] if node else [])
+            progress.stopping.extend([task] if node else [])
         elif state == "running":
-            found.running.append(task)
+            progress.running.append(task)
         else:
             waits = not node and not electing and task["Status"].get("Err") and _age(task, now) >= _SCHEDULING
-            (found.stuck if waits else found.starting).append(task)
-    return found
+            (progress.stuck if waits else progress.starting).append(task)
+    return progress
 
 
-def version_of(found: Mapping[str, Any]) -> int:
-    """The version of a task or service."""
-    return int((found.get("Version") or {}).get("Index") or 0)
+def version_of(raw: Mapping[str, Any]) -> int:
+    return int((raw.get("Version") or {}).get("Index") or 0)
 
 
 def _age(task: Task, now: float) -> float:
@@ -98,9 +101,9 @@ def next_step(service: Service, move: Move, progress: Progress, now: float) -> M
 
 
 def _continue_update(move: Move, progress: Progress, state: str, now: float) -> Move | None:
-    if any(one["NodeID"] in move.nodes for one in progress.running) or progress.starting or progress.stuck:
+    if any(task["NodeID"] in move.nodes for task in progress.running) or progress.starting or progress.stuck:
         return _end_early(move, progress, state, now)
-    stopping = any(one["NodeID"] in move.nodes for one in progress.stopping)
+    stopping = any(task["NodeID"] in move.nodes for task in progress.stopping)
     return None if stopping and now < move.until else _end(move)
 
 
@@ -108,9 +111,10 @@ def _end_early(move: Move, progress: Progress, state: str, now: float) -> Move |
     """The end of a move whose update cannot succeed; None while it can."""
     failed = state == "paused" or (state == "completed" and progress.failed)  # the latter with `max_failure_ratio`
     # After the next write, swarm keeps either of two tasks in a slot, even if only the other one runs.
-    slots = {one.get("Slot") for one in progress.running}
+    slots = {task.get("Slot") for task in progress.running}
     beside = any(
-        one.get("Slot") in slots and one.get("NodeID") and one["DesiredState"] == "running" for one in progress.starting
+        task.get("Slot") in slots and task.get("NodeID") and task["DesiredState"] == "running"
+        for task in progress.starting
     )
     if failed and (not beside or len(progress.failed) >= _FAILURES or now >= move.until):
         return _end(move, FAILED, _describe_failure(progress) or "it ended soon after its start")
@@ -133,8 +137,8 @@ def _continue_spreading(spec: moved.Spec, move: Move, progress: Progress, now: f
     if progress.stuck or now >= move.until or (len(progress.failed) >= _FAILURES and now >= move.began + _FAILING):
         return _end(move, FAILED if error else NO_ROOM if progress.stuck else LATE, error)
     # With fewer replicas, swarm would keep a task that fails on an empty node, and stop one that runs.
-    used = {one["NodeID"] for one in progress.running}
-    unfit = {one["NodeID"] for one in progress.failed if one.get("NodeID")} - used - {*move.nodes}
+    used = {task["NodeID"] for task in progress.running}
+    unfit = {task["NodeID"] for task in progress.failed if task.get("NodeID")} - used - {*move.nodes}
     excludes = unfit and logins.may_update_tasks(spec, len(progress.running))
     return move._replace(nodes=(*move.nodes, *sorted(unfit))) if excludes else None
 
@@ -214,7 +218,7 @@ def _find_login(context: Context, service: Service) -> str:
 
 def advance(context: Context) -> dict[str, Move]:
     """Take the next step of each move. Returns the moves that have not ended, by service ID."""
-    services = [one for one in context.engine.labelled("services", MOVE) if read_move(one["Spec"])]
+    services = [service for service in context.engine.labelled("services", MOVE) if read_move(service["Spec"])]
     if not services:
         return {}
     states = {node.id: node.state for node in nodes.read(context.engine)}
@@ -234,8 +238,7 @@ def _try_to_advance(context: Context, service: Service, states: Mapping[str, str
 
 
 def list_moves(engine: Engine) -> dict[str, Move]:
-    """The moves that have not ended, by service ID."""
-    return {one["ID"]: move for one in engine.labelled("services", MOVE) if (move := read_move(one["Spec"]))}
+    return {raw["ID"]: move for raw in engine.labelled("services", MOVE) if (move := read_move(raw["Spec"]))}
 
 
 def read_tasks(engine: Engine, service: Service) -> list[Task]:

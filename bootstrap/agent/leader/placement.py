@@ -31,22 +31,22 @@ class Placement:
         """Whether the next step of a move can be due at any moment."""
         return self._paused or any(move.until > self._context.clock.wall() for move in self._moving.values())
 
-    def advance(self, found: list[Node]) -> bool:
+    def advance(self, all_nodes: list[Node]) -> bool:
         """Take the next step of each move, also with `reconcile off`. Returns whether the next round should begin now."""
         before, paused = self._moving, self._paused
         self._moving, self._paused = moves.advance(self._context), False
-        self._restore_abandoned(found)
+        self._restore_abandoned(all_nodes)
         return paused or bool(before.keys() - self._moving.keys())
 
-    def _restore_abandoned(self, found: list[Node]) -> None:
+    def _restore_abandoned(self, all_nodes: list[Node]) -> None:
         """Return the nodes to service that an interrupted command has left paused."""
         now, before = self._context.clock.now(), self._labels
-        paused = [node for node in found if node.emptying]
+        paused = [node for node in all_nodes if node.emptying]
         self._labels = {
-            one.id: before[one.id] if before.get(one.id, ("",))[0] == one.emptying else (one.emptying, now)
-            for one in paused
+            node.id: before[node.id] if before.get(node.id, ("",))[0] == node.emptying else (node.emptying, now)
+            for node in paused
         }
-        self._emptying = {key: one for key, one in self._emptying.items() if now - one[1] < ABANDONED}
+        self._emptying = {key: entry for key, entry in self._emptying.items() if now - entry[1] < ABANDONED}
         excluded = {key for move in self._moving.values() for key in move.nodes}
         for node in paused:
             if now - self._labels[node.id][1] >= ABANDONED and node.id not in excluded:
@@ -64,7 +64,6 @@ class Placement:
         self._paused = self._paused or not node.emptying
         return False
 
-    def spread(self, control: Control, found: list[Node], machines: Machines, spare: Collection[str]) -> None:
-        """Begin moves that spread tasks: see `Balancing.run`."""
-        if self._balancing.run(control, found, machines, spare):
+    def spread(self, control: Control, all_nodes: list[Node], machines: Machines, spare: Collection[str]) -> None:
+        if self._balancing.run(control, all_nodes, machines, spare):
             self._moving = moves.list_moves(self._context.engine)

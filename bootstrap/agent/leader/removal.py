@@ -76,19 +76,19 @@ def remove(context: Context, node_id: str, timeout: float) -> Emptied:
 
     Raises Refused if the guard forbids it.
     """
-    mine = observe(context).node_id
-    if node_id == mine:
+    own_id = observe(context).node_id
+    if node_id == own_id:
         raise Refused("a node cannot remove itself", where=node_id, fix="run it on another manager", code="self")
-    nodes.barrier(context.engine, mine)
+    nodes.barrier(context.engine, own_id)
     control, _ = context.store.read()
     watch = Watch(context, control)
-    found = watch.sample()
-    node = nodes.find(found, node_id)
+    all_nodes = watch.sample()
+    node = nodes.find(all_nodes, node_id)
     if node is None:
-        rules.swap(context.store, lambda now: rules.forget(now, node_id), node_id)
+        rules.swap(context.store, lambda stored: rules.forget(stored, node_id), node_id)
         return {"removed": False, "emptied": True}
-    machines = list_machines(context.metadata, named_instances(control, found))
-    proven = proven_gone(control, identify(control, found, machines), machines)
+    machines = list_machines(context.metadata, named_instances(control, all_nodes))
+    proven = proven_gone(control, identify(control, all_nodes, machines), machines)
     try:
         answer = _remove_guarded(context, watch, node, proven, timeout)
     except AgentError as error:  # also the swarm's own refusals
@@ -100,14 +100,15 @@ def remove(context: Context, node_id: str, timeout: float) -> Emptied:
 
 
 def _remove_guarded(context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float) -> Emptied:
-    """Returns {"emptied"}: whether the node had no tasks left."""
     if node.member:
         _wait_for_guard(context, watch, watch.control, node.id, proven)
     answer = _empty(context, node.id, timeout) if node.state in workload.PRESENT else {"emptied": True}
     if node.member:  # the samples may have become too old during the drain
         _wait_for_guard(context, watch, watch.control, node.id, proven)
-    mine = observe(context).node_id
-    demote_and_remove(context, node, mine, lambda: watch.refusal(context.store.read()[0], node.id, proven), force=True)
+    own_id = observe(context).node_id
+    demote_and_remove(
+        context, node, own_id, lambda: watch.refusal(context.store.read()[0], node.id, proven), force=True
+    )
     return answer
 
 
@@ -145,7 +146,7 @@ def _give_back(context: Context, node: Node) -> None:
 
 
 def demote_and_remove(
-    context: Context, node: Node, mine: str, gate: Gate, *, force: bool = False, duty: str = "remove"
+    context: Context, node: Node, own_id: str, gate: Gate, *, force: bool = False, duty: str = "remove"
 ) -> None:
     """Demote a manager, wait until it is a worker, remove the node and free its seat.
 
@@ -153,21 +154,21 @@ def demote_and_remove(
     it only demotes itself, since it then no longer sees the other nodes. The next leader removes it.
     """
     if not node.member:
-        _delete(context, node, mine, force, duty)
+        _delete(context, node, own_id, force, duty)
         return
-    with held(Lease(context, mine, node.instance or "", node.id)) as lease:
+    with held(Lease(context, own_id, node.instance or "", node.id)) as lease:
         reach("reconcile.leased")
-        nodes.barrier(context.engine, mine)
+        nodes.barrier(context.engine, own_id)
         _demote(context, node, lease, gate)
         reach("reconcile.demoting")
-        if node.id != mine:
+        if node.id != own_id:
             _wait_demoted(context, node)
         context.record("demote", node=node.hostname, detail=node.id)
         reach("reconcile.demoted")
-        if node.id == mine:
+        if node.id == own_id:
             return
         lease.check()  # without the lease, another manager may have promoted the node again
-        _delete(context, node, mine, force, duty)
+        _delete(context, node, own_id, force, duty)
 
 
 def _demote(context: Context, node: Node, lease: Lease, gate: Gate) -> None:
@@ -191,13 +192,13 @@ def _demote(context: Context, node: Node, lease: Lease, gate: Gate) -> None:
     )
 
 
-def _delete(context: Context, node: Node, mine: str, force: bool, duty: str) -> None:
-    nodes.barrier(context.engine, mine)
+def _delete(context: Context, node: Node, own_id: str, force: bool, duty: str) -> None:
+    nodes.barrier(context.engine, own_id)
     log(f"{duty} node {node.hostname} ({node.id})")
     reach("reconcile.delete")
     context.engine.delete("nodes", node.id, force="1" if force else None)
     reach("reconcile.deleted")
-    control, _ = rules.swap(context.store, lambda now: rules.forget(now, node.id), mine)
+    control, _ = rules.swap(context.store, lambda stored: rules.forget(stored, node.id), own_id)
     context.record(duty, node=node.hostname, epoch=control["epoch"], detail=node.id)
     reach("reconcile.forgotten")
 
@@ -216,11 +217,11 @@ def demote_self(context: Context) -> None:
 
     If two of three managers leave without this, the third has no quorum, and its engine may hang when it leaves (26.1).
     """
-    mine = observe(context)
-    if not mine.control_available:
+    local = observe(context)
+    if not local.control_available:
         return
     try:
-        nodes.change(context.engine, mine.node_id, lambda spec: spec.update(Role="worker"))
+        nodes.change(context.engine, local.node_id, lambda spec: spec.update(Role="worker"))
     except EngineError as error:
         log(f"this node leaves without being demoted: {error.what}")
         return

@@ -45,13 +45,13 @@ class Candidate(NamedTuple):
 
 
 class Round(NamedTuple):
-    """What the leader knows in one round. `machines` are the provider's; `mine` is the leader's node ID.
+    """What the leader knows in one round. `machines` are the provider's; `own_id` is the leader's node ID.
 
     `settled`: the leader has not changed lately.
     """
 
     control: Control
-    mine: str
+    own_id: str
     machines: Mapping[str, Machine]
     candidates: dict[str, Candidate]  # by node ID
     settled: bool
@@ -74,7 +74,7 @@ class Scaling:
         self._unjoined = Unjoined()
         self.removable: set[str] = set()  # IDs of the nodes that are removed if they stay idle
 
-    def run(self, control: Control, found: list[Node], mine: str, machines: Machines, settled: bool) -> None:
+    def run(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines, settled: bool) -> None:
         """Decide and change sizes. Three calls to the engine, whatever the number of nodes and tasks.
 
         After a change of the leader, nodes look worse than they are. Those that are down count as machines that will
@@ -82,65 +82,65 @@ class Scaling:
         """
         if machines is None or not any(pool.get("scale") for pool in control["pools"].values()):
             return
-        self._begin_round(found)
+        self._begin_round(all_nodes)
         sizes, loads, engine = self._context.metadata.sizes(), self._context.metadata.loads(), self._context.engine
         listed = engine.nodes()
-        control = self._note_new_types(control, listed, mine)
-        self._unjoined.update(machines, found, self._now)
+        control = self._note_new_types(control, listed, own_id)
+        self._unjoined.update(machines, all_nodes, self._now)
         tasks, self._read = workload.read_tasks(engine), self._context.clock.now()
         state = workload.read_state(listed, tasks, engine.request("GET", "/services") or ())
         pools = [
             self._pool(
-                control, name, sizes[name], self._count_machines(name, pool["scale"], found, machines), listed
+                control, name, sizes[name], self._count_machines(name, pool["scale"], all_nodes, machines), listed
             )._replace(load=loads.get(name, 0))
             for name, pool in control["pools"].items()
             if pool.get("scale") and name in sizes
         ]
-        now = Round(control, mine, machines, _find_candidates(pools, found, machines), settled)
-        able = [one for one in pools if duties.wanted_availability(control, one.name, "") == "active"]
+        view = Round(control, own_id, machines, _find_candidates(pools, all_nodes, machines), settled)
+        able = [pool for pool in pools if duties.wanted_availability(control, pool.name, "") == "active"]
         growth = capacity.grow(state, able)
-        self._record_stuck(growth.stuck, mine)
-        growing = [one for one in pools if one.name in growth.sizes]
-        grown = [self._grow(one, growth.sizes[one.name], growth.reasons[one.name], mine) for one in growing]
-        if not any(grown) and not any(self._replace_failed(now, pool) for pool in pools):
-            self._shrink(now, state, pools)
-        self._clear_failures(control, mine)
+        self._record_stuck(growth.stuck, own_id)
+        growing = [pool for pool in pools if pool.name in growth.sizes]
+        grown = [self._grow(pool, growth.sizes[pool.name], growth.reasons[pool.name], own_id) for pool in growing]
+        if not any(grown) and not any(self._replace_failed(view, pool) for pool in pools):
+            self._shrink(view, state, pools)
+        self._clear_failures(control, own_id)
         self._last = self._now
 
-    def _begin_round(self, found: Iterable[Node]) -> None:
+    def _begin_round(self, all_nodes: Iterable[Node]) -> None:
         """Forget the past if no round was completed lately: a node may have been used in the meantime."""
         self._now, self._decided = self._context.clock.now(), set()
         if self._now - self._last > GAP:
             self._awaited, self._spare, self._grown, self._waits, self._removed = {}, {}, {}, {}, {}
             self._down = {}
-        self._down = {one.id: self._down.get(one.id, self._now) for one in found if one.state == "down"}
+        self._down = {node.id: self._down.get(node.id, self._now) for node in all_nodes if node.state == "down"}
 
     def _count_machines(
-        self, pool: str, limits: Mapping[str, Any], found: Iterable[Node], machines: Mapping[str, Machine]
+        self, pool: str, limits: Mapping[str, Any], all_nodes: Iterable[Node], machines: Mapping[str, Machine]
     ) -> tuple[int, int]:
         """The number of the pool's machines that are ready and stay, and of those that run but do not work.
 
         The latter have not joined in time, or their node has been down for too long. Machines that a group terminates
         are not counted, because it starts others.
         """
-        leaving = {one.instance for one in machines.values() if one.state in GONE}
-        ours = [one for one in found if one.labels.get(LABEL_POOL) == pool and one.instance not in leaving]
-        ready = {one.instance or one.id for one in ours if one.state in workload.PRESENT}
-        down = {one.instance for one in ours if self._now - self._down.get(one.id, self._now) >= REBOOT}
+        leaving = {machine.instance for machine in machines.values() if machine.state in GONE}
+        ours = [node for node in all_nodes if node.labels.get(LABEL_POOL) == pool and node.instance not in leaving]
+        ready = {node.instance or node.id for node in ours if node.state in workload.PRESENT}
+        down = {node.instance for node in ours if self._now - self._down.get(node.id, self._now) >= REBOOT}
         late = self._unjoined.count_late(pool, limits["boot"], machines)
         return len(ready), len((down & set(machines)) - ready) + late
 
-    def _note_new_types(self, control: Control, listed: list[Any], mine: str) -> Control:
+    def _note_new_types(self, control: Control, listed: list[Any], own_id: str) -> Control:
         """Record when the inventory has other machine types for a pool. Returns the new control object."""
-        newest = dict(sorted((one["CreatedAt"], _pool_of(one))[::-1] for one in listed))  # the last one counts
+        newest = dict(sorted((raw["CreatedAt"], _pool_of(raw))[::-1] for raw in listed))  # the last one counts
         if _with_types(control, newest) == control:
             return control
-        return rules.swap(self._context.store, lambda now: _with_types(now, newest), mine)[0]
+        return rules.swap(self._context.store, lambda stored: _with_types(stored, newest), own_id)[0]
 
     def _pool(self, control: Control, name: str, size: int, present: tuple[int, int], listed: list[Any]) -> Pool:
         limits, lost = control["pools"][name]["scale"], present[1]
         coming = self._count_coming(name, size, limits, sum(present))
-        known = _describe_machine(control, name, [one for one in listed if _pool_of(one) == name])
+        known = _describe_machine(control, name, [raw for raw in listed if _pool_of(raw) == name])
         late = len(self._awaited[name]) - coming + lost
         return Pool(name, limits["max"], size, coming, known["facts"], known["resources"], late)
 
@@ -150,7 +150,7 @@ class Scaling:
         missing = max(0, size - present)
         since = [*before[len(before) - min(missing, len(before)) :], *[now] * (missing - len(before))]
         self._awaited[name] = since
-        coming = sum(now - one < limits["boot"] for one in since)
+        coming = sum(now - start < limits["boot"] for start in since)
         last, grown = self._grown.get(name, (size, now))
         if size > last:
             self._double_wait(name, limits["idle"])
@@ -164,56 +164,57 @@ class Scaling:
             early = self._context.clock.now() - removed < 2 * wait
             self._waits[name] = min(LONGEST, 2 * wait) if early else idle
 
-    def _replace_failed(self, now: Round, pool: Pool) -> bool:
+    def _replace_failed(self, view: Round, pool: Pool) -> bool:
         """Remove a machine that did not join. At the pool's minimum, another one is started first, one round earlier."""
-        limits = now.control["pools"][pool.name]["scale"]
-        machine = self._unjoined.find_failed(pool.name, limits["boot"], now.machines)
-        if machine is None or limits["min"] == limits["max"] or not self._may_remove(now):
+        limits = view.control["pools"][pool.name]["scale"]
+        machine = self._unjoined.find_failed(pool.name, limits["boot"], view.machines)
+        if machine is None or limits["min"] == limits["max"] or not self._may_remove(view):
             return False
         why = f"{machine.hostname} runs, but has not joined the swarm"
         if pool.size <= limits["min"]:
-            return self._grow(pool, pool.size + 1, why, now.mine)
-        self._decide(pool, pool.size - 1, why, now.mine)
-        if not self._terminate(pool, [machine], now.mine):
+            return self._grow(pool, pool.size + 1, why, view.own_id)
+        self._decide(pool, pool.size - 1, why, view.own_id)
+        if not self._terminate(pool, [machine], view.own_id):
             return False  # the next round tries again
         self._unjoined.restart()
         return True
 
-    def _shrink(self, now: Round, state: State, pools: list[Pool]) -> None:
+    def _shrink(self, view: Round, state: State, pools: list[Pool]) -> None:
         """Remove all nodes that were idle for long enough, or else one whose tasks fit on others."""
-        limits, time = {one.name: now.control["pools"][one.name]["scale"] for one in pools}, self._context.clock.now()
+        limits = {pool.name: view.control["pools"][pool.name]["scale"] for pool in pools}
+        time = self._context.clock.now()
         # Machines that do not work do not count towards the minimum.
-        most = {one.name: one.size - one.late - max(limits[one.name]["min"], one.load) for one in pools}
-        able = [key for key, one in now.candidates.items() if most[one.machine.pool] > 0]
+        most = {pool.name: pool.size - pool.late - max(limits[pool.name]["min"], pool.load) for pool in pools}
+        able = [key for key, spare in view.candidates.items() if most[spare.machine.pool] > 0]
         spare = capacity.find_spare(state, able, self._spare)
         self.removable = set(spare)
         self._spare = {key: self._spare.get(key, time) for key in spare}
-        emptying = any(one.taken_by or one.state == "terminating" for one in now.machines.values())
+        emptying = any(machine.taken_by or machine.state == "terminating" for machine in view.machines.values())
         for pool in pools:
             since = time - max(limits[pool.name]["idle"], self._waits.get(pool.name, 0.0))
-            ours = [key for key in spare if now.candidates[key].machine.pool == pool.name]
+            ours = [key for key in spare if view.candidates[key].machine.pool == pool.name]
             due = [key for key in ours if self._spare[key] <= since]
             if not due or self._grown[pool.name][1] > since:
                 continue
             idle = [key for key in due if not spare[key]]
             if idle:
-                self._remove(now, pool, idle, most[pool.name], "no tasks on {}")
+                self._remove(view, pool, idle, most[pool.name], "no tasks on {}")
             elif not emptying:
                 emptying = True
-                self._remove(now, pool, due, 1, "the tasks of {} fit elsewhere")
+                self._remove(view, pool, due, 1, "the tasks of {} fit elsewhere")
 
-    def _remove(self, now: Round, pool: Pool, due: list[str], most: int, why: str) -> None:
+    def _remove(self, view: Round, pool: Pool, due: list[str], most: int, why: str) -> None:
         """Remove up to `most` of these nodes with their machines."""
-        if not self._may_remove(now):
+        if not self._may_remove(view):
             return
-        every = _sort_by_zone([now.candidates[key] for key in due], now.candidates.values())
-        leaving = every[: min(most, AT_ONCE)]
-        names = ", ".join(one.node.hostname for one in leaving)
-        self._decide(pool, pool.size - len(leaving), why.format(names), now.mine)
+        ordered = _sort_by_zone([view.candidates[key] for key in due], view.candidates.values())
+        leaving = ordered[: min(most, AT_ONCE)]
+        names = ", ".join(chosen.node.hostname for chosen in leaving)
+        self._decide(pool, pool.size - len(leaving), why.format(names), view.own_id)
         self._removed[pool.name] = self._context.clock.now()
-        self._terminate(pool, [one.machine for one in leaving], now.mine)
+        self._terminate(pool, [chosen.machine for chosen in leaving], view.own_id)
 
-    def _terminate(self, pool: Pool, leaving: list[Machine], mine: str) -> bool:
+    def _terminate(self, pool: Pool, leaving: list[Machine], own_id: str) -> bool:
         """Let the cloud terminate exactly these machines. It waits until the leader has drained and removed each node.
 
         Returns whether no call failed.
@@ -221,41 +222,41 @@ class Scaling:
         If this process was frozen since it read the tasks, new ones may run there, and the next round decides again.
         """
         failure = ""
-        for one in leaving:
+        for machine in leaving:
             if self._context.clock.now() - self._read > GAP:
                 break
             try:
-                self._context.metadata.terminate(one)
+                self._context.metadata.terminate(machine)
                 reach("scaling.terminated")
             except AgentError as error:
                 failure = explain(error)  # the others are terminated all the same
-        self._note_failure(pool.name, failure, mine)
+        self._note_failure(pool.name, failure, own_id)
         return not failure
 
-    def _may_remove(self, now: Round) -> bool:
+    def _may_remove(self, view: Round) -> bool:
         """Whether machines may be removed: not right after an election, and not while the cluster is changed.
 
         Raises EngineError without a quorum, since this manager then does not see new tasks.
         """
-        changing = now.control["surge"] or now.control["change"]
-        if not now.settled or changing or self._context.metadata.is_busy():
+        changing = view.control["surge"] or view.control["change"]
+        if not view.settled or changing or self._context.metadata.is_busy():
             return False
-        nodes.barrier(self._context.engine, now.mine)
+        nodes.barrier(self._context.engine, view.own_id)
         return True
 
-    def _grow(self, pool: Pool, size: int, why: str, mine: str) -> bool:
+    def _grow(self, pool: Pool, size: int, why: str, own_id: str) -> bool:
         """Let the provider start machines. False if it refuses: then other pools can still shrink."""
-        self._decide(pool, size, why, mine)
+        self._decide(pool, size, why, own_id)
         failure = ""
         try:
             self._context.metadata.resize(pool.name, size)
             reach("scaling.resized")
         except AgentError as error:
             failure = explain(error)
-        self._note_failure(pool.name, failure, mine)
+        self._note_failure(pool.name, failure, own_id)
         return not failure
 
-    def _note_failure(self, pool: str, failure: str, mine: str, *, shown: bool = True) -> None:
+    def _note_failure(self, pool: str, failure: str, own_id: str, *, shown: bool = True) -> None:
         """Record why the provider does not change the pool's size, "" if it does."""
         known = self._context.store.read()[0]["scaled"].get(pool) or {}
         if known.get("failure", "") == failure:
@@ -267,15 +268,15 @@ class Scaling:
             "failure": failure,
             "at": rules.stamp(self._context.clock.wall()) if shown else "",
         }
-        rules.swap(self._context.store, lambda now: {**now, "scaled": {**now["scaled"], pool: new}}, mine)
+        rules.swap(self._context.store, lambda stored: {**stored, "scaled": {**stored["scaled"], pool: new}}, own_id)
 
-    def _clear_failures(self, control: Control, mine: str) -> None:
+    def _clear_failures(self, control: Control, own_id: str) -> None:
         """Forget changes that failed and are not wanted any more. Without a time, `status` does not show them."""
         for pool, known in control["scaled"].items():
             if known.get("failure") and pool not in self._decided:
-                self._note_failure(pool, "", mine, shown=False)
+                self._note_failure(pool, "", own_id, shown=False)
 
-    def _decide(self, pool: Pool, size: int, why: str, mine: str) -> None:
+    def _decide(self, pool: Pool, size: int, why: str, own_id: str) -> None:
         """Record the new size with its reason, in the control object for `status` and once in the audit trail."""
         self._decided.add(pool.name)
         machine = {"facts": pool.facts, "resources": pool.resources}
@@ -292,14 +293,15 @@ class Scaling:
             "machine": machine,
             "at": rules.stamp(wall),
         }
-        rules.swap(self._context.store, lambda now: {**now, "scaled": {**now["scaled"], pool.name: new}}, mine)
+        rules.swap(
+            self._context.store, lambda stored: {**stored, "scaled": {**stored["scaled"], pool.name: new}}, own_id
+        )
         self._context.record(f"scale {pool.name}={size}", detail=f"from {pool.size}: {why}")
         reach("scaling.decided")
 
-    def _record_stuck(self, stuck: dict[str, str], mine: str) -> None:
-        """Record the services whose tasks no pool can run, for `status`."""
+    def _record_stuck(self, stuck: dict[str, str], own_id: str) -> None:
         if stuck != (self._context.store.read()[0]["stuck"]):
-            rules.swap(self._context.store, lambda now: {**now, "stuck": stuck}, mine)
+            rules.swap(self._context.store, lambda stored: {**stored, "stuck": stuck}, own_id)
 
 
 def _pool_of(raw: Mapping[str, Any]) -> str:
@@ -328,37 +330,37 @@ def _describe_machine(control: Control, pool: str, listed: list[Any]) -> dict[st
     Only nodes with the present machine types count.
     """
     after = control["types"][pool]["after"] if pool in control["types"] else ""
-    listed = [one for one in listed if one["CreatedAt"] > after]
+    listed = [raw for raw in listed if raw["CreatedAt"] > after]
     known = control["scaled"].get(pool, {}).get("machine") or {"facts": {}, "resources": None}
     if listed:
-        every = [workload.resources_of(one) for one in listed]
-        least = {name: min(one.get(name, 0) for one in every) for name in every[0]}
-        common = set.intersection(*(set(workload.facts_of(one).items()) for one in listed))
-        known = {"facts": dict(one for one in common if not one[0].startswith(_OWN)), "resources": least}
+        sizes = [workload.resources_of(raw) for raw in listed]
+        least = {name: min(size.get(name, 0) for size in sizes) for name in sizes[0]}
+        common = set.intersection(*(set(workload.facts_of(raw).items()) for raw in listed))
+        known = {"facts": dict(fact for fact in common if not fact[0].startswith(_OWN)), "resources": least}
     labels = {**control["pools"][pool].get("labels", {}), LABEL_POOL: pool}
     own = {f"node.labels.{key}": value for key, value in labels.items()}
     return {**known, "facts": {**_CERTAIN, **known["facts"], **own}}
 
 
 def _find_candidates(
-    pools: Iterable[Pool], found: Iterable[Node], machines: Mapping[str, Machine]
+    pools: Iterable[Pool], all_nodes: Iterable[Node], machines: Mapping[str, Machine]
 ) -> dict[str, Candidate]:
     """The nodes of these pools that may be removed. A node that a person drained or paused stays."""
     names, able = {pool.name for pool in pools}, {}
-    for node in found:
+    for node in all_nodes:
         machine = nodes.machine_of(node, dict(machines))
         if machine and machine.pool in names and machine.state == "running" and LABEL_HOLD not in node.labels:
             able[node.id] = Candidate(node, machine)
     return able
 
 
-def _sort_by_zone(leaving: list[Candidate], every: Iterable[Candidate]) -> list[Candidate]:
+def _sort_by_zone(leaving: list[Candidate], candidates: Iterable[Candidate]) -> list[Candidate]:
     """Sort the nodes so that removing the first ones keeps the zones of their pool equally large. New ones come first."""
-    pools = {one.machine.pool for one in leaving}
-    sizes = Counter(one.machine.zone for one in every if one.machine.pool in pools)
-    ordered, left = [], sorted(leaving, key=lambda one: one.node.created, reverse=True)
+    pools = {entry.machine.pool for entry in leaving}
+    sizes = Counter(entry.machine.zone for entry in candidates if entry.machine.pool in pools)
+    ordered, left = [], sorted(leaving, key=lambda entry: entry.node.created, reverse=True)
     while left:
-        chosen = max(left, key=lambda one: sizes[one.machine.zone])
+        chosen = max(left, key=lambda entry: sizes[entry.machine.zone])
         sizes[chosen.machine.zone] -= 1
         left.remove(chosen)
         ordered.append(chosen)

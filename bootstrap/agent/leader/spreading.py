@@ -26,7 +26,8 @@ _LONGEST = 900.0  # seconds for one move
 _CALM = 20.0  # seconds for which the nodes must not have changed, at least
 _BOOT = 300.0  # seconds to wait for machines that have not joined, so that no task moves twice
 _AGAIN = 300.0  # seconds until tasks are read again although nodes and services look the same
-_PAUSE, _LONGEST_PAUSE = 600.0, 86400.0  # seconds after moves without progress; they double each time
+_PAUSE = 600.0  # seconds after moves without progress; they double each time
+_LONGEST_PAUSE = 86400.0
 _FORGOTTEN = 2 * _LONGEST_PAUSE
 
 
@@ -52,8 +53,10 @@ class Spreading:
         tasks = workload.read_tasks(context.engine)
         layout = Layout(context.engine.nodes(), tasks, services)
         before = {key: dict(layout.counts[key]) for key in layout.list_crowded()}
-        now, raws = context.clock.now(), {one["ID"]: one for one in services}
-        self.attempts = {key: one for key, one in self.attempts.items() if key in raws and now < one.time + _FORGOTTEN}
+        now, raws = context.clock.now(), {service["ID"]: service for service in services}
+        self.attempts = {
+            key: last for key, last in self.attempts.items() if key in raws and now < last.time + _FORGOTTEN
+        }
         shifts = layout.choose_shifts((key for key in before if self._may_try(key, before[key])), allows, most)
         for shift in shifts:
             key, counts, source, target = shift.service, before[shift.service], shift.sources[0], shift.targets[0]
@@ -91,8 +94,8 @@ def allow_by_pools(control: Control, spare: Collection[str], layout: Layout, shi
     A `spare` node only gets tasks if its pool also grows with its CPU usage, and if they do not keep it from being removed.
     """
 
-    def settings(found: Iterable[str], key: str) -> set[Any]:
-        return {control["pools"].get(pool, {}).get(key) for pool in set(map(layout.pool_of, found))}
+    def settings(node_ids: Iterable[str], key: str) -> set[Any]:
+        return {control["pools"].get(pool, {}).get(key) for pool in set(map(layout.pool_of, node_ids))}
 
     sources = settings(shift.sources, "spread")
     if False in sources or True not in sources | settings(shift.targets, "spread"):
@@ -109,31 +112,31 @@ class Balancing:
         self._nodes: tuple[object, float] = (None, 0.0)  # their state, and since when they have it
         self._even: tuple[object, float] = (None, 0.0)  # the state in which nothing was to move, and when
 
-    def run(self, control: Control, found: list[Node], machines: Machines, spare: Collection[str]) -> bool:
+    def run(self, control: Control, all_nodes: list[Node], machines: Machines, spare: Collection[str]) -> bool:
         """Begin moves if the cluster is calm. Returns whether it did. `spare`: nodes that scaling by tasks will remove."""
         settings, now = {name: pool.get("spread") for name, pool in control["pools"].items()}, self._context.clock.now()
-        if not any(settings.values()) or not self._is_calm(control, found, machines):
+        if not any(settings.values()) or not self._is_calm(control, all_nodes, machines):
             return False
         services = self._context.engine.request("GET", "/services", status="true") or []
-        state = self._nodes, settings, set(spare), [(one["Version"], one.get("ServiceStatus")) for one in services]
+        versions = [(service["Version"], service.get("ServiceStatus")) for service in services]
+        state = self._nodes, settings, set(spare), versions
         known = self._even[0] == state and now < self._even[1] + _AGAIN
-        if known or all(replicas_of(one["Spec"]) < 2 for one in services) or self._context.metadata.is_busy():
+        if known or all(replicas_of(service["Spec"]) < 2 for service in services) or self._context.metadata.is_busy():
             return False
-        most = AT_ONCE - sum(read_move(one["Spec"]) is not None for one in services)
+        most = AT_ONCE - sum(read_move(service["Spec"]) is not None for service in services)
         begun = self._spreading.step(services, partial(allow_by_pools, control, spare), most, "to spread its tasks")
         self._even = (None, 0.0) if begun else (state, now)
         return begun
 
-    def _is_calm(self, control: Control, found: list[Node], machines: Machines) -> bool:
-        now, joined = self._context.clock.now(), {node.instance for node in found if LABEL_POOL in node.labels}
-        on = (one for one in (machines or {}).values() if one.state in ("pending", "running"))
-        coming = {
-            one.instance for one in on if wanted_availability(control, one.pool, one.instance) == "active"
-        } - joined
-        state = {(node.id, node.state, node.availability, node.emptying, node.leaving) for node in found}, coming
+    def _is_calm(self, control: Control, all_nodes: list[Node], machines: Machines) -> bool:
+        now, joined = self._context.clock.now(), {node.instance for node in all_nodes if LABEL_POOL in node.labels}
+        on = (machine for machine in (machines or {}).values() if machine.state in ("pending", "running"))
+        active = (machine for machine in on if wanted_availability(control, machine.pool, machine.instance) == "active")
+        coming = {machine.instance for machine in active} - joined
+        state = {(node.id, node.state, node.availability, node.emptying, node.leaving) for node in all_nodes}, coming
         if state != self._nodes[0]:
             self._nodes, self._spreading.attempts = (state, now), {}
-        leaving = any(one.taken_by and key in joined for key, one in (machines or {}).items())
+        leaving = any(machine.taken_by and key in joined for key, machine in (machines or {}).items())
         if leaving or control["change"]:
             return False
         return now - self._nodes[1] >= (_BOOT if coming else max(_CALM, timer(control, "stable") / 2))
@@ -147,7 +150,6 @@ class Selection(NamedTuple):
     pools: Collection[str] = ()
 
     def allows(self, layout: Layout, shift: Shift) -> bool:
-        """Whether the move is selected."""
         service = layout.services[shift.service]
         named = not self.services or service["Spec"]["Name"] in self.services
         named = named and (not self.stacks or stack_of(service) in self.stacks)
@@ -160,7 +162,7 @@ def spread(
 ) -> dict[str, list[SpreadService]]:
     """Spread the selected services once, and describe those that were uneven."""
     layout = nodes.ask_leader(context.clock, lambda: read_layout(context.engine))
-    if unknown := set(selection.services) - {one["Spec"]["Name"] for one in layout.services.values()}:
+    if unknown := set(selection.services) - {service["Spec"]["Name"] for service in layout.services.values()}:
         what = f"there is no service '{min(unknown)}'"
         raise AgentError(what, fix="`bootstrap status --services` lists the services", code="no_service")
     before = {key: _name_counts(layout, key) for key in _list_uneven(layout, selection)}
@@ -171,10 +173,10 @@ def spread(
         _move_all(context, selection.allows, timeout, reason)
         layout = nodes.ask_leader(context.clock, lambda: read_layout(context.engine))
     uneven = set(_list_uneven(layout, selection))
-    found = [
+    services = [
         _describe(layout, key, counts, uneven=key in uneven) for key, counts in before.items() if key in layout.services
     ]
-    return {"services": sorted(found, key=lambda one: str(one["name"]))}
+    return {"services": sorted(services, key=lambda service: str(service["name"]))}
 
 
 def _list_uneven(layout: Layout, selection: Selection) -> list[str]:

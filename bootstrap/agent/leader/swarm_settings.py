@@ -45,13 +45,13 @@ def configure(context: Context, document: Any) -> SwarmOptions:
     if not isinstance(document, dict) or set(document) != {"autolock", "cert_expiry"}:
         raise AgentError('stdin is not {"autolock": …, "cert_expiry": …}', code="usage")
     wanted = SwarmOptions(autolock=document["autolock"], cert_expiry=document["cert_expiry"])
-    mine = _find_own_id(context)
+    own_id = _find_own_id(context)
     turned_on = wanted["autolock"] and not options(context.engine.swarm())["autolock"]
     reach("swarm.configure")
     enter.apply_spec(context, wanted)
     reach("swarm.configured")
     try:
-        _publish(context, mine)
+        _publish(context, own_id)
     except RETRYABLE as error:
         if not turned_on:
             raise
@@ -67,20 +67,20 @@ def rotate_ca(context: Context, *, begin: bool) -> CaRotation:
 
     The swarm waits for all nodes. At the end it also has new join tokens, which are published here.
     """
-    mine = _find_own_id(context)
-    nodes.barrier(context.engine, mine)
+    own_id = _find_own_id(context)
+    nodes.barrier(context.engine, own_id)
     swarm = context.engine.swarm()
     if begin and not swarm.get("RootRotationInProgress"):
         swarm = _begin_rotation(context, swarm)
-    found = context.engine.nodes()
-    late = [node for node in found if not _is_renewed(node, swarm)]
+    all_nodes = context.engine.nodes()
+    late = [node for node in all_nodes if not _is_renewed(node, swarm)]
     rotating = bool(swarm.get("RootRotationInProgress"))
     if not rotating:
-        _publish(context, mine)
+        _publish(context, own_id)
     secrets = context.store.read()[0]["secrets"]
     version = max(int(secrets[role]["version"]) for role in ROLES)
     states = [{"id": node["ID"], "state": node["Status"]["State"]} for node in late]
-    return {"rotating": rotating, "nodes": len(found), "late": states, "published_version": version}
+    return {"rotating": rotating, "nodes": len(all_nodes), "late": states, "published_version": version}
 
 
 def _begin_rotation(context: Context, swarm: dict[str, Any]) -> dict[str, Any]:
@@ -125,6 +125,6 @@ def _find_own_id(context: Context) -> str:
     return local.node_id
 
 
-def _publish(context: Context, mine: str) -> None:
+def _publish(context: Context, own_id: str) -> None:
     control = context.store.read()[0]
-    publish(context, mine, list_machines(context.metadata, named_instances(control)))
+    publish(context, own_id, list_machines(context.metadata, named_instances(control)))

@@ -37,31 +37,32 @@ UNLOCK = "unlock"  # the unlock key, which is rotated in the same way
 _FLAGS = {"worker": "rotateWorkerToken", "manager": "rotateManagerToken", UNLOCK: "rotateManagerUnlockKey"}
 PATIENCE = 10.0  # seconds after which another holder's unchanged lease is taken over: a rotation takes one or two
 _SKEW = 300.0  # seconds by which two clocks may differ
-_KEY_CHECK, _TOKEN_CHECK = 3600.0, 60.0  # seconds between two checks of a stored secret
+_KEY_CHECK = 3600.0  # seconds between two checks of the stored unlock key
+_TOKEN_CHECK = 60.0  # the same for a join token
 
 
 class _Moved(AgentError):  # noqa: N818 - reads as what it is
     """Another manager published in the meantime, so the values that were read are outdated."""
 
 
-def publish(context: Context, mine: str, machines: Machines, again: str = "") -> dict[str, SecretPointer]:
-    """Publish the current state of the swarm. Returns the new pointers by role. `mine` is this manager's node ID.
+def publish(context: Context, own_id: str, machines: Machines, again: str = "") -> dict[str, SecretPointer]:
+    """Publish the current state of the swarm. Returns the new pointers by role. `own_id` is this manager's node ID.
 
     The tokens are always read from the swarm after a committed write. A pointer that another manager has changed in the
     meantime is never changed back. The secret `again` is stored even if it is already published.
     """
     for _ in range(_TRIES):
         try:
-            return _publish(context, mine, machines, again)
+            return _publish(context, own_id, machines, again)
         except _Moved as error:  # noqa: PERF203 - read again: there may be nothing left to publish
             last = error
     raise last
 
 
-def _publish(context: Context, mine: str, machines: Machines, again: str) -> dict[str, SecretPointer]:
-    nodes.barrier(context.engine, mine)  # a leader without a quorum must not publish outdated values
+def _publish(context: Context, own_id: str, machines: Machines, again: str) -> dict[str, SecretPointer]:
+    nodes.barrier(context.engine, own_id)  # a leader without a quorum must not publish outdated values
     control, _ = context.store.read()
-    swarm, found = context.engine.swarm(), nodes.read(context.engine)
+    swarm, all_nodes = context.engine.swarm(), nodes.read(context.engine)
     if swarm.get("ID") != control["swarm_id"]:
         raise AgentError("this manager is not in the published swarm", code="other_swarm")
     reach("publish.secrets")
@@ -73,26 +74,26 @@ def _publish(context: Context, mine: str, machines: Machines, again: str) -> dic
         new.remove(again)
     if machines is not None and not machines.keys() >= control["seats"].keys():
         # A manager may have reserved its seat after the list was made, and a cloud's list may lack a new machine.
-        machines = list_machines(context.metadata, named_instances(control, found))
-    stale = duties.stale_seats(control, found, machines)
+        machines = list_machines(context.metadata, named_instances(control, all_nodes))
+    stale = duties.stale_seats(control, all_nodes, machines)
     rotated: rules.Published = {"rotated_at": rules.stamp(context.clock.wall())} if _TOKENS & new else {}
 
-    def change(now: Control) -> Control:
-        _must_not_have_moved(now, control, pointers)
-        facts: rules.Published = {**duties.published_facts(now, found, swarm), "secrets": pointers, **rotated}
-        seen = duties.managers(identify(now, found, machines))
-        return rules.refresh(rules.drop_seats(now, stale), seen, facts)
+    def change(stored: Control) -> Control:
+        _must_not_have_moved(stored, control, pointers)
+        facts: rules.Published = {**duties.published_facts(stored, all_nodes, swarm), "secrets": pointers, **rotated}
+        seen = duties.managers(identify(stored, all_nodes, machines))
+        return rules.refresh(rules.drop_seats(stored, stale), seen, facts)
 
     reach("publish.pointer")
-    after, _ = rules.swap(context.store, change, mine)
+    after, _ = rules.swap(context.store, change, own_id)
     if after != control:  # otherwise another manager has already published it
         _record(context, control, pointers)
     return pointers
 
 
-def _must_not_have_moved(now: Control, before: Control, pointers: dict[str, SecretPointer]) -> None:
+def _must_not_have_moved(stored: Control, before: Control, pointers: dict[str, SecretPointer]) -> None:
     for key, pointer in pointers.items():
-        if now["secrets"].get(key) not in (before["secrets"].get(key), pointer):
+        if stored["secrets"].get(key) not in (before["secrets"].get(key), pointer):
             raise _Moved(f"another manager published the {key} token", code="moved")
 
 
@@ -149,64 +150,62 @@ class Wish(NamedTuple):
     scheduled: bool = False
 
 
-def rotate(context: Context, wish: Wish) -> Rotated:
+def rotate(context: Context, request: Wish) -> Rotated:
     """Rotate on any manager.
 
     Raises Refused without a published swarm, AgentError if there is no quorum or no store. The result has no token.
     """
     local, (control, _) = observe(context), context.store.read()
-    if wish.scheduled:
-        wish = _by_schedule(context, wish, control, local)
+    if request.scheduled:
+        request = _by_schedule(context, request, control, local)
     elif not local.control_available or control["swarm_id"] != local.swarm_id or not local.swarm_id:
         raise Refused(
             "this node is not a manager of the published swarm", fix="run it on a manager", code="not_manager"
         )
-    if UNLOCK in wish.roles and UNLOCK not in enter.live_secrets(context, context.engine.swarm()):
+    if UNLOCK in request.roles and UNLOCK not in enter.live_secrets(context, context.engine.swarm()):
         fix = "set `swarm.autolock: true` in the inventory and run `bootstrap up`"
         raise Refused("the swarm has no unlock key, because autolock is off", fix=fix, code="not_autolocked")
-    rotated = _find_old(context, wish, control) if wish.roles else []
+    rotated = _find_old(context, request, control) if request.roles else []
     if rotated:
-        rotated = _rotate_with_lease(context, wish, local.node_id)
-    return _report(context.store.read()[0], wish.roles, rotated)
+        rotated = _rotate_with_lease(context, request, local.node_id)
+    return _report(context.store.read()[0], request.roles, rotated)
 
 
-def _by_schedule(context: Context, wish: Wish, control: Control, local: Local) -> Wish:
-    every = float(control["rotate_every"] or 0)
-    due = every and control["reconcile"] and control["phase"] == FORMED
+def _by_schedule(context: Context, request: Wish, control: Control, local: Local) -> Wish:
+    period = float(control["rotate_every"] or 0)
+    due = period and control["reconcile"] and control["phase"] == FORMED
     if not due or not local.control_available or local.swarm_id != control["swarm_id"]:
-        return wish._replace(roles=())
+        return request._replace(roles=())
     own = nodes.find(nodes.read(context.engine), local.node_id)
-    return wish._replace(older_than=every) if own and own.leader else wish._replace(roles=())
+    return request._replace(older_than=period) if own and own.leader else request._replace(roles=())
 
 
-def _find_old(context: Context, wish: Wish, control: Control) -> list[str]:
-    if not wish.older_than:
-        return list(wish.roles)
+def _find_old(context: Context, request: Wish, control: Control) -> list[str]:
+    if not request.older_than:
+        return list(request.roles)
     swarm, now = context.engine.swarm(), context.clock.wall()
-    return [role for role in wish.roles if age(control, role, swarm, now) >= wish.older_than]
+    return [role for role in request.roles if age(control, role, swarm, now) >= request.older_than]
 
 
-def _rotate_with_lease(context: Context, wish: Wish, mine: str) -> list[str]:
+def _rotate_with_lease(context: Context, request: Wish, own_id: str) -> list[str]:
     lease: RotationLease = {"id": os.urandom(8).hex(), "instance": context.metadata.identity().instance}
     _take(context, lease)
     reach("rotate.leased")
     try:
         control = context.store.read()[0]
-        roles = _find_old(
-            context, wish, control
-        )  # another manager may have rotated while this one waited for the lease
+        roles = _find_old(context, request, control)  # another manager may have rotated during the wait for the lease
         if roles:
-            _rotate(context, roles, mine, control)
+            _rotate(context, roles, own_id, control)
     except RETRYABLE:
-        _give_back(context, lease, mine)
+        _give_back(context, lease, own_id)
         raise
-    _give_back(context, lease, mine)
+    _give_back(context, lease, own_id)
     return roles
 
 
-def _give_back(context: Context, lease: RotationLease, mine: str) -> None:
+def _give_back(context: Context, lease: RotationLease, own_id: str) -> None:
     try:
-        rules.swap(context.store, lambda now: rules.end_rotation(now, lease["id"]), mine)
+        rules.swap(context.store, lambda stored: rules.end_rotation(stored, lease["id"]), own_id)
     except RETRYABLE as error:
         log(f"the lease of this rotation could not be ended; the next rotation takes it over: {explain(error)}")
 
@@ -234,16 +233,16 @@ def _take(context: Context, lease: RotationLease) -> None:
         context.clock.sleep(context.random.uniform(0.3, 0.7))
 
 
-def _rotate(context: Context, roles: list[str], mine: str, control: Control) -> None:
+def _rotate(context: Context, roles: list[str], own_id: str, control: Control) -> None:
     detail, epoch = ", ".join(roles), int(control["epoch"])
     context.record("rotate", epoch=epoch, outcome="began", detail=detail)
     try:
-        nodes.barrier(context.engine, mine)
+        nodes.barrier(context.engine, own_id)
         if UNLOCK in roles:  # prove that the store takes a key: the managers use the new one before it is stored
-            publish(context, mine, list_machines(context.metadata, named_instances(control)), again=UNLOCK)
+            publish(context, own_id, list_machines(context.metadata, named_instances(control)), again=UNLOCK)
         _rotate_in_swarm(context, roles)
         reach("rotate.rotated")
-        _publish_rotated(context, mine, control)
+        _publish_rotated(context, own_id, control)
     except AgentError as error:
         context.record("rotate", epoch=epoch, outcome="failed", detail=f"{detail}: {error.what}")
         raise
@@ -257,8 +256,8 @@ def _rotate_in_swarm(context: Context, roles: list[str]) -> None:
     last: AgentError = AgentError("the swarm does not rotate its tokens")
     for _ in range(_TRIES):
         swarm = context.engine.swarm()
-        now = _read_fingerprints(context, swarm)
-        left = [role for role in roles if now[role] == before[role]]
+        current = _read_fingerprints(context, swarm)
+        left = [role for role in roles if current[role] == before[role]]
         if not left:
             return
         flags = {_FLAGS[role]: "true" for role in left}
@@ -267,16 +266,16 @@ def _rotate_in_swarm(context: Context, roles: list[str]) -> None:
             context.engine.request("POST", "/swarm/update", swarm["Spec"], version=swarm["Version"]["Index"], **flags)
         except EngineError as error:
             last = error
-    now = _read_fingerprints(context, context.engine.swarm())
-    if any(now[role] == before[role] for role in roles):
+    current = _read_fingerprints(context, context.engine.swarm())
+    if any(current[role] == before[role] for role in roles):
         raise last
 
 
-def _publish_rotated(context: Context, mine: str, control: Control) -> None:
+def _publish_rotated(context: Context, own_id: str, control: Control) -> None:
     """Publish, then check against the swarm: a CA rotation that ends now changes both tokens once more."""
     machines = list_machines(context.metadata, named_instances(control))
     for _ in range(_TRIES):
-        publish(context, mine, machines)
+        publish(context, own_id, machines)
         reach("rotate.published")
         published = context.store.read()[0]["secrets"]
         live = _read_fingerprints(context, context.engine.swarm())
@@ -292,7 +291,7 @@ def _read_fingerprints(context: Context, swarm: dict[str, Any]) -> dict[str, str
 
 def _report(control: Control, roles: Sequence[str], rotated: list[str]) -> Rotated:
     versions = [control["secrets"].get(role) or {} for role in roles or ROLES]
-    numbers = [int(one["version"]) for one in versions if str(one.get("version", "")).isdigit()]
+    numbers = [int(pointer["version"]) for pointer in versions if str(pointer.get("version", "")).isdigit()]
     return {"rotated": rotated, "published_version": max(numbers, default=None)}
 
 

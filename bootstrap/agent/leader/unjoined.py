@@ -22,14 +22,13 @@ class Unjoined:
         self._since: dict[str, float] = {}
         self._last = float("-inf")
 
-    def update(self, machines: Mapping[str, Machine], found: Iterable[Node], now: float) -> None:
-        """Take note of the machines in this round."""
-        every = list(found)
-        joined, unknown = {one.instance for one in every}, [one.address for one in every if one.instance is None]
+    def update(self, machines: Mapping[str, Machine], nodes: Iterable[Node], now: float) -> None:
+        listed = list(nodes)
+        joined, unknown = {node.instance for node in listed}, [node.address for node in listed if node.instance is None]
         without = [
-            one.instance
-            for one in machines.values()
-            if one.state == "running" and one.instance not in joined and not any(map(one.has, unknown))
+            machine.instance
+            for machine in machines.values()
+            if machine.state == "running" and machine.instance not in joined and not any(map(machine.has, unknown))
         ]
         before = self._since if now - self._last <= GAP else {}
         self._since, self._last = {key: before.get(key, now) for key in without}, now
@@ -41,12 +40,14 @@ class Unjoined:
 
     def find_failed(self, pool: str, boot: float, machines: Mapping[str, Machine]) -> Machine | None:
         """The machine to replace: one at a time, and none if most of the pool's machines fail. `boot` is its timeout."""
-        every = [one for one in machines.values() if one.pool == pool and one.state != "terminated"]
-        patience = max(PATIENCE, 2 * boot)
-        failed = [one for one in every if self._last - self._since.get(one.instance, self._last) >= patience]
-        if not failed or 2 * len(failed) > len(every) or any(one.state in GONE for one in every):
+        in_pool = [machine for machine in machines.values() if machine.pool == pool and machine.state != "terminated"]
+        timeout = max(PATIENCE, 2 * boot)
+        failed = [
+            machine for machine in in_pool if self._last - self._since.get(machine.instance, self._last) >= timeout
+        ]
+        if not failed or 2 * len(failed) > len(in_pool) or any(machine.state in GONE for machine in in_pool):
             return None
-        return min(failed, key=lambda one: self._since[one.instance])
+        return min(failed, key=lambda machine: self._since[machine.instance])
 
     def restart(self) -> None:
         """Give all machines the full time again, since one is being replaced."""

@@ -93,30 +93,30 @@ class Upkeep:
 
     def run(self, observed: Observation, period: float) -> float:
         """Sample the managers, and maintain the cluster if this one leads. Returns the seconds until the next sample."""
-        control, mine = observed.control, observed.local.node_id
+        control, own_id = observed.control, observed.local.node_id
         if self._watch is None or self._watch.history.window != timer(control, "stable"):
             self._watch = Watch(self._context, control, self._heartbeat)
         self._watch.control = control
         self._changes.begin_tick()
-        found = self._watch.sample()
+        all_nodes = self._watch.sample()
         self._watch.save()
-        self._attempts.run(partial(self._removed_nodes.detect, control, found))
-        own = nodes.find(found, mine)
+        self._attempts.run(partial(self._removed_nodes.detect, control, all_nodes))
+        own = nodes.find(all_nodes, own_id)
         self._attempts.run(partial(self._description.correct, own, observed.me.instance))
         self._attempts.run(partial(unlock.keep_node_key, self._context, control))
-        if all(node.is_healthy for node in found if node.member):
+        if all(node.is_healthy for node in all_nodes if node.member):
             self._attempts.run(partial(aside.delete_old, self._context))
         if not (own and own.leader):
             return self._watch.history.pause
-        self._attempts.run(partial(self._advance_moves, found))
-        self._as_leader(control, found, mine, period)
+        self._attempts.run(partial(self._advance_moves, all_nodes))
+        self._as_leader(control, all_nodes, own_id, period)
         if control["reconcile"]:
             self._awaited = (NODE, SERVICE) if _scales(control) else (NODE,)
         pause = min(self._watch.history.pause, moves.POLL if self._placement.is_busy else period)
         return max(0.0, min(pause, self._early_round(period) - self._context.clock.now()))
 
-    def _advance_moves(self, found: list[Node]) -> None:
-        if self._placement.advance(found):
+    def _advance_moves(self, all_nodes: list[Node]) -> None:
+        if self._placement.advance(all_nodes):
             self._due = min(self._due, self._context.clock.now())
 
     def rest(self, seconds: float, wake: Event) -> None:
@@ -130,70 +130,72 @@ class Upkeep:
         """When the round for a changed service is due. There are at most three per period, since they call the cloud."""
         return float("inf") if self._tasks_known is None else max(self._tasks_known, self._last_round + period / 3)
 
-    def _as_leader(self, control: Control, found: list[Node], mine: str, period: float) -> None:
-        now, new = self._context.clock.now(), any(_is_new(node) for node in found)
+    def _as_leader(self, control: Control, all_nodes: list[Node], own_id: str, period: float) -> None:
+        now, new = self._context.clock.now(), any(_is_new(node) for node in all_nodes)
         due, paused = now >= min(self._due, self._early_round(period)), not control["reconcile"]
         if due:
             self._due, self._last_round = now + period * 0.9, now
             if self._tasks_known is not None and now >= self._tasks_known:
                 self._tasks_known = None
-            self._attempts.run(partial(self._breaker.check, control, mine))
+            self._attempts.run(partial(self._breaker.check, control, own_id))
         if self._watch is None or not (due or (new and not paused)):
             return
-        machines = list_machines(self._context.metadata, named_instances(control, found))
+        machines = list_machines(self._context.metadata, named_instances(control, all_nodes))
         if paused:
             self._warn_of_departures(machines)
             return
-        found = identify(control, found, machines)
+        all_nodes = identify(control, all_nodes, machines)
         if due:
-            self._run_duties(control, found, mine, self._watch, machines)
+            self._run_duties(control, all_nodes, own_id, self._watch, machines)
         else:  # a new node gets no tasks until it is labelled, so it does not wait for the next round
-            self._label_all(control, found, machines, only_new=True)
+            self._label_all(control, all_nodes, machines, only_new=True)
 
-    def _run_duties(self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines) -> None:
+    def _run_duties(
+        self, control: Control, all_nodes: list[Node], own_id: str, watch: Watch, machines: Machines
+    ) -> None:
         """Run all duties. Samples continue between them: after a gap, the leader would count as a new one.
 
         On a busy machine or with a slow cloud, every round would have such a gap, and nothing would ever be removed.
         """
-        for duty in self._duties(control, found, mine, watch, machines):
+        for duty in self._duties(control, all_nodes, own_id, watch, machines):
             self._attempts.run(duty)
             if watch.history.is_due(self._context.clock.now()):
                 self._attempts.run(watch.sample)
 
     def _duties(
-        self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines
+        self, control: Control, all_nodes: list[Node], own_id: str, watch: Watch, machines: Machines
     ) -> Iterator[Callable[[], object]]:
-        yield partial(self._publish, control, found, mine, machines)
-        yield partial(self._admit, control, found, mine, machines)
-        yield partial(self._attach_disks, control, mine, machines)
-        for machine in duties.arrived(found, machines):
+        yield partial(self._publish, control, all_nodes, own_id, machines)
+        yield partial(self._admit, control, all_nodes, own_id, machines)
+        yield partial(self._attach_disks, control, own_id, machines)
+        for machine in duties.arrived(all_nodes, machines):
             yield partial(self._context.metadata.welcome, machine)
-        yield partial(self._removed_nodes.publish, control, found, mine)
-        yield partial(self._label_all, control, found, machines)
+        yield partial(self._removed_nodes.publish, control, all_nodes, own_id)
+        yield partial(self._label_all, control, all_nodes, machines)
         yield partial(watch.delete_old_reports, machines)
         yield self._renew_logins
         yield self._copy_certificates
         settled = watch.history.leader_age(self._context.clock.now()) >= timer(control, "settle")
         if settled:  # after a change of the leader, nodes look worse than they are
-            yield partial(self._repair_managers, control, found, mine, watch, machines)
-            yield partial(self._remove_orphans, control, found, mine, watch, machines)
-        yield partial(self._scale, control, found, mine, machines, settled)
-        yield from self._departures.actions(control, found, mine, watch if settled else None, machines)
+            yield partial(self._repair_managers, control, all_nodes, own_id, watch, machines)
+            yield partial(self._remove_orphans, control, all_nodes, own_id, watch, machines)
+        yield partial(self._scale, control, all_nodes, own_id, machines, settled)
+        yield from self._departures.actions(control, all_nodes, own_id, watch if settled else None, machines)
         if settled:
-            yield partial(self._spread, control, found, machines)
+            yield partial(self._spread, control, all_nodes, machines)
 
-    def _spread(self, control: Control, found: list[Node], machines: Machines) -> None:
+    def _spread(self, control: Control, all_nodes: list[Node], machines: Machines) -> None:
         self._placement.spread(
-            control, found, machines, self._scaling.removable if self._scaling and _scales(control) else ()
+            control, all_nodes, machines, self._scaling.removable if self._scaling and _scales(control) else ()
         )
 
-    def _admit(self, control: Control, found: list[Node], mine: str, machines: Machines) -> None:
+    def _admit(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines) -> None:
         """Let machines join that cannot ask their group whether they are for its reserve."""
-        started = duties.started_machines(control, found, machines)
+        started = duties.started_machines(control, all_nodes, machines)
         if started != control["started"]:
-            rules.swap(self._context.store, lambda now: {**now, "started": started}, mine)
+            rules.swap(self._context.store, lambda stored: {**stored, "started": started}, own_id)
 
-    def _attach_disks(self, control: Control, mine: str, machines: Machines) -> None:
+    def _attach_disks(self, control: Control, own_id: str, machines: Machines) -> None:
         """Attach the disks that machines wait for. `unattached` gets the cloud's lasting refusals by instance, for `status`."""
         refused: dict[str, str] = {}
 
@@ -210,7 +212,7 @@ class Upkeep:
             key: code for key, code in refused.items() if key in published or now - self._refused[key] >= _LASTING
         }
         if machines is not None and lasting != published:
-            rules.swap(self._context.store, lambda stored: {**stored, "unattached": lasting}, mine)
+            rules.swap(self._context.store, lambda stored: {**stored, "unattached": lasting}, own_id)
 
     def _renew_logins(self) -> None:
         if self._context.metadata.registries:
@@ -224,15 +226,14 @@ class Upkeep:
 
             update_copy(self._context.engine, next(self._turns))
 
-    def _scale(self, control: Control, found: list[Node], mine: str, machines: Machines, settled: bool) -> None:
-        """Adapt the pools to their tasks, if a pool has this rule."""
-        if not _scales(control) or duties.too_many_doubtful(control, found, machines):
+    def _scale(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines, settled: bool) -> None:
+        if not _scales(control) or duties.too_many_doubtful(control, all_nodes, machines):
             return
         if self._scaling is None:
             from .scaling import Scaling
 
             self._scaling = Scaling(self._context)
-        self._scaling.run(control, found, mine, machines, settled)
+        self._scaling.run(control, all_nodes, own_id, machines, settled)
 
     def _warn_of_departures(self, machines: Machines) -> None:
         for machine in self._departures.current(machines):
@@ -240,44 +241,50 @@ class Upkeep:
                 f"reconcile is off: {machine.hostname} is not drained, and {machine.taken_by} will terminate it"
             )
 
-    def _label_all(self, control: Control, found: list[Node], machines: Machines, *, only_new: bool = False) -> None:
-        for change in duties.label_changes(control, found, machines):
+    def _label_all(
+        self, control: Control, all_nodes: list[Node], machines: Machines, *, only_new: bool = False
+    ) -> None:
+        for change in duties.label_changes(control, all_nodes, machines):
             if not only_new or _is_new(change.node):
                 self._attempts.run(partial(self._change_node, control, change, machines))
 
     def _repair_managers(
-        self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines
+        self, control: Control, all_nodes: list[Node], own_id: str, watch: Watch, machines: Machines
     ) -> None:
         """Remove one dead manager, else promote a demoted one."""
-        removed = self._remove_dead_manager(control, found, mine, watch, machines)
-        if not removed and duties.to_promote(control, found, machines):
-            self._promote(mine, machines)
+        removed = self._remove_dead_manager(control, all_nodes, own_id, watch, machines)
+        if not removed and duties.to_promote(control, all_nodes, machines):
+            self._promote(own_id, machines)
 
-    def _remove_orphans(self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines) -> None:
+    def _remove_orphans(
+        self, control: Control, all_nodes: list[Node], own_id: str, watch: Watch, machines: Machines
+    ) -> None:
         """Remove orphaned nodes one by one until the round ends: a cloud may take back many machines at once."""
-        if duties.too_many_doubtful(control, found, machines):
+        if duties.too_many_doubtful(control, all_nodes, machines):
             self._attempts.log_once(
                 "swarm and provider disagree about too many machines, so no node is removed: check the network"
             )
             return
         now = self._context.clock.now()
-        orphans = duties.orphans(control, found, machines, watch.history, now)
+        orphans = duties.orphans(control, all_nodes, machines, watch.history, now)
         while orphans and self._context.clock.now() < now + ROUND:
             node, *orphans = self._oldest_attempt_first(orphans)
-            self._attempts.run(partial(removal.demote_and_remove, self._context, node, mine, lambda: None, duty="reap"))
+            self._attempts.run(
+                partial(removal.demote_and_remove, self._context, node, own_id, lambda: None, duty="reap")
+            )
 
-    def _oldest_attempt_first(self, found: list[Node]) -> list[Node]:
+    def _oldest_attempt_first(self, all_nodes: list[Node]) -> list[Node]:
         """Sort by time of the last attempt, oldest first. So a node that cannot be changed does not block others."""
-        now, turn = self._context.clock.now(), sorted(found, key=lambda node: self._tried.get(node.id, 0.0))
+        now, turn = self._context.clock.now(), sorted(all_nodes, key=lambda node: self._tried.get(node.id, 0.0))
         self._tried = {key: when for key, when in self._tried.items() if now - when < _AGAIN}
         self._tried.update({node.id: now for node in turn[:1]})
         return turn
 
-    def _promote(self, mine: str, machines: Machines) -> None:
-        nodes.barrier(self._context.engine, mine)
+    def _promote(self, own_id: str, machines: Machines) -> None:
+        nodes.barrier(self._context.engine, own_id)
         control, _ = self._context.store.read()
-        found = identify(control, nodes.read(self._context.engine), machines)
-        for node in self._oldest_attempt_first(duties.to_promote(control, found, machines))[:1]:
+        all_nodes = identify(control, nodes.read(self._context.engine), machines)
+        for node in self._oldest_attempt_first(duties.to_promote(control, all_nodes, machines))[:1]:
             log(f"promote {node.hostname} ({node.id}) again")
             reach("reconcile.promote")
             nodes.change(
@@ -286,16 +293,17 @@ class Upkeep:
             self._context.record("promote", node=node.hostname, detail=node.id)
             reach("reconcile.promoted")
 
-    def _publish(self, control: Control, found: list[Node], mine: str, machines: Machines) -> None:
+    def _publish(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines) -> None:
         swarm = self._context.engine.swarm()
         live = enter.live_secrets(self._context, swarm)
-        known = duties.is_published(control, found, swarm, live)
-        joined = {node.instance for node in found}
-        late = {one.role for one in (machines or {}).values() if one.state == "running" and one.instance not in joined}
+        known = duties.is_published(control, all_nodes, swarm, live)
+        joined = {node.instance for node in all_nodes}
+        running = (machine for machine in (machines or {}).values() if machine.state == "running")
+        late = {machine.role for machine in running if machine.instance not in joined}
         lost = self._stored.find_lost(control, live, late) if known else ""
-        if lost or not known or duties.stale_seats(control, found, machines):
+        if lost or not known or duties.stale_seats(control, all_nodes, machines):
             reach("reconcile.publish")
-            publish(self._context, mine, machines, again=lost)
+            publish(self._context, own_id, machines, again=lost)
             reach("reconcile.published")
 
     def _label_and_activate(self, change: LabelChange, machines: Machines) -> None:
@@ -324,12 +332,12 @@ class Upkeep:
             self._label_and_activate(change, machines)
 
     def _remove_dead_manager(
-        self, control: Control, found: list[Node], mine: str, watch: Watch, machines: Machines
+        self, control: Control, all_nodes: list[Node], own_id: str, watch: Watch, machines: Machines
     ) -> bool:
         """Remove at most one dead manager. Returns whether one was removed."""
-        proven = nodes.proven_gone(control, found, machines)
-        for node in self._oldest_attempt_first(duties.dead_managers(found, machines, watch.history)):
-            if node.id == mine or self._keeps_seat(node, proven, machines):
+        proven = nodes.proven_gone(control, all_nodes, machines)
+        for node in self._oldest_attempt_first(duties.dead_managers(all_nodes, machines, watch.history)):
+            if node.id == own_id or self._keeps_seat(node, proven, machines):
                 continue  # this node is the leader, and another manager has to lead before it can be removed
             # Not by the rule for live managers, which lets a spare manager go after a short failure.
             gate = partial(watch.refusal, control, node.id, proven, dead_only=True)
@@ -339,10 +347,10 @@ class Upkeep:
                 continue
             # It may join again, and must then stay drained.
             held = duties.find_held(node)
-            rules.swap(self._context.store, partial(rules.keep_availability, held=held), mine)
+            rules.swap(self._context.store, partial(rules.keep_availability, held=held), own_id)
             # Forced if it is certainly gone: with a broken raft log a node looks ready, and swarm keeps ready nodes.
             removal.demote_and_remove(
-                self._context, node, mine, gate, force=node.id in proven or watch.reports_failure(node)
+                self._context, node, own_id, gate, force=node.id in proven or watch.reports_failure(node)
             )
             return True
         return False
@@ -359,7 +367,6 @@ class Upkeep:
 
 
 def _scales(control: Control) -> bool:
-    """Whether the size of a pool follows its tasks."""
     return any(pool.get("scale") for pool in control["pools"].values())
 
 
@@ -377,30 +384,30 @@ class RemovedNodes:
     def __init__(self, context: Context) -> None:
         self._context = context
 
-    def detect(self, control: Control, found: list[Node]) -> dict[str, Any]:
+    def detect(self, control: Control, all_nodes: list[Node]) -> dict[str, Any]:
         """Record the present nodes. Returns those that are gone and not yet published as removed, by ID."""
-        known, present = self._known(control["swarm_id"]), {node.id: duties.find_held(node) for node in found}
+        known, present = self._known(control["swarm_id"]), {node.id: duties.find_held(node) for node in all_nodes}
         gone = {key: known[key] for key in known.keys() - present.keys() - set(control["removed"])}
         if known != {**present, **gone}:
             document = {"swarm_id": control["swarm_id"], "nodes": {**present, **gone}}
             replace_file(self._path, json.dumps(document), lasting=False)
         return gone
 
-    def publish(self, control: Control, found: list[Node], mine: str) -> None:
+    def publish(self, control: Control, all_nodes: list[Node], own_id: str) -> None:
         """Publish the IDs of nodes that were removed by hand. Runs on the leader."""
-        if not self.detect(control, found):
+        if not self.detect(control, all_nodes):
             return
-        nodes.barrier(self._context.engine, mine)  # a leader without a quorum may see an outdated list
+        nodes.barrier(self._context.engine, own_id)  # a leader without a quorum may see an outdated list
         control, _ = self._context.store.read()  # `bootstrap remove` may have published the removal meanwhile
         for node_id, held in self.detect(control, nodes.read(self._context.engine)).items():
             log(f"node {node_id} was removed by hand: its machine may join again")
-            rules.swap(self._context.store, partial(rules.forget, node_id=node_id, held=held), mine)
+            rules.swap(self._context.store, partial(rules.forget, node_id=node_id, held=held), own_id)
 
     def _known(self, swarm_id: str | None) -> dict[str, Any]:
         try:
             known = json.loads(read_file(self._path))
-            found = known["nodes"] if known["swarm_id"] == swarm_id else {}
-            return found if isinstance(found, dict) else {key: {} for key in found}  # a list: of an older agent
+            saved = known["nodes"] if known["swarm_id"] == swarm_id else {}
+            return saved if isinstance(saved, dict) else {key: {} for key in saved}  # a list: of an older agent
         except (ValueError, LookupError, TypeError):
             return {}
 

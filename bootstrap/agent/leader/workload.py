@@ -15,7 +15,8 @@ from bootstrap.agent.stacks.tasks import ENDED
 
 # The states of nodes that run tasks. A new leader does not know the state of any node until the node has contacted it.
 PRESENT = ("ready", "unknown")
-CPU, MEMORY = "CPUs", "memory"  # in billionths of a CPU, and in bytes; other resources have the names that users chose
+CPU = "CPUs"  # in billionths of a CPU
+MEMORY = "memory"  # in bytes; other resources have the names that users chose
 _CONSTRAINT = re.compile(r"\s*(node\.labels\.|engine\.labels\.|)(.+?)\s*(==|!=)\s*(.*?)\s*", re.IGNORECASE)
 _KEYS = ("node.id", "node.hostname", "node.ip", "node.role", "node.platform.os", "node.platform.arch")
 _LEARNED = ("engine.labels.", "node.platform.arch")  # what is only known when a machine of the pool has joined
@@ -78,7 +79,7 @@ class Room:
         if key not in self._suits:
             self._suits[key] = (
                 _is_supported(need.platforms, self.facts)
-                and all(holds(one, self.facts) or self._may_hold(one) for one in need.constraints)
+                and all(holds(rule, self.facts) or self._may_hold(rule) for rule in need.constraints)
                 and (not self.known or self.facts.keys() >= set(need.plugins))
             )
         return self._suits[key]
@@ -99,10 +100,10 @@ class Room:
 
 def holds(constraint: str, facts: Mapping[str, str]) -> bool:
     """Whether a node with these facts meets a constraint such as `node.labels.tier == web`. Case only matters in keys."""
-    found = _CONSTRAINT.fullmatch(constraint)
-    if found is None:
+    match = _CONSTRAINT.fullmatch(constraint)
+    if match is None:
         return False
-    kind, name, operator, wanted = found.groups()
+    kind, name, operator, wanted = match.groups()
     if not kind and name.lower() not in _KEYS:
         return False
     value = facts.get(kind.lower() + (name if kind else name.lower()), "")
@@ -123,12 +124,11 @@ def _is_supported(platforms: tuple[tuple[str, str], ...], facts: Mapping[str, st
     """Whether the node runs one of the image's platforms. An image without any runs everywhere."""
     arch, system = plain_arch(facts.get("node.platform.arch", "")), facts.get("node.platform.os", "")
     return not platforms or any(
-        (not arch or plain_arch(one) in ("", arch)) and other in ("", system) for one, other in platforms
+        (not arch or plain_arch(cpu) in ("", arch)) and os_name in ("", system) for cpu, os_name in platforms
     )  # the architecture is unknown until a machine of the pool has joined
 
 
 def plain_arch(name: str) -> str:
-    """The architecture as images name it."""
     return _ARCHITECTURES.get(name, name)
 
 
@@ -156,9 +156,8 @@ def read_tasks(engine: Engine) -> list[Any]:
 
 
 def read_state(nodes: Iterable[Any], tasks: Iterable[Any], services: Iterable[Any]) -> State:
-    """The state from the answers of the Engine API."""
-    known = {one["ID"]: one.get("Spec") or {} for one in services}
-    rooms = {one["ID"]: _read_room(one) for one in nodes if _accepts_tasks(one)}
+    known = {service["ID"]: service.get("Spec") or {} for service in services}
+    rooms = {node["ID"]: _read_room(node) for node in nodes if _accepts_tasks(node)}
     state = State(rooms, {}, {}, set(), [], {key: str(spec.get("Name") or key) for key, spec in known.items()}, {})
     ports = {key: _find_ports(spec) for key, spec in known.items()}
     state.everywhere.extend(read_service_need(key, spec) for key, spec in known.items() if _is_global(spec))
@@ -230,7 +229,6 @@ def _read_room(node: Mapping[str, Any]) -> Room:
 
 
 def resources_of(node: Mapping[str, Any]) -> dict[str, int]:
-    """All resources of a node, by name."""
     return dict(_read_amounts((node.get("Description") or {}).get("Resources") or {}))
 
 
@@ -244,7 +242,7 @@ def facts_of(node: Mapping[str, Any]) -> dict[str, str]:
         "node.platform.os": platform.get("OS") or "", "node.platform.arch": platform.get("Architecture") or "",
         **{f"node.labels.{key}": value for key, value in (spec.get("Labels") or {}).items()},
         **{f"engine.labels.{key}": value for key, value in (engine.get("Labels") or {}).items()},
-        **{_name_plugin(one["Type"], one["Name"]): "" for one in engine.get("Plugins") or () if one["Name"] not in _BUILT_IN},
+        **{_name_plugin(raw["Type"], raw["Name"]): "" for raw in engine.get("Plugins") or () if raw["Name"] not in _BUILT_IN},
         **({_CSI: ""} if described.get("CSIInfo") else {}),
     }  # fmt: skip
 
@@ -256,9 +254,9 @@ def _name_plugin(kind: str, name: str) -> str:
 def _find_plugins(spec: Mapping[str, Any]) -> tuple[str, ...]:
     """The plugins that a task needs. Swarm runs it only on nodes that have them."""
     mounts = (spec.get("ContainerSpec") or {}).get("Mounts") or ()
-    volumes = {((one.get("VolumeOptions") or {}).get("DriverConfig") or {}).get("Name") for one in mounts}
+    volumes = {((mount.get("VolumeOptions") or {}).get("DriverConfig") or {}).get("Name") for mount in mounts}
     wanted = {"Volume": volumes, "Log": {(spec.get("LogDriver") or {}).get("Name")}}
-    csi = (_CSI,) if any(one.get("Type") == "cluster" for one in mounts) else ()
+    csi = (_CSI,) if any(mount.get("Type") == "cluster" for mount in mounts) else ()
     return csi + tuple(
         _name_plugin(kind, name)
         for kind, names in wanted.items()
@@ -268,7 +266,6 @@ def _find_plugins(spec: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def read_service_need(key: str, service: Mapping[str, Any]) -> Need:
-    """What a new task needs, from the ID and the spec of its service."""
     return _read_need(key, service.get("TaskTemplate") or {}, _find_ports(service))
 
 
@@ -278,7 +275,7 @@ def _read_need(service: str, spec: Mapping[str, Any], ports: tuple[str, ...]) ->
         service,
         _read_amounts((spec.get("Resources") or {}).get("Reservations") or {}),
         tuple(placement.get("Constraints") or ()),
-        tuple((one.get("Architecture") or "", one.get("OS") or "") for one in placement.get("Platforms") or ()),
+        tuple((entry.get("Architecture") or "", entry.get("OS") or "") for entry in placement.get("Platforms") or ()),
         ports,
         int(placement.get("MaxReplicas") or 0),
         _find_plugins(spec),
@@ -287,18 +284,18 @@ def _read_need(service: str, spec: Mapping[str, Any], ports: tuple[str, ...]) ->
 
 def _read_amounts(resources: Mapping[str, Any]) -> Amounts:
     """The resources as (name, amount). Named ones, such as single GPUs, are counted."""
-    found = {CPU: resources.get("NanoCPUs") or 0, MEMORY: resources.get("MemoryBytes") or 0}
-    for one in resources.get("GenericResources") or ():
-        plain, named = one.get("DiscreteResourceSpec"), one.get("NamedResourceSpec")
+    amounts = {CPU: resources.get("NanoCPUs") or 0, MEMORY: resources.get("MemoryBytes") or 0}
+    for generic in resources.get("GenericResources") or ():
+        plain, named = generic.get("DiscreteResourceSpec"), generic.get("NamedResourceSpec")
         kind, amount = (plain["Kind"], plain.get("Value") or 0) if plain else (named["Kind"], 1)
-        found[kind] = found.get(kind, 0) + amount
-    return tuple((name, amount) for name, amount in found.items() if amount)
+        amounts[kind] = amounts.get(kind, 0) + amount
+    return tuple((name, amount) for name, amount in amounts.items() if amount)
 
 
 def _find_ports(service: Mapping[str, Any]) -> tuple[str, ...]:
-    every = (service.get("EndpointSpec") or {}).get("Ports") or ()
+    ports = (service.get("EndpointSpec") or {}).get("Ports") or ()
     return tuple(
-        f"{one['PublishedPort']}/{one.get('Protocol', 'tcp')}"
-        for one in every
-        if one.get("PublishMode") == "host" and one.get("PublishedPort")
+        f"{port['PublishedPort']}/{port.get('Protocol', 'tcp')}"
+        for port in ports
+        if port.get("PublishMode") == "host" and port.get("PublishedPort")
     )

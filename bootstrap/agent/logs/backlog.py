@@ -32,17 +32,17 @@ class Backlog:
     def waiting(self) -> int:
         """The bytes that are not sent yet."""
         first, offset = self.position
-        return sum(max(0, size - offset * (one == first)) for one, size in self._sizes.items() if one >= first)
+        return sum(max(0, size - offset * (number == first)) for number, size in self._sizes.items() if number >= first)
 
     def follow(self, path: str) -> bool:
         """Link the new files of the log at `path`. Returns whether the engine has deleted some before that."""
         try:
-            found = os.stat(path)
+            stat = os.stat(path)
         except FileNotFoundError:  # during a rotation, or after the container's removal
             self._measure()
             return False
-        if found.st_ino == self._inode:
-            self._sizes[max(self._sizes)] = found.st_size
+        if stat.st_ino == self._inode:
+            self._sizes[max(self._sizes)] = stat.st_size
             return False
         files = _list_files(path)
         inodes = [inode for _, inode in files]
@@ -73,9 +73,9 @@ class Backlog:
 
     def _measure(self) -> None:
         numbers = sorted(int(name) for name in os.listdir(self.folder) if name.isdigit())
-        found = {number: os.stat(self._path(number)) for number in numbers}
-        self._sizes = {number: one.st_size for number, one in found.items()}
-        self._inode = found[numbers[-1]].st_ino if numbers else 0
+        stats = {number: os.stat(self._path(number)) for number in numbers}
+        self._sizes = {number: stat.st_size for number, stat in stats.items()}
+        self._inode = stats[numbers[-1]].st_ino if numbers else 0
         self.advance(self.position)
 
     def read(self, now: int, *, multiline: bool) -> tuple[list[Entry], Position]:
@@ -86,16 +86,16 @@ class Backlog:
         number, offset = self.position
         data = self._read(CHUNK)
         prefix = f"{os.path.basename(self.folder)[:12]}-{number:06x}-"
-        found = messages.parse(data, offset, prefix, multiline=multiline)
+        parsed = messages.parse(data, offset, prefix, multiline=multiline)
         full, complete = len(data) == CHUNK, self.removed or number < max(self._sizes)
-        if found and (len(found) > 1 if full else not complete and abs(now - found[-1].last) < messages.GAP):
-            found.pop()
-            end = found[-1].end if found else offset
+        if parsed and (len(parsed) > 1 if full else not complete and abs(now - parsed[-1].last) < messages.GAP):
+            parsed.pop()
+            end = parsed[-1].end if parsed else offset
         elif complete and not full:
             end = offset + len(data)
         else:
             end = offset + (data.rfind(b"\n") + 1 or (CHUNK if full else 0))
-        return [one.entry for one in found], (number, end)
+        return [message.entry for message in parsed], (number, end)
 
     def drop(self, size: int) -> int:
         """Skip the oldest lines, about `size` bytes of them and at most CHUNK. Returns their number."""
@@ -135,12 +135,12 @@ class Backlog:
 def _list_files(path: str) -> list[tuple[str, int]]:
     """(path, inode) of a log's files, oldest first: `.2`, `.1`, then the current one."""
     folder, base = os.path.split(path)
-    found = []
+    files = []
     with contextlib.suppress(FileNotFoundError):
         for name in os.listdir(folder):
             if match := re.fullmatch(rf"{re.escape(base)}(?:\.(\d+))?", name):
                 file = os.path.join(folder, name)
-                found.append((-int(match[1] or 0), file, os.stat(file).st_ino))
-        if len({inode for _, _, inode in found}) == len(found):  # otherwise a rotation is in progress
-            return [(file, inode) for _, file, inode in sorted(found)]
+                files.append((-int(match[1] or 0), file, os.stat(file).st_ino))
+        if len({inode for _, _, inode in files}) == len(files):  # otherwise a rotation is in progress
+            return [(file, inode) for _, file, inode in sorted(files)]
     return []

@@ -58,10 +58,9 @@ class Buffer:
     def waiting(self) -> int:
         """The bytes that are not sent yet."""
         with self._lock:
-            return sum(one.waiting for one in self._backlogs.values())
+            return sum(backlog.waiting for backlog in self._backlogs.values())
 
     def collect(self) -> None:
-        """Find new containers and new lines."""
         present = set(os.listdir(self._containers) if os.path.isdir(self._containers) else ())
         with self._lock:
             self._others &= present
@@ -76,12 +75,12 @@ class Buffer:
         if not os.path.exists(self._log_of(name)):  # it has not started yet, or has another driver
             return
         config = read_json(os.path.join(self._containers, name, "config.v2.json"))
-        stack, service, task = (((config.get("Config") or {}).get("Labels") or {}).get(one, "") for one in _LABELS)
+        stack, service, task = (((config.get("Config") or {}).get("Labels") or {}).get(label, "") for label in _LABELS)
         if not service:
             self._others.update([name] if config else [])
             return
         names = (self._context.config["cluster"], stack, service, task, socket.gethostname())
-        source = Source(*(re.sub(r"[^A-Za-z0-9_.-]", "_", one)[:128] for one in names))
+        source = Source(*(re.sub(r"[^A-Za-z0-9_.-]", "_", part)[:128] for part in names))
         replace_file(os.path.join(self._folder, name, "source.json"), json.dumps(source._asdict()))
         backlog = self._backlogs[name] = Backlog(os.path.join(self._folder, name), source)
         backlog.follow(self._log_of(name))
@@ -96,7 +95,7 @@ class Buffer:
         batch, positions, size = [], {}, 0
         now = int(self._context.clock.wall() * 1e6)
         with self._lock:
-            due = sorted((waiting, name) for name, one in self._backlogs.items() if (waiting := one.waiting))
+            due = sorted((waiting, name) for name, log in self._backlogs.items() if (waiting := log.waiting))
             for _, name in due:
                 backlog = self._backlogs[name]
                 entries, end = backlog.read(now, multiline=multiline)
@@ -121,7 +120,7 @@ class Buffer:
         limit = min(self._limit, max(_BATCH, (shutil.disk_usage(self._folder).free + waiting) // 2)) if waiting else 0
         while (excess := self.waiting - limit) > 0 and waiting:
             with self._lock:
-                self.count_loss(max(self._backlogs.values(), key=lambda one: one.waiting).drop(excess))
+                self.count_loss(max(self._backlogs.values(), key=lambda log: log.waiting).drop(excess))
 
     def count_loss(self, lines: int) -> None:
         """Record that lines are lost; 0 if their number is unknown. The count starts again after a day without loss."""
@@ -132,9 +131,9 @@ class Buffer:
     def save(self) -> None:
         """Delete the backlogs that have ended, and save the positions. If these get lost, lines are only sent again."""
         with self._lock:
-            for name in [name for name, one in self._backlogs.items() if one.removed and not one.waiting]:
+            for name in [name for name, log in self._backlogs.items() if log.removed and not log.waiting]:
                 shutil.rmtree(self._backlogs.pop(name).folder, ignore_errors=True)
-            state = {"positions": {name: list(one.position) for name, one in self._backlogs.items()}, "lost": self.lost}
+            state = {"positions": {name: list(log.position) for name, log in self._backlogs.items()}, "lost": self.lost}
         if state != self._saved:
             with contextlib.suppress(OSError):  # a full disk must not stop the sending
                 replace_file(os.path.join(self._folder, "state.json"), json.dumps(state), lasting=False)

@@ -17,22 +17,22 @@ MOST = 20_000  # the last lines of each container: the answer must fit into memo
 _STREAMS = {1: "stdout", 2: "stderr"}
 
 
-def read(context: Context, wish: LogQuery) -> LogPage:
-    """The lines of the service's containers on this node."""
+def read(context: Context, query: LogQuery) -> LogPage:
     begun, lines, cut = int(context.clock.wall() * 1e6), [], False
-    since = f"{parse_time(wish['since']) / 1e6:.6f}" if wish["since"] else None
-    for one in context.engine.labelled("containers/json", f"com.docker.swarm.service.name={wish['service']}", all=1):
+    since = f"{parse_time(query['since']) / 1e6:.6f}" if query["since"] else None
+    label = f"com.docker.swarm.service.name={query['service']}"
+    for container in context.engine.labelled("containers/json", label, all=1):
         try:
-            path = f"/containers/{one['Id']}/logs"
+            path = f"/containers/{container['Id']}/logs"
             data = context.engine.read(path, stdout=1, stderr=1, timestamps=1, since=since, tail=MOST)
         except EngineError as error:
             if error.status not in (404, 409, 501):  # removed, being removed, or its driver keeps nothing
                 raise
             continue
-        found = list(_describe_lines(context, one, data))
-        cut = cut or len(found) >= MOST
-        lines += [line for line in found if re.search(wish["grep"], line["message"])]
-    return {"lines": lines, "cut": cut, "since": max(wish["since"], format_time(begun - 2_000_000))}
+        own_lines = list(_describe_lines(context, container, data))
+        cut = cut or len(own_lines) >= MOST
+        lines += [line for line in own_lines if re.search(query["grep"], line["message"])]
+    return {"lines": lines, "cut": cut, "since": max(query["since"], format_time(begun - 2_000_000))}
 
 
 def _describe_lines(context: Context, container: Mapping[str, Any], data: bytes) -> Iterator[dict[str, str]]:

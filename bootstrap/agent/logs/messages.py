@@ -24,7 +24,7 @@ class Message(NamedTuple):
 
 def parse(data: bytes, offset: int, prefix: str, *, multiline: bool) -> list[Message]:
     """The messages in `data`, which begins at this offset of its file. Each ID is `prefix` and the message's offset."""
-    found: list[Message] = []
+    messages: list[Message] = []
     texts: list[str] = []
     begin = end = first = last = 0
     stream = ""
@@ -33,7 +33,7 @@ def parse(data: bytes, offset: int, prefix: str, *, multiline: bool) -> list[Mes
         if texts:
             text = "".join(texts)
             entry = Entry(first, f"{prefix}{begin:010x}", stream, text[:-1] if text[-1] == "\n" else text)
-            found.append(Message(entry, end, last))
+            messages.append(Message(entry, end, last))
 
     for start, stop, when, kind, text in _read_records(data, offset):
         near = bool(texts) and kind == stream and end - begin < LONGEST and when - last < GAP
@@ -45,7 +45,7 @@ def parse(data: bytes, offset: int, prefix: str, *, multiline: bool) -> list[Mes
             texts, begin, first, stream = [text], start, when, kind
         end, last = stop, when
     finish()
-    return found
+    return messages
 
 
 def _continues(texts: list[str], text: str) -> bool:

@@ -51,14 +51,13 @@ def read_settings(context: Context) -> dict[str, Any]:
 
 
 def report(context: Context) -> LogsState:
-    """The state that the running shipper has written."""
-    found, now = read_json(_report_file(context)), context.clock.now()
-    lost = found.get("lost")
+    state, now = read_json(_report_file(context)), context.clock.now()
+    lost = state.get("lost")
     return {
-        "running": bool(found) and now - found["at"] < _SILENT,
-        "error": found.get("error", ""),
-        "failing_s": round(now - found["since"]) if found.get("error") else 0,
-        "waiting_bytes": found.get("waiting", 0),
+        "running": bool(state) and now - state["at"] < _SILENT,
+        "error": state.get("error", ""),
+        "failing_s": round(now - state["since"]) if state.get("error") else 0,
+        "waiting_bytes": state.get("waiting", 0),
         "lost": {"lines": lost["lines"], "ago_s": round(context.clock.wall() - lost["at"])} if lost else None,
     }
 
@@ -95,13 +94,11 @@ class Shipper:
         return 0.0 if positions and self.buffer.waiting > CHUNK else pause
 
     def publish(self) -> None:
-        """Write the file for `report`."""
         error, since = self._failure
         facts = {"error": error, "since": since, "waiting": self.buffer.waiting, "lost": self.buffer.lost}
         replace_file(_report_file(self._context), json.dumps({**facts, "at": self._context.clock.now()}), lasting=False)
 
     def keep_sending(self, stop: threading.Event) -> None:
-        """Send until `stop` is set, and then what is left."""
         while not stop.wait(self.send()):
             pass
         while self.buffer.waiting and self.send() < _RETRY:

@@ -26,16 +26,16 @@ _NAME = re.compile(r'(\w+)="([^"]*)"')
 _KEYS = {"cluster", "stack", "service", "task", "node", "stream", "id"}
 
 
-def read(context: Context, wish: LogQuery) -> LogPage:
+def read(context: Context, query: LogQuery) -> LogPage:
     """The next page of a service's lines, all of one hour."""
-    root = _find_root(context, wish["volume"] or "")
-    folder = os.path.join(root, wish["service"][:APP_NAME])
+    root = _find_root(context, query["volume"] or "")
+    folder = os.path.join(root, query["service"][:APP_NAME])
     for name in _list_hours(folder):
-        offset, due = wish["offsets"].get(name, 0), name[:13] >= wish["since"][:13] and name > wish["after"]
+        offset, due = query["offsets"].get(name, 0), name[:13] >= query["since"][:13] and name > query["after"]
         data, size = _read_lines(os.path.join(folder, name), offset) if due else (b"", 0)
         if data:
-            lines = [one for one in map(_parse, data.decode("utf-8", "replace").split("\n")) if one]
-            ours = [one for one in lines if _is_wanted(one, context.config["cluster"], wish)]
+            lines = [line for line in map(_parse, data.decode("utf-8", "replace").split("\n")) if line]
+            ours = [line for line in lines if _is_wanted(line, context.config["cluster"], query)]
             return {"found": True, "lines": ours, "file": name, "offset": offset + len(data), "size": size}
     return {"found": os.path.isdir(root), "lines": [], "file": "", "offset": 0, "size": 0}
 
@@ -43,7 +43,7 @@ def read(context: Context, wish: LogQuery) -> LogPage:
 def expire(context: Context, volume: str, keep: int) -> None:
     """Delete the files whose newest line is older than `keep` seconds. Files with other names stay."""
     root, oldest = _find_root(context, volume), format_time(int((context.clock.wall() - keep) * 1e6))[:13]
-    for folder in [one.path for one in os.scandir(root) if not one.is_symlink()] if os.path.isdir(root) else ():
+    for folder in [entry.path for entry in os.scandir(root) if not entry.is_symlink()] if os.path.isdir(root) else ():
         for name in _list_hours(folder):
             if name[:13] < oldest:
                 os.unlink(os.path.join(folder, name))
@@ -69,16 +69,16 @@ def _read_lines(path: str, offset: int) -> tuple[bytes, int]:
 
 def _parse(text: str) -> dict[str, str] | None:
     """None for a line that is damaged, or that another program has sent."""
-    found = _LINE.fullmatch(text)
-    names = dict(_NAME.findall(found[2])) if found else {}
-    if not found or names.keys() != _KEYS:
+    match = _LINE.fullmatch(text)
+    names = dict(_NAME.findall(match[2])) if match else {}
+    if not match or names.keys() != _KEYS:
         return None
     try:
-        return {"time": found[1], **names, "message": json.loads(found[3], strict=False)}
+        return {"time": match[1], **names, "message": json.loads(match[3], strict=False)}
     except ValueError:
         return None
 
 
-def _is_wanted(line: Mapping[str, str], cluster: str, wish: LogQuery) -> bool:
-    named = (line["cluster"], line["service"]) == (cluster, wish["service"])
-    return named and line["time"] >= wish["since"] and bool(re.search(wish["grep"], line["message"]))
+def _is_wanted(line: Mapping[str, str], cluster: str, query: LogQuery) -> bool:
+    named = (line["cluster"], line["service"]) == (cluster, query["service"])
+    return named and line["time"] >= query["since"] and bool(re.search(query["grep"], line["message"]))

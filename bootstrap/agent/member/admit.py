@@ -44,14 +44,14 @@ def create_swarm(context: Context, timeout: float) -> Founded:
     daemon.host_config(context)  # raises if daemon.json is not valid: the engine would not start again
     this_node.set_left(context, False)
     membership, end = Membership(context), context.clock.now() + timeout
-    made = membership.turn()
-    while not made.ended and context.clock.now() < end and _find_lasting_error(made) is None:
-        context.clock.sleep(made.pause if made.error else min(made.pause, 0.2))
-        made = membership.turn()
+    turn = membership.turn()
+    while not turn.ended and context.clock.now() < end and _find_lasting_error(turn) is None:
+        context.clock.sleep(turn.pause if turn.error else min(turn.pause, 0.2))
+        turn = membership.turn()
     context.service.begin_upkeep(manager=True)
-    if error := _find_lasting_error(made):
+    if error := _find_lasting_error(turn):
         raise error
-    if not made.ended:
+    if not turn.ended:
         return {}
     control, index = context.store.read()
     return {
@@ -70,14 +70,13 @@ def _find_lasting_error(turn: Turn) -> Exception | None:
 
 def _read_control(context: Context, invited: Invitation) -> Control:
     """The invitation's control object. If this machine's old node is gone from the swarm, it is listed as removed."""
-    control, mine = parse_control(invited["control"]), this_node.recall(context).get("node_id")
-    if not mine or mine in invited["nodes"]:
+    control, own_id = parse_control(invited["control"]), this_node.recall(context).get("node_id")
+    if not own_id or own_id in invited["nodes"]:
         return control
-    return {**control, "removed": [*control["removed"], mine]}
+    return {**control, "removed": [*control["removed"], own_id]}
 
 
 def admit(context: Context, invited: Invitation) -> Admitted:
-    """Join with an invitation, as far as this machine can."""
     store = context.store
     if not isinstance(store, SwarmStore):
         raise AgentError("only hosts on ssh join with an invitation", code="usage")

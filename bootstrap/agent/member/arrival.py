@@ -13,7 +13,8 @@ from . import hooks
 
 PREPARED = "/var/lib/bootstrap/prepared"  # written by the boot script at its end
 _LONGEST = 7200.0  # seconds for which a group waits for a new machine at most
-_FIRST, _RARELY = 2.0, 600.0  # the first and the longest pause between two answers to a group that does not wait
+_FIRST = 2.0  # seconds between the first two answers to a group that does not wait
+_RARELY = 600.0  # the longest such pause
 
 
 class Arrival:

@@ -42,26 +42,26 @@ def bring_back(context: Context, announce: Callable[[], object]) -> None:
     `announce` writes to the control object that this manager continues the swarm. It is called before the data is in its
     place, because an interrupted run can only find it there if the control object lists this manager.
     """
-    found = find_newest(context)
-    if found is None:
+    newest = find_newest(context)
+    if newest is None:
         raise AgentError("this manager has no earlier data of the swarm", fix="choose another survivor", code="no_data")
     with membership_lock(context):
         context.service.stop()
         if isinstance(context.store, SwarmStore):
             context.store.forget()
         if os.path.isdir(context.swarm_dir):
-            boot.set_aside(context, f"fenced-{found['epoch']}")
-        this_node.remember(context, node_id=found["node_id"], epoch=found["epoch"])
+            boot.set_aside(context, f"fenced-{newest['epoch']}")
+        this_node.remember(context, node_id=newest["node_id"], epoch=newest["epoch"])
         announce()
-        os.rename(found["path"], context.swarm_dir)
-        log(f"the swarm's data of {found['written']} is used again")
+        os.rename(newest["path"], context.swarm_dir)
+        log(f"the swarm's data of {newest['written']} is used again")
 
 
 def delete_old(context: Context) -> None:
     """Delete all but the newest. Only for a manager of a healthy swarm, which then has all of the data."""
-    found = _folders(context)
-    newest = find_newest(context) if len(found) > 1 else None
-    for path in found if newest else ():
+    folders = _folders(context)
+    newest = find_newest(context) if len(folders) > 1 else None
+    for path in folders if newest else ():
         if newest and path != newest["path"]:
             log(f"delete {path}, which is outdated")
             shutil.rmtree(path)
@@ -69,8 +69,8 @@ def delete_old(context: Context) -> None:
 
 def _folders(context: Context) -> list[str]:
     """The directories, the newest first. Writing the note is the last change before one is set aside."""
-    found = glob.glob(f"{glob.escape(context.swarm_dir)}.fenced-*")
-    return sorted(found, key=_time_of, reverse=True)
+    folders = glob.glob(f"{glob.escape(context.swarm_dir)}.fenced-*")
+    return sorted(folders, key=_time_of, reverse=True)
 
 
 def _time_of(path: str) -> float:

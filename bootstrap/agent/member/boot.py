@@ -146,9 +146,9 @@ def _control(context: Context) -> Control | None:
     """
     if "epoch" not in this_node.recall(context):
         return None
-    patient = context.role == "manager" and os.path.isdir(context.swarm_dir)
+    waits_forever = context.role == "manager" and os.path.isdir(context.swarm_dir)
     end = context.clock.now() + _WORKER_PATIENCE
-    while patient or (os.path.isdir(context.swarm_dir) and context.clock.now() < end):
+    while waits_forever or (os.path.isdir(context.swarm_dir) and context.clock.now() < end):
         try:
             return context.store.read()[0]
         except AgentError as error:  # noqa: PERF203 - retried until the store answers

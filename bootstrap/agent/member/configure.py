@@ -146,17 +146,18 @@ def _turn(context: Context, timeout: float) -> Iterator[_Renew]:
         lease.give_back()
 
 
-def _wait_for_the_others(context: Context, mine: str, lease: Lease, timeout: float) -> None:
+def _wait_for_the_others(context: Context, own_id: str, lease: Lease, timeout: float) -> None:
     watch = Watch(context, context.store.read()[0])
     end = context.clock.now() + timeout
     while True:
         watch.control = context.store.read()[0]
-        found = watch.sample()
-        late = delaying({node.id for node in found if node.member}, watch.history.stable(context.clock.now()), mine)
-        names = ", ".join(sorted(node.hostname for node in found if node.id in late))
+        all_nodes = watch.sample()
+        members = {node.id for node in all_nodes if node.member}
+        late = delaying(members, watch.history.stable(context.clock.now()), own_id)
+        names = ", ".join(sorted(node.hostname for node in all_nodes if node.id in late))
         try:
             if not names:
-                nodes.barrier(context.engine, mine)
+                nodes.barrier(context.engine, own_id)
                 lease.take()
                 return
         except Refused as error:
@@ -170,7 +171,7 @@ def _wait_for_the_others(context: Context, mine: str, lease: Lease, timeout: flo
 def _read_settings(context: Context) -> str:
     """The settings that the engine runs with, from its label; "" if it has none."""
     labels = context.engine.info().get("Labels") or []
-    return next((one.partition("=")[2] for one in labels if one.startswith(f"{dockerd.SETTINGS}=")), "")
+    return next((label.partition("=")[2] for label in labels if label.startswith(f"{dockerd.SETTINGS}=")), "")
 
 
 def _find_instance(context: Context) -> str:

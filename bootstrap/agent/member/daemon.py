@@ -21,15 +21,16 @@ from . import mtu
 
 # A counter: a change of this label makes the engine send its description to the swarm again.
 DESCRIPTION_COUNTER = "bootstrap.told"
-METRICS, PRIVATE = "metrics-addr", "private-address"  # PRIVATE is replaced by the address of each node
+METRICS = "metrics-addr"
+PRIVATE = "private-address"  # is replaced by the address of each node
 _START = 120.0  # seconds that an engine has to start
 
 
 def inventory_settings(context: Context) -> dict[str, Any]:
     """The inventory's settings. They are read again each time, because `configure` can change them."""
     try:
-        found = json.loads(read_file(context.paths.config))
-        return dict(found.get("daemon") or {})
+        config = json.loads(read_file(context.paths.config))
+        return dict(config.get("daemon") or {})
     except (ValueError, AttributeError):
         return dict(context.config["daemon"] or {})
 
@@ -55,13 +56,13 @@ def text(
     `theirs` is the host's own configuration. The inventory's settings override it. `size` is the MTU for overlay
     networks, unless one of the two has a default for it. `agent` is the agent's version. `address`: see `serve_metrics`.
     """
-    given = serve_metrics(dockerd.merge_settings(theirs or {}, settings), address)
-    both = mtu.add(given, size)
+    merged = serve_metrics(dockerd.merge_settings(theirs or {}, settings), address)
+    both = mtu.add(merged, size)
     ours = {**({VERSION: agent} if agent else {}), INSTANCE: instance, SETTINGS: canonical(settings)}
     ours.update({DESCRIPTION_COUNTER: str(counter)} if counter else {})
     ours.update({LEAVING: "true"} if leaving else {})
-    ours.update({mtu.LABEL: str(size)} if both != given else {})
-    kept = [one for one in both.get("labels", []) if one.partition("=")[0] not in ours]
+    ours.update({mtu.LABEL: str(size)} if both != merged else {})
+    kept = [label for label in both.get("labels", []) if label.partition("=")[0] not in ours]
     labels = [*kept, *(f"{key}={value}" for key, value in ours.items())]
     return json.dumps({**both, "labels": labels}, indent=2, sort_keys=True) + "\n"
 
@@ -84,15 +85,15 @@ def write(context: Context, instance: str) -> bool:
     If the engine refuses the settings, agent.json gets the previous ones, or none. If it refuses those too, the host's
     own configuration is the cause, and the file is not changed.
     """
-    settings, found = inventory_settings(context), read_file(context.paths.daemon)
+    settings, present = inventory_settings(context), read_file(context.paths.daemon)
     try:
         theirs = host_config(context)
     except AgentError as error:
         log(explain(error))
         return False
-    for candidate in _list_candidates(settings, found):
+    for candidate in _list_candidates(settings, present):
         want = _build_text(context, instance, candidate, theirs)
-        why = _find_refusal(context, want, found)
+        why = _find_refusal(context, want, present)
         if not why:
             break
         log(f"the engine refuses {canonical(candidate)}: {why}")
@@ -100,10 +101,10 @@ def write(context: Context, instance: str) -> bool:
         return False
     if candidate != settings:
         save_settings(context, candidate)
-    if found == want:
+    if present == want:
         return False
     replace_config(context, want)
-    return _without_version(found) != _without_version(want)
+    return _without_version(present) != _without_version(want)
 
 
 def replace_config(context: Context, config: str) -> None:
@@ -120,7 +121,6 @@ def _without_version(config: str) -> str:
 
 
 def save_settings(context: Context, settings: dict[str, Any]) -> None:
-    """Write the settings into agent.json."""
     config = {**(dockerd.parsed(read_file(context.paths.config)) or context.config), "daemon": settings}
     replace_file(context.paths.config, json.dumps(config, indent=1, sort_keys=True) + "\n")
 
@@ -128,8 +128,8 @@ def save_settings(context: Context, settings: dict[str, Any]) -> None:
 def _build_text(context: Context, instance: str, settings: dict[str, Any], theirs: dict[str, Any]) -> str:
     counter, address = int(this_node.recall(context).get("told") or 0), ""
     if str(settings.get(METRICS)).startswith(PRIVATE):
-        found = context.metadata.identity().address
-        address = found if mtu.find_interface(found) else ""
+        private = context.metadata.identity().address
+        address = private if mtu.find_interface(private) else ""
     size, leaving = mtu.accepted(context), os.path.exists(_leaving_path(context))
     return text(settings, instance, counter, theirs, size, agent=context.agent, address=address, leaving=leaving)
 
@@ -145,19 +145,19 @@ def announce_leaving(context: Context, instance: str) -> None:
         context.service.reload()
 
 
-def _list_candidates(settings: dict[str, Any], found: str) -> list[dict[str, Any]]:
+def _list_candidates(settings: dict[str, Any], present: str) -> list[dict[str, Any]]:
     """The settings to try in this order: those of agent.json, those of the existing daemon.json, none."""
-    earlier = dockerd.applied(dockerd.parsed(found) or {}) or {}
-    every = [settings, earlier, {}]
-    return [one for number, one in enumerate(every) if one not in every[:number]]
+    earlier = dockerd.applied(dockerd.parsed(present) or {}) or {}
+    candidates = [settings, earlier, {}]
+    return [entry for number, entry in enumerate(candidates) if entry not in candidates[:number]]
 
 
-def _find_refusal(context: Context, want: str, found: str) -> str:
+def _find_refusal(context: Context, want: str, present: str) -> str:
     """Why the engine refuses this daemon.json, or "". Each text is checked once per version of dockerd."""
     known, proof = this_node.recall(context), _hash_configuration(context, want)
     if proof in ("", known.get("proven")):
         return ""
-    if _hash_configuration(context, found) == proof and (why := context.service.failure()):
+    if _hash_configuration(context, present) == proof and (why := context.service.failure()):
         return why
     if known.get("checked") == proof:
         return ""
@@ -167,13 +167,13 @@ def _find_refusal(context: Context, want: str, found: str) -> str:
     return why
 
 
-def facts_of_running_engine(context: Context, found: str) -> dict[str, Any]:
+def facts_of_running_engine(context: Context, present: str) -> dict[str, Any]:
     """What to remember about an engine that ran before its machine became ours: `theirs` and `proven`.
 
-    `found` is its daemon.json. It accepts this file with our labels too, so that dockerd need not check this. That is
+    `present` is its daemon.json. It accepts this file with our labels too, so that dockerd need not check this. That is
     certain if the engine was started with this file, or if it is empty, and no flag sets labels.
     """
-    config = dockerd.parsed(found)
+    config = dockerd.parsed(present)
     if config is None:
         return {}
     facts: dict[str, Any] = {"theirs": _without_ours(context, config)}
@@ -184,7 +184,7 @@ def facts_of_running_engine(context: Context, found: str) -> dict[str, Any]:
     except (OSError, ValueError):
         return facts
     if known and "dockerd" in command and "--label" not in command:
-        facts["proven"] = _hash_configuration(context, found)
+        facts["proven"] = _hash_configuration(context, present)
     return facts
 
 
@@ -200,11 +200,11 @@ def _hash_configuration(context: Context, want: str) -> str:
 def host_config(context: Context) -> dict[str, Any]:
     """The host's own configuration: daemon.json without our settings, and with the values that they replaced."""
     known = this_node.recall(context).get("theirs")
-    found = dockerd.parsed(read_file(context.paths.daemon))
-    if found is None and known is None:  # there is no other copy of the host's settings
+    config = dockerd.parsed(read_file(context.paths.daemon))
+    if config is None and known is None:  # there is no other copy of the host's settings
         what, fix = "daemon.json is not valid JSON, so it is not changed", "correct it, then run the same command again"
         raise AgentError(what, where=context.paths.daemon, fix=fix, code="daemon_refused")
-    theirs = _recall_host_settings(context) if found is None else _without_ours(context, found)
+    theirs = _recall_host_settings(context) if config is None else _without_ours(context, config)
     this_node.remember(context, theirs=theirs)
     return theirs
 
@@ -259,7 +259,7 @@ def load(context: Context) -> None:
     Only a restart sets the MTU of overlay networks. An engine that has containers or a swarm is not restarted for it.
     """
     config = dockerd.parsed(read_file(context.paths.daemon)) or {}
-    labels = {one for one in config.get("labels", []) if one.startswith(f"{mtu.LABEL}=")}
+    labels = {label for label in config.get("labels", []) if label.startswith(f"{mtu.LABEL}=")}
     if labels and _should_restart(wait_for_engine(context, _START), labels):
         log("restarting the engine, so that overlay networks get the right MTU")
         context.service.restart()

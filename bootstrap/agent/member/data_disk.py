@@ -18,8 +18,9 @@ from bootstrap.agent.files import read_file, read_json, replace_file
 from bootstrap.agent.protocol.answers import DataDiskState
 
 MOUNT = "/var/lib/bootstrap-data"  # not in the agent's own folder, which is deleted when it is removed
-# Codes: the disk may still be attached; a person has to act; the disk is larger than its file system can become now.
-WAITING, UNUSABLE, NOT_GROWN = "disk_waiting", "disk_unusable", "disk_not_grown"
+WAITING = "disk_waiting"  # the disk may still be attached
+UNUSABLE = "disk_unusable"  # a person has to act
+NOT_GROWN = "disk_not_grown"  # the disk is larger than its file system can become now
 _HEAD = 1 << 20  # bytes at the start of the disk that must be readable
 _EDGE = 4 << 20  # bytes at each end of a disk in which signatures are
 _ZEROS = bytes(6)  # the random data at both ends has these on one of 30 million disks
@@ -27,7 +28,8 @@ _SLACK = 1 << 29  # bytes by which a file system can be smaller than its disk; s
 _UNREPAIRED = 4  # e2fsck(8): from this exit code on, errors remain
 _NOTHING_FOUND = 2  # blkid(8)
 _SYS_RESOURCE = 24  # the capability that the kernel requires to enlarge a mounted file system
-_PAUSE, _LONG_PAUSE = 0.5, 5.0  # seconds between attempts, while waiting and after an error
+_PAUSE = 0.5  # seconds between attempts while waiting
+_LONG_PAUSE = 5.0  # the same after an error
 
 
 def wait_until_mounted(context: Context) -> None:
@@ -54,8 +56,8 @@ def _mount(context: Context) -> None:
         _run("umount", volumes, folder)  # if a process uses the disk, it stays mounted
     if not _mounted_device(context):
         _mount_disk(context, folder)
-    for one in (source, volumes):
-        os.makedirs(one, 0o701, exist_ok=True)
+    for path in (source, volumes):
+        os.makedirs(path, 0o701, exist_ok=True)
     if not os.path.samefile(source, volumes):
         _refuse_to_hide(volumes)
         _must("mount", "--bind", source, volumes)
@@ -86,7 +88,7 @@ def _find_disk(context: Context) -> str:
 def _format(context: Context, disk: str, device: str) -> None:
     """Create the file system, but only on a disk that has never had data. A damaged disk can look like a blank one."""
     entries = context.store.read()[0]["disks"].values()
-    blank = any(one.get("id") == disk and one.get("blank") for one in entries)
+    blank = any(entry.get("id") == disk and entry.get("blank") for entry in entries)
     if not blank or _has_signature(device):
         fix = f"restore a snapshot with `from`, or repair it on the machine with `e2fsck -b 32768 {device}`"
         what = "it has no readable ext4 file system, and is not formatted because it may have data"
@@ -120,9 +122,9 @@ def _check(device: str, *, grow_now: bool) -> None:
 
 
 def _refuse_to_hide(volumes: str) -> None:
-    found = sorted(one.name for one in os.scandir(volumes) if one.is_dir())
-    if found:
-        what = f"it would hide volumes on the machine's own disk: {', '.join(found[:3])}"
+    names = sorted(entry.name for entry in os.scandir(volumes) if entry.is_dir())
+    if names:
+        what = f"it would hide volumes on the machine's own disk: {', '.join(names[:3])}"
         raise AgentError(what, fix=f"on the machine, move them from {volumes} to {MOUNT}/volumes", code=UNUSABLE)
 
 
@@ -142,7 +144,6 @@ def grow(context: Context) -> None:
 
 
 def report(context: Context) -> DataDiskState:
-    """The state of the disk, and why it is not usable."""
     problem, device = read_json(_note_file(context)) or None, _mounted_device(context)
     if not device:
         return {"problem": problem}
@@ -194,7 +195,6 @@ def _is_busy(device: str) -> bool:
 
 
 def _is_too_small(device: str) -> bool:
-    """Whether the file system does not fill its disk."""
     with open(device, "rb") as file:
         return file.seek(0, os.SEEK_END) - _file_system_size(device) >= _SLACK
 

@@ -89,7 +89,7 @@ def _publish(context: Context, control: Control, me: Machine, local: Local) -> N
     }
     reach("form.secrets")
     if control["adopt"]:
-        facts["adopted"] = [one["ID"] for one in context.engine.nodes()]
+        facts["adopted"] = [node["ID"] for node in context.engine.nodes()]
     member: Manager = {"instance": me.instance, "node_id": local.node_id, "address": me.address}
     epoch = control["epoch"]
     rules.swap(context.store, lambda now: rules.publish(now, member, facts, epoch), me.instance)
@@ -130,13 +130,13 @@ class LiveSecret(NamedTuple):
 def live_secrets(context: Context, swarm: dict[str, Any]) -> dict[str, LiveSecret]:
     """The secrets that are valid in the swarm now, by their key in the control object: worker, manager, unlock."""
     tokens = {"worker": swarm["JoinTokens"]["Worker"], "manager": swarm["JoinTokens"]["Manager"]}
-    found = {role: LiveSecret(role, JOIN_TOKEN, token, fingerprint(token)) for role, token in tokens.items()}
+    secrets = {role: LiveSecret(role, JOIN_TOKEN, token, fingerprint(token)) for role, token in tokens.items()}
     if ((swarm.get("Spec") or {}).get("EncryptionConfig") or {}).get("AutoLockManagers"):
         key = (context.engine.request("GET", "/swarm/unlockkey") or {}).get("UnlockKey")
         if key:
             place = context.store.place_of_unlock_key
-            found["unlock"] = LiveSecret("manager", UNLOCK_KEY, key, fingerprint(key + place))
-    return found
+            secrets["unlock"] = LiveSecret("manager", UNLOCK_KEY, key, fingerprint(key + place))
+    return secrets
 
 
 def write_secrets(
@@ -195,15 +195,15 @@ def join_swarm(context: Context, control: Control, me: Machine) -> None:
     # A worker gets no tasks until the leader has labelled and activated it, and a drained manager none at all.
     held = control["held"][me.instance]["availability"] if me.instance in control["held"] else ""
     availability = held or context.config["availability"] if me.role == "manager" else "drain"
-    one = _Attempt(context, me, token, availability)
-    others = [one for one in control["managers"] if me.instance != one["instance"] and me.address != one["address"]]
+    attempt = _Attempt(context, me, token, availability)
+    others = [peer for peer in control["managers"] if me.instance != peer["instance"] and me.address != peer["address"]]
     gone = control["removed"]  # may still be listed as managers; the engine would try each for 20 s
-    addresses = [one["address"] for one in others if one["node_id"] not in gone]
+    addresses = [peer["address"] for peer in others if peer["node_id"] not in gone]
     context.random.shuffle(addresses)
     last = Refusal(AgentError("the control object names no manager to join", code="no_managers"), "unreachable")
     for address in _responding_first(context, addresses):
         try:
-            return _join(one, address)
+            return _join(attempt, address)
         except EngineError as error:  # noqa: PERF203 - one more manager is tried for each
             log(f"join by {address}: {error.what}")
             last = Refusal(error, error.kind)
@@ -223,18 +223,18 @@ def _responding_first(context: Context, addresses: Iterable[str]) -> Iterator[st
     yield from silent
 
 
-def _join(one: _Attempt, address: str) -> None:
+def _join(attempt: _Attempt, address: str) -> None:
     body = {
-        **addresses(one.me),
+        **addresses(attempt.me),
         "RemoteAddrs": [f"{address}:{PORT}"],  # only one, since the engine never tries the second
-        "JoinToken": one.token,
-        "Availability": one.availability,
+        "JoinToken": attempt.token,
+        "Availability": attempt.availability,
     }
     try:
         reach("enter.join")
-        one.context.engine.request("POST", "/swarm/join", body)
+        attempt.context.engine.request("POST", "/swarm/join", body)
     except EngineError as error:
-        if error.kind != "pending" or not wait_for_pending(one.context):
+        if error.kind != "pending" or not wait_for_pending(attempt.context):
             raise
 
 

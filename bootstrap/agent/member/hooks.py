@@ -12,7 +12,9 @@ from bootstrap.agent.metadata import Machine
 if TYPE_CHECKING:
     from threading import Thread
 
-PRE_JOIN, POST_JOIN, PRE_DRAIN = "pre-join", "post-join", "pre-drain"
+PRE_JOIN = "pre-join"
+POST_JOIN = "post-join"
+PRE_DRAIN = "pre-drain"
 _HOOK_DEADLINE = 600  # seconds for one script
 _INTERNAL = ("state", "waits", "awaited_by")  # facts about the machine that are not passed to scripts
 
@@ -39,7 +41,6 @@ def start_hooks(context: Context, moment: str, me: Machine) -> Thread:
 
 
 def find_hooks(context: Context, moment: str) -> list[str]:
-    """The paths of the scripts for a moment, sorted by name."""
     folder = os.path.join(context.paths.hooks, moment)
     return [os.path.join(folder, name) for name in sorted(os.listdir(folder))] if os.path.isdir(folder) else []
 

@@ -21,9 +21,11 @@ from .watchdog import Watchdog, longest_unchecked
 if TYPE_CHECKING:
     from .recent_state import RecentState
 
-# Seconds. If the store is on this machine, a waiting node reads it more often and continues when it changes.
-_POLL, _GLANCE, _ALARM = 1.0, 0.2, 900.0
-_FIRST, _CAP = 2.0, 60.0  # limits of the random pause after a refused join, in seconds
+_POLL = 1.0  # seconds between two turns of a node that waits
+_GLANCE = 0.2  # seconds between two reads of a store on this machine; a change ends the wait
+_ALARM = 900.0  # seconds without membership between two alarms in the log
+_FIRST = 2.0  # seconds of the random pause after a refused join, at least
+_CAP = 60.0  # and at most
 _SEARCH = 300.0  # seconds in which an engine finds a manager of its swarm, if there is one
 _LOOK = 10.0  # seconds between two looks into the engine's log
 
@@ -177,7 +179,7 @@ class Membership:
             self._before_joining(observed.me)
         boot = this_node.boot_id(self._context)
         reach("join.claim")
-        self._swap(lambda now: rules.claim(now, observed.me.instance, boot), observed.me)
+        self._swap(lambda stored: rules.claim(stored, observed.me.instance, boot), observed.me)
         self._context.record(steps.CLAIM, node=observed.me.hostname, epoch=observed.control["epoch"] + 1)
         reach("join.claimed")
 
@@ -185,7 +187,7 @@ class Membership:
         self._before_joining(observed.me)
         boot, epoch = this_node.boot_id(self._context), observed.control["epoch"]
         reach("join.take_over")
-        self._swap(lambda now: rules.take_over(now, observed.me.instance, boot, epoch), observed.me)
+        self._swap(lambda stored: rules.take_over(stored, observed.me.instance, boot, epoch), observed.me)
         self._context.record(steps.TAKE_OVER, node=observed.me.hostname, epoch=epoch + 1)
         reach("join.taken_over")
 
@@ -198,13 +200,13 @@ class Membership:
     def _take_seat(self, observed: Observation) -> None:
         self._must_be_wanted()
         reach("join.take_seat")
-        self._swap(lambda now: rules.take_seat(now, observed.me.instance, observed.me.address), observed.me)
+        self._swap(lambda stored: rules.take_seat(stored, observed.me.instance, observed.me.address), observed.me)
         reach("join.seated")
 
     def _lose_seat(self, observed: Observation) -> None:
         node_id = observed.control["seats"][observed.me.instance]["node_id"] or ""
         reach("join.lose_seat")
-        self._swap(lambda now: rules.lose_seat(now, observed.me.instance, node_id), observed.me)
+        self._swap(lambda stored: rules.lose_seat(stored, observed.me.instance, node_id), observed.me)
         reach("join.unseated")
 
     def _join(self, observed: Observation) -> None:
@@ -237,19 +239,18 @@ class Membership:
             raise enter.Refusal(error, "locked") from None  # the pauses grow, since a command of the user may be asked
 
     def _leave_after(self, seconds: float) -> None:
-        """Leave the swarm if the engine has been waiting for this time."""
-        now = self._context.clock.now()
-        self._pending_since = now if self._pending_since is None else self._pending_since
-        if now - self._pending_since >= seconds:
+        stored = self._context.clock.now()
+        self._pending_since = stored if self._pending_since is None else self._pending_since
+        if stored - self._pending_since >= seconds:
             self._context.engine.leave()
 
     def _done(self, observed: Observation) -> None:
         control, local, me = observed
         seat = control["seats"].get(me.instance)
-        mine = seat is not None and seat["node_id"] == local.node_id and not seat.get("lost")
-        if local.control_available and me.role == "manager" and not mine:
+        seated = seat is not None and seat["node_id"] == local.node_id and not seat.get("lost")
+        if local.control_available and me.role == "manager" and not seated:
             reach("join.fill_seat")
-            self._swap(lambda now: rules.fill_seat(now, me.instance, local.node_id, me.address), me)
+            self._swap(lambda stored: rules.fill_seat(stored, me.instance, local.node_id, me.address), me)
             reach("join.filled")
         known = {"uid": control["uid"], "swarm_id": control["swarm_id"], "node_id": local.node_id}
         if control["phase"] == FORMED and this_node.recall(self._context).get("restored"):

@@ -20,7 +20,8 @@ from bootstrap.agent.files import read_file
 from bootstrap.agent.metadata import Machine
 
 LABEL = "bootstrap.mtu"  # of the engine: marks the default as ours
-DEFAULTS, DRIVER = "default-network-opts", "overlay"
+DEFAULTS = "default-network-opts"
+DRIVER = "overlay"
 OPTION = "com.docker.network.driver.mtu"  # of the network below: the engine subtracts the size of its own headers
 GATEWAY = "docker_gwbridge"
 _ASSUMED = 1500
@@ -29,14 +30,13 @@ _Config = dict[str, Any]
 
 
 def measure(context: Context, me: Machine) -> None:
-    """Remember the result of `find`."""
     this_node.remember(context, mtu=find(context, me))
 
 
 def find(context: Context, me: Machine) -> int:
     """The MTU of this node's interface, or 0 if the engine's own default is right for it."""
-    found = _read_interface_mtu(context, me.data_path or me.address)
-    return found if found < _ASSUMED else 0
+    size = _read_interface_mtu(context, me.data_path or me.address)
+    return size if size < _ASSUMED else 0
 
 
 def measure_once(context: Context, me: Machine) -> None:
@@ -61,13 +61,13 @@ def find_interface(address: str) -> str:
     """The name of the interface with this address, or ""."""
     import fcntl
 
-    with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as anyone:
+    with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         wanted = socket.inet_aton(address)
         for _, name in socket.if_nameindex():
             # The answer is the address in the request if the interface has it, else the interface's first one.
             request = struct.pack("16sH2x4s232x", name.encode(), socket.AF_INET, wanted)
             with contextlib.suppress(OSError):  # it has no address
-                if fcntl.ioctl(anyone, _SIOCGIFADDR, request)[20:24] == wanted:
+                if fcntl.ioctl(probe, _SIOCGIFADDR, request)[20:24] == wanted:
                     return name
     return ""
 
@@ -125,6 +125,6 @@ def remove(config: _Config) -> _Config:
 
 
 def _options(config: _Config) -> dict[str, dict[str, Any]]:
-    found = config.get(DEFAULTS)
-    options = found.items() if isinstance(found, dict) else ()
+    defaults = config.get(DEFAULTS)
+    options = defaults.items() if isinstance(defaults, dict) else ()
     return {driver: dict(values) for driver, values in options if isinstance(values, dict)}

@@ -34,15 +34,13 @@ def _archive(folder: str, path: str) -> None:
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with open(descriptor, "wb") as file, tarfile.open(fileobj=file, mode="w:gz", compresslevel=1) as archive:
         for name in sorted(os.listdir(folder)):
-            every = os.path.join(folder, name)
-            archive.add(every, name, filter=lambda one: None if _UNNEEDED.fullmatch(one.name) else one)
+            source = os.path.join(folder, name)
+            archive.add(source, name, filter=lambda entry: None if _UNNEEDED.fullmatch(entry.name) else entry)
 
 
 def wish_path(context: Context) -> str:
-    """The file with which a backup asks for a copy."""
     return os.path.join(context.paths.run, "backup")
 
 
 def copy_path(context: Context) -> str:
-    """The file with the copy."""
     return os.path.join(context.paths.state, "swarm.tar.gz")

@@ -9,10 +9,20 @@ from bootstrap.agent.protocol.control import ABSENT, CLAIMED, EMPTY, FORMED, Con
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, is_ours, remembers
 
-# The steps. WAIT: nothing can be done yet. IDLE: the machine is not wanted. DONE: the node is a member.
-WAIT, IDLE, DONE = "wait", "idle", "done"
-CLAIM, TAKE_OVER, INIT, PUBLISH = "claim", "take over", "init", "publish"
-TAKE_SEAT, LOSE_SEAT, JOIN, WIPE, PENDING, UNLOCK = "take seat", "lose seat", "join", "wipe", "pending", "unlock"
+# The steps.
+WAIT = "wait"  # nothing can be done yet
+IDLE = "idle"  # the machine is not wanted
+DONE = "done"  # the node is a member
+CLAIM = "claim"
+TAKE_OVER = "take over"
+INIT = "init"
+PUBLISH = "publish"
+TAKE_SEAT = "take seat"
+LOSE_SEAT = "lose seat"
+JOIN = "join"
+WIPE = "wipe"
+PENDING = "pending"
+UNLOCK = "unlock"
 SEARCH = "search"  # the engine looks for a manager of a recovered swarm
 FOREIGN = "foreign"  # the engine is in a swarm that this cluster never had, and only an operator may leave it
 
@@ -169,7 +179,7 @@ def _searching(control: Control, local: Local, me: Machine) -> Step | None:
     """
     if me.role == "manager" or not local.managers or not 0 < local.epoch < control["epoch"]:
         return None
-    present = {(one["node_id"], one["address"]) for one in control["managers"]}
+    present = {(peer["node_id"], peer["address"]) for peer in control["managers"]}
     if {address for _, address in local.managers}.isdisjoint(address for _, address in present):
         return Step(WIPE, "the swarm was recovered, and its managers have new addresses")
     return (
@@ -216,15 +226,14 @@ def _rejoin(control: Control, local: Local, me: Machine, step: Step, waits: str)
 
 
 def _has_other_managers(control: Control, local: Local) -> bool:
-    """True if the cluster has other managers."""
-    return bool({one["node_id"] for one in control["managers"]} - {local.node_id or local.joined_as})
+    return bool({peer["node_id"] for peer in control["managers"]} - {local.node_id or local.joined_as})
 
 
 def _is_full_member(control: Control, local: Local, me: Machine) -> bool:
     """True for a full member: its data must not be deleted only because no manager responds."""
     if not local.node_id and (seat := control["seats"].get(me.instance)) and seat["node_id"]:
         return True
-    return remembers(control, local) or local.node_id in {one["node_id"] for one in control["managers"]}
+    return remembers(control, local) or local.node_id in {peer["node_id"] for peer in control["managers"]}
 
 
 def _not_joined(control: Control, me: Machine) -> Step:

@@ -22,43 +22,45 @@ from bootstrap.agent.this_node import observe
 
 from . import enter
 
-_AHEAD, _BACK = 2, 9  # versions that are tried after and before the published one; each rotation writes two
-_KEPT, _ASIDE = ".kept", ".aside"  # the copy of the node key, and the node key that the copy replaced
+_AHEAD = 2  # versions that are tried after the published one; each rotation writes two
+_BACK = 9  # and before it
+_KEPT = ".kept"  # the copy of the node key
+_ASIDE = ".aside"  # the node key that the copy replaced
 
 
-def unlock(context: Context, control: Control, given: str = "") -> None:
-    """Unlock the engine with the `given` key, or else with those in the store. Raises AgentError if none is right."""
-    if _try_keys(context, control, given):
+def unlock(context: Context, control: Control, entered: str = "") -> None:
+    """Unlock the engine with the `entered` key, or else with those in the store. Raises AgentError if none is right."""
+    if _try_keys(context, control, entered):
         return
     path = node_key_path(context)
-    found, kept = read_file(path), read_file(path + _KEPT)
+    present, kept = read_file(path), read_file(path + _KEPT)
     if kept:
         # After a crash in these lines, the copy is in place, and the newest node key is in the other file.
-        newest = (read_file(path + _ASIDE) if found == kept else "") or found
+        newest = (read_file(path + _ASIDE) if present == kept else "") or present
         replace_file(path + _ASIDE, newest)
         for text in (kept, newest):
             replace_file(path, text)
-            if text != found and _try_keys(context, control, given):
+            if text != present and _try_keys(context, control, entered):
                 log("unlocked with the node key of another time: a rotation of the unlock key was interrupted")
                 return
-    what = "this unlock key is wrong" if given else "no stored unlock key is right for this engine"
+    what = "this unlock key is wrong" if entered else "no stored unlock key is right for this engine"
     raise AgentError(what, fix="run `bootstrap unlock FILE` and enter the key", code="no_key")
 
 
 def keep_node_key(context: Context, control: Control) -> None:
     """Copy the node key if it has changed and the store has its unlock key. Runs on managers that are members."""
     path = node_key_path(context)
-    found, kept = read_file(path), read_file(path + _KEPT)
-    if found == kept:
+    present, kept = read_file(path), read_file(path + _KEPT)
+    if present == kept:
         return
-    if "ENCRYPTED" not in found:
+    if "ENCRYPTED" not in present:
         if kept:  # autolock was turned off
             _forget(path + _KEPT, path + _ASIDE)
         return
     live = enter.live_secrets(context, context.engine.swarm()).get("unlock")
     published = control["secrets"].get("unlock") or {}
-    if live and published.get("fp") == live.fp and read_file(path) == found:
-        replace_file(path + _KEPT, found)
+    if live and published.get("fp") == live.fp and read_file(path) == present:
+        replace_file(path + _KEPT, present)
         _forget(path + _ASIDE)
 
 
@@ -78,9 +80,9 @@ def _forget(*paths: str) -> None:
             os.unlink(path)
 
 
-def _try_keys(context: Context, control: Control, given: str) -> bool:
+def _try_keys(context: Context, control: Control, entered: str) -> bool:
     tried = set()
-    for key in [given] if given else stored_keys(context, control):
+    for key in [entered] if entered else stored_keys(context, control):
         if key not in tried and _fits(context, key):
             return True
         tried.add(key)

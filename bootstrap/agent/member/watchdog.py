@@ -41,7 +41,6 @@ class Watchdog:
         self._silent_since: float | None = None
 
     def answered(self) -> None:
-        """The engine responded."""
         self._silent_since = None
 
     def silent(self, unchecked: float = 0.0) -> None:
@@ -60,8 +59,8 @@ class Watchdog:
 
     def _restart_if_due(self, control: Control, silence: float) -> None:
         void = this_node.recall(self._context).get("node_id") in control["removed"]
-        pause, patience = (_PATIENCE, _VOID) if void else (_SELDOM, _patience(control))
-        if silence < patience or self._last() < pause or self._context.service.state() == "inactive":
+        pause, limit = (_PATIENCE, _VOID) if void else (_SELDOM, _patience(control))
+        if silence < limit or self._last() < pause or self._context.service.state() == "inactive":
             return  # inactive: an operator stopped it on purpose
         if not void and not self._has_turn(control):
             return
@@ -81,11 +80,11 @@ class Watchdog:
         from bootstrap.agent.guard import may_stop  # workers do not need it
 
         me, now = self._context.metadata.identity().instance, self._context.clock.wall()
-        managers = sorted({me, *(one["instance"] for one in control["managers"])})
+        managers = sorted({me, *(peer["instance"] for peer in control["managers"])})
         if managers[int(now // _TURN) % len(managers)] != me or now % _TURN >= _START:
             return False
-        others = [one["address"] for one in control["managers"] if one["instance"] != me]
-        working = 1 + sum(self._context.service.reaches(one, enter.PORT) for one in others)
+        others = [peer["address"] for peer in control["managers"] if peer["instance"] != me]
+        working = 1 + sum(self._context.service.reaches(address, enter.PORT) for address in others)
         return not others or may_stop(len(managers), working)
 
     def _restart_alone(self, control: Control) -> None:

@@ -48,7 +48,8 @@ from bootstrap.agent.swarm.nodes import Node
 from bootstrap.agent.this_node import Local, observe
 
 FORMAT = 1
-DESCRIPTION, ARCHIVE = "backup.json", "swarm.tar.gz"
+DESCRIPTION = "backup.json"
+ARCHIVE = "swarm.tar.gz"
 _PATIENCE = 1800.0  # seconds after which another manager gets a scheduled backup that was not made
 _AGAIN = 6 * 3600.0  # the same after an attempt that may have restarted an engine, since the next one could fail too
 _STABLE = 120.0  # seconds to wait until the other managers are stable
@@ -73,7 +74,9 @@ def choose(context: Context, besides: str = "") -> Place:
         fix = "repair the other managers first: see `bootstrap status`"
         raise Refused("no manager except the leader is healthy", fix=fix, code="guard")
     tasks = {node.id: nodes.running_tasks(context.engine, node.id) for node in able}
-    best = min(able, key=lambda one: (one.id == besides, tasks[one.id], one.availability == "active", one.hostname))
+    best = min(
+        able, key=lambda node: (node.id == besides, tasks[node.id], node.availability == "active", node.hostname)
+    )
     return Place(best, tasks[best.id], downtime=not guard.survives_stop(len(managers)))
 
 
@@ -103,10 +106,10 @@ def make(context: Context, *, downtime: bool = False, timeout: float = _STABLE) 
 
 def _copy_state(context: Context, timeout: float) -> bytes:
     """Restart the engine, and return the copy that `agent boot` made meanwhile."""
-    wish, copy = wish_path(context), copy_path(context)
+    request, copy = wish_path(context), copy_path(context)
     if os.path.exists(copy):
         os.unlink(copy)
-    replace_file(wish, "", lasting=False)
+    replace_file(request, "", lasting=False)
     try:
         reach("backup.restart")
         restart_engine(context, timeout)
@@ -117,7 +120,7 @@ def _copy_state(context: Context, timeout: float) -> bytes:
         fix = "see `journalctl -u bootstrap-boot`"
         raise AgentError("the swarm's state was not copied", where=copy, fix=fix, code="backup_failed") from None
     finally:
-        for path in (wish, copy):
+        for path in (request, copy):
             if os.path.exists(path):
                 os.unlink(path)
 
@@ -133,7 +136,6 @@ def _describe(control: Control, local: Local, archive: bytes, created: str, *, a
 
 
 def pack(described: Backup, archive: bytes) -> bytes:
-    """The content of a backup."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as backup:
         for name, data in ((DESCRIPTION, json.dumps(described, indent=1).encode() + b"\n"), (ARCHIVE, archive)):
@@ -147,7 +149,7 @@ def unpack(content: bytes) -> tuple[Backup, bytes]:
     """The description and the archive of a backup. Raises AgentError if it is damaged, or of a newer format."""
     try:
         with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as backup:
-            parts = {one.name: (backup.extractfile(one) or io.BytesIO()).read() for one in backup if one.isfile()}
+            parts = {part.name: (backup.extractfile(part) or io.BytesIO()).read() for part in backup if part.isfile()}
         described, archive = json.loads(parts[DESCRIPTION]), parts[ARCHIVE]
         wrong = "" if described["sha256"] == hashlib.sha256(archive).hexdigest() else "its checksum is wrong"
         newer = described["format"] > FORMAT
@@ -163,8 +165,8 @@ def unpack(content: bytes) -> tuple[Backup, bytes]:
 def read_state(archive: bytes, name: str) -> str:
     """The text of a file in the archive; "" if it is missing."""
     with tarfile.open(fileobj=io.BytesIO(archive)) as state:
-        found = next((one for one in state if one.name == name and one.isfile()), None)
-        file = state.extractfile(found) if found else None
+        member = next((entry for entry in state if entry.name == name and entry.isfile()), None)
+        file = state.extractfile(member) if member else None
         return file.read().decode("utf-8", "replace") if file else ""
 
 
@@ -191,7 +193,7 @@ def save(context: Context, described: Backup, content: bytes) -> None:
     reach("backup.saved")
     control = publish(context, described, len(content))
     with contextlib.suppress(StoreUnavailable):  # the next backup deletes them
-        ours = [one for one in context.store.backups() if one.endswith(f"-{control['uid'][:8]}")]
+        ours = [name for name in context.store.backups() if name.endswith(f"-{control['uid'][:8]}")]
         _delete(context, ours[: -(control["backup"] or DEFAULT_BACKUP)["keep"]])
 
 
@@ -206,7 +208,9 @@ def _delete(context: Context, names: Iterable[str]) -> None:
 def publish(context: Context, described: Backup, size: int) -> Control:
     """Write the time of the last backup into the control object, and return that."""
     last: LastBackup = {"name": described["name"], "created": described["created"], "node": described["node"]}
-    control, _ = rules.swap(context.store, lambda now: {**now, "last_backup": last, "backup_run": None}, last["node"])
+    control, _ = rules.swap(
+        context.store, lambda stored: {**stored, "last_backup": last, "backup_run": None}, last["node"]
+    )
     context.record("backup", node=last["node"], epoch=control["epoch"], detail=f"{last['name']}, {size} bytes")
     return control
 
@@ -217,39 +221,39 @@ def run_scheduled(context: Context) -> None:
     The leader chooses a manager and names it in the control object. That manager makes the backup the next time.
     """
     control, local = context.store.read()[0], observe(context)
-    wish = control["backup"] or DEFAULT_BACKUP
-    active = control["phase"] == FORMED and control["reconcile"] and wish["every"]
+    settings = control["backup"] or DEFAULT_BACKUP
+    active = control["phase"] == FORMED and control["reconcile"] and settings["every"]
     if not active or not local.control_available or not context.store.keeps_backups():
         return
-    found = nodes.read(context.engine)
-    if any(is_suspended(node.labels) for node in found if node.member):
+    all_nodes = nodes.read(context.engine)
+    if any(is_suspended(node.labels) for node in all_nodes if node.member):
         return  # `roll` may stop that manager's engine at any moment
-    own = nodes.find(found, local.node_id)
+    own = nodes.find(all_nodes, local.node_id)
     if own and own.leader:
-        control = _appoint(context, control, wish)
+        control = _appoint(context, control, settings)
     run = control["backup_run"] or {}
     if run.get("node_id") == local.node_id and not (run.get("why") or run.get("begun")):
-        _follow(context, wish)
+        _follow(context, settings)
 
 
-def _appoint(context: Context, control: Control, wish: BackupSettings) -> Control:
+def _appoint(context: Context, control: Control, settings: BackupSettings) -> Control:
     """Name the manager that makes the next backup, or why there is none."""
     now, run = context.clock.wall(), control["backup_run"] or {}
     last = last_backup_time(control) or context.engine.swarm().get("CreatedAt")
-    every = wish["every"] or 0
-    pause = max(_PATIENCE, min(_AGAIN, every)) if run.get("begun") else _PATIENCE
+    period = settings["every"] or 0
+    pause = max(_PATIENCE, min(_AGAIN, period)) if run.get("begun") else _PATIENCE
     # Two clocks may differ, and a time in the future must not cause one backup after the other.
-    if abs(now - (parse_stamp(last) or 0.0)) < every or (run and seconds_since(run.get("at"), now) < pause):
+    if abs(now - (parse_stamp(last) or 0.0)) < period or (run and seconds_since(run.get("at"), now) < pause):
         return control
     node_id, why = None, ""
     try:
         place = choose(context, besides=run.get("node_id") or "")
-        why = "" if wish["allow_downtime"] else _explain_interruption(place)
+        why = "" if settings["allow_downtime"] else _explain_interruption(place)
         node_id = place.node.id
     except Refused as error:
         why = error.what
     wanted: BackupRun = {"node_id": node_id, "at": rules.stamp(now), "why": why}
-    return rules.swap(context.store, lambda known: {**known, "backup_run": wanted}, "backup")[0]
+    return rules.swap(context.store, lambda stored: {**stored, "backup_run": wanted}, "backup")[0]
 
 
 def _explain_interruption(place: Place) -> str:
@@ -259,14 +263,14 @@ def _explain_interruption(place: Place) -> str:
     return f"it would stop {place.tasks} tasks on {place.node.hostname}" if place.tasks else ""
 
 
-def _follow(context: Context, wish: BackupSettings) -> None:
+def _follow(context: Context, settings: BackupSettings) -> None:
     """Make the backup, or record why not. An attempt that is killed is not repeated when the timer runs again."""
     _record_run(context, {"begun": True})
     try:
         running = int(context.engine.info().get("ContainersRunning") or 0)
-        if running and not wish["allow_downtime"]:
+        if running and not settings["allow_downtime"]:
             raise Refused(f"it would stop {running} containers on {socket.gethostname()}", code="guard")
-        back_up(context, downtime=wish["allow_downtime"])
+        back_up(context, downtime=settings["allow_downtime"])
     except RETRYABLE as error:
         why = explain(error)
         _record_run(context, {"why": why, "begun": not isinstance(error, Refused)})  # refusals come before the restart
@@ -275,8 +279,8 @@ def _follow(context: Context, wish: BackupSettings) -> None:
 
 
 def _record_run(context: Context, facts: BackupRun) -> None:
-    def change(now: Control) -> Control:
-        before: BackupRun = now["backup_run"] or {}
-        return {**now, "backup_run": {**before, **facts}}
+    def change(stored: Control) -> Control:
+        before: BackupRun = stored["backup_run"] or {}
+        return {**stored, "backup_run": {**before, **facts}}
 
     rules.swap(context.store, change, "backup")

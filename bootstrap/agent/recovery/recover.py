@@ -54,7 +54,7 @@ _LOG_END = re.compile(
 
 def look(context: Context, _: Recover) -> Remains:
     """What this machine has of the swarm: its node ID, the state of its engine, and how recent its raft log is."""
-    found: Remains = {
+    remains: Remains = {
         "node_id": this_node.recall(context).get("node_id") or "",
         "has_log": os.path.isdir(os.path.join(context.swarm_dir, "raft")),
         "recovery": read_note(context) or None,
@@ -64,13 +64,13 @@ def look(context: Context, _: Recover) -> Remains:
     try:
         local = observe(context)
     except EngineError as error:
-        return {**found, "state": "slow" if error.code == "engine_slow" else "down", "quorum": False, "beats": {}}
+        return {**remains, "state": "slow" if error.code == "engine_slow" else "down", "quorum": False, "beats": {}}
     beats: dict[str, Any] = {}
     if not isinstance(context.store, SwarmStore):
         with contextlib.suppress(*RETRYABLE):
             beats = context.store.beats()
     known: Remains = {"state": local.state, "expired": local.expired, "error": local.error, "beats": beats}
-    return {**found, **known, "node_id": local.node_id or found["node_id"], "quorum": _has_quorum(context, local)}
+    return {**remains, **known, "node_id": local.node_id or remains["node_id"], "quorum": _has_quorum(context, local)}
 
 
 def _read_journal() -> dict[str, Any]:
@@ -79,16 +79,16 @@ def _read_journal() -> dict[str, Any]:
     The end is only known after the first election without a majority, some seconds later.
     """
     query = ["journalctl", "--unit", dockerd.UNIT, "--lines", _LINES, "--output", "short-iso", "--no-pager"]
-    found: dict[str, Any] = {"term": 0, "index": 0, "led": ""}
+    log_end: dict[str, Any] = {"term": 0, "index": 0, "led": ""}
     for line in dockerd.run(query).stdout.splitlines():
         if " elected leader " in line:
-            found = {"term": 0, "index": 0, "led": ""}
+            log_end = {"term": 0, "index": 0, "led": ""}
         elif " lost leader " in line:
-            found["led"] = line.split()[0]
+            log_end["led"] = line.split()[0]
         elif position := _LOG_END.search(line):
-            found["term"] = int(position["term"] or position["in"])
-            found["index"] = int(position["index"] or position["last"])
-    return found
+            log_end["term"] = int(position["term"] or position["in"])
+            log_end["index"] = int(position["index"] or position["last"])
+    return log_end
 
 
 def _has_quorum(context: Context, local: Local) -> bool:
@@ -108,29 +108,29 @@ def stop(context: Context, _: Recover) -> Done:
     return {"stopped": True}
 
 
-def begin_if_lost(context: Context, given: Recover) -> dict[str, int | None]:
+def begin_if_lost(context: Context, request: Recover) -> dict[str, int | None]:
     """`begin`, unless managers returned since the command line asked them, for example while it waited for a person."""
     _leads_alone(context)
-    if given.get("aside"):
+    if request.get("aside"):
         aside.bring_back(context, lambda: begin(context, {}))
     return begin(context, {})
 
 
 def begin(context: Context, _request: Recover) -> dict[str, int | None]:
     """Announce that this manager continues the swarm. This fences all managers that can read the store."""
-    me, mine = context.metadata.identity(), _node_id(context)
-    note_down(context, instance=me.instance, node_id=mine)
+    me, own_id = context.metadata.identity(), _node_id(context)
+    note_down(context, instance=me.instance, node_id=own_id)
     reach("recover.noted")
     if isinstance(context.store, SwarmStore):
         return {"epoch": None}
-    member: Manager = {"instance": me.instance, "node_id": mine, "address": me.address}
+    member: Manager = {"instance": me.instance, "node_id": own_id, "address": me.address}
     control, _ = rules.swap(context.store, partial(rules.begin_recovery, member=member), me.instance)
     this_node.remember(context, epoch=control["epoch"])  # else the next start of the engine would set its log aside
     reach("recover.begun")
     return {"epoch": control["epoch"]}
 
 
-def force(context: Context, given: Recover) -> Recovered:
+def force(context: Context, request: Recover) -> Recovered:
     """Make this manager the only one of its swarm, and publish it. Can be repeated.
 
     Raises Refused if the swarm has a quorum again.
@@ -139,11 +139,11 @@ def force(context: Context, given: Recover) -> Recovered:
         me, alone = context.metadata.identity(), _leads_alone(context)
         if not alone:
             begin(context, {})
-            create_cluster(context, me, given.get("key") or "")
+            create_cluster(context, me, request.get("key") or "")
         reach("recover.forced")
         control = context.store.read()[0]
         if control["phase"] != FORMED or isinstance(context.store, SwarmStore):
-            control = _publish(context, me, control, given.get("gone", ()))
+            control = _publish(context, me, control, request.get("gone", ()))
         reach("recover.published")
     for node in nodes.read(context.engine):
         if node.id in control["removed"] and not node.member:
@@ -169,7 +169,7 @@ def _leads_alone(context: Context) -> bool:
     if len(members) > 1 and _has_quorum(context, local):
         rules.swap(
             context.store,
-            lambda now: rules.cancel_recovery(now, duties.managers(nodes.identify(now, members))),
+            lambda stored: rules.cancel_recovery(stored, duties.managers(nodes.identify(stored, members))),
             local.node_id,
         )
         end(context, {})
@@ -207,13 +207,13 @@ def create_cluster(context: Context, me: Machine, key: str = "") -> None:
         context.engine.deadline = usual
 
 
-def check_key(context: Context, given: Recover) -> Done:
+def check_key(context: Context, request: Recover) -> Done:
     """Check that an unlock key is right, before anything is changed. Raises AgentError like `decrypt_node_key`."""
-    text = given.get("node_key")
+    text = request.get("node_key")
     if not text:
-        folder = (aside.find_newest(context) or {}).get("path") if given.get("aside") else context.swarm_dir
+        folder = (aside.find_newest(context) or {}).get("path") if request.get("aside") else context.swarm_dir
         text = read_file(os.path.join(str(folder), "certificates", "swarm-node.key"))
-    return {"locked": bool(decrypt_node_key(context, text, given.get("key") or ""))}
+    return {"locked": bool(decrypt_node_key(context, text, request.get("key") or ""))}
 
 
 def decrypt_node_key(context: Context, text: str, key: str) -> str:
@@ -226,9 +226,9 @@ def decrypt_node_key(context: Context, text: str, key: str) -> str:
 
     if not node_key.is_encrypted(text):
         return ""
-    for one in [key] if key else _stored_keys(context):
+    for candidate in [key] if key else _stored_keys(context):
         with contextlib.suppress(ValueError):
-            return node_key.decrypt(text, one)
+            return node_key.decrypt(text, candidate)
     what = "this unlock key is wrong" if key else "no stored unlock key is right for the swarm's data"
     raise AgentError(
         what, fix="run the command again and enter the key that was valid when this data was written", code="no_key"
@@ -282,17 +282,17 @@ def _publish(context: Context, me: Machine, control: Control, gone: Any) -> Cont
     return rules.swap(context.store, change, me.instance)[0]
 
 
-def release(context: Context, given: Recover) -> Done:
+def release(context: Context, request: Recover) -> Done:
     """Let this machine join the swarm again: set its old raft log aside and start its engine.
 
-    `given` is the result of `force`. If the machine is already a new node, only its engine is started.
+    `request` is the result of `force`. If the machine is already a new node, only its engine is started.
     """
-    outdated = this_node.recall(context).get("node_id") in given["removed"]
+    outdated = this_node.recall(context).get("node_id") in request["removed"]
     if outdated:
         with membership_lock(context):
             context.service.stop()
             if os.path.isdir(context.swarm_dir):
-                boot.set_aside(context, f"fenced-{given['epoch']}")
+                boot.set_aside(context, f"fenced-{request['epoch']}")
             reach("recover.aside")
             if isinstance(context.store, SwarmStore):
                 context.store.forget()
@@ -305,10 +305,10 @@ def release(context: Context, given: Recover) -> Done:
 
 def services(context: Context, _: Recover) -> dict[str, Any]:
     """The services with fewer running tasks than wanted: {"services": {name: [running, wanted]}}."""
-    found = context.engine.request("GET", "/services", status="true") or []
-    tasks = {one["Spec"]["Name"]: one.get("ServiceStatus") or {} for one in found}
-    counts = {name: [one.get("RunningTasks", 0), one.get("DesiredTasks", 0)] for name, one in tasks.items()}
-    return {"services": {name: two for name, two in counts.items() if two[0] < two[1]}}
+    listed = context.engine.request("GET", "/services", status="true") or []
+    tasks = {service["Spec"]["Name"]: service.get("ServiceStatus") or {} for service in listed}
+    counts = {name: [status.get("RunningTasks", 0), status.get("DesiredTasks", 0)] for name, status in tasks.items()}
+    return {"services": {name: pair for name, pair in counts.items() if pair[0] < pair[1]}}
 
 
 def end(context: Context, _: Recover) -> Done:
@@ -330,7 +330,6 @@ def _note(context: Context) -> str:
 
 
 def note_down(context: Context, **facts: Any) -> None:
-    """Keep facts about the recovery until it has ended."""
     replace_file(_note(context), json.dumps({**read_note(context), **facts}))
 
 

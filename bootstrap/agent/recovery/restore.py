@@ -71,8 +71,8 @@ def restore(context: Context, content: bytes, key: str = "") -> Restored:
         pointers = enter.write_secrets(context, context.engine.swarm(), {})
         this_node.remember(context, restored=described["node_id"])
         recover.end(context, {})  # another manager continues
-    found: Restored = {"node_id": described["node_id"], "lost": described["address"], "address": me.address}
-    return {"done": False, **found, "token": pointers["manager"]["version"]}
+    handover: Restored = {"node_id": described["node_id"], "lost": described["address"], "address": me.address}
+    return {"done": False, **handover, "token": pointers["manager"]["version"]}
 
 
 def _leave_attempt(context: Context) -> None:
@@ -100,9 +100,9 @@ def _renew_control(context: Context, fresh: Control, me: Machine, node_id: str) 
     """
     member: Manager = {"instance": me.instance, "node_id": node_id, "address": me.address}
 
-    def change(now: Control) -> Control:
+    def change(stored: Control) -> Control:
         """All other managers of that time count as removed, so that `force` deletes their nodes."""
-        begun = rules.begin_recovery(now, member)
+        begun = rules.begin_recovery(stored, member)
         begun = parse_control({**begun, **{key: value for key, value in fresh.items() if key in _OF_INVENTORY}})
         epoch = max(fresh["epoch"], begun["epoch"])
         return {**begun, "seats": {}, "surge": None, "restoring": fresh["restoring"], "epoch": epoch}
@@ -127,7 +127,7 @@ def _check(context: Context, control: Control, described: Backup) -> None:
 
 
 def _mark(context: Context, name: str | None) -> Control:
-    return rules.swap(context.store, lambda now: {**now, "restoring": name}, "restore")[0]
+    return rules.swap(context.store, lambda stored: {**stored, "restoring": name}, "restore")[0]
 
 
 def _parse_version(engine: str) -> list[int]:
@@ -141,29 +141,30 @@ def place(folder: str, archive: bytes) -> None:
     os.makedirs(fresh, 0o700)
     with tarfile.open(fileobj=io.BytesIO(archive)) as state:
         state.extraction_filter = lambda member, _: member  # newer versions of Python warn without one
-        for one in state:
-            if one.name.startswith("/") or ".." in one.name.split("/") or not (one.isfile() or one.isdir()):
-                raise AgentError(f"the backup is damaged: it contains {one.name}", code="bad_backup")
-            if one.name != "docker-state.json":
-                state.extract(one, fresh)
+        for entry in state:
+            if entry.name.startswith("/") or ".." in entry.name.split("/") or not (entry.isfile() or entry.isdir()):
+                raise AgentError(f"the backup is damaged: it contains {entry.name}", code="bad_backup")
+            if entry.name != "docker-state.json":
+                state.extract(entry, fresh)
     shutil.rmtree(folder, ignore_errors=True)
     os.rename(fresh, folder)
 
 
-def inherit(context: Context, given: Restored) -> dict[str, int | None]:
+def inherit(context: Context, restored: Restored) -> dict[str, int | None]:
     """Join the manager that `restore` has created, demote it, and continue the swarm alone. Can be repeated."""
     if isinstance(context.store, SwarmStore):
         boot.prepare_running_engine(context)
-        context.store.invite(parse_control(given["invitation"]["control"]), {"manager": given["invitation"]["token"]})
+        invitation = restored["invitation"]
+        context.store.invite(parse_control(invitation["control"]), {"manager": invitation["token"]})
     with membership_lock(context):
         me = context.metadata.identity()
         if observe(context).state != "inactive":
             context.engine.leave()
-        token = context.store.read_secret("manager", JOIN_TOKEN, given["token"]).strip()
-        log(f"join the restored manager at {given['address']}")
-        with relayed(given["lost"], given["address"]):
-            _repeat(context, "it does not join", lambda: _join(context, me, given["address"], token))
-            _repeat(context, "it does not lead", lambda: _lead(context, given["node_id"]))
+        token = context.store.read_secret("manager", JOIN_TOKEN, restored["token"]).strip()
+        log(f"join the restored manager at {restored['address']}")
+        with relayed(restored["lost"], restored["address"]):
+            _repeat(context, "it does not join", lambda: _join(context, me, restored["address"], token))
+            _repeat(context, "it does not lead", lambda: _lead(context, restored["node_id"]))
         this_node.remember(context, node_id=observe(context).node_id)
         begun = recover.begin(context, {})
         if isinstance(context.store, SwarmStore):
@@ -256,6 +257,6 @@ def _pump(source: socket.socket, target: socket.socket) -> None:
     with contextlib.suppress(OSError):
         while data := source.recv(65536):
             target.sendall(data)
-    for one in (source, target):
+    for peer in (source, target):
         with contextlib.suppress(OSError):
-            one.shutdown(socket.SHUT_RDWR)
+            peer.shutdown(socket.SHUT_RDWR)

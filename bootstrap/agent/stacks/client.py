@@ -34,8 +34,8 @@ def run_client(context: Context, name: str, wanted: Deployment, resolve: str) ->
     folder = _create_folder(context.paths.run)
     try:
         argv = ["docker", "stack", "deploy", "--prune", "--resolve-image", resolve, "--with-registry-auth"]
-        for one in wanted.get("beside") or ():
-            _write(os.path.join(folder, one["name"]), one["text"])
+        for extra in wanted.get("beside") or ():
+            _write(os.path.join(folder, extra["name"]), extra["text"])
         for number, file in enumerate(wanted["files"]):
             argv += ["-c", _write(os.path.join(folder, f"{number}.yml"), file["text"])]
         config = registries.client_folder()

@@ -19,14 +19,14 @@ _RELEASE = 30.0  # seconds until swarm has freed a port
 _REMOVAL = 90.0  # seconds for the containers of a removed stack to stop
 
 
-def collide(one: Sequence[Any], other: Sequence[Any]) -> bool:
+def collide(port: Sequence[Any], other: Sequence[Any]) -> bool:
     """Whether swarm refuses these ports for two services. It allows them if both have `mode: host`."""
-    return tuple(one[:2]) == tuple(other[:2]) and bool(one[2] or other[2])
+    return tuple(port[:2]) == tuple(other[:2]) and bool(port[2] or other[2])
 
 
 def published_ports(endpoint: Mapping[str, Any] | None) -> list[Port]:
     """The ports in the EndpointSpec or Endpoint of a service that have a published number."""
-    return [_port(one) for one in (endpoint or {}).get("Ports") or () if one.get("PublishedPort")]
+    return [_port(raw) for raw in (endpoint or {}).get("Ports") or () if raw.get("PublishedPort")]
 
 
 def _port(raw: Mapping[str, Any]) -> Port:
@@ -50,8 +50,8 @@ def free_ports(context: Context, wanted: Claims) -> None:
     end = context.clock.now() + _RELEASE
     while wanted and context.clock.now() < end:
         ours = record.read_all(context.engine)
-        every = context.engine.request("GET", "/services") or []
-        holders = [one for one in every if record.stack_of(one) in ours and _holds(one, wanted)]
+        services = context.engine.request("GET", "/services") or []
+        holders = [service for service in services if record.stack_of(service) in ours and _holds(service, wanted)]
         if not holders:
             return
         for service in holders:
@@ -71,14 +71,14 @@ def _release(engine: Engine, service: Service, wanted: Claims) -> None:
     lost = find_blocking(published_ports(endpoint), spec["Name"], wanted)
     if not lost:
         return
-    kept = {**spec, "EndpointSpec": {**endpoint, "Ports": [one for one in endpoint["Ports"] if _port(one) not in lost]}}
+    kept = {**spec, "EndpointSpec": {**endpoint, "Ports": [raw for raw in endpoint["Ports"] if _port(raw) not in lost]}}
     try:
         engine.request("POST", f"/services/{service['ID']}/update", kept, version=service["Version"]["Index"])
     except EngineError as error:
         if error.kind not in ("out_of_sequence", "not_found"):  # else its own stack was deployed or removed meanwhile
             raise
     else:
-        log(f"service {spec['Name']} has released port {', '.join(str(one[0]) for one in lost)}")
+        log(f"service {spec['Name']} has released port {', '.join(str(port[0]) for port in lost)}")
 
 
 def await_old_networks(context: Context, stack: str) -> set[str]:
@@ -89,15 +89,14 @@ def await_old_networks(context: Context, stack: str) -> set[str]:
     """
     end = context.clock.now() + _REMOVAL
     while (left := list_networks(context.engine, stack)) and context.clock.now() < end:
-        if not any(_has_tasks(context.engine, one) for one in left):
+        if not any(_has_tasks(context.engine, network) for network in left):
             break
         context.clock.sleep(0.5)
     return left
 
 
 def list_networks(engine: Engine, stack: str) -> set[str]:
-    """The IDs of a stack's networks."""
-    return {one["Id"] for one in engine.labelled("networks", f"{record.NAMESPACE}={stack}")}
+    return {network["Id"] for network in engine.labelled("networks", f"{record.NAMESPACE}={stack}")}
 
 
 def _has_tasks(engine: Engine, network: str) -> bool:

@@ -22,7 +22,6 @@ _PAUSES = (2.0, 5.0, 10.0)  # seconds before each further attempt
 
 
 def deploy(context: Context, name: str, wanted: Deployment) -> Deployed:
-    """Deploy a stack and record it."""
     engine = context.engine
     before = _claim(engine, name)
     _await_moves(context, name)
@@ -56,12 +55,12 @@ def _claim(engine: Engine, name: str) -> Record:
 def _await_moves(context: Context, name: str) -> None:
     """A deployment ends a move. If its new task is still starting, swarm may keep that one and stop one that runs."""
     end = context.clock.now() + _MOVES
-    while any(one.get("Moving") for one in record.read_services(context.engine, name)) and context.clock.now() < end:
+    while any(raw.get("Moving") for raw in record.read_services(context.engine, name)) and context.clock.now() < end:
         context.clock.sleep(1)
 
 
 def _numbers(wanted: Deployment) -> dict[str, int]:
-    return {name: one["count"] for name, one in (wanted.get("replicas") or {}).items()}
+    return {name: entry["count"] for name, entry in (wanted.get("replicas") or {}).items()}
 
 
 def _former_replicas(engine: Engine, before: Record, services: list[Service], wanted: Deployment) -> dict[str, int]:
@@ -95,10 +94,11 @@ def _done_record(before: Record, wanted: Deployment, former: dict[str, int], ser
     numbers = _numbers(wanted)
     return {
         **_begun_record(before, wanted, former),
-        record.HASH: wanted["hash"], record.PRINT: record.fingerprint(services, numbers),
-        record.REGISTRIES: json.dumps(registries.fingerprints([one["Spec"] for one in services], used)),
+        record.HASH: wanted["hash"],
+        record.PRINT: record.fingerprint(services, numbers),
+        record.REGISTRIES: json.dumps(registries.fingerprints([service["Spec"] for service in services], used)),
         record.REPLICAS: json.dumps({name: [count, former.get(name)] for name, count in numbers.items()}),
-    }  # fmt: skip
+    }
 
 
 def _run(context: Context, name: str, wanted: Deployment, resolve: str, former: dict[str, int]) -> list[str]:
@@ -140,7 +140,7 @@ def _await_update(context: Context, name: str, done: Record) -> None:
     end = context.clock.now() + _UPDATE
     while True:
         services = record.read_services(context.engine, name)
-        states = {update_state(one) for one in services}
+        states = {update_state(service) for service in services}
         if any(state.startswith("rollback") for state in states):
             return _write_with_rollbacks(context.engine, name, done, services)
         if "updating" not in states or context.clock.now() >= end:
@@ -149,8 +149,7 @@ def _await_update(context: Context, name: str, done: Record) -> None:
 
 
 def _unpinned_images(services: list[Service]) -> list[str]:
-    """A remark for each image whose digest the registry did not name."""
-    images = {one["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] for one in services}
+    images = {service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] for service in services}
     return [
         f"image {image} has no recorded digest, because the manager cannot read it from a registry; "
         "each node looks for it on its own, and may run another version; a private registry needs a login in `registries`"
@@ -169,8 +168,8 @@ def remove(context: Context, name: str) -> Done:
             raise AgentError("bootstrap did not deploy this stack", where=name, fix=fix, code="not_ours")
         return {"removed": False}
     for kind in _KINDS:
-        for one in engine.labelled(kind, f"{record.NAMESPACE}={name}"):
-            _delete(context, kind, one.get("ID") or one["Id"])
+        for raw in engine.labelled(kind, f"{record.NAMESPACE}={name}"):
+            _delete(context, kind, raw.get("ID") or raw["Id"])
     engine.delete("configs", config["ID"])
     return {"removed": True}
 

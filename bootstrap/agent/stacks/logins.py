@@ -19,11 +19,11 @@ _RENEWED = 600.0  # seconds until a service whose tasks are still rejected gets 
 
 def deployed_logins(engine: Engine) -> dict[str, set[str]]:
     """The fingerprints of the logins with which the present stacks were deployed, by registry."""
-    found: dict[str, set[str]] = {}
-    for one in record.read_all(engine).values():
-        for registry, fingerprint in record.decode(one, record.REGISTRIES).items():
-            found.setdefault(registry, set()).update({fingerprint} - {""})
-    return found
+    logins: dict[str, set[str]] = {}
+    for labels in record.read_all(engine).values():
+        for registry, fingerprint in record.decode(labels, record.REGISTRIES).items():
+            logins.setdefault(registry, set()).update({fingerprint} - {""})
+    return logins
 
 
 def renew_logins(context: Context, renewed: dict[str, float], logins: Mapping[str, Set[str]] | None = None) -> None:
@@ -36,7 +36,7 @@ def renew_logins(context: Context, renewed: dict[str, float], logins: Mapping[st
     """
     engine, now = context.engine, context.clock.now()
     services = engine.request("GET", "/services", status="true") or []
-    late = {one["name"] for one in waiting(engine, services) if one["rejected"]}
+    late = {service["name"] for service in waiting(engine, services) if service["rejected"]}
     for service in services:
         spec = service["Spec"]
         if spec["Name"] not in late or now - renewed.get(spec["Name"], -_RENEWED) < _RENEWED:
@@ -78,12 +78,12 @@ def _is_settled(engine: Engine, service: dict[str, Any]) -> bool:
     """
     if update_state(service) in UPDATING or read_move(service["Spec"]):
         return False
-    tasks = (one for one in read_tasks(engine, service["Spec"]["Name"]) if one.get("DesiredState") in WANTED)
-    running = [one.get("Spec") or {} for one in tasks if state_of(one) == "running"]
+    tasks = (task for task in read_tasks(engine, service["Spec"]["Name"]) if task.get("DesiredState") in WANTED)
+    running = [task.get("Spec") or {} for task in tasks if state_of(task) == "running"]
     spared = may_update_tasks(service["Spec"], len(running))
     ignored = ("Runtime", "Placement") if spared else ("Runtime",)  # only services name their runtime
     current, *specs = (
-        {key: value for key, value in one.items() if key not in ignored}
-        for one in (service["Spec"]["TaskTemplate"], *running)
+        {key: value for key, value in spec.items() if key not in ignored}
+        for spec in (service["Spec"]["TaskTemplate"], *running)
     )
-    return all(one == current for one in specs)
+    return all(spec == current for spec in specs)

@@ -11,7 +11,7 @@ _TEMPORARY = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")  # folders of a 
 
 def keeps_data(spec: Mapping[str, Any]) -> bool:
     """Whether a task has data on its node. On another node, it would start without them."""
-    return any(_is_on_node(one) for one in (spec.get("ContainerSpec") or {}).get("Mounts") or ())
+    return any(_is_on_node(mount) for mount in (spec.get("ContainerSpec") or {}).get("Mounts") or ())
 
 
 def _is_on_node(mount: Mapping[str, Any]) -> bool:

@@ -14,7 +14,9 @@ from typing import Any, NamedTuple
 from bootstrap.agent.this_node import digest
 
 MOVE = "bootstrap.move"
-EMPTY, SPREAD, DONE = "empty", "spread", "done"  # the kinds of moves; DONE changes nothing but the label
+EMPTY = "empty"  # the kinds of moves
+SPREAD = "spread"
+DONE = "done"  # changes nothing but the label
 KEPT = ("PreviousSpec", "UpdateStatus", "UpdatedAt")
 UNFINISHED = ("updating", "paused", "rollback_started", "rollback_paused")  # states of updates
 Spec = dict[str, Any]
@@ -43,7 +45,6 @@ class Move(NamedTuple):
 
     @property
     def excluded(self) -> tuple[str, ...]:
-        """The nodes that the service's constraints exclude now."""
         return self.nodes if self.applied else ()
 
     @property
@@ -58,8 +59,8 @@ def read_move(spec: Mapping[str, Any] | None) -> Move | None:
     if not text:
         return None
     try:
-        found = {key: value for key, value in json.loads(text).items() if key in Move._fields}
-        return Move(**{**found, "nodes": tuple(found["nodes"])})
+        fields = {key: value for key, value in json.loads(text).items() if key in Move._fields}
+        return Move(**{**fields, "nodes": tuple(fields["nodes"])})
     except (ValueError, LookupError, TypeError, AttributeError):
         return None
 
@@ -118,7 +119,6 @@ def replicas_of(spec: Mapping[str, Any]) -> int:
 
 
 def starts_first(spec: Mapping[str, Any]) -> bool:
-    """Whether an update starts the new task before it stops the old one."""
     return (spec.get("UpdateConfig") or {}).get("Order") == "start-first"
 
 

@@ -22,11 +22,11 @@ def create_missing(engine: Engine, stack: str, wanted: list[dict[str, Any]]) -> 
 
     `wanted` are {"kind", "key", "variable", "name" or None, "labels", "template" or None, "data" (base64)}.
     """
-    return {one["variable"]: _create_object(engine, stack, one) for one in wanted}
+    return {entry["variable"]: _create_object(engine, stack, entry) for entry in wanted}
 
 
 def _create_object(engine: Engine, stack: str, wanted: dict[str, Any]) -> str:
-    there = {one["Spec"]["Name"]: one for one in engine.request("GET", f"/{wanted['kind']}") or []}
+    there = {raw["Spec"]["Name"]: raw for raw in engine.request("GET", f"/{wanted['kind']}") or []}
     fixed = wanted.get("name")
     first = fixed or f"{stack}_{wanted['key']}"
     name, number = first, 1
@@ -45,15 +45,15 @@ def _create_object(engine: Engine, stack: str, wanted: dict[str, Any]) -> str:
     return name
 
 
-def _has_content(engine: Engine, stack: str, wanted: dict[str, Any], found: dict[str, Any]) -> bool:
+def _has_content(engine: Engine, stack: str, wanted: dict[str, Any], present: dict[str, Any]) -> bool:
     """Whether the object has this content. The engine knows: it refuses an update with other content."""
-    if ((found["Spec"].get("Templating") or {}).get("Name") or None) != (wanted.get("template") or None):
+    if ((present["Spec"].get("Templating") or {}).get("Name") or None) != (wanted.get("template") or None):
         return False
-    spec, path = _build_spec(stack, found["Spec"]["Name"], wanted), f"/{wanted['kind']}/{found['ID']}/update"
-    if found["Spec"]["Labels"].get(NAMESPACE) != stack:  # it belongs to another stack and keeps its labels
-        spec["Labels"] = found["Spec"]["Labels"]
+    spec, path = _build_spec(stack, present["Spec"]["Name"], wanted), f"/{wanted['kind']}/{present['ID']}/update"
+    if present["Spec"]["Labels"].get(NAMESPACE) != stack:  # it belongs to another stack and keeps its labels
+        spec["Labels"] = present["Spec"]["Labels"]
     try:
-        engine.request("POST", path, spec, version=found["Version"]["Index"])
+        engine.request("POST", path, spec, version=present["Version"]["Index"])
     except EngineError as error:
         if "only updates to Labels are allowed" in error.what:
             return False
@@ -74,16 +74,16 @@ def delete_unused(engine: Engine, stack: str, placed: dict[str, str]) -> None:
         used = {
             key for service in services for spec in ("Spec", "PreviousSpec") for key in _find_used(service, spec, kind)
         }
-        for one in engine.labelled(kind, f"{NAMESPACE}={stack}"):
-            spec = one["Spec"]
-            if _FILE in spec["Labels"] and one["ID"] not in used and spec["Name"] not in placed.values():
-                _discard(engine, kind, one["ID"])
+        for raw in engine.labelled(kind, f"{NAMESPACE}={stack}"):
+            spec = raw["Spec"]
+            if _FILE in spec["Labels"] and raw["ID"] not in used and spec["Name"] not in placed.values():
+                _discard(engine, kind, raw["ID"])
 
 
 def _find_used(service: dict[str, Any], spec: str, kind: str) -> set[str]:
     container = ((service.get(spec) or {}).get("TaskTemplate") or {}).get("ContainerSpec") or {}
     listed, key = _REFERENCES[kind]
-    return {one[key] for one in container.get(listed) or ()}
+    return {entry[key] for entry in container.get(listed) or ()}
 
 
 def _discard(engine: Engine, kind: str, key: str) -> None:

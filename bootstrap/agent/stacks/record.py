@@ -15,9 +15,13 @@ from bootstrap.agent.this_node import digest
 from .moved import as_deployed
 
 NAMESPACE = "com.docker.stack.namespace"  # Docker's label with the name of an object's stack
-STACK, HASH, PRINT = "bootstrap.stack", "bootstrap.hash", "bootstrap.fingerprint"
-BASE, INHERITED = "bootstrap.base", "bootstrap.inherited"
-LOGINS, REGISTRIES = "bootstrap.logins", "bootstrap.registries"  # the last `docker login`, and those of the inventory
+STACK = "bootstrap.stack"
+HASH = "bootstrap.hash"
+PRINT = "bootstrap.fingerprint"
+BASE = "bootstrap.base"
+INHERITED = "bootstrap.inherited"
+LOGINS = "bootstrap.logins"  # the last `docker login`
+REGISTRIES = "bootstrap.registries"  # the logins of the inventory
 REPLICAS = "bootstrap.replicas"  # JSON {service: [number in the files, number in the files of the deployment before]}
 ROLLED_BACK = "bootstrap.rolled-back"  # JSON {service: error}, since swarm forgets a rollback when a service is scaled
 COPY = "bootstrap.https.copy."  # the start of the names of secrets that the leader replaces in a service
@@ -26,17 +30,15 @@ Service = dict[str, Any]  # as the engine describes it
 
 
 def locked(context: Context, stack: str) -> AbstractContextManager[None]:
-    """Hold this machine's lock for changes of a stack's services."""
     return machine_lock(context, f"deploy-{digest(stack.encode())[:16]}")
 
 
 def read_all(engine: Engine) -> dict[str, Record]:
     """The records by the name of their stack."""
-    return {one["Spec"]["Labels"][STACK]: one["Spec"]["Labels"] for one in engine.labelled("configs", STACK)}
+    return {config["Spec"]["Labels"][STACK]: config["Spec"]["Labels"] for config in engine.labelled("configs", STACK)}
 
 
 def find_config(engine: Engine, stack: str) -> dict[str, Any] | None:
-    """The config with the record of a stack, or None."""
     return next(iter(engine.labelled("configs", f"{STACK}={stack}")), None)
 
 
@@ -47,7 +49,6 @@ def create(engine: Engine, stack: str) -> None:
 
 
 def write(engine: Engine, stack: str, record: Record) -> None:
-    """Replace the record of a stack."""
     config = find_config(engine, stack)
     if config is None:
         fix = "run the same command again"
@@ -69,12 +70,12 @@ def decode(record: Record, label: str) -> dict[str, Any]:
 
 def read_services(engine: Engine, stack: str) -> list[Service]:
     """The services of a stack, without the changes that moves of their tasks make."""
-    return [as_deployed(one) for one in engine.labelled("services", f"{NAMESPACE}={stack}")]
+    return [as_deployed(service) for service in engine.labelled("services", f"{NAMESPACE}={stack}")]
 
 
 def read_deployed(engine: Engine) -> list[Service]:
     """The same for all services of the swarm, with their ServiceStatus."""
-    return [as_deployed(one) for one in engine.request("GET", "/services", status="true") or ()]
+    return [as_deployed(service) for service in engine.request("GET", "/services", status="true") or ()]
 
 
 def stack_of(service: Service) -> str:
@@ -83,8 +84,7 @@ def stack_of(service: Service) -> str:
 
 
 def count_replicas(services: list[Service]) -> dict[str, int]:
-    """The present `replicas` of the replicated services, by name."""
-    modes = {one["Spec"]["Name"]: (one["Spec"].get("Mode") or {}).get("Replicated") or {} for one in services}
+    modes = {raw["Spec"]["Name"]: (raw["Spec"].get("Mode") or {}).get("Replicated") or {} for raw in services}
     return {name: int(mode["Replicas"]) for name, mode in modes.items() if "Replicas" in mode}
 
 
@@ -95,7 +95,7 @@ def deployed_replicas(record: Record) -> dict[str, int]:
 
 def fingerprint(services: list[Service], replicas: Mapping[str, int]) -> str:
     """A hash of the services as if they had these `replicas`. It ignores `service update --force` too."""
-    specs = json.loads(json.dumps(sorted((one["Spec"] for one in services), key=lambda spec: spec["Name"])))
+    specs = json.loads(json.dumps(sorted((service["Spec"] for service in services), key=lambda spec: spec["Name"])))
     for spec in specs:
         (spec.get("TaskTemplate") or {}).pop("ForceUpdate", None)
         for secret in ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Secrets") or ():

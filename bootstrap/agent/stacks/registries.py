@@ -19,11 +19,11 @@ from bootstrap.agent.files import read_json
 
 OWN = "own identity"  # the fingerprint of a login without a password
 _APPLIED = 420.0  # seconds until a cloud applies a new permission everywhere: Google documents 7 minutes
-HUB, _HUB_KEY = "docker.io", "https://index.docker.io/v1/"  # in names of images, and in config.json
+HUB = "docker.io"  # in names of images
+_HUB_KEY = "https://index.docker.io/v1/"  # in config.json
 
 
 def registry_of(image: str) -> str:
-    """The registry of an image, as Docker reads its name."""
     first, slash, _ = image.partition("/")
     return first if slash and (first == "localhost" or "." in first or ":" in first) else HUB
 
@@ -31,7 +31,7 @@ def registry_of(image: str) -> str:
 def fingerprints(specs: list[Any], known: Mapping[str, str]) -> dict[str, str]:
     """The registries from which these services pull, with the known fingerprints of their logins or ""."""
     containers = ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {} for spec in specs)
-    used = sorted({registry_of(one["Image"]) for one in containers if one.get("Image")})
+    used = sorted({registry_of(spec["Image"]) for spec in containers if spec.get("Image")})
     return {registry: known.get(registry, "") for registry in used}
 
 
@@ -52,14 +52,14 @@ def client_config(context: Context, logins: Mapping[str, Any]) -> str:
 
     These are {registry: {"username", "password", "fingerprint"}}. Without a password, this machine's identity is used.
     """
-    found = read_json(os.path.join(client_folder(), "config.json"))
-    auths, helpers = dict(found.get("auths") or {}), dict(found.get("credHelpers") or {})
+    config = read_json(os.path.join(client_folder(), "config.json"))
+    auths, helpers = dict(config.get("auths") or {}), dict(config.get("credHelpers") or {})
     for registry, login in logins.items():
         username, password = _find_credentials(context, registry, login)
         key = _HUB_KEY if registry == HUB else registry
         auths[key] = {"auth": base64.b64encode(f"{username}:{password}".encode()).decode()}
         helpers[key] = ""  # read it from this file, also if there is a credential store
-    return json.dumps({**found, "auths": auths, "credHelpers": helpers})
+    return json.dumps({**config, "auths": auths, "credHelpers": helpers})
 
 
 def _find_credentials(context: Context, registry: str, login: Mapping[str, Any]) -> tuple[str, str]:
@@ -87,7 +87,7 @@ def client_folder() -> str:
     """The folder with root's registry logins; if root has none, that of the user who ran sudo."""
     homes = ["/root", os.path.expanduser(f"~{os.environ.get('SUDO_USER') or 'root'}")]
     folders = [os.path.join(home, ".docker") for home in homes]
-    return next((one for one in folders if os.path.exists(os.path.join(one, "config.json"))), folders[0])
+    return next((folder for folder in folders if os.path.exists(os.path.join(folder, "config.json"))), folders[0])
 
 
 def last_login() -> str:

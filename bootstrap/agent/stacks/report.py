@@ -25,17 +25,17 @@ def describe_stacks(engine: Engine, services: list[Service]) -> list[StackReport
 
 def _describe_stack(engine: Engine, name: str, record: Record, services: list[Service]) -> StackReport:
     late, unchanged = waiting(engine, services) if record else [], records.is_live(record, services)
-    stale_login = any(one["rejected"] for one in late) and record.get(records.LOGINS) not in (
+    stale_login = any(service["rejected"] for service in late) and record.get(records.LOGINS) not in (
         None,
         registries.last_login(),
     )
     rollbacks = {} if unchanged or not record.get(records.HASH) else find_rollbacks(engine, services)
-    specs, deployed = [one["Spec"] for one in services], records.deployed_replicas(record)
+    specs, deployed = [service["Spec"] for service in services], records.deployed_replicas(record)
     counts = records.count_replicas(services)
     return {
         "name": name, "ours": bool(record), "hash": record.get(records.HASH) or None,
         "live": unchanged and not stale_login, "waiting": late,
-        "updating": sorted(one["Spec"]["Name"] for one in services if update_state(one) == "updating"),
+        "updating": sorted(service["Spec"]["Name"] for service in services if update_state(service) == "updating"),
         "rolled_back": {**rollbacks, **records.decode(record, records.ROLLED_BACK)},
         "scaled": {key: [deployed[key], count] for key, count in counts.items() if deployed.get(key, count) != count},
         "base": record.get(records.BASE) or None, "inherited": (record.get(records.INHERITED) or "").split(),
@@ -49,14 +49,16 @@ def find_rollbacks(engine: Engine, services: list[Service]) -> dict[str, str]:
     Swarm keeps the newer version as the previous one only if a person has asked for the rollback.
     """
     return {
-        one["Spec"]["Name"]: BY_HAND if one.get("PreviousSpec") else _find_cause(engine, one)
-        for one in services
-        if update_state(one).startswith("rollback")
+        service["Spec"]["Name"]: BY_HAND if service.get("PreviousSpec") else _find_cause(engine, service)
+        for service in services
+        if update_state(service).startswith("rollback")
     }
 
 
 def _find_cause(engine: Engine, service: Service) -> str:
     """The error of a task that the update has created. Swarm also rolls back if such a task only ends too soon."""
     begun = str(service["UpdateStatus"].get("StartedAt") or "")[:19]
-    new = [one for one in read_tasks(engine, service["Spec"]["Name"]) if str(one.get("CreatedAt") or "")[:19] >= begun]
+    new = [
+        task for task in read_tasks(engine, service["Spec"]["Name"]) if str(task.get("CreatedAt") or "")[:19] >= begun
+    ]
     return error_of(find_newest_failure(new)) or "a new task ended soon after its start"

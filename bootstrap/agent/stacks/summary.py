@@ -22,7 +22,8 @@ _MODES = {"Replicated": "replicated", "Global": "global", "ReplicatedJob": "job"
 _FAILED = ("failed", "rejected")
 _HOUR = 3600.0
 _FAILURES = 5  # the newest ones that are reported
-_LOOP, _LOOP_SECONDS = 3, 180.0  # failures in one place, and their time, that count as a crash loop
+_LOOP = 3  # failures in one place that count as a crash loop
+_LOOP_SECONDS = 180.0  # within this time
 
 
 def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str], now: float) -> ServiceSummary:
@@ -32,11 +33,11 @@ def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str
     """
     spec, counts = service["Spec"], service.get("ServiceStatus") or {}
     template, mode = spec.get("TaskTemplate") or {}, _MODES.get(next(iter(spec.get("Mode") or {}), ""), "replicated")
-    alive = [one for one in tasks if state_of(one) not in ENDED and one.get("NodeID") not in down]
-    running = sum(_describe_state(one) == "running" for one in alive)
+    alive = [task for task in tasks if state_of(task) not in ENDED and task.get("NodeID") not in down]
+    running = sum(_describe_state(task) == "running" for task in alive)
     counted = {**service, "ServiceStatus": {**counts, "RunningTasks": running}}
     late = None if mode == "job" else describe_late(engine, counted, tasks)
-    waiting = [one for one in alive if _is_waiting(one)]
+    waiting = [task for task in alive if _is_waiting(task)]
     cpus, memory = _reservation(template)
     return {
         "name": spec["Name"], "stack": stack_of(service) or None, "mode": mode, "image": _image(template),
@@ -76,7 +77,7 @@ def _count_desired(service: Service, mode: str, alive: list[Task], late: LateSer
         return int(late["desired"])
     if mode == "replicated":
         return int((service.get("ServiceStatus") or {}).get("DesiredTasks") or 0)
-    return sum(_describe_state(one) != "stopping" for one in alive)
+    return sum(_describe_state(task) != "stopping" for task in alive)
 
 
 def _image(template: Mapping[str, Any] | None, *, exact: bool = False) -> str:
@@ -95,11 +96,13 @@ def _describe_ports(service: Service) -> list[dict[str, Any]]:
     ports = endpoint.get("Ports") or (service["Spec"].get("EndpointSpec") or {}).get("Ports") or ()
     return [
         {
-            "published": one.get("PublishedPort"), "target": one.get("TargetPort"),
-            "protocol": one.get("Protocol") or "tcp", "mode": one.get("PublishMode") or "ingress",
+            "published": port.get("PublishedPort"),
+            "target": port.get("TargetPort"),
+            "protocol": port.get("Protocol") or "tcp",
+            "mode": port.get("PublishMode") or "ingress",
         }
-        for one in ports
-    ]  # fmt: skip
+        for port in ports
+    ]
 
 
 def _describe_change(service: Service) -> str:
@@ -113,42 +116,43 @@ def _describe_change(service: Service) -> str:
         return "unchanged"
     same_tag = _image(old.get("TaskTemplate")) == _image(new.get("TaskTemplate"))
     pairs: dict[str, list[Any]] = {
-        "image": [_image(one.get("TaskTemplate"), exact=same_tag) for one in (old, new)],
-        "replicas": [((one.get("Mode") or {}).get("Replicated") or {}).get("Replicas") for one in (old, new)],
+        "image": [_image(spec.get("TaskTemplate"), exact=same_tag) for spec in (old, new)],
+        "replicas": [((spec.get("Mode") or {}).get("Replicated") or {}).get("Replicas") for spec in (old, new)],
     }
-    return ", ".join(f"{name} {was} -> {now}" for name, (was, now) in pairs.items() if was != now) or "updated"
+    changes = (f"{name} {before} -> {after}" for name, (before, after) in pairs.items() if before != after)
+    return ", ".join(changes) or "updated"
 
 
 def _place(alive: list[Task], image: str) -> list[list[Any]]:
-    placed = (one for one in alive if one.get("NodeID") and not _is_waiting(one))
-    counts = Counter((one["NodeID"], _image(one.get("Spec")), _describe_state(one)) for one in placed)
+    placed = (task for task in alive if task.get("NodeID") and not _is_waiting(task))
+    counts = Counter((task["NodeID"], _image(task.get("Spec")), _describe_state(task)) for task in placed)
     return [[node, "" if own == image else own, state, count] for (node, own, state), count in sorted(counts.items())]
 
 
 def _sum_reservations(alive: list[Task]) -> dict[str, list[int]]:
     """A pending task of a global service has its node already, but reserves nothing there."""
-    found: dict[str, list[int]] = {}
+    sums: dict[str, list[int]] = {}
     for task in alive:
         cpus, memory = _reservation(task.get("Spec"))
         if task.get("NodeID") and (cpus or memory) and state_of(task) not in ("new", "pending"):
-            before = found.get(task["NodeID"], [0, 0])
-            found[task["NodeID"]] = [before[0] + cpus, before[1] + memory]
-    return found
+            before = sums.get(task["NodeID"], [0, 0])
+            sums[task["NodeID"]] = [before[0] + cpus, before[1] + memory]
+    return sums
 
 
 def _find_failed(tasks: list[Task], since: float) -> list[Task]:
     oldest = datetime.fromtimestamp(max(since, 0.0), timezone.utc).strftime("%Y-%m-%dT%H:%M:%S")
-    return [one for one in tasks if state_of(one) in _FAILED and _ended_at(one) >= oldest]
+    return [task for task in tasks if state_of(task) in _FAILED and _ended_at(task) >= oldest]
 
 
 def _list_failures(tasks: list[Task], now: float) -> list[dict[str, Any]]:
     newest = sorted(_find_failed(tasks, now - _HOUR), key=_ended_at)[-_FAILURES:]
-    return [{"time": _ended_at(one), "node": one.get("NodeID"), "error": error_of(one)} for one in newest]
+    return [{"time": _ended_at(task), "node": task.get("NodeID"), "error": error_of(task)} for task in newest]
 
 
 def is_looping(tasks: list[Task], now: float) -> bool:
     """Whether tasks have failed again and again in the last minutes. `now` is in seconds since 1970."""
-    places = Counter(one.get("Slot") or one.get("NodeID") for one in _find_failed(tasks, now - _LOOP_SECONDS))
+    places = Counter(task.get("Slot") or task.get("NodeID") for task in _find_failed(tasks, now - _LOOP_SECONDS))
     return max(places.values(), default=0) >= _LOOP
 
 

@@ -20,13 +20,14 @@ UPDATING = ("updating", "rollback_started")
 _PAUSED = ("paused", "rollback_paused")
 _BAD = ("failed", "rejected", "orphaned")
 _NOT_RESTARTED = "its task has ended without an error, and its restart policy does not start it again"
-_LONGEST, _START = 200, 60  # characters of an error, and those of them that are from its start
+_LONGEST = 200  # characters of an error
+_START = 60  # those of them that are from its start
 _SOON = 600  # seconds within which a second failure in the same place shows that the service is the cause
 
 
 def waiting(engine: Engine, services: list[Service]) -> list[LateService]:
     """Those of the results of `record.read_deployed` that are late."""
-    lasting = (one for one in services if not any(mode.endswith("Job") for mode in one["Spec"].get("Mode") or {}))
+    lasting = (raw for raw in services if not any(mode.endswith("Job") for mode in raw["Spec"].get("Mode") or {}))
     return [late for service in lasting if (late := describe_late(engine, service))]
 
 
@@ -35,14 +36,14 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
     name, counts, ended = service["Spec"]["Name"], service.get("ServiceStatus") or {}, list[str]()
     running, desired = int(counts.get("RunningTasks") or 0), int(counts.get("DesiredTasks") or 0)
     is_global, paused = "Global" in (service["Spec"].get("Mode") or {}), update_state(service) in _PAUSED
-    found = read_tasks(engine, name) if tasks is None and (is_global or running < desired or paused) else tasks or []
+    listed = read_tasks(engine, name) if tasks is None and (is_global or running < desired or paused) else tasks or []
     if is_global:
-        running, desired = _count_nodes(engine, service, found)
-    elif running + len(complete := _find_complete(found)) >= desired and not (paused and running):
+        running, desired = _count_nodes(engine, service, listed)
+    elif running + len(complete := _find_complete(listed)) >= desired and not (paused and running):
         ended = complete  # swarm also pauses an update if a new task ends soon
     if running >= desired and not paused:
         return None
-    failed = find_newest_failure(found if paused else _find_lasting(found))
+    failed = find_newest_failure(listed if paused else _find_lasting(listed))
     if service.get("Moving") and running and not failed and not paused:  # a move has stopped a task first
         return None
     stopped = str(service["UpdateStatus"].get("Message") or "its update failed") if paused else ""
@@ -68,7 +69,7 @@ def _restart_condition(template: dict[str, Any] | None) -> str:
 
 
 def _oldest_first(tasks: list[Task]) -> list[Task]:
-    return sorted(tasks, key=lambda one: str(one.get("CreatedAt") or ""))
+    return sorted(tasks, key=lambda task: str(task.get("CreatedAt") or ""))
 
 
 def _find_lasting(tasks: list[Task]) -> list[Task]:
@@ -77,9 +78,9 @@ def _find_lasting(tasks: list[Task]) -> list[Task]:
     for task in _oldest_first(tasks):
         places.setdefault(task.get("Slot") or task.get("NodeID"), []).append(task)
     lasting = []
-    for found in (one for one in places.values() if state_of(one[-1]) != "running"):
-        ended = [one for one in found if state_of(one) in (*_BAD, "complete", "shutdown")]
-        lasting += [one for one in found[-1:] if state_of(one) == "pending"]
+    for in_place in (history for history in places.values() if state_of(history[-1]) != "running"):
+        ended = [task for task in in_place if state_of(task) in (*_BAD, "complete", "shutdown")]
+        lasting += [task for task in in_place[-1:] if state_of(task) == "pending"]
         lasting += ended[-1:] if ended and _fails_again(ended) else []
     return lasting
 
@@ -96,7 +97,7 @@ def _fails_again(ended: list[Task]) -> bool:
 
 def _seconds_between(first: Task, second: Task) -> float:
     try:
-        begin, end = (datetime.fromisoformat(_time(one)[:19]) for one in (first, second))
+        begin, end = (datetime.fromisoformat(_time(task)[:19]) for task in (first, second))
     except ValueError:
         return 0.0
     return (end - begin).total_seconds()
@@ -105,7 +106,7 @@ def _seconds_between(first: Task, second: Task) -> float:
 def find_newest_failure(tasks: list[Task]) -> Task:
     """The newest task that failed or that no node can run; {} if there is none."""
     failed = (
-        one for one in tasks if state_of(one) in _BAD or (state_of(one) == "pending" and one["Status"].get("Err"))
+        task for task in tasks if state_of(task) in _BAD or (state_of(task) == "pending" and task["Status"].get("Err"))
     )
     return max(failed, key=_time, default={})
 
@@ -124,9 +125,9 @@ def _find_complete(tasks: list[Task]) -> list[str]:
     """
     newest = {task.get("Slot"): task for task in _oldest_first(tasks)}
     return [
-        str(one.get("NodeID"))
-        for one in newest.values()
-        if (state_of(one), one.get("DesiredState")) == ("complete", "shutdown")
+        str(task.get("NodeID"))
+        for task in newest.values()
+        if (state_of(task), task.get("DesiredState")) == ("complete", "shutdown")
     ]
 
 
@@ -165,7 +166,7 @@ def _find_active_nodes(engine: Engine) -> set[str]:
     except EngineError:
         return set()
     return {
-        one["ID"]
-        for one in nodes
-        if one["Spec"].get("Availability") == "active" and (one.get("Status") or {}).get("State") == "ready"
+        node["ID"]
+        for node in nodes
+        if node["Spec"].get("Availability") == "active" and (node.get("Status") or {}).get("State") == "ready"
     }

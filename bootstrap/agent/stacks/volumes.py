@@ -16,13 +16,13 @@ def find_volumes(engine: Engine, node_ids: Sequence[str]) -> dict[str, dict[str,
 
     Tasks that have ended count too, as long as swarm remembers them: a drained node still has their volumes.
     """
-    names = {one["ID"]: one["Spec"]["Name"] for one in engine.request("GET", "/services") or ()}
-    found: dict[str, dict[str, set[str]]] = {}
+    names = {service["ID"]: service["Spec"]["Name"] for service in engine.request("GET", "/services") or ()}
+    volumes: dict[str, dict[str, set[str]]] = {}
     for node_id in node_ids:
         for task in engine.tasks(node_id):
             for volume in _stored(task) if task.get("ServiceID") in names else ():
-                found.setdefault(node_id, {}).setdefault(names[task["ServiceID"]], set()).add(volume)
-    return {key: {name: sorted(mounts[name]) for name in sorted(mounts)} for key, mounts in found.items()}
+                volumes.setdefault(node_id, {}).setdefault(names[task["ServiceID"]], set()).add(volume)
+    return {key: {name: sorted(mounts[name]) for name in sorted(mounts)} for key, mounts in volumes.items()}
 
 
 def _stored(task: Mapping[str, Any]) -> Iterator[str]:

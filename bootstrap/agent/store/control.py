@@ -83,8 +83,8 @@ def lists_manager(control: Control, instance: str, node_id: str) -> bool:
 
     Another machine has the same ID if the swarm was restored there from a backup.
     """
-    found = [one for one in control["managers"] if one["node_id"] == node_id]
-    return any((one["instance"] or instance) == instance for one in found)
+    listed = [peer for peer in control["managers"] if peer["node_id"] == node_id]
+    return any((peer["instance"] or instance) == instance for peer in listed)
 
 
 def claim(control: Control, instance: str, boot: str) -> Control:
@@ -116,11 +116,11 @@ def publish(control: Control, member: Manager, swarm: Published, epoch: int) -> 
     if control["phase"] != CLAIMED or control["epoch"] != epoch or not held_by(control, member["instance"]):
         raise Refused("this machine no longer holds the claim")
     seats: dict[str, Seat] = {member["instance"]: {"address": member["address"], "node_id": member["node_id"]}}
-    now: Control = {**control, **swarm, "phase": FORMED, "managers": [member], "seats": seats}
+    formed: Control = {**control, **swarm, "phase": FORMED, "managers": [member], "seats": seats}
     for instance, known in control["machines"].items():  # on ssh, all managers are known in advance
-        if known["role"] == "manager" and len(now["seats"]) < now["managers_target"]:
-            now = take_seat(now, instance, known["address"])
-    return {**now, "established": bool(now["adopt"]), "adopt": None}
+        if known["role"] == "manager" and len(formed["seats"]) < formed["managers_target"]:
+            formed = take_seat(formed, instance, known["address"])
+    return {**formed, "established": bool(formed["adopt"]), "adopt": None}
 
 
 def take_seat(control: Control, instance: str, address: str) -> Control:
@@ -156,7 +156,7 @@ def forget(control: Control, node_id: str, held: Mapping[str, Held] | None = Non
     `held`: see `keep_availability`.
     """
     seats = {key: seat for key, seat in control["seats"].items() if seat["node_id"] != node_id}
-    removed = [one for one in control["removed"] if one != node_id] + [node_id]
+    removed = [key for key in control["removed"] if key != node_id] + [node_id]
     return keep_availability({**control, "seats": seats, "removed": removed[-_REMEMBERED:]}, held or {})
 
 
@@ -178,12 +178,12 @@ def refresh(control: Control, managers: Iterable[Manager], facts: Published) -> 
     This creates no seats, but completes the seat of a manager that joined and failed before it recorded its node ID.
     """
     _must_be_formed(control)
-    known = sorted(managers, key=lambda one: one["node_id"])
+    known = sorted(managers, key=lambda manager: manager["node_id"])
     seats = dict(control["seats"])
-    for one in known:
-        seat = seats.get(one["instance"])
-        if seat and seat["node_id"] is None and seat["address"] == one["address"]:
-            seats[one["instance"]] = {"address": one["address"], "node_id": one["node_id"]}
+    for manager in known:
+        seat = seats.get(manager["instance"])
+        if seat and seat["node_id"] is None and seat["address"] == manager["address"]:
+            seats[manager["instance"]] = {"address": manager["address"], "node_id": manager["node_id"]}
     secrets = {**control["secrets"], **facts.get("secrets", {})}
     return {**control, **facts, "secrets": secrets, "managers": known, "seats": seats}
 
@@ -222,13 +222,11 @@ def break_change(control: Control, lease: ChangeLease | None, lease_id: str) -> 
 
 
 def end_change(control: Control, lease_id: str) -> Control:
-    """End the lease with that ID, if it is still held."""
     held = control["change"]
     return {**control, "change": None} if held and held["id"] == lease_id else control
 
 
 def end_broken(control: Control, lease_id: str) -> Control:
-    """End the lease with that ID, if it is marked as broken."""
     return end_change(control, lease_id) if control["change"] and control["change"].get("broken") else control
 
 
@@ -252,8 +250,8 @@ def cancel_recovery(control: Control, managers: Iterable[Manager]) -> Control:
     if control["phase"] != RECOVERING:
         return control
     known = list(managers)
-    back = {one["node_id"] for one in known}
-    removed = [one for one in control["removed"] if one not in back]
+    back = {manager["node_id"] for manager in known}
+    removed = [key for key in control["removed"] if key not in back]
     return {**control, "phase": FORMED, "managers": known, "removed": removed}
 
 
@@ -267,9 +265,10 @@ def end_recovery(control: Control, member: Manager, swarm: Published, gone: Iter
     if control["phase"] not in (FORMED, RECOVERING):
         raise Refused(f"there is no swarm to recover: the cluster is {control['phase']}")
     seats: dict[str, Seat] = {member["instance"]: {"address": member["address"], "node_id": member["node_id"]}}
-    now: Control = {**control, **swarm, "secrets": {**control["secrets"], **swarm.get("secrets", {})}, "phase": FORMED}
+    secrets = {**control["secrets"], **swarm.get("secrets", {})}
+    formed: Control = {**control, **swarm, "secrets": secrets, "phase": FORMED}
     removed = _without(control, member["node_id"], set(gone))
-    return {**now, "managers": [member], "seats": seats, "removed": removed, "change": None, "rotation": None}
+    return {**formed, "managers": [member], "seats": seats, "removed": removed, "change": None, "rotation": None}
 
 
 def _list_manager_ids(control: Control) -> set[str]:
@@ -280,7 +279,7 @@ def _list_manager_ids(control: Control) -> set[str]:
 def _without(control: Control, node_id: str, more: Set[str]) -> list[str]:
     """The IDs of removed nodes with those in `more`, without `node_id`."""
     before = control["removed"]
-    return [one for one in (*before, *sorted(more - set(before))) if one != node_id][-_REMEMBERED:]
+    return [key for key in (*before, *sorted(more - set(before))) if key != node_id][-_REMEMBERED:]
 
 
 def begin_rotation(control: Control, lease: RotationLease, instead_of: str = "") -> Control:
@@ -292,7 +291,6 @@ def begin_rotation(control: Control, lease: RotationLease, instead_of: str = "")
 
 
 def end_rotation(control: Control, lease_id: str) -> Control:
-    """End the lease of a rotation, if it is still held with that ID."""
     held = control["rotation"]
     return {**control, "rotation": None} if held and held["id"] == lease_id else control
 

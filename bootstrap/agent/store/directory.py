@@ -19,7 +19,8 @@ from . import NO_GENERATION, Event, StaleWrite, Store, StoreUnavailable
 # Workers have only worker/ mounted, read-only. The modes protect the other folders a second time.
 _FOLDERS = {"control": 0o755, "worker": 0o750, "manager": 0o700, "audit": 0o700, "health": 0o700}
 _FILES = {"control": 0o644, "worker": 0o644, "manager": 0o600, "audit": 0o600, "health": 0o600}
-_DEAD, _OLD = 5.0, 600.0  # seconds after which a temporary file is deleted: if its process is gone, or in any case
+_DEAD = 5.0  # seconds after which a temporary file is deleted if its process is gone
+_OLD = 600.0  # and in any case
 KEPT = 5000  # number of events that are kept: about a month of a busy cluster, at most 20 MB
 _STAGED = re.compile(r"\.(\d+)\.[0-9a-f]{12}")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
@@ -127,11 +128,11 @@ class DirectoryStore(Store):
         """All files of a folder with their content. Deleted and damaged files are left out."""
         for name in sorted(self._names(folder)):
             try:
-                found = json.loads(self._text(folder, name))
+                document = json.loads(self._text(folder, name))
             except (StoreUnavailable, ValueError):
                 continue
-            if isinstance(found, dict):
-                yield name, found
+            if isinstance(document, dict):
+                yield name, document
 
     def _names(self, folder: str) -> list[str]:
         try:
@@ -146,14 +147,14 @@ class DirectoryStore(Store):
         with contextlib.suppress(OSError):  # deleted by another host, or the disk is full: the next event tries again
             os.unlink(self._file(folder, name))
 
-    def _delete_leftovers(self, mine: str) -> None:
+    def _delete_leftovers(self, own_file: str) -> None:
         """Delete temporary files that killed writers left behind.
 
         Their age is compared with a new file in the same folder, so that both times are of one clock. A missing process
         may run on another host. If a slow writer loses its file, it treats the outcome as unknown and reads again.
         """
-        with contextlib.suppress(OSError), os.scandir(os.path.dirname(mine)) as entries:
-            now = os.stat(mine).st_mtime
+        with contextlib.suppress(OSError), os.scandir(os.path.dirname(own_file)) as entries:
+            now = os.stat(own_file).st_mtime
             for entry in entries:
                 if _is_left_over(entry, now):
                     os.unlink(entry.path)
@@ -229,11 +230,10 @@ class BackupFolder:
     def names(self) -> list[str]:
         """The names, oldest first."""
         with self._translated("list the backups"):
-            found = os.listdir(self._path) if os.path.isdir(self._path) else []
-        return sorted(name[: -len(BACKUP_SUFFIX)] for name in found if name.endswith(BACKUP_SUFFIX))
+            files = os.listdir(self._path) if os.path.isdir(self._path) else []
+        return sorted(name[: -len(BACKUP_SUFFIX)] for name in files if name.endswith(BACKUP_SUFFIX))
 
     def read(self, name: str) -> bytes:
-        """The content of a backup."""
         with self._translated(f"read {name}"), open(self._file(name), "rb") as file:
             return file.read()
 

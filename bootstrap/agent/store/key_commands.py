@@ -48,22 +48,22 @@ class KeyCommands:
 
     def load(self) -> list[str]:
         """The stored keys, the newest first."""
-        found = _KEY.findall(self._run("load"))
-        if not found:
+        keys = _KEY.findall(self._run("load"))
+        if not keys:
             raise CommandFailed("load", "it printed no unlock key")
-        return list(dict.fromkeys(found))
+        return list(dict.fromkeys(keys))
 
     def save(self, key: str) -> None:
         """Store the key in the first line, and the earlier keys in the lines after it. Checks that `load` prints it."""
         try:
-            earlier = [one for one in self.load() if one != key]
+            earlier = [other for other in self.load() if other != key]
         except CommandFailed:  # nothing is stored yet
             earlier = []
-        self._run("save", "".join(f"{one}\n" for one in [key, *earlier][:_KEPT]))
+        self._run("save", "".join(f"{other}\n" for other in [key, *earlier][:_KEPT]))
         if key not in self.load():
             raise CommandFailed("load", "it does not print the key that `save` has just stored")
 
-    def _run(self, name: str, given: str = "") -> str:
+    def _run(self, name: str, text: str = "") -> str:
         import subprocess
 
         try:
@@ -74,7 +74,7 @@ class KeyCommands:
         except OSError as error:
             raise CommandFailed(name, f"it does not start: {error.strerror}") from None
         with process:
-            output = _output_of(process, given, time.monotonic() + DEADLINE)
+            output = _output_of(process, text, time.monotonic() + DEADLINE)
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)
                 raise CommandFailed(name, f"it did not end within {DEADLINE:g} s, or printed too much")
@@ -84,11 +84,11 @@ class KeyCommands:
         return output
 
 
-def _output_of(process: subprocess.Popen[bytes], given: str, until: float) -> str:
-    """Send `given`, then read until the command ends or fails to. A child that it left behind may keep the pipe open."""
+def _output_of(process: subprocess.Popen[bytes], text: str, until: float) -> str:
+    """Send `text`, then read until the command ends or fails to. A child that it left behind may keep the pipe open."""
     stdin, stdout = cast("IO[bytes]", process.stdin), cast("IO[bytes]", process.stdout)
     with contextlib.suppress(OSError):  # it does not read its input
-        stdin.write(given.encode())
+        stdin.write(text.encode())
     stdin.close()
     output, closed = b"", False
     while time.monotonic() < until and len(output) <= _LONGEST:

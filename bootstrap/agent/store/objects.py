@@ -58,12 +58,12 @@ class ObjectStore(Store):
     def read(self) -> tuple[Control, Generation]:
         """See Store. A single answer does not prove absence: S3 can be wrong for a while after versioning was enabled."""
         key = self._key("control", "cluster")
-        found = self._doors.get(key)
-        if found is None and key in self._doors.keys(key):
+        stored = self._doors.get(key)
+        if stored is None and key in self._doors.keys(key):
             raise StoreUnavailable("the control object exists but cannot be read yet", where=key)
-        if found is None:
+        if stored is None:
             return parse_control(None), NO_GENERATION
-        return parse_control(self._mapping(found[0], "the control object")), found[1]
+        return parse_control(self._mapping(stored[0], "the control object")), stored[1]
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         text = json.dumps(stored_form(control), indent=1, sort_keys=True).encode()
@@ -115,22 +115,22 @@ class ObjectStore(Store):
         return [key.rsplit("/", 1)[1][: -len(BACKUP_SUFFIX)] for key in keys if key.endswith(BACKUP_SUFFIX)]
 
     def read_backup(self, name: str) -> bytes:
-        found = self._doors.get(self._key("backup", name, BACKUP_SUFFIX))
-        if found is None:
+        stored = self._doors.get(self._key("backup", name, BACKUP_SUFFIX))
+        if stored is None:
             raise StoreUnavailable("the backup does not exist", where=name)
-        return found[0]
+        return stored[0]
 
     def delete_backup(self, name: str) -> None:
         self._doors.delete(self._key("backup", name, BACKUP_SUFFIX))
 
     def _documents(self, folder: str) -> dict[str, Any]:
         """All objects of a folder by name. Objects that were deleted in the meantime or are damaged are left out."""
-        found = {}
+        documents = {}
         for key in self._doors.keys(f"{self._cluster}/{folder}/"):
             answer = self._doors.get(key)
             with suppress(StoreUnavailable):
-                found[key.rsplit("/", 1)[1][: -len(".json")]] = self._mapping(answer[0] if answer else b"", key)
-        return found
+                documents[key.rsplit("/", 1)[1][: -len(".json")]] = self._mapping(answer[0] if answer else b"", key)
+        return documents
 
     def _mapping(self, text: bytes, what: str) -> dict[str, Any]:
         try:

@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from .directory import BackupFolder, DirectoryStore
     from .key_commands import KeyCommands
 
-CONTROL, HEALTH = "bootstrap.control", "bootstrap.health"  # labels of config objects
+CONTROL = "bootstrap.control"  # labels of config objects
+HEALTH = "bootstrap.health"
 NAME = "bootstrap"  # the config object with the control object
 _DATA = "The state of this cluster is in the labels of this object. It is kept by the program `bootstrap`.\n"
 _INSTANCE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
@@ -76,11 +77,11 @@ class SwarmStore(Store):
 
     def read(self) -> tuple[Control, Generation]:
         """See Store. A machine that is not a manager reads its invitation or the copy."""
-        manager, found = self._object(CONTROL, NAME)
-        if manager and found is None and self._restore():
-            manager, found = self._object(CONTROL, NAME)
-        if found is not None:
-            control, generation = parse_control(self._parsed(found)), int(found["Version"]["Index"])
+        manager, config = self._object(CONTROL, NAME)
+        if manager and config is None and self._restore():
+            manager, config = self._object(CONTROL, NAME)
+        if config is not None:
+            control, generation = parse_control(self._parsed(config)), int(config["Version"]["Index"])
             try:
                 self.keep(control, generation)
             except OSError:  # a manager with a full disk must still be able to work; an older copy is good enough
@@ -98,21 +99,21 @@ class SwarmStore(Store):
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         """See Store. Only managers can change a published control object."""
-        manager, found = self._object(CONTROL, NAME)
+        manager, config = self._object(CONTROL, NAME)
         if not manager:
             if self._invited or self._copy():
                 raise Refused("only managers can change a published cluster: run `bootstrap up`", code="not_manager")
             return self._files.swap(control, generation)
-        if found is None:
+        if config is None:
             if self._files.read()[1] != generation:
                 raise StaleWrite(self._folder)
             self._create(NAME, CONTROL, stored_form(control))
-        elif int(found["Version"]["Index"]) != generation:
+        elif int(config["Version"]["Index"]) != generation:
             raise StaleWrite(self._folder)
         else:
-            self._update(found, CONTROL, stored_form(control))
-        now, index = self.read()
-        if now != control:
+            self._update(config, CONTROL, stored_form(control))
+        stored, index = self.read()
+        if stored != control:
             raise StaleWrite(self._folder)  # another manager has changed it since
         return index
 
@@ -157,22 +158,22 @@ class SwarmStore(Store):
         if not _INSTANCE.fullmatch(instance):
             raise StoreUnavailable(f"{instance!r} is not a valid name for a machine", where="swarm")
         name = f"{NAME}-health-{instance}"
-        manager, found = self._object(HEALTH, name)
+        manager, config = self._object(HEALTH, name)
         if not manager:
             raise StoreUnavailable("only managers can store health reports", where="swarm")
-        if found is None:
+        if config is None:
             self._create(name, HEALTH, dict(facts))
         else:
-            self._update(found, HEALTH, dict(facts))
+            self._update(config, HEALTH, dict(facts))
 
     def beats(self) -> dict[str, Beat]:
         begin = f"{NAME}-health-"
-        return {one["Spec"]["Name"][len(begin) :]: self._parsed(one, HEALTH) for one in self._objects(HEALTH)}
+        return {config["Spec"]["Name"][len(begin) :]: self._parsed(config, HEALTH) for config in self._objects(HEALTH)}
 
     def forget_beat(self, instance: str) -> None:
-        for one in self._objects(HEALTH):
-            if one["Spec"]["Name"] == f"{NAME}-health-{instance}":
-                self._call(partial(self._engine.delete, "configs", one["ID"]))
+        for config in self._objects(HEALTH):
+            if config["Spec"]["Name"] == f"{NAME}-health-{instance}":
+                self._call(partial(self._engine.delete, "configs", config["ID"]))
 
     def keeps_backups(self) -> bool:
         return bool(self._backup_folder())
@@ -240,45 +241,45 @@ class SwarmStore(Store):
 
     def _copy(self) -> dict[str, Any]:
         try:
-            found = json.loads(read_file(os.path.join(self._folder, CONTROL_COPY)))
+            copy = json.loads(read_file(os.path.join(self._folder, CONTROL_COPY)))
         except ValueError:
             return {}
-        return found if isinstance(found, dict) and isinstance(found.get("control"), dict) else {}
+        return copy if isinstance(copy, dict) and isinstance(copy.get("control"), dict) else {}
 
     def _object(self, label: str, name: str) -> tuple[bool, dict[str, Any] | None]:
         """Whether this machine is a manager, and the config object. Raises StoreUnavailable without a quorum."""
         try:
-            found = self._engine.labelled("configs", label)
+            configs = self._engine.labelled("configs", label)
         except EngineError as error:
             if error.kind in _OUTSIDE or error.code == "engine_down":
                 return False, None
             raise StoreUnavailable(error.what, where="swarm") from None
-        return True, next((one for one in found if one["Spec"]["Name"] == name), None)
+        return True, next((config for config in configs if config["Spec"]["Name"] == name), None)
 
     def _objects(self, label: str) -> list[dict[str, Any]]:
-        found: list[dict[str, Any]] = self._call(lambda: self._engine.labelled("configs", label))
-        return found
+        configs: list[dict[str, Any]] = self._call(lambda: self._engine.labelled("configs", label))
+        return configs
 
     def _create(self, name: str, label: str, value: Any) -> None:
         spec = {"Name": name, "Labels": {label: _text(value)}, "Data": encode(_DATA)}
         self._call(lambda: self._engine.request("POST", "/configs/create", spec))
 
-    def _update(self, found: dict[str, Any], label: str, value: Any) -> None:
-        spec = {**found["Spec"], "Labels": {**found["Spec"]["Labels"], label: _text(value)}}
-        path, version = f"/configs/{found['ID']}/update", found["Version"]["Index"]
+    def _update(self, config: dict[str, Any], label: str, value: Any) -> None:
+        spec = {**config["Spec"], "Labels": {**config["Spec"]["Labels"], label: _text(value)}}
+        path, version = f"/configs/{config['ID']}/update", config["Version"]["Index"]
         self._call(lambda: self._engine.request("POST", path, spec, version=version))
 
-    def _parsed(self, found: dict[str, Any], label: str = CONTROL) -> Any:
+    def _parsed(self, config: dict[str, Any], label: str = CONTROL) -> Any:
         try:
-            value = json.loads(found["Spec"]["Labels"][label])
+            value = json.loads(config["Spec"]["Labels"][label])
         except (KeyError, ValueError):
             value = None
         if not isinstance(value, dict):
-            raise StoreUnavailable(f"the label {label} of the config {found['Spec']['Name']} is damaged", where="swarm")
+            what = f"the label {label} of the config {config['Spec']['Name']} is damaged"
+            raise StoreUnavailable(what, where="swarm")
         return value
 
     def _call(self, call: Any) -> Any:
-        """Translate the engine's errors into those of a store."""
         try:
             return call()
         except EngineError as error:

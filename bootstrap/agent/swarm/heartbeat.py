@@ -39,10 +39,10 @@ def room(context: Context) -> tuple[int, int]:
 
     From version 29 on, engines on new machines keep images in containerd's directory, which may be on its own disk.
     """
-    found = [disk(context.swarm_dir)]
+    disks = [disk(context.swarm_dir)]
     if os.path.isdir(context.paths.at(_CONTAINERD)):
-        found.append(disk(context.paths.at(_CONTAINERD)))
-    return min(found, key=lambda one: one[0] - _needed_room(one[1]))
+        disks.append(disk(context.paths.at(_CONTAINERD)))
+    return min(disks, key=lambda space: space[0] - _needed_room(space[1]))
 
 
 def is_full(free: int, total: int) -> bool:
@@ -59,7 +59,6 @@ def _needed_room(total: int) -> int:
 
 
 def note_restart(context: Context) -> None:
-    """Record that bootstrap restarted the engine on purpose."""
     replace_file(_restart_note(context), _read_engine_pid(context), lasting=False)
 
 
@@ -119,12 +118,7 @@ class Heartbeat:
         self._count, self._last_beat = self._count + 1, now
         try:
             free, total = room(self._context)
-            facts: Beat = {
-                "n": self._count,
-                "disk_free": free,
-                "disk_total": total,
-                "raft_restarts": len(self._stops),
-            }
+            facts: Beat = {"n": self._count, "disk_free": free, "disk_total": total, "raft_restarts": len(self._stops)}
             how: Beat = {"serves": self._served, "led": self._node if self._led else "", "engine": self._version}
             self._context.store.beat(self._instance, {**facts, **how})
             self._heard = True

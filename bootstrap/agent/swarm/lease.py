@@ -48,7 +48,7 @@ class Lease:
     def take(self) -> None:
         """Take the lease. Raises Refused while another process holds it."""
         lease: ChangeLease = {"id": self._id, "instance": self._instance, "node_id": self._node_id}
-        self._swap(lambda now: rules.begin_change(now, lease))
+        self._swap(lambda stored: rules.begin_change(stored, lease))
         self._renewed = self._context.clock.now()
 
     def check(self) -> None:
@@ -57,12 +57,12 @@ class Lease:
 
     def renew(self) -> None:
         """Renew the lease if a quarter of its term has passed. Raises Refused if it was ended."""
-        now = self._context.clock.now()
-        if now - self._renewed < TERM / 4:
+        stored = self._context.clock.now()
+        if stored - self._renewed < TERM / 4:
             self.check()
             return
-        self._swap(lambda held: rules.renew_change(held, self._id))
-        self._renewed = now
+        self._swap(lambda stored: rules.renew_change(stored, self._id))
+        self._renewed = stored
 
     def demote(self, version: int) -> bool:
         """Demote the node of the lease if it still has that version. Returns False if it changed."""
@@ -80,9 +80,9 @@ class Lease:
     def give_back(self) -> None:
         """End the lease. If a demotion got no answer, only mark it as broken, so that the leader fences the node."""
         if self._unsure:
-            self._swap(lambda now: rules.break_change(now, now["change"], self._id))
+            self._swap(lambda stored: rules.break_change(stored, stored["change"], self._id))
         else:
-            self._swap(lambda now: rules.end_change(now, self._id))
+            self._swap(lambda stored: rules.end_change(stored, self._id))
 
     def _swap(self, change: Change) -> None:
         rules.swap(self._context.store, change, self._by, sleep=self._context.clock.sleep)
@@ -90,7 +90,6 @@ class Lease:
 
 @contextlib.contextmanager
 def held(lease: Lease) -> Iterator[Lease]:
-    """Hold the lease for a `with` block."""
     lease.take()
     try:
         yield lease
@@ -105,17 +104,17 @@ class LeaseBreaker:
         self._context = context
         self._seen: tuple[Any, float] = (None, 0.0)
 
-    def check(self, control: Control, mine: str) -> None:
+    def check(self, control: Control, own_id: str) -> None:
         """Check the current lease. Its age is measured with this machine's own clock."""
-        lease, now = control["change"], self._context.clock.now()
+        lease, stored = control["change"], self._context.clock.now()
         if lease != self._seen[0]:
-            self._seen = (lease, now)
-        if lease and (lease.get("broken") or now - self._seen[1] >= TERM):
-            self._end(lease, mine)
+            self._seen = (lease, stored)
+        if lease and (lease.get("broken") or stored - self._seen[1] >= TERM):
+            self._end(lease, own_id)
 
-    def _end(self, lease: ChangeLease, mine: str) -> None:
+    def _end(self, lease: ChangeLease, own_id: str) -> None:
         store = self._context.store
-        control, _ = rules.swap(store, lambda now: rules.break_change(now, lease, lease["id"]), mine)
+        control, _ = rules.swap(store, lambda stored: rules.break_change(stored, lease, lease["id"]), own_id)
         marked = control["change"]
         if not marked or marked["id"] != lease["id"] or not marked.get("broken"):
             return  # the holder renewed it in the meantime
@@ -123,7 +122,7 @@ class LeaseBreaker:
         reach("lease.broken")
         fence(self._context, lease["node_id"])
         reach("lease.fenced")
-        rules.swap(store, lambda now: rules.end_broken(now, lease["id"]), mine)
+        rules.swap(store, lambda stored: rules.end_broken(stored, lease["id"]), own_id)
         self._context.record("end lease", node=lease["node_id"] or lease["instance"], epoch=control["epoch"])
 
 

@@ -39,8 +39,8 @@ def has_ipsec(run: str) -> bool | None:
 
 def read(engine: Engine, cluster: str) -> list[NetworkReport]:
     """All overlay networks of the swarm except its ingress network."""
-    found = engine.request("GET", "/networks", filters='{"driver":["overlay"]}') or []
-    return [_describe_network(raw, cluster) for raw in found if raw.get("Scope") == "swarm" and not raw.get("Ingress")]
+    listed = engine.request("GET", "/networks", filters='{"driver":["overlay"]}') or []
+    return [_describe_network(raw, cluster) for raw in listed if raw.get("Scope") == "swarm" and not raw.get("Ingress")]
 
 
 def create(engine: Engine, cluster: str, wanted: Network) -> Done:
@@ -86,7 +86,7 @@ def _find_users(engine: Engine, network: NetworkReport) -> list[str]:
         services = engine.request("GET", "/services") or []
     except EngineError:
         return []
-    return sorted(one["Spec"]["Name"] for one in services if is_used(network, one))
+    return sorted(service["Spec"]["Name"] for service in services if is_used(network, service))
 
 
 def _has_containers(engine: Engine, network: str) -> bool:
@@ -95,18 +95,17 @@ def _has_containers(engine: Engine, network: str) -> bool:
         tasks = engine.request("GET", "/tasks", filters='{"runtime":["attachment"],"desired-state":["running"]}') or []
     except EngineError:
         return False
-    return any(one["Network"]["ID"] == network for task in tasks for one in task.get("NetworksAttachments") or ())
+    return any(link["Network"]["ID"] == network for task in tasks for link in task.get("NetworksAttachments") or ())
 
 
 def is_used(network: NetworkReport, service: dict[str, Any]) -> bool:
-    """Whether the service is attached to this network of `read`."""
     spec = service["Spec"]
     attached = [*((spec.get("TaskTemplate") or {}).get("Networks") or ()), *(spec.get("Networks") or ())]
-    return any(one.get("Target") in (network["id"], network["name"]) for one in attached)
+    return any(link.get("Target") in (network["id"], network["name"]) for link in attached)
 
 
 def _find_network(engine: Engine, cluster: str, name: str) -> NetworkReport | None:
-    return next((one for one in read(engine, cluster) if one["name"] == name), None)
+    return next((network for network in read(engine, cluster) if network["name"] == name), None)
 
 
 def _describe_network(raw: dict[str, Any], cluster: str) -> NetworkReport:

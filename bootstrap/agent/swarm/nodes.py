@@ -21,12 +21,7 @@ from bootstrap.agent.engine import dockerd
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.control import Control
-from bootstrap.agent.protocol.names import (
-    LABEL_AGENT,
-    LABEL_HOLD,
-    LABEL_INSTANCE,
-    recorded_versions,
-)
+from bootstrap.agent.protocol.names import LABEL_AGENT, LABEL_HOLD, LABEL_INSTANCE, recorded_versions
 
 if TYPE_CHECKING:
     from bootstrap.agent.context import Clock
@@ -84,7 +79,6 @@ class Node(NamedTuple):
 
 
 def parse(raw: dict[str, Any]) -> Node:
-    """A node from the Engine API's JSON."""
     spec, described, status = dict(raw.get("Spec") or {}), raw.get("Description") or {}, raw.get("Status") or {}
     emptying = end_emptying(spec)
     seat, engine, platform = raw.get("ManagerStatus"), described.get("Engine") or {}, described.get("Platform") or {}
@@ -114,10 +108,10 @@ def parse(raw: dict[str, Any]) -> Node:
 def end_emptying(spec: dict[str, Any]) -> str:
     """Remove the label EMPTYING from a node's spec, and end its pause. Returns the label, or "" if there was none."""
     labels = spec["Labels"] = dict(spec.get("Labels") or {})
-    found = str(labels.pop(EMPTYING, ""))
-    if found and spec.get("Availability") == "pause":  # else an operator has changed it
-        spec["Availability"] = found.partition(":")[0]
-    return found
+    label = str(labels.pop(EMPTYING, ""))
+    if label and spec.get("Availability") == "pause":  # else an operator has changed it
+        spec["Availability"] = label.partition(":")[0]
+    return label
 
 
 def read(engine: Engine) -> list[Node]:
@@ -126,7 +120,6 @@ def read(engine: Engine) -> list[Node]:
 
 
 def find(nodes: list[Node], node_id: str) -> Node | None:
-    """The node with that ID, or None."""
     return next((node for node in nodes if node.id == node_id), None)
 
 
@@ -161,7 +154,6 @@ def ask_leader(clock: Clock, ask: Callable[[], T]) -> T:
 
 
 def version_of(engine: Engine, node_id: str) -> int:
-    """The current version of a node."""
     return int(engine.request("GET", f"/nodes/{node_id}")["Version"]["Index"])
 
 
@@ -195,7 +187,6 @@ def agent_versions(node: Node) -> list[str]:
 
 
 def record_agent(engine: Engine, node_id: str, version: str) -> None:
-    """Label a node with the version of the agent that was installed on it."""
     earlier = agent_versions(parse(engine.request("GET", f"/nodes/{node_id}")))
 
     def edit(spec: dict[str, Any]) -> None:
@@ -225,10 +216,10 @@ def running_tasks(engine: Engine, node_id: str) -> int:
     return sum(1 for task in engine.tasks(node_id) if (task.get("Status") or {}).get("State") in _RUNNING)
 
 
-def identify(control: Control, found: Iterable[Node], machines: Machines = None) -> list[Node]:
+def identify(control: Control, nodes: Iterable[Node], machines: Machines = None) -> list[Node]:
     """Add `instance` and `sure` to each node, and correct the hostname if the swarm shows another node's."""
     held = holders(control, machines or {})
-    return [_identified(node, held.get(node.id), machines or {}) for node in found]
+    return [_identified(node, held.get(node.id), machines or {}) for node in nodes]
 
 
 def holders(control: Control, machines: Mapping[str, Machine]) -> dict[str, str]:
@@ -241,9 +232,9 @@ def holders(control: Control, machines: Mapping[str, Machine]) -> dict[str, str]
     return held
 
 
-def named_instances(control: Control, found: Iterable[Node] = ()) -> set[str]:
+def named_instances(control: Control, nodes: Iterable[Node] = ()) -> set[str]:
     """Every instance that a seat or a node names. If one is missing in the provider's list, the list may be late."""
-    named = {one for node in found for one in (node.instance, node.claim, node.labels.get(LABEL_INSTANCE)) if one}
+    named = {name for node in nodes for name in (node.instance, node.claim, node.labels.get(LABEL_INSTANCE)) if name}
     return named | set(control["seats"])
 
 
@@ -255,18 +246,19 @@ def machine_of(node: Node, machines: Machines) -> Machine | None:
     return machine
 
 
-def proven_gone(control: Control, found: list[Node], machines: Machines) -> set[str]:
+def proven_gone(control: Control, nodes: list[Node], machines: Machines) -> set[str]:
     """IDs of nodes whose machine is terminated, has joined again as another node, or has reported that it left."""
     lost = {seat["node_id"] for seat in control["seats"].values() if seat.get("lost")}
     alike: dict[str, list[Node]] = {}  # by instance and by address, as comparing all nodes would take long
-    for node in found:
+    for node in nodes:
         for key in filter(None, {node.instance, node.address}):
             alike.setdefault(key, []).append(node)
     return {
-        node.id for node in found
+        node.id
+        for node in nodes
         if node.id in lost
         or _is_gone(node, [*alike.get(node.instance or "", ()), *alike.get(node.address, ())], machines)
-    }  # fmt: skip
+    }
 
 
 def _is_gone(node: Node, alike: list[Node], machines: Machines) -> bool:
@@ -312,8 +304,8 @@ def _identify_by_labels(node: Node, machines: Mapping[str, Machine]) -> tuple[st
     alone is not certain if the node's address belongs to another machine.
     """
     label = node.labels.get(LABEL_INSTANCE)
-    named = {one for one in (label, node.claim) if one}
-    placed = [one for one in named if one in machines and machines[one].has(node.address)]
+    named = {name for name in (label, node.claim) if name}
+    placed = [name for name in named if name in machines and machines[name].has(node.address)]
     if len(placed) == 1:
         return placed[0], True
     if len(named) != 1:

@@ -40,7 +40,6 @@ class History:
         return self.window / SAMPLES
 
     def is_due(self, now: float) -> bool:
-        """Whether it is time for the next sample."""
         return now - self._looked >= self.pause
 
     def add(
@@ -125,7 +124,7 @@ class Watch:
         if self._heartbeat is not None:
             self._heartbeat.beat()
         try:
-            found = identify(self.control, nodes.read(self._context.engine))
+            all_nodes = identify(self.control, nodes.read(self._context.engine))
         except RETRYABLE:
             self.history.lapse()
             self._note_quorum(False)
@@ -134,12 +133,12 @@ class Watch:
         now = self._context.clock.now()
         with contextlib.suppress(*RETRYABLE):  # without new reports, the known ones simply get older
             self._heartbeats.update(now, self._context.store.beats())
-        self._instances = {node.id: node.instance or "" for node in found if node.member}
+        self._instances = {node.id: node.instance or "" for node in all_nodes if node.member}
         ailing = {key: self._heartbeats.ailment(instance, now) for key, instance in self._instances.items()}
         self.ailing = {self._instances[key]: why for key, why in ailing.items() if why}
         back = {key for key, instance in self._instances.items() if self._heartbeats.has_leader(instance, key, now)}
-        self.history.add(now, found, frozenset(key for key, why in ailing.items() if why), back)
-        return found
+        self.history.add(now, all_nodes, frozenset(key for key, why in ailing.items() if why), back)
+        return all_nodes
 
     def is_member(self, node_id: str) -> bool:
         """Whether the node had a raft seat in the last sample."""
@@ -149,18 +148,18 @@ class Watch:
         if self._heartbeat is not None:
             self._heartbeat.note_quorum(answered)
 
-    def view(self, control: Control, found: list[Node], proven: Set[str], besides: str = "") -> guard.Managers:
+    def view(self, control: Control, all_nodes: list[Node], proven: Set[str], besides: str = "") -> guard.Managers:
         """The guard's view of the managers. `proven` are IDs of nodes that are certainly gone."""
         if not exists(control):
             raise Refused("the cluster has no control object, so the number of its managers is unknown")
         now = self._context.clock.now()
-        members = frozenset(node.id for node in found if node.member)
+        members = frozenset(node.id for node in all_nodes if node.member)
         stable = self.history.stable(now) & members
         target = int(control["managers_target"]) - bool(control["surge"])  # `replace` adds one seat for a while
         return guard.Managers(
-            members, stable, frozenset(one for one in members - stable if self._is_dead(one, now, control, proven)),
+            members, stable, frozenset(key for key in members - stable if self._is_dead(key, now, control, proven)),
             target, single=target == 1,
-            in_flight=next((one.hostname or one.id for one in found if one.id != besides and _changes_role(one)), ""),
+            in_flight=next((node.hostname or node.id for node in all_nodes if node.id != besides and _changes_role(node)), ""),
             settled=self.history.leader_age(now) >= timer(control, "settle"),
         )  # fmt: skip
 
@@ -201,13 +200,13 @@ class Watch:
         `dead_only`: it may only be removed if it is dead. `doomed`: its machine will be terminated in any case.
         """
         self.control = control
-        found = self.sample()
-        node = nodes.find(found, node_id)
+        all_nodes = self.sample()
+        node = nodes.find(all_nodes, node_id)
         if dead_only and node and node_id not in proven and self.is_recovering(control, node):
             return "it is recovering"
         rule = guard.refuse_doomed if doomed else guard.refuse_dead if dead_only else guard.refuse_removal
-        why = rule(self.view(control, found, proven, besides=node_id), node_id)
-        ill = [f"{node.hostname}: {self.ailing[node.instance]}" for node in found if node.instance in self.ailing]
+        why = rule(self.view(control, all_nodes, proven, besides=node_id), node_id)
+        ill = [f"{node.hostname}: {self.ailing[node.instance]}" for node in all_nodes if node.instance in self.ailing]
         return f"{why} ({'; '.join(ill)})" if why and ill else why
 
     def is_failing(self, node_id: str) -> bool:
