@@ -20,7 +20,8 @@ from pathlib import Path
 
 from bootstrap.errors import UsageError
 
-VARIABLE, FOLDER = "BOOTSTRAP_CHECKPOINT", "BOOTSTRAP_CHECKPOINT_DIR"
+VARIABLE = "BOOTSTRAP_CHECKPOINT"
+FOLDER = "BOOTSTRAP_CHECKPOINT_DIR"
 MODES = ("kill", "interrupt", "hold")
 PATIENCE = 120.0  # seconds that a run is held, in case the test has ended
 POLL = 0.02
@@ -46,7 +47,6 @@ def watch(watcher: Watcher | None) -> None:
 
 
 def _act(name: str) -> None:
-    """Do what the environment variables say for this step."""
     with _lock:
         _count[name] += 1
         number = _count[name]
@@ -76,8 +76,8 @@ def _modes() -> dict[tuple[str, int], str]:
 
 
 def _folder() -> Path | None:
-    given = os.environ.get(FOLDER)
-    return Path(given) if given else None
+    folder = os.environ.get(FOLDER)
+    return Path(folder) if folder else None
 
 
 def _note(name: str) -> None:

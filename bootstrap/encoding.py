@@ -18,7 +18,6 @@ class Encoding:
         return data[len(self.mark) :].decode(self.codec, errors)
 
     def encode(self, text: str) -> bytes:
-        """The text as the bytes of a file."""
         return self.mark + text.encode(self.codec)
 
 

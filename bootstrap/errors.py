@@ -24,10 +24,7 @@ DISK_FAULTS = {  # errors that the disk causes, with the fix
 ACCESS = frozenset({errno.EACCES, errno.EPERM})  # missing permissions
 OF_ROOT = ("/dev", "/etc", "/proc", "/run", "/sys", "/usr", "/var/cache", "/var/lib")
 # Environment variables that move the folders of `local`.
-OF_ROOT_BY_NAME = (
-    "BOOTSTRAP_LOCAL_DIR",
-    "BOOTSTRAP_CACHE_DIR",
-)
+OF_ROOT_BY_NAME = ("BOOTSTRAP_LOCAL_DIR", "BOOTSTRAP_CACHE_DIR")
 
 
 class BootstrapError(Exception):
@@ -78,12 +75,12 @@ class FailedTogether(BootstrapError):  # noqa: N818 - it contains several errors
     """
 
     def __init__(self, errors: tuple[BootstrapError, ...], *, alone: bool = False, keys: Iterable[str] = ()) -> None:
-        again = "run the same command again to continue"
+        rerun = "run the same command again to continue"
         if len(errors) == 1:
-            (one,) = errors
-            super().__init__(one.what, where=one.where, fix=one.fix or again, code=one.code)
+            (error,) = errors
+            super().__init__(error.what, where=error.where, fix=error.fix or rerun, code=error.code)
         else:
-            super().__init__(f"{len(errors)} steps failed: {'; '.join(str(one) for one in errors)}", fix=again)
+            super().__init__(f"{len(errors)} steps failed: {'; '.join(str(error) for error in errors)}", fix=rerun)
         self.errors, self.keys = errors, frozenset(keys)
         self.alone = alone
 
@@ -116,4 +113,4 @@ def disk_error(error: OSError, where: str = "") -> BootstrapError:
 def _of_root(path: str) -> bool:
     """Whether only root may change the path: it belongs to the system or to `local`."""
     named = (os.environ[name] for name in OF_ROOT_BY_NAME if os.environ.get(name))
-    return any(Path(path).absolute().is_relative_to(Path(one).absolute()) for one in (*OF_ROOT, *named))
+    return any(Path(path).absolute().is_relative_to(Path(folder).absolute()) for folder in (*OF_ROOT, *named))

@@ -43,22 +43,20 @@ class Hierarchy:
 
 def parse(mountinfo: str) -> list[Hierarchy]:
     """Return the hierarchies in the text of /proc/self/mountinfo, without duplicates, in mount order."""
-    found: dict[str, Hierarchy] = {}
+    trees: dict[str, Hierarchy] = {}
     for line in mountinfo.splitlines():
         left, _, right = line.partition(" - ")
         kind, _, options = right.split(" ", 2)
         device, path = left.split(" ")[2], Path(left.split(" ")[4])
         if kind == "cgroup2":
-            found.setdefault(device, Hierarchy(path))
+            trees.setdefault(device, Hierarchy(path))
         elif kind == "cgroup":
-            found.setdefault(
-                device, Hierarchy(path, tuple(option for option in options.split(",") if option not in MODES))
-            )
-    return list(found.values())
+            controllers = tuple(option for option in options.split(",") if option not in MODES)
+            trees.setdefault(device, Hierarchy(path, controllers))
+    return list(trees.values())
 
 
 def hierarchies() -> list[Hierarchy]:
-    """Return the hierarchies of this machine."""
     return parse(Path("/proc/self/mountinfo").read_text())
 
 
@@ -101,7 +99,6 @@ class Group:
         return [folder / half / "cgroup.procs" for folder in self._folders()]
 
     def pids(self, half: str = "") -> set[int]:
-        """Return the process IDs in the group, or in one half of it."""
         return {pid for folder in self._folders() for pid in _pids(folder / half)}
 
     def roots(self) -> list[int]:
@@ -117,7 +114,6 @@ class Group:
         return [*_read_pids(inner), *_read_pids(inner / "init.scope")]
 
     def freeze(self, frozen: bool) -> None:
-        """Freeze all processes of the group, or resume them."""
         for tree in hierarchies():
             if tree.unified:
                 _write(self._folder(tree) / "cgroup.freeze", "1" if frozen else "0")
@@ -166,8 +162,7 @@ class Group:
 
 
 def names(cluster: str) -> set[str]:
-    """Return the names of all groups of the cluster."""
-    return {found.name for tree in hierarchies() for found in (tree.path / TOP / cluster).glob("*") if found.is_dir()}
+    return {path.name for tree in hierarchies() for path in (tree.path / TOP / cluster).glob("*") if path.is_dir()}
 
 
 def remove_cluster(cluster: str) -> None:

@@ -29,12 +29,10 @@ POLL = 0.01  # seconds between two checks of `wait`
 
 
 def available(program: str) -> bool:
-    """Return whether the program is installed."""
     return shutil.which(program, path=ENVIRONMENT["PATH"]) is not None
 
 
 def missing(program: str) -> BootstrapError:
-    """Return the error for a program that is not installed; it names the package."""
     package = PACKAGES.get(program, program)
     return BootstrapError(
         f"`{program}` is not installed",
@@ -50,7 +48,7 @@ def attempt(argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> R
     Raises BootstrapError if the program is not installed or times out.
     """
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             argv, input=stdin, capture_output=True, text=True, timeout=timeout, env=ENVIRONMENT, check=False
         )
     except FileNotFoundError as error:
@@ -61,7 +59,7 @@ def attempt(argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> R
     except subprocess.TimeoutExpired as error:
         what = f"`{' '.join(argv)}` timed out after {timeout:.0f} s"
         raise BootstrapError(what, where="this machine", fix="run the same command again", code="timeout") from error
-    return Result(done.returncode, done.stdout, done.stderr)
+    return Result(process.returncode, process.stdout, process.stderr)
 
 
 def run(argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> str:
@@ -73,7 +71,6 @@ def run(argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> str:
 
 
 def failed(argv: Sequence[str], result: Result) -> BootstrapError:
-    """Return the error for a program with a non-zero exit code."""
     tail = "; ".join((result.stderr or result.stdout).strip().splitlines()[-5:]) or "no output"
     return BootstrapError(
         f"`{' '.join(argv)}` failed with exit code {result.code}: {tail}",

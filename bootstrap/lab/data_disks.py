@@ -20,23 +20,22 @@ LET_GO = 30.0  # seconds for the kernel to release the disk of a host that has e
 
 
 def folder(cluster: str, disk_id: str) -> Path:
-    """Return the directory of one disk."""
     return paths.disks_dir(cluster) / disk_id
 
 
 def load(cluster: str) -> dict[str, dict[str, Any]]:
     """Return the records of all complete disks by ID, each with its `size` in bytes."""
-    found = {}
+    disks = {}
     for record in sorted(paths.disks_dir(cluster).glob(f"*/{RECORD}")):
         try:
             size = record.with_name(paths.DISK).stat().st_size
-            found[record.parent.name] = {**json.loads(record.read_text()), "size": size}
+            disks[record.parent.name] = {**json.loads(record.read_text()), "size": size}
         except FileNotFoundError:
             continue
         except (ValueError, TypeError) as error:
             what, fix = f"cannot read the record: {error}", "restore the file, or move its directory elsewhere"
             raise BootstrapError(what, where=str(record), fix=fix, code="record_broken") from error
-    return found
+    return disks
 
 
 def create(cluster: str, disk_id: str, record: Mapping[str, Any], size: int, source: Path | None) -> None:
@@ -57,7 +56,6 @@ def create(cluster: str, disk_id: str, record: Mapping[str, Any], size: int, sou
 
 
 def save(cluster: str, disk_id: str, record: Mapping[str, Any]) -> None:
-    """Write a disk's record."""
     records.write(folder(cluster, disk_id) / RECORD, dict(record))
 
 
@@ -65,11 +63,11 @@ def enlarge(cluster: str, disk_id: str, size: int) -> None:
     """Enlarge the disk to `size` bytes. A running host sees the new size."""
     image = folder(cluster, disk_id) / paths.DISK
     os.truncate(image, max(size, image.stat().st_size))
-    if (found := init.attached(image)) is not None:
+    if (loop := init.attached(image)) is not None:
         try:
-            fcntl.ioctl(found[1], SET_CAPACITY)
+            fcntl.ioctl(loop[1], SET_CAPACITY)
         finally:
-            os.close(found[1])
+            os.close(loop[1])
 
 
 def delete(cluster: str, disk_id: str) -> None:
@@ -85,7 +83,6 @@ def delete(cluster: str, disk_id: str) -> None:
 
 
 def is_in_use(cluster: str, disk_id: str) -> bool:
-    """Return whether a host or another program has the disk as a device."""
     return disk.is_in_use(folder(cluster, disk_id))
 
 

@@ -9,17 +9,39 @@ from ipaddress import IPv4Address, IPv4Network
 
 MAGIC = b"\x63\x82\x53\x63"
 HEAD = struct.Struct("!BBBBIHH4s4s4s4s16s192x4s")  # up to the magic number; sname and file are not used
-REQUEST, REPLY, ETHERNET, MAC_LENGTH = 1, 2, 1, 6
-SERVER_PORT, CLIENT_PORT = 67, 68
+REQUEST = 1
+REPLY = 2
+ETHERNET = 1
+MAC_LENGTH = 6
+SERVER_PORT = 67
+CLIENT_PORT = 68
 BROADCAST = 0x8000  # the flag with which a client asks for broadcast answers
 EVERYBODY = "255.255.255.255"
 NOWHERE = bytes(4)
 LEASE = 3600  # seconds
 SHORTEST = 300  # bytes; some clients drop shorter BOOTP packets
 
-DISCOVER, OFFER, REQUESTED, ACK, NAK, INFORM = 1, 2, 3, 5, 6, 8
-PAD, MASK, ROUTER, DNS, DOMAIN, MTU, BROADCAST_ADDRESS = 0, 1, 3, 6, 15, 26, 28
-WANTED, LEASE_TIME, KIND, SERVER, CLIENT, END = 50, 51, 53, 54, 61, 255
+# Message types
+DISCOVER = 1
+OFFER = 2
+REQUESTED = 3
+ACK = 5
+NAK = 6
+INFORM = 8
+# Option codes
+PAD = 0
+MASK = 1
+ROUTER = 3
+DNS = 6
+DOMAIN = 15
+MTU = 26
+BROADCAST_ADDRESS = 28
+WANTED = 50
+LEASE_TIME = 51
+KIND = 53
+SERVER = 54
+CLIENT = 61
+END = 255
 
 Option = tuple[int, bytes]
 
@@ -79,10 +101,10 @@ def answer(packet: bytes, network: Network, lease: Callable[[str], str | None]) 
     message = parse(packet)
     if message is None or message.relay != NOWHERE:  # a fabric is one network, so there are no relays
         return None
-    found = lease(message.mac)
-    if found is None:
+    leased = lease(message.mac)
+    if leased is None:
         return None
-    address = IPv4Address(found).packed
+    address = IPv4Address(leased).packed
     if message.kind == DISCOVER:
         return _reply(message, network, OFFER, address)
     if message.kind == REQUESTED:
@@ -140,7 +162,7 @@ def _options(data: bytes) -> dict[int, bytes]:
 
     If an option is repeated, the first one counts.
     """
-    found: dict[int, bytes] = {}
+    options: dict[int, bytes] = {}
     at = 0
     while at < len(data) and data[at] != END:
         if data[at] == PAD:
@@ -150,6 +172,6 @@ def _options(data: bytes) -> dict[int, bytes]:
         value = data[at + 2 : at + 2 + length]
         if len(value) < length:
             break
-        found.setdefault(data[at], value)
+        options.setdefault(data[at], value)
         at += 2 + length
-    return found
+    return options

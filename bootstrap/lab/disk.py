@@ -24,9 +24,7 @@ UNREPAIRED = 4  # e2fsck(8): errors remain if the exit code is this or higher
 CONTROL = Path("/dev/loop-control")
 # -m 0: no blocks are reserved for root, so a full disk is full for dockerd too. A small journal and lazily created
 # inode tables keep a new disk small; it would otherwise use 300 MB.
-MKFS = (
-    "mkfs.ext4", "-q", "-F", "-m", "0", "-J", "size=16", "-E", "nodiscard,lazy_itable_init=1,lazy_journal_init=1",
-)  # fmt: skip
+MKFS = ("mkfs.ext4", "-q", "-F", "-m", "0", "-J", "size=16", "-E", "nodiscard,lazy_itable_init=1,lazy_journal_init=1")
 
 
 def available() -> bool:
@@ -53,9 +51,8 @@ def make(folder: Path, size: int) -> None:
 def is_in_use(folder: Path) -> bool:
     """Return whether a loop device still uses the disk, which can be the case shortly after the host has ended."""
     name = "/".join(folder.parts[-3:])  # without the mount namespace, the kernel may show only the end of the path
-    return any(
-        file.strip().endswith(f"/{name}/{DISK}") for file in _backing()
-    )  # after a wipe, the path ends in "(deleted)"
+    # After a wipe, the path ends in "(deleted)".
+    return any(file.strip().endswith(f"/{name}/{DISK}") for file in _backing())
 
 
 def repair(folder: Path) -> None:
@@ -70,13 +67,12 @@ def repair(folder: Path) -> None:
         fix = "run the same command again; if the error persists, check `losetup -a` and reboot this machine"
         raise BootstrapError("the host's disk is still in use", where=folder.name, fix=fix, code="disk_held")
     for how in ("-p", "-y"):  # first only safe repairs, then all, because there is no other copy
-        if (done := command.attempt(["e2fsck", how, str(folder / DISK)])).code < UNREPAIRED:
+        if (result := command.attempt(["e2fsck", how, str(folder / DISK)])).code < UNREPAIRED:
             return
-    raise command.failed(["e2fsck", "-y", str(folder / DISK)], done)
+    raise command.failed(["e2fsck", "-y", str(folder / DISK)], result)
 
 
 def remove(folder: Path) -> None:
-    """Delete the disk, if it exists."""
     for name in (DISK, f"{DISK}.new", FULL):
         (folder / name).unlink(missing_ok=True)
 

@@ -13,10 +13,22 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 
 HEAD = struct.Struct("!HHHHHH")  # ID, flags, and the numbers of questions, answers, authorities and additional records
-RESPONSE, AUTHORITATIVE, RECURSION_WANTED, RECURSION_OFFERED = 0x8000, 0x0400, 0x0100, 0x0080
+RESPONSE = 0x8000
+AUTHORITATIVE = 0x0400
+RECURSION_WANTED = 0x0100
+RECURSION_OFFERED = 0x0080
 OPERATION = 0x7800  # the bits of the operation code; zero is a query
-NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED = range(6)
-A, PTR, AAAA, ANY, INTERNET = 1, 12, 28, 255, 1
+NOERROR = 0
+FORMERR = 1
+SERVFAIL = 2
+NXDOMAIN = 3
+NOTIMP = 4
+REFUSED = 5
+A = 1
+PTR = 12
+AAAA = 28
+ANY = 255
+INTERNET = 1
 ASKED_NAME = b"\xc0\x0c"  # a pointer to the question's name, which always starts at byte 12
 TTL = 5  # seconds; short, because another host can get the address
 LONGEST_NAME = 255
@@ -130,7 +142,7 @@ def _inside(name: str, domain: str, subnet: IPv4Network) -> bool:
         return bool(name)
     if (address := _asked_address(name)) is not None:
         return address in subnet or address.is_loopback or address.is_link_local
-    return any(f".{name}".endswith(f".{one}") for one in (domain, *NOWHERE))
+    return any(f".{name}".endswith(f".{suffix}") for suffix in (domain, *NOWHERE))
 
 
 def _reverse(name: str, names: Mapping[str, str]) -> str | None:
@@ -271,10 +283,8 @@ class Forwarder:
 def resolvers(text: str) -> list[str]:
     """Return the usable addresses of a resolv.conf: like libc, only the first three."""
     lines = (line.split() for line in text.splitlines())
-    found = [words[1] for words in lines if len(words) > 1 and words[0] == "nameserver"]
-    return [
-        address for address in found[:3] if "%" not in address
-    ]  # link-local addresses need another namespace's interface
+    servers = [words[1] for words in lines if len(words) > 1 and words[0] == "nameserver"]
+    return [server for server in servers[:3] if "%" not in server]  # link-local ones need another namespace's interface
 
 
 def _deliver(packet: bytes, pending: Pending) -> list[Send]:

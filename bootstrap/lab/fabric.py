@@ -42,15 +42,15 @@ def create(cluster: str, uid: str, avoid: Sequence[str] = ()) -> FabricRecord:
 
 def _record(cluster: str, uid: str, avoid: Sequence[str]) -> FabricRecord:
     folder = paths.cluster_dir(cluster)
-    found = records.load_fabric(folder)
-    if found is None:
-        found = _new(cluster, uid, network.choose(_taken(avoid)))
-        records.save_fabric(folder, found)
-    if found.uid != uid:
-        what = f"another local cluster has the same name (uid {found.uid})"
+    record = records.load_fabric(folder)
+    if record is None:
+        record = _new(cluster, uid, network.choose(_taken(avoid)))
+        records.save_fabric(folder, record)
+    if record.uid != uid:
+        what = f"another local cluster has the same name (uid {record.uid})"
         fix = "use another name, or delete that cluster with `bootstrap down`"
         raise BootstrapError(what, where=cluster, fix=fix, code="not_ours")
-    return found
+    return record
 
 
 def check_name(cluster: str) -> None:
@@ -125,8 +125,8 @@ def _resume(cluster: str) -> str:
     """Return the shell commands that resume all hosts, because a paused host cannot shut down."""
     trees = [tree for tree in cgroups.hierarchies() if tree.unified or "freezer" in tree.controllers]
     words = {True: ("0", "cgroup.freeze"), False: ("THAWED", "freezer.state")}
-    found = [(tree.path / cgroups.TOP / cluster, *words[tree.unified]) for tree in trees]
-    return "".join(f"echo {word} | tee {folder}/*/{file}; " for folder, word, file in found)
+    writes = [(tree.path / cgroups.TOP / cluster, *words[tree.unified]) for tree in trees]
+    return "".join(f"echo {word} | tee {folder}/*/{file}; " for folder, word, file in writes)
 
 
 def _unit(cluster: str) -> str:
@@ -206,7 +206,7 @@ def destroy(cluster: str) -> None:
 
 
 def _hostnames(cluster: str) -> list[str]:
-    return sorted(found.name for found in (paths.cluster_dir(cluster) / "hosts").glob("*"))
+    return sorted(path.name for path in (paths.cluster_dir(cluster) / "hosts").glob("*"))
 
 
 def _serving(record: FabricRecord, *, scales: bool = False) -> bool:
@@ -230,9 +230,8 @@ def _serve(record: FabricRecord) -> None:
     namespace = paths.NAMESPACES / paths.fabric_namespace(record.cluster)
     daemon = [sys.executable, "-m", "bootstrap.lab.services", str(folder), str(namespace)]
     doors = " ".join(str(door) for door in group.procs_files(cgroups.INSIDE))
-    command.detach(["sh", "-c", enter, "sh", *daemon], log, {
-        "DOORS": doors, "PYTHONPATH": str(PACKAGE_ROOT), "BOOTSTRAP_CACHE_DIR": str(paths.images()),
-    })  # fmt: skip
+    environment = {"DOORS": doors, "PYTHONPATH": str(PACKAGE_ROOT), "BOOTSTRAP_CACHE_DIR": str(paths.images())}
+    command.detach(["sh", "-c", enter, "sh", *daemon], log, environment)
     reach("fabric.detached")
     command.wait(lambda: bool(group.pids()), timeout=START)
     command.wait(lambda: ready.exists() or not group.pids(), timeout=START)
@@ -241,7 +240,6 @@ def _serve(record: FabricRecord) -> None:
 
 
 def table(cluster: str) -> str:
-    """Return the name of the cluster's nftables table."""
     return f"bootstrap-{cluster}"
 
 
@@ -291,7 +289,6 @@ def add_rules(record: FabricRecord) -> None:
 
 
 def has_rules(record: FabricRecord) -> bool:
-    """Return whether all rules exist."""
     if command.available("nft") and not _has_table(record):
         return False
     chain = _guarded_chain()
@@ -299,7 +296,6 @@ def has_rules(record: FabricRecord) -> bool:
 
 
 def remove_rules(cluster: str) -> None:
-    """Remove the rules of this cluster, if they exist."""
     if command.available("nft"):
         command.attempt(["nft", "delete", "table", "ip", table(cluster)])
     if not command.available("iptables"):
@@ -316,8 +312,8 @@ def select_rules(listing: str, cluster: str) -> list[list[str]]:
 
 
 def _has_table(record: FabricRecord) -> bool:
-    found = command.attempt(["nft", "-j", "list", "table", "ip", table(record.cluster)])
-    return found.code == 0 and record.subnet.split("/")[0] in json.dumps(json.loads(found.stdout))
+    result = command.attempt(["nft", "-j", "list", "table", "ip", table(record.cluster)])
+    return result.code == 0 and record.subnet.split("/")[0] in json.dumps(json.loads(result.stdout))
 
 
 def _guarded_chain() -> str:

@@ -38,7 +38,6 @@ class GroupController:
         self._turn, self._due = threading.Lock(), threading.Event()
 
     def claims(self, request: Request) -> bool:
-        """Claim only its own paths."""
         return request.path in PATHS
 
     def answer(self, request: Request, host: HostRecord, roster: Roster) -> Response:
@@ -49,17 +48,17 @@ class GroupController:
         if request.method != PATHS[request.path]:
             return plain(405, f"use {PATHS[request.path]}")
         try:
-            given = json.loads(request.body or b"{}")
+            body = json.loads(request.body or b"{}")
             match request.path.rpartition("/")[2]:
                 case "groups":
                     sizes = {group.pool: group.size for group in self._groups().values()}
                     return document({"sizes": sizes, "busy": is_locked(lock_file(self._folder))})
                 case "resize":
-                    return self._resize(str(given["pool"]), int(given["size"]))
+                    return self._resize(str(body["pool"]), int(body["size"]))
                 case "terminate":
-                    return self._terminate(_named(roster, given["instance"]))
+                    return self._terminate(_named(roster, body["instance"]))
                 case _:
-                    return self._release(_named(roster, given["instance"]))
+                    return self._release(_named(roster, body["instance"]))
         except (ValueError, LookupError, TypeError, AttributeError) as error:
             return plain(400, f"the request is not valid: {type(error).__name__}")
 

@@ -77,12 +77,12 @@ def _make(record: HostRecord) -> HostRecord:
 
 def with_user_data(record: HostRecord) -> HostRecord:
     """Give the host its group's user-data, and return the updated record. Without a group, nothing changes."""
-    given = records.load_group(paths.cluster_dir(record.cluster), record.group)
-    if given is None or not given.user_data:
+    origin = records.load_group(paths.cluster_dir(record.cluster), record.group)
+    if origin is None or not origin.user_data:
         return record
-    records.write_text(folder(record) / "user-data", given.user_data)
+    records.write_text(folder(record) / "user-data", origin.user_data)
     reach("host.user_data")
-    return replace(record, template=given.template)
+    return replace(record, template=origin.template)
 
 
 def has_image(record: HostRecord) -> bool:
@@ -171,8 +171,8 @@ def discard(cluster: str, hostname: str, address: str | None = None) -> None:
 def pick_address(subnet: IPv4Network, taken: Collection[str]) -> str:
     """Return the lowest host address that is not in `taken`. Raises BootstrapError if there is none."""
     for number in range(int(subnet.network_address) + FIRST, int(subnet.broadcast_address)):
-        if (found := str(IPv4Address(number))) not in taken:
-            return found
+        if (address := str(IPv4Address(number))) not in taken:
+            return address
     what = f"the network {subnet} has no free address"
     raise BootstrapError(what, fix="reduce the size of a pool, then run `bootstrap up FILE` again", code="no_address")
 
@@ -193,7 +193,7 @@ def change_address(record: HostRecord) -> HostRecord:
         what = "cannot change the address of a host that is on"
         raise BootstrapError(what, where=record.hostname, fix="switch it off first", code="host_on")
 
-    moved = claim_address(record.cluster, lambda found: replace(record, address=found, mac=network.mac(found)))
+    moved = claim_address(record.cluster, lambda address: replace(record, address=address, mac=network.mac(address)))
     network.apply_partition(record.cluster)  # its rules contain the port's name, which depends on the address
     return moved
 

@@ -121,8 +121,8 @@ class Recipe:
 STALE = 'Acquire::Check-Valid-Until "false"'  # mirrors often have copies of sid whose date has expired
 
 RECIPES = {
-    one.name: one
-    for one in (
+    image.name: image
+    for image in (
         Recipe("debian-13", "trixie", (*PACKAGES, "docker-cli")),
         Recipe("debian-12", "bookworm", PACKAGES),
         Recipe("debian-sid", "sid", (*PACKAGES, "docker-cli"), updates=False, unified=True, options=(STALE,)),
@@ -140,7 +140,6 @@ def recipe(name: str) -> Recipe:
 
 
 def apt_sources(folder: Path = Path("/etc/apt")) -> list[str]:
-    """Return the texts of apt's source lists on this machine."""
     files = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*"))]
     return [
         file.read_text(errors="replace") for file in files if file.suffix in {".list", ".sources"} and file.is_file()
@@ -151,8 +150,8 @@ def archives(sources: list[str]) -> Iterator[str]:
     """Yield the archive addresses in these texts, which can have both of apt's formats."""
     for text in sources:
         for line in text.splitlines():
-            if found := re.match(r"deb(?:\s+\[[^]]*\])?\s+(\S+)", line):
-                yield found[1]
+            if match := re.match(r"deb(?:\s+\[[^]]*\])?\s+(\S+)", line):
+                yield match[1]
             elif line.startswith("URIs:"):
                 yield from line.split()[1:]
 
@@ -164,17 +163,16 @@ def apt_lines(suite: str, sources: list[str], *, updates: bool) -> list[str]:
     security = next((address for address in plain if re.search(r"/debian-security$", address)), None)
     trust = f"[signed-by={KEYRING}] " if KEYRING.exists() else ""
     suites = f"{suite} {suite}-updates" if updates else suite
-    found = [f"deb {trust}{archive or DEFAULT} {suites} main"]
-    if updates and (
-        security or archive is None
-    ):  # with a mirror that has no security updates, others may be unreachable
-        found.append(f"deb {trust}{security or DEFAULT + '-security'} {suite}-security main")
-    return found
+    lines = [f"deb {trust}{archive or DEFAULT} {suites} main"]
+    # With a mirror that has no security updates, others may be unreachable.
+    if updates and (security or archive is None):
+        lines.append(f"deb {trust}{security or DEFAULT + '-security'} {suite}-security main")
+    return lines
 
 
 def apt_settings(dump: str) -> list[str]:
     """Return the settings in the output of `apt-config dump` that downloads may need: proxies and date checks."""
-    return [f'{found[1]} "{found[2]}"' for line in dump.splitlines() if (found := KEPT.match(line)) and found[2]]
+    return [f'{match[1]} "{match[2]}"' for line in dump.splitlines() if (match := KEPT.match(line)) and match[2]]
 
 
 def apt_options() -> list[str]:
@@ -219,7 +217,7 @@ def prune(name: str) -> None:
     """Delete images of older recipes that no host uses. Each has half a gigabyte."""
     if clusters_elsewhere():
         return
-    used = {found.read_text() for found in paths.root().glob("*/hosts/*/image")}
+    used = {file.read_text() for file in paths.root().glob("*/hosts/*/image")}
     for old in paths.images().glob(f"{name}-*"):
         if old != path(name) and str(old) not in used:
             records.remove(old)
@@ -227,8 +225,8 @@ def prune(name: str) -> None:
 
 def clusters_elsewhere() -> bool:
     """Return whether a cluster with another BOOTSTRAP_LOCAL_DIR runs, which may use any image."""
-    ours = {paths.fabric_namespace(cluster) for cluster in paths.clusters()}
-    return any(found.name not in ours for found in paths.NAMESPACES.glob(f"{paths.PREFIX}*.fabric"))
+    known = {paths.fabric_namespace(cluster) for cluster in paths.clusters()}
+    return any(namespace.name not in known for namespace in paths.NAMESPACES.glob(f"{paths.PREFIX}*.fabric"))
 
 
 @contextmanager
@@ -247,9 +245,7 @@ def _locked(name: str, say: Say) -> Iterator[int]:
 
 def _build(wanted: Recipe, target: Path, say: Say, lock: int) -> None:
     began = time.monotonic()
-    for rest in paths.images().glob(
-        f".{wanted.name}.building-*"
-    ):  # left by a killed run, because this one has the lock
+    for rest in paths.images().glob(f".{wanted.name}.building-*"):  # left by a killed run, since this one has the lock
         records.remove(rest)
     building = Path(tempfile.mkdtemp(dir=paths.images(), prefix=f".{wanted.name}.building-"))
     try:
@@ -293,8 +289,8 @@ def _install(wanted: Recipe, folder: Path, say: Say, lock: int) -> None:
         try:
             for line in output:
                 tail.append(line.strip())
-                for found in (text for start, text in STEPS.items() if line.startswith(start)):
-                    say(f"image {wanted.name}: {found}")
+                for step in (text for start, text in STEPS.items() if line.startswith(start)):
+                    say(f"image {wanted.name}: {step}")
         except BaseException:
             process.kill()  # ends all its child processes too
             output.read()  # returns when the last of them has ended
@@ -320,8 +316,8 @@ def customise(root: Path, wanted: Recipe) -> None:
             (wants / unit).unlink(missing_ok=True)
     for unit, target_wants in ENABLED.items():
         _link(root / UNITS / target_wants / unit, f"/lib/systemd/system/{unit}")
-    for found in (*root.glob("etc/ssh/ssh_host_*"), *root.glob("var/log/*.log"), *(root / name for name in OWN)):
-        found.unlink(missing_ok=True)
+    for file in (*root.glob("etc/ssh/ssh_host_*"), *root.glob("var/log/*.log"), *(root / name for name in OWN)):
+        file.unlink(missing_ok=True)
 
 
 def _link(link: Path, to: str) -> None:

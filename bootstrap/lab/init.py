@@ -19,8 +19,19 @@ import uuid
 from pathlib import Path
 from typing import Any
 
-NEW_MOUNT, NEW_CGROUP, NEW_UTS, NEW_IPC, NEW_NET = 0x20000, 0x2000000, 0x4000000, 0x8000000, 0x40000000
-READ_ONLY, NO_SUID, NO_DEV, NO_EXEC, REMOUNT, BIND, RECURSIVE, PRIVATE = 1, 2, 4, 8, 32, 4096, 16384, 1 << 18
+NEW_MOUNT = 0x20000
+NEW_CGROUP = 0x2000000
+NEW_UTS = 0x4000000
+NEW_IPC = 0x8000000
+NEW_NET = 0x40000000
+READ_ONLY = 1
+NO_SUID = 2
+NO_DEV = 4
+NO_EXEC = 8
+REMOUNT = 32
+BIND = 4096
+RECURSIVE = 16384
+PRIVATE = 1 << 18
 SAFE = NO_SUID | NO_DEV | NO_EXEC
 DETACH = 2
 
@@ -31,15 +42,18 @@ DEVICES = (
     ("urandom", 0o666, 1, 9), ("tty", 0o666, 5, 0), ("fuse", 0o666, 10, 229), ("net/tun", 0o666, 10, 200),
     ("console", 0o600, 1, 3),
 )  # fmt: skip
-LINKS = {
-    "ptmx": "pts/ptmx", "fd": "/proc/self/fd", "stdin": "fd/0", "stdout": "fd/1", "stderr": "fd/2",
-}  # fmt: skip
+LINKS = {"ptmx": "pts/ptmx", "fd": "/proc/self/fd", "stdin": "fd/0", "stdout": "fd/1", "stderr": "fd/2"}
 # Capabilities that namespaces do not restrict: `date -s` on a host would set this machine's clock. See prctl(2).
-DROP, FORBIDDEN = 24, {"sys_module": 16, "sys_time": 25, "syslog": 34}.values()
+FORBIDDEN = {"sys_module": 16, "sys_time": 25, "syslog": 34}.values()
+DROP = 24  # PR_CAPBSET_DROP
 LAYERS = ("upper", "work", "docker", "containerd")
 # Constants of loop(4): the ioctl requests, the first fields of struct loop_info64, and its size.
-FREE_LOOP, CONFIGURE_LOOP, LOOP_STATUS = 0x4C82, 0x4C0A, 0x4C05
-LOOP_INFO, LOOP_INFO_SIZE, AUTOCLEAR = "QQQQQIIII", 232, 4
+FREE_LOOP = 0x4C82
+CONFIGURE_LOOP = 0x4C0A
+LOOP_STATUS = 0x4C05
+LOOP_INFO = "QQQQQIIII"
+LOOP_INFO_SIZE = 232
+AUTOCLEAR = 4
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 libc = ctypes.CDLL(None, use_errno=True)
@@ -47,8 +61,8 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 def call(name: str, *arguments: Any) -> None:
     """Call a function of the C library. Raises OSError with the function's name if it fails."""
-    given = [os.fsencode(argument) if isinstance(argument, (str, Path)) else argument for argument in arguments]
-    if getattr(libc, name)(*given) != 0:
+    encoded = [os.fsencode(argument) if isinstance(argument, (str, Path)) else argument for argument in arguments]
+    if getattr(libc, name)(*encoded) != 0:
         error = ctypes.get_errno()
         raise OSError(error, f"{name}{arguments}: {os.strerror(error)}")
 
@@ -61,7 +75,6 @@ def mount(source: str | Path, target: Path, kind: str | None = None, flags: int 
 
 
 def bind(source: Path, target: Path, *, read_only: bool = False) -> None:
-    """Bind-mount a directory or file of the machine."""
     if source.is_dir():
         target.mkdir(parents=True, exist_ok=True)
     elif not target.exists():
@@ -118,14 +131,14 @@ def mount_disk(folder: Path) -> Path:
 def move_settings(settings: Path, etc: Path) -> None:
     """Move new settings to the host's /etc. Later changes made on the host are kept."""
     etc.mkdir(parents=True, exist_ok=True)
-    for given in [one for one in settings.rglob("*") if one.is_file()]:
-        target = etc / given.relative_to(settings)
+    for source in [path for path in settings.rglob("*") if path.is_file()]:
+        target = etc / source.relative_to(settings)
         target.parent.mkdir(parents=True, exist_ok=True)
-        new = target.with_name(f".{given.name}.new")
-        new.write_bytes(given.read_bytes())
+        new = target.with_name(f".{source.name}.new")
+        new.write_bytes(source.read_bytes())
         new.chmod(0o644)
         new.replace(target)
-        given.unlink()
+        source.unlink()
 
 
 def attach(image: Path) -> tuple[str, int]:
@@ -133,10 +146,10 @@ def attach(image: Path) -> tuple[str, int]:
 
     A device of the previous boot is reused, because two would damage the disk.
     """
-    found = attached(image)
+    loop = attached(image)
     backing = os.open(image, os.O_RDWR | os.O_CLOEXEC)
     control = os.open("/dev/loop-control", os.O_RDWR | os.O_CLOEXEC)
-    while found is None:
+    while loop is None:
         number = fcntl.ioctl(control, FREE_LOOP)
         name = f"/dev/loop{number}"
         # A container's /dev lacks the devices that were added after its start.
@@ -146,14 +159,14 @@ def attach(image: Path) -> tuple[str, int]:
         info = struct.pack(LOOP_INFO, 0, 0, 0, 0, 0, 0, 0, 0, AUTOCLEAR).ljust(LOOP_INFO_SIZE, b"\0")
         try:
             fcntl.ioctl(device, CONFIGURE_LOOP, struct.pack("II", backing, 0) + info + bytes(64))
-            found = name, device
+            loop = name, device
         except OSError as error:
             os.close(device)
             if error.errno != errno.EBUSY:  # another host has taken the device
                 raise
     os.close(control)
     os.close(backing)
-    return found
+    return loop
 
 
 def attached(image: Path) -> tuple[str, int] | None:
@@ -210,11 +223,11 @@ def kernel(boot: dict[str, Any], root: Path) -> None:
     control_groups(root / "sys/fs/cgroup", unified=boot["unified"])
 
 
-def limited(meminfo: str, most: int) -> str:
-    """Return the text of /proc/meminfo for a host with `most` KiB. The engine reports this total to the swarm."""
+def limited(meminfo: str, limit: int) -> str:
+    """Return the text of /proc/meminfo for a host with `limit` KiB. The engine reports this total to the swarm."""
     lines = (line.split() for line in meminfo.splitlines())
     return "".join(
-        f"{name:<16}{min(int(size), most):>8} {' '.join(unit)}".rstrip() + "\n" for name, size, *unit in lines
+        f"{name:<16}{min(int(size), limit):>8} {' '.join(unit)}".rstrip() + "\n" for name, size, *unit in lines
     )
 
 

@@ -25,7 +25,8 @@ JSON = "application/json"
 READING = ("GET", "HEAD")
 ADDRESS = ("169.254.169.254", 80)
 PATIENCE = 10.0  # seconds for the next bytes, so that a frozen host does not block a thread
-LARGEST_HEAD, LARGEST_BODY = 16 * 1024, 64 * 1024  # bytes
+LARGEST_HEAD = 16 * 1024  # bytes
+LARGEST_BODY = 64 * 1024  # bytes
 MOST = 256  # maximum number of threads, which limits the memory
 REMEMBERED = 4096  # maximum number of remembered outcomes
 
@@ -55,20 +56,15 @@ class Response:
 class Tree(Protocol):
     """A route table. The first tree that claims a request answers it."""
 
-    def claims(self, request: Request) -> bool:
-        """Return whether the request is for this tree."""
-        ...
+    def claims(self, request: Request) -> bool: ...
 
-    def answer(self, request: Request, host: HostRecord, roster: Roster) -> Response:
-        """Return the response to a request of `host`."""
-        ...
+    def answer(self, request: Request, host: HostRecord, roster: Roster) -> Response: ...
 
 
 class BootstrapTree:
     """`/bootstrap/v1/…`, for the agent. The required header protects against server-side request forgery."""
 
     def claims(self, request: Request) -> bool:
-        """Claim all paths below /bootstrap/."""
         return request.path.startswith("/bootstrap/")
 
     def answer(self, request: Request, host: HostRecord, roster: Roster) -> Response:
@@ -95,7 +91,6 @@ class SeedTree:
     """`/cloud-init/…`, the seed of cloud-init's NoCloud data source."""
 
     def claims(self, request: Request) -> bool:
-        """Claim all paths below /cloud-init/."""
         return request.path.startswith("/cloud-init/")
 
     def answer(self, request: Request, host: HostRecord, roster: Roster) -> Response:
@@ -132,12 +127,10 @@ def respond(request: Request, roster: Roster, trees: Sequence[Tree] = TREES) -> 
 
 
 def document(content: object) -> Response:
-    """Return a JSON response."""
     return Response(200, (json.dumps(content, indent=1) + "\n").encode(), JSON)
 
 
 def plain(status: int, text: str) -> Response:
-    """Return a response with one line of text."""
     return Response(status, f"{text}\n".encode())
 
 
@@ -150,10 +143,10 @@ def _identity(host: HostRecord, roster: Roster) -> dict[str, str]:
 def _instances(host: HostRecord, roster: Roster) -> Response:
     if host.role != "manager":
         return plain(403, "only managers may list the instances")
-    found = [
+    instances = [
         {**_shown(host), "state": state, "others": " ".join(roster.others(host))} for host, state in roster.states()
     ]
-    return document({"instances": found})
+    return document({"instances": instances})
 
 
 def _shown(host: HostRecord) -> dict[str, str]:
@@ -217,7 +210,6 @@ class Handler(StreamRequestHandler):
     wbufsize = -1  # buffered, so that head and body are sent in one packet
 
     def handle(self) -> None:
-        """Serve the connection."""
         request = parse_request(self._head(), self.client_address[0])
         if request is None:
             return self._write(plain(400, "this is not a valid HTTP/1 request"), "GET")

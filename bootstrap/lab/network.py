@@ -40,7 +40,7 @@ def choose(taken: Iterable[IPv4Network]) -> IPv4Network:
         fix="find the route or VPN that covers them with `ip -4 route show table all` and remove it, "
         "or delete another local cluster",
         code="no_subnet",
-    )  # fmt: skip
+    )
 
 
 def in_use() -> list[IPv4Network]:
@@ -51,19 +51,16 @@ def in_use() -> list[IPv4Network]:
 
 def parse_routes(text: str) -> list[IPv4Network]:
     """Return the ranges in the JSON of `ip -j -4 route`, without the default route."""
-    found = [str(route.get("dst", "default")) for route in json.loads(text or "[]")]
+    subnets = [str(route.get("dst", "default")) for route in json.loads(text or "[]")]
     default = {"default", "0.0.0.0/0", "0.0.0.0/1", "128.0.0.0/1"}  # VPNs write it as two halves
-    return [IPv4Network(subnet, strict=False) for subnet in found if subnet not in default]
+    return [IPv4Network(subnet, strict=False) for subnet in subnets if subnet not in default]
 
 
 def parse_addresses(text: str) -> list[IPv4Network]:
     """Return the ranges in the JSON of `ip -j -4 addr`. Links that are down have no route, but may come up again."""
-    found = [address for link in json.loads(text or "[]") for address in link.get("addr_info", ())]
-    return [
-        IPv4Network(f"{address['local']}/{address['prefixlen']}", strict=False)
-        for address in found
-        if "local" in address
-    ]
+    addresses = [address for link in json.loads(text or "[]") for address in link.get("addr_info", ())]
+    ranges = (f"{address['local']}/{address['prefixlen']}" for address in addresses if "local" in address)
+    return [IPv4Network(subnet, strict=False) for subnet in ranges]
 
 
 def cable(cluster: str) -> str:
@@ -83,7 +80,6 @@ def mac(address: str) -> str:
 
 
 def has_bridge(cluster: str) -> bool:
-    """Return whether the cluster's namespace exists with its bridge."""
     return _has(["-n", paths.fabric_namespace(cluster), "link", "show", "dev", BRIDGE])
 
 
@@ -122,20 +118,20 @@ link set {BRIDGE} up
 
 
 def _make_cable(record: FabricRecord, inside: str) -> None:
-    ours = cable(record.cluster)
+    link = cable(record.cluster)
     command.attempt(["ip", "-n", inside, "link", "del", UPLINK])
     peer = ["type", "veth", "peer", "name", UPLINK, "netns", inside]
-    command.run(["ip", "link", "add", ours, "address", mac(record.machine), *peer])
+    command.run(["ip", "link", "add", link, "address", mac(record.machine), *peer])
     reach("network.cable")
-    command.run(["ip", "link", "set", ours, "alias", f"bootstrap cluster {record.cluster}"])
+    command.run(["ip", "link", "set", link, "alias", f"bootstrap cluster {record.cluster}"])
 
 
 def _forward(record: FabricRecord, inside: str) -> None:
     """Connect the link to the bridge, and route the traffic to other networks through this machine."""
-    ours = cable(record.cluster)
+    link = cable(record.cluster)
     command.run(["ip", "-n", inside, "link", "set", UPLINK, "master", BRIDGE, "up"])
-    command.run(["ip", "addr", "replace", f"{record.machine}/{_prefix(record)}", "dev", ours])
-    command.run(["ip", "link", "set", ours, "up"])
+    command.run(["ip", "addr", "replace", f"{record.machine}/{_prefix(record)}", "dev", link])
+    command.run(["ip", "link", "set", link, "up"])
     reach("network.plugged")
     # Redirects are off, because hosts always use the gateway. The route is added last; `is_complete` checks it.
     settings = f"ip link set {BRIDGE} up; cd /proc/sys/net/ipv4; echo 1 >ip_forward; echo 0 >conf/all/send_redirects; echo 0 >conf/{BRIDGE}/send_redirects"
@@ -156,13 +152,12 @@ def is_complete(record: FabricRecord) -> bool:
     """Return whether all parts of the network exist and are up."""
     inside = paths.fabric_namespace(record.cluster)
     routes = command.attempt(["ip", "-n", inside, "route", "show", "default"])
-    ours = command.attempt(["ip", "-o", "-4", "addr", "show", "dev", cable(record.cluster), "up"])
-    return f"via {record.machine} " in routes.stdout and f" {record.machine}/" in ours.stdout
+    link = command.attempt(["ip", "-o", "-4", "addr", "show", "dev", cable(record.cluster), "up"])
+    return f"via {record.machine} " in routes.stdout and f" {record.machine}/" in link.stdout
 
 
 def namespaces(cluster: str) -> list[str]:
-    """Return the names of the cluster's network namespaces."""
-    return sorted(found.name for found in paths.NAMESPACES.glob(f"{paths.namespace_prefix(cluster)}*"))
+    return sorted(path.name for path in paths.NAMESPACES.glob(f"{paths.namespace_prefix(cluster)}*"))
 
 
 def tear_down(cluster: str) -> None:
@@ -188,9 +183,8 @@ def partition(cluster: str, groups: Sequence[Sequence[str]]) -> None:
 
 
 def current_partition(cluster: str) -> Groups:
-    """Return the groups that are separated now, or an empty list."""
     try:
-        found: Groups = json.loads((paths.cluster_dir(cluster) / PARTITION).read_text())["groups"]
+        groups: Groups = json.loads((paths.cluster_dir(cluster) / PARTITION).read_text())["groups"]
     except FileNotFoundError:
         return []
     except (ValueError, KeyError, TypeError) as error:
@@ -199,7 +193,7 @@ def current_partition(cluster: str) -> Groups:
         raise BootstrapError(
             "cannot read the record of the partition", where=where, fix=fix, code="record_broken"
         ) from error
-    return found
+    return groups
 
 
 def leave_partition(cluster: str, hostname: str) -> None:
@@ -213,7 +207,6 @@ def leave_partition(cluster: str, hostname: str) -> None:
 
 
 def end_partition(cluster: str) -> None:
-    """End the partition, if there is one."""
     with _locked(cluster):
         (paths.cluster_dir(cluster) / PARTITION).unlink(missing_ok=True)
         apply_partition(cluster)
@@ -252,10 +245,9 @@ def _names(ports: Sequence[str]) -> str:
 
 
 def _ports(cluster: str, groups: Groups) -> Groups:
-    """Return the ports of the existing hosts."""
     known = {host.hostname: port(host.address) for host in records.load_hosts(paths.cluster_dir(cluster))}
-    found = [[known[name] for name in group if name in known] for group in groups]
-    parted = [group for group in found if group]
+    ports = [[known[name] for name in group if name in known] for group in groups]
+    parted = [group for group in ports if group]
     return parted if len(parted) > 1 else []
 
 

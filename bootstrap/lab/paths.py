@@ -44,7 +44,6 @@ def hosts() -> int:
 
 
 def cluster_dir(cluster: str) -> Path:
-    """Return the directory of one cluster."""
     return root() / cluster
 
 
@@ -63,7 +62,7 @@ def lock_file(folder: Path) -> Path:
 
 def clusters() -> list[str]:
     """Return the sorted names of all clusters with a recorded fabric."""
-    return sorted(found.parent.name for found in root().glob("*/fabric.json"))
+    return sorted(record.parent.name for record in root().glob("*/fabric.json"))
 
 
 def host_dir(cluster: str, hostname: str) -> Path:
@@ -72,7 +71,6 @@ def host_dir(cluster: str, hostname: str) -> Path:
 
 
 def namespace_prefix(cluster: str) -> str:
-    """Return the prefix that only this cluster's network namespaces have."""
     return f"{PREFIX}{cluster}."
 
 

@@ -42,9 +42,7 @@ def boot(record: HostRecord, binds: Sequence[Bind] = ()) -> None:
         disk.repair(folder(record))
         console, ended = folder(record) / "console.log", folder(record) / "ended"
         ended.unlink(missing_ok=True)  # the supervisor creates this file when it ends
-        with data_disks.attached(
-            record
-        ) as data:  # the supervisor keeps it open, so it is attached while the host is on
+        with data_disks.attached(record) as data:  # the supervisor keeps it open, and so attached, while the host is on
             device = {} if data is None else {"data": os.fstat(data).st_rdev}
             records.write(folder(record) / "boot.json", {**_description(record, binds), **device})
             reach("host.described")
@@ -87,8 +85,8 @@ def start_supervisor(environment: Mapping[str, str], log: Path, keep: Sequence[i
     """
     init = Path(environment["FOLDER"]) / "init.py"
     records.write_text(init, (HERE / "init.py").read_text())
-    given = {"PYTHON": str(Path(sys.executable).resolve()), "INIT": str(init), **environment}
-    command.detach(["sh", str(HERE / "supervisor.sh")], log, given, keep)
+    variables = {"PYTHON": str(Path(sys.executable).resolve()), "INIT": str(init), **environment}
+    command.detach(["sh", str(HERE / "supervisor.sh")], log, variables, keep)
 
 
 def off(record: HostRecord, timeout: float = 30.0) -> None:
@@ -130,12 +128,10 @@ def reboot(record: HostRecord) -> None:
 
 
 def pause(record: HostRecord) -> None:
-    """Freeze all processes of the host."""
     group(record).freeze(True)
 
 
 def resume(record: HostRecord) -> None:
-    """Resume a paused host."""
     group(record).freeze(False)
 
 

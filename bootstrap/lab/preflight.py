@@ -46,11 +46,11 @@ class Facts:
 
 def check(hosts: int, images: Iterable[str]) -> None:
     """Raise BootstrapError, or FailedTogether, if this machine cannot run so many additional hosts."""
-    found = tuple(problems(inspect(tuple(images)), hosts))
-    if len(found) == 1:
-        raise found[0]
-    if found:
-        raise FailedTogether(found)
+    errors = tuple(problems(inspect(tuple(images)), hosts))
+    if len(errors) == 1:
+        raise errors[0]
+    if errors:
+        raise FailedTogether(errors)
 
 
 def check_root() -> None:
@@ -168,7 +168,6 @@ def _denied() -> Iterator[str]:
 
 
 def _capabilities() -> int:
-    """Return the effective capabilities of this process as a bit mask."""
     lines = Path("/proc/self/status").read_text().splitlines()
     return int(next(line.split()[1] for line in lines if line.startswith("CapEff:")), 16)
 

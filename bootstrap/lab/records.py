@@ -115,7 +115,6 @@ def resize(recorded: GroupRecord, size: int) -> GroupRecord:
 
 
 def at_places(recorded: GroupRecord, places: Iterable[int]) -> GroupRecord:
-    """Return the group with exactly these places."""
     taken = sorted(set(places))
     holes = tuple(number for number in range(1, max(taken, default=0)) if number not in taken)
     return replace(recorded, size=len(taken), holes=holes)
@@ -141,54 +140,48 @@ def read_or_none(load: Callable[..., T], *arguments: object) -> T | None:
 
 
 def load_fabric(folder: Path) -> FabricRecord | None:
-    """Return the fabric's record, or None."""
     return _load(FabricRecord, folder / "fabric.json")
 
 
 def require_fabric(folder: Path) -> FabricRecord:
     """Return the fabric's record. Raises BootstrapError if the cluster has none."""
-    found = load_fabric(folder)
-    if found is None:
+    record = load_fabric(folder)
+    if record is None:
         what = "the cluster has no network yet"
         raise BootstrapError(what, where=folder.name, fix="run `bootstrap up`", code="no_fabric")
-    return found
+    return record
 
 
 def save_fabric(folder: Path, record: FabricRecord) -> None:
-    """Write the fabric's record."""
     write(folder / "fabric.json", asdict(record))
 
 
 def load_groups(folder: Path) -> list[GroupRecord]:
     """Return all groups of the cluster, sorted by name."""
-    found = (_load(GroupRecord, path) for path in sorted((folder / "groups").glob("*.json")))
-    return [group for group in found if group is not None]
+    groups = (_load(GroupRecord, path) for path in sorted((folder / "groups").glob("*.json")))
+    return [group for group in groups if group is not None]
 
 
 def load_group(folder: Path, name: str) -> GroupRecord | None:
-    """Return one group's record, or None."""
     return _load(GroupRecord, folder / "groups" / f"{name}.json")
 
 
 def save_group(folder: Path, record: GroupRecord) -> None:
-    """Write one group's record."""
     write(folder / "groups" / f"{record.name}.json", asdict(record))
 
 
 def delete_group(folder: Path, name: str) -> None:
-    """Delete one group's record, if it exists."""
     (folder / "groups" / f"{name}.json").unlink(missing_ok=True)
 
 
 def load_host(folder: Path, hostname: str) -> HostRecord | None:
-    """Return one host's record, or None."""
     return _load(HostRecord, folder / "hosts" / hostname / RECORD)
 
 
 def load_hosts(folder: Path) -> list[HostRecord]:
     """Return all hosts of the cluster, sorted by hostname."""
-    found = (_load(HostRecord, path) for path in sorted((folder / "hosts").glob(f"*/{RECORD}")))
-    return [host for host in found if host is not None]
+    hosts = (_load(HostRecord, path) for path in sorted((folder / "hosts").glob(f"*/{RECORD}")))
+    return [host for host in hosts if host is not None]
 
 
 def save_host(folder: Path, record: HostRecord) -> None:
@@ -279,9 +272,9 @@ def remove(folder: Path) -> None:
 
 def _load(kind: type[Record], path: Path) -> Record | None:
     try:
-        found: dict[str, Any] = json.loads(path.read_text())
-        given = [item.name for item in fields(kind) if item.default is MISSING or item.name in found]
-        return kind(**{name: _frozen(found[name]) for name in given})
+        content: dict[str, Any] = json.loads(path.read_text())
+        names = [item.name for item in fields(kind) if item.default is MISSING or item.name in content]
+        return kind(**{name: _frozen(content[name]) for name in names})
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (ValueError, KeyError, TypeError) as error:
@@ -294,5 +287,4 @@ def _load(kind: type[Record], path: Path) -> Record | None:
 
 
 def _frozen(value: Any) -> Any:
-    """Convert JSON's lists to tuples, which records contain."""
     return tuple(value) if isinstance(value, list) else value

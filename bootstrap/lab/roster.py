@@ -92,8 +92,8 @@ class Roster:
         known = self._now().by_address.get(address)
         if known is not None or IPv4Address(address) not in IPv4Network(self.fabric().subnet):
             return known
-        found = [host for host in self.hosts() if address in self.others(host)]
-        return found[0] if len(found) == 1 else None
+        users = [host for host in self.hosts() if address in self.others(host)]
+        return users[0] if len(users) == 1 else None
 
     def others(self, host: HostRecord) -> tuple[str, ...]:
         """Return the host's additional addresses in the fabric, without those that belong to other hosts."""
@@ -107,9 +107,9 @@ class Roster:
 
     def names(self) -> dict[str, str]:
         """Return the addresses by host name, both short and with the cluster's domain."""
-        found = {host.hostname: host.address for host in self.hosts()}
+        short = {host.hostname: host.address for host in self.hosts()}
         domain = domain_of(self.fabric())
-        return found | {f"{name}.{domain}": address for name, address in found.items()}
+        return short | {f"{name}.{domain}": address for name, address in short.items()}
 
     def state(self, host: HostRecord) -> str:
         """Return terminating, running, pending or stopped. Without its group's record, a host is not terminating."""
@@ -117,11 +117,10 @@ class Roster:
 
     def states(self) -> list[tuple[HostRecord, str]]:
         """Return all hosts with their states, sorted by hostname."""
-        now = self._now()
-        return [(host, self._state(host, now)) for host in now.hosts]
+        snapshot = self._now()
+        return [(host, self._state(host, snapshot)) for host in snapshot.hosts]
 
     def user_data(self, host: HostRecord) -> bytes | None:
-        """Return the host's user-data, or None if it has none yet."""
         try:
             return (self.folder / "hosts" / host.hostname / "user-data").read_bytes()
         except FileNotFoundError:
@@ -135,8 +134,8 @@ class Roster:
             return []
         return [line.strip() for line in text.splitlines() if line.strip()]
 
-    def _state(self, host: HostRecord, now: Snapshot) -> str:
-        slots = now.slots.get(host.group)
+    def _state(self, host: HostRecord, snapshot: Snapshot) -> str:
+        slots = snapshot.slots.get(host.group)
         folder = self.folder / "hosts" / host.hostname
         if host.leaving or (slots is not None and host.slot not in slots):
             return "terminating"
@@ -158,15 +157,15 @@ def domain_of(fabric: FabricRecord) -> str:
 
 def _stamp(folder: Path) -> Stamp:
     """Return a value that changes with each record. Unlike with `glob`, an unreadable directory is an error."""
-    found: list[tuple[str, int, int, int]] = []
+    stamps: list[tuple[str, int, int, int]] = []
     for part, record in (("hosts", RECORD), ("groups", "")):
         with suppress(FileNotFoundError), os.scandir(folder / part) as entries:
             for entry in entries:
                 path = os.path.join(entry.path, record) if record else entry.path  # noqa: PTH118 - hot, and no Path yet
                 with suppress(FileNotFoundError, NotADirectoryError):
                     seen = os.stat(path)  # noqa: PTH116 - likewise
-                    found.append((entry.path, seen.st_ino, seen.st_size, seen.st_mtime_ns))
-    return tuple(sorted(found))
+                    stamps.append((entry.path, seen.st_ino, seen.st_size, seen.st_mtime_ns))
+    return tuple(sorted(stamps))
 
 
 def _read(folder: Path, stamp: Stamp) -> Snapshot:

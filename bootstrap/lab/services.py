@@ -91,8 +91,8 @@ def _open(roster: Roster, fabric: FabricRecord, namespace: str = "") -> dict[str
     network = dhcp.Network(IPv4Network(fabric.subnet), IPv4Address(fabric.gateway), domain_of(fabric))
     with ExitStack() as opened:
         outside = outside_sockets()
-        for one in outside.values():
-            opened.enter_context(one)
+        for sock in outside.values():
+            opened.enter_context(sock)
         groups = GroupController(roster.folder, log)  # it starts hosts, so it stays in the machine's namespace
         threading.Thread(target=_for_ever, args=("groups", groups.serve), name="groups", daemon=True).start()
         if namespace:
@@ -127,13 +127,13 @@ def _recorded(folder: Path) -> Iterator[None]:
     pid = os.getpid()
     files = {folder / "services.pid": f"{pid}\n", folder / "services.ready": f"{pid} groups\n"}
     try:
-        for file, mine in files.items():
-            write_text(file, mine)
+        for file, text in files.items():
+            write_text(file, text)
         yield
     finally:
-        for file, mine in files.items():
+        for file, text in files.items():
             with suppress(OSError):
-                if file.read_text() == mine:
+                if file.read_text() == text:
                     file.unlink()
 
 
@@ -164,25 +164,24 @@ def log(text: str) -> None:
 
 def outside_sockets() -> Outside:
     """Open a socket for each address family of the machine. They stay in the network namespace of their creation."""
-    found: dict[int, socket.socket] = {}
+    sockets: dict[int, socket.socket] = {}
     for family in (socket.AF_INET, socket.AF_INET6):
         with suppress(OSError):  # a kernel without IPv6
-            found[family] = _datagrams(family)
-    return found
+            sockets[family] = _datagrams(family)
+    return sockets
 
 
 def dns_socket(gateway: str) -> socket.socket:
-    """Open a socket at the resolver's address in the fabric."""
     return _bound(_datagrams(), (gateway, 53))
 
 
 def dhcp_socket(gateway: str) -> socket.socket:
     """Open a socket on the bridge, because clients without an address use broadcasts."""
     device = _device(gateway).encode()
-    made = _datagrams()
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device)
-    return _bound(made, ("0.0.0.0", dhcp.SERVER_PORT))  # noqa: S104 - on that device only
+    sock = _datagrams()
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device)
+    return _bound(sock, ("0.0.0.0", dhcp.SERVER_PORT))  # noqa: S104 - on that device only
 
 
 def serve_dhcp(inside: socket.socket, network: dhcp.Network, roster: Roster) -> None:
@@ -199,8 +198,8 @@ def serve_dns(inside: socket.socket, outside: Outside, roster: Roster, forwarder
     _send_all(forwarder.try_out(time.monotonic()), inside, outside)
     while True:
         deadline = forwarder.next_deadline()
-        patience = None if deadline is None else max(0.0, deadline - time.monotonic())
-        ready, _, _ = select.select([inside, *outside.values()], [], [], patience)
+        timeout = None if deadline is None else max(0.0, deadline - time.monotonic())
+        ready, _, _ = select.select([inside, *outside.values()], [], [], timeout)
         for sock in ready:
             packet, source = _receive(sock)
             if sock is inside:
@@ -212,8 +211,6 @@ def serve_dns(inside: socket.socket, outside: Outside, roster: Roster, forwarder
 
 
 def answer_dhcp(packet: bytes, network: dhcp.Network, roster: Roster) -> dhcp.Answer | None:
-    """Return the answer to a host's DHCP request, or None."""
-
     def lease(mac: str) -> str | None:
         host = roster.by_mac(mac)
         return host.address if host else None
@@ -278,12 +275,11 @@ def _bound(sock: socket.socket, address: Address) -> socket.socket:
 
 
 def _device(address: str) -> str:
-    """Return the name of the network device with an address."""
     with _datagrams() as sock:
         for _, name in socket.if_nameindex():
             with suppress(OSError):  # a device without an address
-                found = fcntl.ioctl(sock.fileno(), SIOCGIFADDR, struct.pack("256s", name.encode()))
-                if socket.inet_ntoa(found[20:24]) == address:
+                reply = fcntl.ioctl(sock.fileno(), SIOCGIFADDR, struct.pack("256s", name.encode()))
+                if socket.inet_ntoa(reply[20:24]) == address:
                     return name
     raise BootstrapError(f"no device has the address {address}", where="the fabric", fix="run `bootstrap up` again")
 

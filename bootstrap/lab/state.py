@@ -79,7 +79,6 @@ def _read(path: str) -> str:
 
 
 def off_error(record: HostRecord) -> BootstrapError:
-    """Return the error for a host that must be on."""
     fix = f"start it with `bootstrap local start FILE {record.hostname}`"
     return BootstrapError("the host is off", where=record.hostname, fix=fix, code="host_off")
 

@@ -19,9 +19,11 @@ INOTIFY = "fs.inotify.max_user_instances"
 FORWARD = "net.ipv4.ip_forward"
 BOOT = "kernel.random.boot_id"  # also in this file: the machine's boot in which the settings were changed
 ARP = ("net.ipv4.neigh.default.gc_thresh3", "net.ipv4.neigh.default.gc_thresh2")  # the hard and the soft limit
-PLENTY, ARP_PLENTY = 8192, 32768
+PLENTY = 8192
+ARP_PLENTY = 32768
 NEIGHBOURS = 16  # ARP entries of a host in addition to the other hosts: its gateway and its containers
-BASE, EACH = 40, 10  # inotify instances of the machine itself and of each host (7 were measured, more during a boot)
+BASE = 40  # inotify instances of the machine itself
+EACH = 10  # 7 were measured, more during a boot
 
 
 def locked() -> AbstractContextManager[None]:
@@ -36,7 +38,6 @@ def needed(hosts: int) -> int:
 
 
 def read(name: str) -> str:
-    """Return the value of a kernel setting."""
     return (SETTINGS / name.replace(".", "/")).read_text().strip()
 
 
@@ -53,12 +54,12 @@ def _missing_limits(hosts: int) -> dict[str, int]:
 
     In a container, its limits cannot be changed, and may not be visible.
     """
-    found = {INOTIFY: PLENTY} if int(read(INOTIFY)) < needed(hosts) else {}
+    limits = {INOTIFY: PLENTY} if int(read(INOTIFY)) < needed(hosts) else {}
     entries = hosts * (hosts + NEIGHBOURS)
     for name in ARP:
         if os.access(SETTINGS / name.replace(".", "/"), os.W_OK) and int(read(name)) < entries:
-            found[name] = max(ARP_PLENTY, 4 * entries)
-    return found
+            limits[name] = max(ARP_PLENTY, 4 * entries)
+    return limits
 
 
 def change(name: str, value: str) -> None:
@@ -76,10 +77,10 @@ def change(name: str, value: str) -> None:
 def load() -> dict[str, str]:
     """Return the original values of changed settings by name; {} after a reboot, which has restored them."""
     try:
-        found: dict[str, str] = json.loads(REMEMBERED.read_text())
+        originals: dict[str, str] = json.loads(REMEMBERED.read_text())
     except FileNotFoundError:
         return {}
-    return found if found.pop(BOOT, read(BOOT)) == read(BOOT) else {}
+    return originals if originals.pop(BOOT, read(BOOT)) == read(BOOT) else {}
 
 
 def restore(keep: Collection[str] = ()) -> None:

@@ -55,16 +55,14 @@ class Watching(Protocol):
         ...
 
 
-def find_late_snapshot(disk: Disk, every: int, scheduled: datetime, why: str, fix: str) -> list[Setback]:
-    """A setback if the disk's snapshot is overdue. Its schedule has the interval `every` (s) since the time `scheduled`."""
+def find_late_snapshot(disk: Disk, interval: int, scheduled: datetime, why: str, fix: str) -> list[Setback]:
+    """A setback if the disk's snapshot is overdue. Its schedule has had this `interval` (s) since the time `scheduled`."""
     since = max(scheduled, datetime.fromisoformat(disk.created)) if disk.created else scheduled
     last = datetime.fromisoformat(disk.snapshot) if disk.snapshot else None
-    due = last.timestamp() + every if last and last >= since else since.timestamp() + max(every, FIRST)
+    due = last.timestamp() + interval if last and last >= since else since.timestamp() + max(interval, FIRST)
     if time.time() <= due + SLACK:
         return []
-    what = (
-        f"the last snapshot of disk {disk.name} is from {disk.snapshot}"
-        if last
-        else f"disk {disk.name} has no snapshot"
-    )
+    what = f"disk {disk.name} has no snapshot"
+    if last:
+        what = f"the last snapshot of disk {disk.name} is from {disk.snapshot}"
     return [Setback("snapshot", disk.name, f"{what}, and the next one is overdue: {why}", fix)]

@@ -43,7 +43,7 @@ class Instance:
     """A machine of the cluster as the provider reports it, whether or not it is a node of the swarm.
 
     `state` is one of pending, running, stopped, terminating, and `unknown` in a zone that the provider does not list (see
-    Tolerating). `step` is the progress of its first boot: boot, engine, joining, joined, or "" if the provider cannot see
+    ListsPartially). `step` is the progress of its first boot: boot, engine, joining, joined, or "" if the provider cannot see
     it. `age` is in seconds. `disk` is the name of the data disk that belongs to it, attached or not.
     """
 

@@ -64,7 +64,6 @@ class SshConnections(ABC, Generic[Context]):
         return SshRunner(self.connections, lambda: self.way(instance))
 
     def shell(self, instance: Instance, argv: Sequence[str]) -> int:
-        """Run the user's `ssh`."""
         return openssh.terminal(instance.hostname, self.way(instance), argv)
 
     def _open_way(self, instance: str) -> SshWay | None:
@@ -120,11 +119,10 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
 
     @abstractmethod
     def update_template(self, pool: str) -> None:
-        """See Templating."""
+        """See HasTemplates."""
 
     @property
     def patience(self) -> float:
-        """Seconds in which a healthy manager responds, depending on the way to it."""
         return self._access.patience
 
     def one_pass(self) -> AbstractContextManager[None]:
@@ -141,19 +139,15 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         self._mark(instance, fleet.SHRINK if shrink else fleet.REPLACE)
 
     def stay(self, instance: Instance) -> None:
-        """Remove the mark."""
         self._mark(instance, "")
 
     def control(self) -> Control | None:
-        """The control object in the bucket, or None."""
         return object_store.read_control(self._bucket, self.cluster.name)
 
     def retire(self) -> None:
-        """Set the phase to DESTROYED."""
         control.retire(self._objects, self.cluster.name)
 
     def change_control(self, how: Change) -> None:
-        """Change the control object in the bucket."""
         control.change_existing(self._objects, self.cluster.name, how)
 
     def record(self, event: Mapping[str, Any]) -> bool:
@@ -166,12 +160,10 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         return True
 
     def events(self, since: str = "") -> Sequence[Mapping[str, Any]]:
-        """Read the events from the bucket."""
         with control.translate_store_errors(self.cluster.name, "the audit trail"):
             return self._objects.events(since)
 
     def backups(self) -> Sequence[str]:
-        """List the backups in the bucket."""
         with control.translate_store_errors(self.cluster.name, "the backups"):
             return self._objects.backups()
 
@@ -182,7 +174,6 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
             return self._objects.read_backup(name)
 
     def runner(self, instance: Instance) -> Runner:
-        """A runner that connects as the inventory's `access` says."""
         return self._access.runner(instance)
 
     def way(self, instance: Instance) -> SshWay:
@@ -190,7 +181,6 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         return self._access.way(instance)
 
     def shell(self, instance: Instance, argv: Sequence[str]) -> int:
-        """Run a command or a login shell, over the same connection as `runner`."""
         return self._access.shell(instance, argv)
 
     def locked(self, what: str, *, timeout: float = 0.0) -> AbstractContextManager[LockInfo]:
@@ -198,11 +188,9 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         return object_lock.locked(self._lock_file, self.api, what, timeout, sleep=self.sleep)
 
     def holder(self) -> LockInfo | None:
-        """The run that wrote the lock object and is still alive."""
         return object_lock.holder(self._lock_file)
 
     def force_unlock(self, lock_id: str) -> LockInfo:
-        """Delete the lock object of a run that has ended."""
         return object_lock.force(self._lock_file, lock_id)
 
     @cached_property
@@ -231,9 +219,9 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
 
     def _warn(self, findings: Iterable[Finding]) -> None:
         """Print each problem once per run, such as a quota that is too small. The cloud decides in the end."""
-        for one in findings:
-            if one.result is not Outcome.OK:
-                self._warn_once(f"{one.what}; {one.fix}")
+        for finding in findings:
+            if finding.result is not Outcome.OK:
+                self._warn_once(f"{finding.what}; {finding.fix}")
 
     def _warn_once(self, text: str) -> None:
         if text not in self._warned:
@@ -243,15 +231,16 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
 
 def list_in_parallel(listings: Sequence[Callable[[], Iterable[Resource]]]) -> list[Resource]:
     """The resources of all listings, in their order."""
-    return [one for known in read_all(lambda listing: list(listing()), listings) for one in known]
+    return [resource for listed in read_all(lambda listing: list(listing()), listings) for resource in listed]
 
 
 def with_dependencies(
-    found: Sequence[Resource], template: type[Resource], later: tuple[type[Resource], ...]
+    resources: Sequence[Resource], template: type[Resource], later: tuple[type[Resource], ...]
 ) -> list[Resource]:
     """Let existing templates depend on everything that their machines use, so on all but those of the kinds `later`.
 
     Resources are deleted in reverse order, so the network and the identities are deleted after the last machine.
     """
-    changed: dict[str, Any] = {"depends": tuple(one.key for one in found if not isinstance(one, (template, *later)))}
-    return [replace(one, **changed) if isinstance(one, template) else one for one in found]
+    keys = tuple(resource.key for resource in resources if not isinstance(resource, (template, *later)))
+    changed: dict[str, Any] = {"depends": keys}
+    return [replace(resource, **changed) if isinstance(resource, template) else resource for resource in resources]

@@ -116,7 +116,6 @@ def existing_fields(current: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def read(store: ControlStore, cluster: str, advice: str = ADVICE) -> Control | None:
-    """The current control object, or None."""
     with translate_store_errors(cluster, advice=advice):
         control, _ = store.read()
     return control if exists(control) else None

@@ -92,9 +92,9 @@ def format_disk_time(when: datetime) -> str:
     return f"{when.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
-def current_disks(found: Iterable[Disk]) -> dict[str, Disk]:
+def current_disks(disks: Iterable[Disk]) -> dict[str, Disk]:
     """The disk that new machines get, by name."""
-    return {one.name: one for one in sorted(found, key=lambda one: one.generation)}
+    return {disk.name: disk for disk in sorted(disks, key=lambda disk: disk.generation)}
 
 
 def zones_of(pool: Pool, zones: Sequence[str]) -> list[str]:
@@ -103,21 +103,21 @@ def zones_of(pool: Pool, zones: Sequence[str]) -> list[str]:
     return [*zones[first:], *zones[:first]]
 
 
-def disk_zones(cluster: Cluster, pool: Pool, found: Iterable[Disk]) -> dict[str, str]:
+def disk_zones(cluster: Cluster, pool: Pool, disks: Iterable[Disk]) -> dict[str, str]:
     """The zone of each disk of the pool, and so of its machine. A disk keeps its zone, and passes it to its successor."""
-    current, zones = current_disks(found), zones_of(pool, cluster.zones)
+    current, zones = current_disks(disks), zones_of(pool, cluster.zones)
     return {
         name: current[name].zone if name in current and current[name].zone in zones else zones[index % len(zones)]
         for index, name in enumerate(pool.disks)
     }
 
 
-def with_former_disks(found: Sequence[Disk], instances: Iterable[Instance]) -> Iterator[Outdated]:
+def with_former_disks(disks: Sequence[Disk], instances: Iterable[Instance]) -> Iterator[Outdated]:
     """The machines whose disk has a successor."""
-    current, names = current_disks(found), {one.id: one.hostname for one in instances}
-    for one in found:
-        if one.machine in names and one.id != current[one.name].id:
-            yield Outdated(names[one.machine], f"it still has the former disk of {one.name}")
+    current, names = current_disks(disks), {instance.id: instance.hostname for instance in instances}
+    for disk in disks:
+        if disk.machine in names and disk.id != current[disk.name].id:
+            yield Outdated(names[disk.machine], f"it still has the former disk of {disk.name}")
 
 
 @dataclass(frozen=True)
@@ -139,7 +139,6 @@ class PurgedDisk(Resource):
         raise AssertionError(self.name)
 
     def delete(self) -> None:
-        """Delete it and its data."""
         self.remove()
 
 
@@ -152,9 +151,9 @@ class PurgedSnapshot(PurgedDisk):
 
 def purged_disks(cluster: str, provider: Storing) -> list[PurgedDisk]:
     """The disks for `Provider.existing` with `purge`. Their machines must be `after` them."""
-    return [PurgedDisk(one.id, cluster=cluster, remove=partial(provider.delete_disk, one)) for one in provider.disks()]
+    disks = provider.disks()
+    return [PurgedDisk(disk.id, cluster=cluster, remove=partial(provider.delete_disk, disk)) for disk in disks]
 
 
 def purged_snapshots(cluster: str, ids: Iterable[str], delete: Callable[[str], None]) -> list[PurgedSnapshot]:
-    """The snapshots with these IDs, for `Provider.existing` with `purge`."""
-    return [PurgedSnapshot(one, cluster=cluster, remove=partial(delete, one)) for one in ids]
+    return [PurgedSnapshot(snapshot, cluster=cluster, remove=partial(delete, snapshot)) for snapshot in ids]

@@ -9,8 +9,9 @@ from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.https import ENTRY_PORTS, INTERNET
 from bootstrap.providers.fleet import Machine
 
-# A load balancer stops using a node after CHECKS failed requests, and starts after as many successful ones.
-INTERVAL, TIMEOUT, CHECKS = 5, 4, 2
+INTERVAL = 5  # seconds between two health checks
+TIMEOUT = 4  # seconds
+CHECKS = 2  # failed checks until a load balancer stops using a node, and successful ones until it starts
 DRAINING = 30  # seconds for the open connections of a machine that its group deletes
 
 
@@ -62,7 +63,7 @@ def balanced_pool(cluster: Cluster) -> str | None:
 def entry_machines(cluster: Cluster, machines: Iterable[Machine]) -> list[Machine]:
     """The machines of the entry pool that run and are not leaving."""
     pool = cluster.https.pool if cluster.https else None
-    return [one for one in machines if (one.instance.pool, one.instance.state) == (pool, "running")]
+    return [machine for machine in machines if (machine.instance.pool, machine.instance.state) == (pool, "running")]
 
 
 def describe_check(target: str, interval: int, timeout: int, healthy: int, unhealthy: int) -> str:

@@ -18,7 +18,8 @@ from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers.base import Instance, Refusal
 from bootstrap.userdata import template_hash
 
-SHRINK, REPLACE = "shrink", "renew"  # marks of leaving machines: their group shrinks, or creates a replacement
+SHRINK = "shrink"  # the mark of a leaving machine whose group shrinks
+REPLACE = "renew"  # the mark of a leaving machine whose group creates a replacement
 MAX_ZONES = 3  # zones for an inventory without any: three managers then survive the loss of one zone
 Offers = Mapping[str, frozenset[str]]  # machine types by zone letter
 
@@ -53,13 +54,12 @@ class GroupHost(Resource):
     @classmethod
     def of(cls, machine: Machine, **api: Any) -> Self:
         """The resource for this machine. `api` has the subclass's own fields."""
-        one = machine.instance
-        given = {"role": str(one.role), "mark": machine.leaving, "group": machine.group}
-        return cls(one.hostname, one.pool, one.zone, **given, **api)
+        instance = machine.instance
+        details = {"role": str(instance.role), "mark": machine.leaving, "group": machine.group}
+        return cls(instance.hostname, instance.pool, instance.zone, **details, **api)
 
     @property
     def after(self) -> tuple[str, ...]:
-        """Its group."""
         return (f"{self.group_kind}/{self.group}",)
 
     def create(self) -> None:
@@ -71,26 +71,26 @@ class GroupHost(Resource):
         raise AssertionError(old)
 
 
-def machines_to_delete(found: Iterable[Machine], managers: Mapping[str, int]) -> list[Machine]:
+def machines_to_delete(machines: Iterable[Machine], managers: Mapping[str, int]) -> list[Machine]:
     """The machines that a plan deletes: marked ones, and the newest managers beyond the number for their zone.
 
     Machines that their group is already terminating are not counted and not deleted.
     """
     left, chosen = dict(managers), []
-    for one in sorted(found, key=lambda one: (one.launched, one.instance.id)):
-        zone, is_manager = one.instance.zone, one.instance.pool == MANAGERS
-        if one.terminating:
+    for machine in sorted(machines, key=lambda machine: (machine.launched, machine.instance.id)):
+        zone, is_manager = machine.instance.zone, machine.instance.pool == MANAGERS
+        if machine.terminating:
             continue
-        if is_manager and not one.leaving:
+        if is_manager and not machine.leaving:
             left[zone] = left.get(zone, 0) - 1
-        if one.leaving or (is_manager and left.get(zone, 0) < 0):
-            chosen.append(one)
+        if machine.leaving or (is_manager and left.get(zone, 0) < 0):
+            chosen.append(machine)
     return chosen
 
 
 def additional_manager(hosts: Iterable[GroupHost], replacing: Replacement | None) -> list[GroupHost]:
     """The additional manager of a replacement, from the machines to delete. It is kept until the replacement is finished."""
-    return [one for one in hosts if one.zone == replacing["zone"] and not one.mark][:1] if replacing else []
+    return [host for host in hosts if host.zone == replacing["zone"] and not host.mark][:1] if replacing else []
 
 
 def outdated(cluster: Cluster, machines: Iterable[Machine], scripts: Mapping[str, str]) -> Iterator[Outdated]:
@@ -130,7 +130,7 @@ def sizes(cluster: Cluster, groups: Mapping[str, int], machines: Iterable[Machin
     `groups` has the desired sizes by group name. Machines that will leave permanently are not counted; the group
     shrinks when it terminates them.
     """
-    leaving = [one.group for one in machines if one.leaving == SHRINK and not one.terminating]
+    leaving = [machine.group for machine in machines if machine.leaving == SHRINK and not machine.terminating]
 
     def size(pool: Pool) -> int:
         name = pool_group(cluster.name, pool.name)
@@ -153,9 +153,7 @@ class Failure(NamedTuple):
 
 def find_refusals(failures: Mapping[str, Failure], lasting: Mapping[str, str]) -> dict[str, Refusal]:
     """The failures by pool that do not pass by themselves. `lasting` has the fix by a pattern of the cloud's words."""
-    return {
-        pool: Refusal(one.why, fix, one.at) for pool, one in failures.items() if (fix := find_fix(one.why, lasting))
-    }
+    return {pool: Refusal(why, fix, at) for pool, (why, at) in failures.items() if (fix := find_fix(why, lasting))}
 
 
 def find_fix(why: str, lasting: Mapping[str, str]) -> str:
@@ -163,20 +161,20 @@ def find_fix(why: str, lasting: Mapping[str, str]) -> str:
     return next((fix for pattern, fix in lasting.items() if re.search(pattern, why, re.IGNORECASE)), "")
 
 
-def describe_reserve(cluster: Cluster, found: Iterable[Machine]) -> dict[str, dict[str, int]]:
-    """See Reserving. A machine in reserve is ready as soon as its group has stopped it."""
-    ready = Counter(one.instance.pool for one in found if one.instance.state == "stopped")
+def describe_reserve(cluster: Cluster, machines: Iterable[Machine]) -> dict[str, dict[str, int]]:
+    """See HasReserve. A machine in reserve is ready as soon as its group has stopped it."""
+    ready = Counter(machine.instance.pool for machine in machines if machine.instance.state == "stopped")
     pools = {pool.name: size for pool in cluster.pools if (size := reserve_of(pool))}
     return {name: {"wanted": size, "ready": ready[name]} for name, size in pools.items()}
 
 
-def refuse_manager_move(there: Mapping[str, int], wanted: Mapping[str, int]) -> None:
+def refuse_manager_move(present: Mapping[str, int], wanted: Mapping[str, int]) -> None:
     """BootstrapError if managers were added in one zone and removed in another. The agents would refuse this.
 
     Both have the sizes of the managers' groups by name.
     """
-    more = [name for name, size in wanted.items() if there and size > there.get(name, 0)]
-    fewer = [name for name, size in there.items() if wanted.get(name, 0) < size]
+    more = [name for name, size in wanted.items() if present and size > present.get(name, 0)]
+    fewer = [name for name, size in present.items() if wanted.get(name, 0) < size]
     if more and fewer:
         raise BootstrapError(
             f"managers would move: from {', '.join(sorted(fewer))} to {', '.join(sorted(more))}",
@@ -189,19 +187,19 @@ def refuse_manager_move(there: Mapping[str, int], wanted: Mapping[str, int]) -> 
 def suitable_zones(cluster: Cluster, offered: Offers) -> tuple[str, ...]:
     """Up to three zones in which every pool can start a machine. Zones that offer all types are preferred."""
     suitable = [
-        zone for zone, types in offered.items() if all(types.intersection(one.machines) for one in cluster.groups)
+        zone for zone, types in offered.items() if all(types.intersection(pool.machines) for pool in cluster.groups)
     ]
-    every = {machine for one in cluster.groups for machine in one.machines}
-    return tuple(sorted(sorted(suitable, key=lambda zone: (len(every - offered[zone]), zone))[:MAX_ZONES]))
+    needed = {machine for pool in cluster.groups for machine in pool.machines}
+    return tuple(sorted(sorted(suitable, key=lambda zone: (len(needed - offered[zone]), zone))[:MAX_ZONES]))
 
 
-def missing_machines(cluster: Cluster, there: Mapping[str, int]) -> list[tuple[Pool, int]]:
-    """The pools with fewer machines than the inventory sets, and how many are missing. `there` has the numbers by pool.
+def missing_machines(cluster: Cluster, present: Mapping[str, int]) -> list[tuple[Pool, int]]:
+    """The pools with fewer machines than the inventory sets, and how many are missing. `present` has the numbers by pool.
 
     `desired` is only the first size of a pool. An autoscaler may have made it smaller since then.
     """
-    wanted = {pool.name: pool.size.minimum if there.get(pool.name) else pool.size.desired for pool in cluster.groups}
-    return [(pool, more) for pool in cluster.groups if (more := wanted[pool.name] - there.get(pool.name, 0)) > 0]
+    wanted = {pool.name: pool.size.minimum if present.get(pool.name) else pool.size.desired for pool in cluster.groups}
+    return [(pool, more) for pool in cluster.groups if (more := wanted[pool.name] - present.get(pool.name, 0)) > 0]
 
 
 def check_zones(

@@ -8,7 +8,7 @@ from pathlib import Path
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.providers.base import LockInfo
 
-STARTED = 19  # field of /proc/PID/stat with the start time, which distinguishes processes that had the same PID
+STARTED = 19  # of /proc/PID/stat; the start time distinguishes processes that had the same PID
 UNKNOWN_HOLDER = LockInfo("another run", "unknown command", "a moment ago", "unknown")
 
 
@@ -26,11 +26,11 @@ def started(pid: int) -> str | None:
     return None if state in {"Z", "X"} else fields[STARTED - 1]
 
 
-def held(cluster: str, found: LockInfo | None, frees: str) -> LockedError:
+def held(cluster: str, holder: LockInfo | None, frees: str) -> LockedError:
     """The error for a lock that another run holds. `frees` says when the lock of a killed run becomes free."""
-    found = found or UNKNOWN_HOLDER
+    holder = holder or UNKNOWN_HOLDER
     return LockedError(
-        f"{found.who} holds the lock: `{found.what}` since {found.since} (id {found.id})",
+        f"{holder.who} holds the lock: `{holder.what}` since {holder.since} (id {holder.id})",
         where=cluster,
         fix=f"wait for it, or use `--lock-timeout 5m`; {frees}",
         code="E110",
@@ -38,22 +38,19 @@ def held(cluster: str, found: LockInfo | None, frees: str) -> LockedError:
 
 
 def not_locked(cluster: str) -> BootstrapError:
-    """The error for an unlock without a lock."""
-    return BootstrapError(
-        "the cluster is not locked", where=cluster, fix="run the command that was refused", code="not_locked"
-    )
+    fix = "run the command that was refused"
+    return BootstrapError("the cluster is not locked", where=cluster, fix=fix, code="not_locked")
 
 
-def check_id(cluster: str, found: LockInfo, lock_id: str) -> None:
+def check_id(cluster: str, info: LockInfo, lock_id: str) -> None:
     """BootstrapError if the lock's ID differs from `lock_id`: another run has taken the lock since."""
-    if found.id != lock_id:
-        holder = f"`{found.what}` of {found.who} since {found.since}"
-        fix = f"check that this run has ended, then use `--id {found.id}`"
-        raise BootstrapError(f"the lock has another ID: {found.id} ({holder})", where=cluster, fix=fix, code="lock_id")
+    if info.id != lock_id:
+        holder = f"`{info.what}` of {info.who} since {info.since}"
+        fix = f"check that this run has ended, then use `--id {info.id}`"
+        raise BootstrapError(f"the lock has another ID: {info.id} ({holder})", where=cluster, fix=fix, code="lock_id")
 
 
-def alive(cluster: str, found: LockInfo, where: str, fix: str) -> BootstrapError:
+def alive(cluster: str, holder: LockInfo, where: str, fix: str) -> BootstrapError:
     """The error for unlocking a run that is still alive; `where` says how that is known."""
-    return BootstrapError(
-        f"`{found.what}` of {found.who} is still running ({where})", where=cluster, fix=fix, code="lock_alive"
-    )
+    what = f"`{holder.what}` of {holder.who} is still running ({where})"
+    return BootstrapError(what, where=cluster, fix=fix, code="lock_alive")

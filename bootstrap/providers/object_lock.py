@@ -30,11 +30,12 @@ from bootstrap.providers.control import translate_store_errors
 from bootstrap.providers.locking import UNKNOWN_HOLDER, alive, awake, check_id, held, not_locked, started
 
 BEAT = 15.0  # seconds between two renewals
-FRESH = 40.0  # seconds until a run checks its lock: well below OPERATOR_LOCK_TTL, since its next call takes time
+FRESH = 40.0  # seconds until a run checks its lock: well below OPERATOR_LOCK_TTL, as calls take time
 POLL = 2.0  # seconds between two attempts while another run holds it
 PARTING = 15.0  # seconds to wait for the cloud at the end of a run
 FREES = f"the lock of a killed run expires after {OPERATOR_LOCK_TTL:.0f} s"
-BOOT, SPACE = "/proc/sys/kernel/random/boot_id", "/proc/self/ns/pid"
+BOOT = "/proc/sys/kernel/random/boot_id"
+SPACE = "/proc/self/ns/pid"
 
 
 class Api(Protocol):
@@ -59,13 +60,9 @@ class LockFile(Protocol):
     """The lock object `CLUSTER/lock/operator.json`. Its methods also work after the run has lost the lock."""
 
     @property
-    def cluster(self) -> str:
-        """The cluster's name."""
-        ...
+    def cluster(self) -> str: ...
 
-    def read(self) -> StoredLock | None:
-        """The object, or None if it does not exist."""
-        ...
+    def read(self) -> StoredLock | None: ...
 
     def write(self, text: bytes, tag: str | None) -> str:
         """Replace the version `tag`, or create the object if `tag` is None. Returns the new tag.
@@ -102,13 +99,13 @@ class Lock:
 
     def take(self, sleep: Callable[[float], None]) -> bool:
         """Try to take the lock; False if another run holds it."""
-        found = read_lock(self._file)
-        if found is not None and found.is_alive:
+        lock = read_lock(self._file)
+        if lock is not None and lock.is_alive:
             return False
-        if found is None:
+        if lock is None:
             self._file.prepare(sleep)
         try:
-            self._write(found.tag if found else None)
+            self._write(lock.tag if lock else None)
         except StaleWrite:
             return False
         return True
@@ -130,24 +127,24 @@ class Lock:
             try:
                 self._write(self._tag)
             except StaleWrite:  # or an answer was lost, and the object is ours with another tag
-                found = read_lock(self._file)
-                if found is not None and self._is_mine(found):
-                    self._write(found.tag)
+                lock = read_lock(self._file)
+                if lock is not None and self._is_mine(lock):
+                    self._write(lock.tag)
                 else:
-                    self._lost = found is None or found.info is not UNKNOWN_HOLDER
+                    self._lost = lock is None or lock.info is not UNKNOWN_HOLDER
 
     def live(self, end: threading.Event) -> None:
         """Renew the lock until `end` is set, then delete it. If that fails, it expires after a minute."""
         while not end.wait(BEAT):
             self.beat()
         with self._turn, suppress(AgentError, BootstrapError):
-            found = read_lock(self._file)
-            if found is not None and self._is_mine(found):
-                self._file.delete(found.tag)
+            lock = read_lock(self._file)
+            if lock is not None and self._is_mine(lock):
+                self._file.delete(lock.tag)
 
-    def _is_mine(self, found: FoundLock) -> bool:
+    def _is_mine(self, lock: FoundLock) -> bool:
         """Whether this run wrote the lock. The tag shows it even if the object is listed but cannot be read."""
-        return found.info.id == self._info.id or found.tag == self._tag
+        return lock.info.id == self._info.id or lock.tag == self._tag
 
     def _age(self) -> float:
         return self._clock() - self._heard
@@ -176,8 +173,8 @@ def locked(
     lock, deadline = Lock(file, info, clock), clock() + timeout
     with translate_store_errors(file.cluster, "the operator lock"):
         while not lock.take(sleep):
-            if clock() >= deadline and (found := holder(file)):
-                raise held(file.cluster, found, FREES)
+            if clock() >= deadline and (other := holder(file)):
+                raise held(file.cluster, other, FREES)
             sleep(POLL)
     end, before = threading.Event(), api.before_change
     heart = threading.Thread(target=lock.live, args=(end,), name="lock", daemon=True)
@@ -193,24 +190,23 @@ def locked(
 
 def holder(file: LockFile) -> LockInfo | None:
     """The current holder of the lock, or None. Only reads."""
-    found = read_lock(file)
-    return found.info if found is not None and found.is_alive else None
+    lock = read_lock(file)
+    return lock.info if lock is not None and lock.is_alive else None
 
 
 def force(file: LockFile, lock_id: str) -> LockInfo:
     """Delete the lock of a run that has ended. A run that is alive must be ended where it runs."""
-    found = read_lock(file)
-    if found is None:
+    lock = read_lock(file)
+    if lock is None:
         raise not_locked(file.cluster)
-    check_id(file.cluster, found.info, lock_id)
-    if found.is_alive or not file.delete(found.tag):
+    check_id(file.cluster, lock.info, lock_id)
+    if lock.is_alive or not file.delete(lock.tag):
         fix = f"wait for it, or stop it on its machine; {FREES}"
-        raise alive(file.cluster, found.info, "it renewed the lock within the last minute", fix)
-    return found.info
+        raise alive(file.cluster, lock.info, "it renewed the lock within the last minute", fix)
+    return lock.info
 
 
 def read_lock(file: LockFile) -> FoundLock | None:
-    """The current lock, or None."""
     stored = file.read()
     if stored is None:
         return None
@@ -230,7 +226,6 @@ def lock_text(info: LockInfo, beat: int) -> bytes:
 
 
 def lock_key(cluster: str) -> str:
-    """The object's key in the bucket."""
     return f"{cluster}/lock/operator.json"
 
 

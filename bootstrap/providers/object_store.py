@@ -33,9 +33,7 @@ class Bucket(Doors, Protocol):
     """The bucket that contains the object: the cluster's own, or the user's. `BucketDoors` has a part of `Doors`."""
 
     @property
-    def name(self) -> str:
-        """Its name."""
-        ...
+    def name(self) -> str: ...
 
     @property
     def own(self) -> bool:
@@ -72,10 +70,10 @@ class BucketDoors(Doors):
         try:
             return self._write(key, body, match, absent=absent)
         except StaleWrite:
-            found = self.get(key)
-            if found is None or found[0] != body:
+            stored = self.get(key)
+            if stored is None or stored[0] != body:
                 raise
-            return found[1]
+            return stored[1]
 
     def secret(self, role: str, name: str, version: str) -> str:
         """Never called: no command reads a secret."""
@@ -105,7 +103,6 @@ class ObjectControl(ControlResource):
 
     @property
     def store(self) -> ObjectStore:
-        """The store that the agents use."""
         return ObjectStore(self.bucket, self.name)
 
     def create(self) -> None:
@@ -124,7 +121,7 @@ class ObjectControl(ControlResource):
         kept = () if self.purge or not has_backups(self.bucket, self.name) else (f"{folder}backup/", f"{folder}audit/")
         self.bucket.delete_all(folder, but=(f"{folder}lock/", f"{folder}control/cluster.json", *kept))
         if kept:
-            control.change(self.store, self.name, lambda now: {**now, "phase": DESTROYED, "ended": True})
+            control.change(self.store, self.name, lambda current: {**current, "phase": DESTROYED, "ended": True})
         else:
             self.bucket.delete_all(f"{folder}control/")
 
@@ -164,7 +161,6 @@ def find_uid(bucket: Bucket, cluster: str, *, kept: bool = False) -> str | None:
 
 
 def _marked_uid(bucket: Bucket, cluster: str) -> str | None:
-    """The UID in the mark of the cluster's own bucket."""
     name, uid = (bucket.mark() if bucket.own else None) or ("", "")
     return uid if name == cluster else None
 
@@ -189,20 +185,21 @@ class ParallelStore(ObjectStore):
         folder = f"{self._cluster}/audit/"
         keys = [key for key in self._doors.keys(folder) if key >= folder + re.sub(r"[-:]", "", since)]
         self._seen.update(self._read([key for key in keys if key not in self._seen]))
-        return sorted((self._seen[key] for key in keys if key in self._seen), key=lambda one: str(one.get("time", "")))
+        events = (self._seen[key] for key in keys if key in self._seen)
+        return sorted(events, key=lambda event: str(event.get("time", "")))
 
     def _documents(self, folder: str) -> dict[str, dict[str, Any]]:
-        found = self._read(self._doors.keys(f"{self._cluster}/{folder}/"))
-        return {key.rsplit("/", 1)[1].removesuffix(".json"): one for key, one in found.items()}
+        documents = self._read(self._doors.keys(f"{self._cluster}/{folder}/"))
+        return {key.rsplit("/", 1)[1].removesuffix(".json"): document for key, document in documents.items()}
 
     def _read(self, keys: Sequence[str]) -> dict[str, dict[str, Any]]:
         """The objects by key, without those that are damaged or were deleted in the meantime."""
-        found = {}
+        documents = {}
         with ThreadPoolExecutor(READERS) as threads:
             for key, answer in zip(keys, threads.map(self._doors.get, keys), strict=True):
                 with suppress(StoreUnavailable):
-                    found[key] = self._mapping(answer[0] if answer else b"", key)
-        return found
+                    documents[key] = self._mapping(answer[0] if answer else b"", key)
+        return documents
 
 
 def upload_agent(doors: Doors, cluster: str, key_of: Callable[[str, str], str]) -> None:

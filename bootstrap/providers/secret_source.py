@@ -56,8 +56,8 @@ def _read(path: Path) -> Secret:
 @lru_cache(maxsize=64)  # a command may ask for a passphrase, and `up` makes several plans
 def _run(command: tuple[str, ...], folder: Path) -> Secret:
     try:
-        done = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, timeout=DEADLINE, check=True)
-        return Secret(decode_text(done.stdout).removesuffix("\n"))
+        process = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, timeout=DEADLINE, check=True)
+        return Secret(decode_text(process.stdout).removesuffix("\n"))
     except subprocess.CalledProcessError as error:
         reason = f"exit code {error.returncode}"
     except subprocess.TimeoutExpired:

@@ -38,7 +38,6 @@ class LocalControl(shared.ControlResource):
 
     @property
     def store(self) -> DirectoryStore:
-        """The store that contains the object."""
         return open_store(self.name)
 
     def create(self) -> None:
@@ -77,7 +76,6 @@ class LocalControl(shared.ControlResource):
 
 
 def wanted_control(cluster: Cluster, replacing: Replacement | None = None) -> LocalControl:
-    """Return the control object that the inventory asks for."""
     return LocalControl(cluster.name, timers={**TIMERS, **cluster.upkeep}, **shared.wanted_fields(cluster, replacing))
 
 
@@ -98,19 +96,16 @@ def kept_backups(cluster: str) -> Path:
 
 
 def _keep_backups(cluster: str) -> None:
-    """Move the backups out of the store."""
     for backup in (store_dir(cluster) / "backup").glob("*.tar"):
         kept_backups(cluster).mkdir(mode=0o700, exist_ok=True)
         backup.replace(kept_backups(cluster) / backup.name)
 
 
 def read(cluster: str) -> Control | None:
-    """Return the content of the control object, or None."""
     return shared.read(open_store(cluster), cluster, ADVICE)
 
 
 def retire(cluster: str) -> None:
-    """Write the phase DESTROYED."""
     shared.retire(open_store(cluster), cluster, ADVICE)
 
 
@@ -120,7 +115,6 @@ def store_dir(cluster: str) -> Path:
 
 
 def open_store(cluster: str) -> DirectoryStore:
-    """Return the store with the interface that agents use."""
     return DirectoryStore(str(store_dir(cluster)))
 
 
@@ -141,7 +135,6 @@ def record_event(cluster: str, event: Mapping[str, Any]) -> bool:
 
 
 def read_events(cluster: str) -> list[dict[str, Any]]:
-    """Return the audit trail, oldest event first."""
     if not store_dir(cluster).is_dir():
         return []
     with shared.translate_store_errors(cluster, "the audit trail", ADVICE):

@@ -15,7 +15,7 @@ _RECORDED = ("name", "pool", "zone", "generation", "owner", "source")
 
 @dataclass(frozen=True)
 class LocalDisks:
-    """The methods of `Storing`. A snapshot is a copy of a disk's file, which the user makes."""
+    """The methods of `HasDataDisks`. A snapshot is a copy of a disk's file, which the user makes."""
 
     cluster: Cluster
 
@@ -23,14 +23,14 @@ class LocalDisks:
 
     def disks(self) -> Sequence[Disk]:
         name = self.cluster.name
-        found = data_disks.load(name)
-        hosts = (records.read_or_none(records.load_hosts, paths.cluster_dir(name)) or []) if found else []
+        recorded = data_disks.load(name)
+        hosts = (records.read_or_none(records.load_hosts, paths.cluster_dir(name)) or []) if recorded else []
         users = {host.data: host for host in hosts}
         listed = []
-        for key, record in found.items():
+        for key, record in recorded.items():
             host = users.get(key)
             held = not (host and state.running(host)) and data_disks.is_in_use(name, key)
-            known = {one: record[one] for one in _RECORDED}
+            known = {field: record[field] for field in _RECORDED}
             known |= {"machine": host.instance if host else "", "fault": "another program uses it" if held else ""}
             listed.append(Disk(**known, size=record["size"] >> 30, type="", id=key))
         return listed
@@ -67,4 +67,4 @@ class LocalDisks:
 
 
 def _record(disk: Disk) -> dict[str, object]:
-    return {one: getattr(disk, one) for one in _RECORDED}
+    return {key: getattr(disk, key) for key in _RECORDED}

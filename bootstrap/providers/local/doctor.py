@@ -46,7 +46,6 @@ def checks(cluster: Cluster, hosts: int, images: tuple[str, ...]) -> Iterator[Fi
 
 
 def inspect(cluster: Cluster, hosts: int, images: tuple[str, ...]) -> Machine:
-    """Return the present state of this machine."""
     facts = preflight.inspect(images)
     if facts.platform != "linux":
         return Machine(facts, hosts)
@@ -66,12 +65,12 @@ def _preflight(check: str, codes: Sequence[str], fine: str) -> Callable[[Machine
     """Return a check that reports those errors of `up`'s preflight checks that have one of the codes."""
 
     def findings(machine: Machine, _: Cluster) -> Iterator[Finding]:
-        found = [error for error in preflight.problems(machine.facts, machine.hosts) if error.code in codes]
-        yield from (fail(check, error.what, error.fix) for error in found)
-        if not found and (machine.privileged or check not in _NOT_TRIED):
-            facts = machine.facts
-            yield ok(check, fine.format(facts=facts, hosts=machine.hosts, memory=facts.memory_free // preflight.MIB,
-                                        disk=facts.disk_free // preflight.MIB, root=paths.root()))  # fmt: skip
+        errors = [error for error in preflight.problems(machine.facts, machine.hosts) if error.code in codes]
+        yield from (fail(check, error.what, error.fix) for error in errors)
+        if not errors and (machine.privileged or check not in _NOT_TRIED):
+            memory, disk = machine.facts.memory_free // preflight.MIB, machine.facts.disk_free // preflight.MIB
+            text = fine.format(facts=machine.facts, hosts=machine.hosts, memory=memory, disk=disk, root=paths.root())
+            yield ok(check, text)
 
     return findings
 
@@ -89,8 +88,8 @@ def _cgroups(machine: Machine, _: Cluster) -> Iterator[Finding]:
     if memory:
         yield ok("cgroups", f"control groups {versions} with memory limits are available")
     else:
-        yield warn("cgroups", f"control groups {versions} have no memory controller, so hosts have no memory limit",
-                   "enable the memory controller if you need limits")  # fmt: skip
+        what = f"control groups {versions} have no memory controller, so hosts have no memory limit"
+        yield warn("cgroups", what, "enable the memory controller if you need limits")
 
 
 def _has_memory(path: Path) -> bool:
@@ -101,7 +100,6 @@ def _has_memory(path: Path) -> bool:
 
 
 def _addresses(machine: Machine, cluster: Cluster) -> Iterator[Finding]:
-    """Check whether a free address range is left for the hosts and the swarm."""
     pool = IPv4Network(cluster.swarm.address_pool, strict=False)
     inside = [str(subnet) for subnet in machine.ranges if subnet.overlaps(pool)]
     if inside:
@@ -109,11 +107,8 @@ def _addresses(machine: Machine, cluster: Cluster) -> Iterator[Finding]:
         what = f"this machine has routes into the swarm's address pool {pool}: {', '.join(inside)}"
         yield warn("addresses", what, fix)
     if machine.own is not None:
-        over = [
-            str(subnet)
-            for subnet in machine.ranges
-            if subnet.overlaps(machine.own) and not subnet.subnet_of(machine.own)
-        ]
+        outside = (subnet for subnet in machine.ranges if not subnet.subnet_of(machine.own))
+        over = [str(subnet) for subnet in outside if subnet.overlaps(machine.own)]
         yield _check_own_range(machine.own, over)
         return
     try:
@@ -142,7 +137,6 @@ def _clock(machine: Machine, _: Cluster) -> Iterator[Finding]:
 
 
 def _engine(machine: Machine, _: Cluster) -> Iterator[Finding]:
-    """Report an engine on this machine, which the hosts do not use."""
     if machine.engine:
         yield ok("engine-here", f"the engine at {machine.engine} is not used or changed; each host has its own")
     else:
@@ -163,7 +157,7 @@ CHECKS: tuple[Callable[[Machine, Cluster], Iterator[Finding]], ...] = (
     _addresses,
     _clock,
     _engine,
-)  # fmt: skip - one line each
+)
 
 
 def _synchronised() -> bool:

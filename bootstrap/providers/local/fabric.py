@@ -96,7 +96,6 @@ def make_key(folder: Path) -> None:
 
 
 def run_shell(record: HostRecord, runner: Runner, argv: Sequence[str]) -> int:
-    """Run `argv`, or a login shell if it is empty, on the user's terminal, and return the exit code."""
     with tempfile.NamedTemporaryFile("w", prefix="bootstrap-known-hosts-") as known:
         known.write(f"{record.address} {_prepare_login(record, runner)}\n")
         known.flush()
@@ -113,17 +112,9 @@ def ssh_command(record: HostRecord, known_hosts: Path, argv: Sequence[str]) -> l
         "LogLevel": "ERROR",
     }
     key = paths.cluster_dir(record.cluster) / "ssh" / "id_ed25519"
-    given = [part for name, value in options.items() for part in ("-o", f"{name}={value}")]
-    return [
-        "ssh",
-        "-F",
-        "none",
-        "-i",
-        str(key),
-        *given,
-        f"root@{record.address}",
-        *([shlex.join(argv)] if argv else []),
-    ]
+    flags = [part for name, value in options.items() for part in ("-o", f"{name}={value}")]
+    command = [shlex.join(argv)] if argv else []
+    return ["ssh", "-F", "none", "-i", str(key), *flags, f"root@{record.address}", *command]
 
 
 def ssh_way(record: HostRecord, runner: Runner) -> SshWay:
@@ -137,8 +128,8 @@ def _prepare_login(record: HostRecord, runner: Runner) -> str:
     """Let the cluster's key log in, and return the host's public key."""
     folder = paths.cluster_dir(record.cluster)
     make_key(folder)
-    ours = (folder / "ssh" / "id_ed25519.pub").read_text().strip()
-    result = runner.run(["sh", "-c", LOG_IN, "sh", ours], timeout=10)
+    public_key = (folder / "ssh" / "id_ed25519.pub").read_text().strip()
+    result = runner.run(["sh", "-c", LOG_IN, "sh", public_key], timeout=10)
     if result.code != 0:
         raise BootstrapError(
             "cannot connect: the host has no ssh host key yet",

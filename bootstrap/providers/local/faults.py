@@ -29,7 +29,6 @@ class Faults:
         return VERBS[verb](self, self._record(hostname))
 
     def part(self, groups: Sequence[Sequence[str]]) -> None:
-        """Partition the network between these groups of hostnames."""
         preflight.check_root()
         network.partition(self.cluster, groups)
 
@@ -85,16 +84,16 @@ def combined_fault(record: HostRecord, file: str, common: Sequence[Fault] = ()) 
 
     `common` are those of all hosts.
     """
-    found = [*list_faults(record, file), *common]
-    if not found:
+    faults = [*list_faults(record, file), *common]
+    if not faults:
         return None
     return Fault(
-        found[0].word,
-        ", and ".join(fault.what for fault in found),
-        "; ".join(dict.fromkeys(fault.fix for fault in found)),
-        full=any(fault.full for fault in found),
-        silent=any(fault.silent for fault in found),
-        alone=any(fault.alone for fault in found),
+        faults[0].word,
+        ", and ".join(fault.what for fault in faults),
+        "; ".join(dict.fromkeys(fault.fix for fault in faults)),
+        full=any(fault.full for fault in faults),
+        silent=any(fault.silent for fault in faults),
+        alone=any(fault.alone for fault in faults),
     )
 
 
@@ -103,18 +102,18 @@ def list_faults(record: HostRecord, file: str) -> list[Fault]:
     folder = paths.host_dir(record.cluster, record.hostname)
     parted = any(record.hostname in names for names in read_or_none(network.current_partition, record.cluster) or [])
     heal = f"bootstrap local heal {file} {record.hostname}"
-    found = []
+    faults = []
     if group(record).frozen():
         resume = f"bootstrap local resume {file} {record.hostname}"
-        found.append(Fault("paused", "the machine is paused", resume, silent=True, alone=True))
+        faults.append(Fault("paused", "the machine is paused", resume, silent=True, alone=True))
     if (folder / "cut").exists():
-        found.append(Fault("cut off", "the machine is disconnected from the network", heal, alone=True))
+        faults.append(Fault("cut off", "the machine is disconnected from the network", heal, alone=True))
     if parted:
         what = "a network partition separates the machine from others"
-        found.append(Fault("parted", what, f"bootstrap local heal {file}"))
+        faults.append(Fault("parted", what, f"bootstrap local heal {file}"))
     if (folder / disk.FULL).exists():
-        found.append(Fault("disk full", "the disk was filled on purpose", heal, full=True))
-    return found
+        faults.append(Fault("disk full", "the disk was filled on purpose", heal, full=True))
+    return faults
 
 
 def _do(action: Callable[[HostRecord], None], state: str) -> Callable[[Faults, HostRecord], str]:

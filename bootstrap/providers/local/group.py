@@ -57,7 +57,6 @@ class Group(Resource):
         records.save_group(folder, record)
 
     def delete(self) -> None:
-        """Delete the group's record."""
         records.delete_group(paths.cluster_dir(self.cluster), self.name)
 
     def details(self, old: Self) -> tuple[FieldChange, ...]:
@@ -70,12 +69,10 @@ class Group(Resource):
 
 
 def as_resource(cluster: str, record: GroupRecord) -> Group:
-    """Convert a record to a resource."""
     return Group(cluster=cluster, **{item.name: getattr(record, item.name) for item in fields(record)})
 
 
 def with_template(group: GroupRecord, settings: str, script: str) -> GroupRecord:
-    """Return the group with the user-data of its new hosts and the digest of their settings."""
     return replace(group, settings=settings, template=template_hash(script), user_data=script)
 
 
@@ -116,7 +113,6 @@ def mark_leaving(folder: Path, host: HostRecord, *, shrink: bool) -> None:
 
 
 def unmark_leaving(folder: Path, host: HostRecord) -> None:
-    """Undo `mark_leaving`."""
     if host.leaving:
         records.save_host(folder, replace(host, leaving=False))
         return
@@ -162,7 +158,6 @@ def pool_size(pool: Pool, recorded: int | None) -> int:
 
 
 def all_slots(cluster: Cluster, groups: Sequence[GroupRecord]) -> Iterator[Slot]:
-    """Yield every place in the groups."""
     for group in groups:
         pool = cluster.pool(group.pool)
         if pool is None:

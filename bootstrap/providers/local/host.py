@@ -106,10 +106,10 @@ class WantedHost(LocalHost):
         """Return the ID of the host's data disk, which this plan may just have created; "" if it has none."""
         if not self.data:
             return ""
-        if (found := current_disks(self.disks()).get(self.data)) is None:
+        if (current := current_disks(self.disks()).get(self.data)) is None:
             what = f"its data disk {self.data} does not exist"
             raise BootstrapError(what, where=self.name, fix="run `bootstrap up FILE`", code="disk_missing")
-        return found.id
+        return current.id
 
     def _check_incomplete(self) -> None:
         """Raise BootstrapError if the host runs. Its record is then lost, and older versions kept no copy."""
@@ -161,13 +161,11 @@ def binds(record: HostRecord) -> list[tuple[str, str, bool]]:
 
 
 def worker_binds(cluster: str) -> list[tuple[str, str, bool]]:
-    """Return the mounts of a cluster's workers."""
     source = store_dir(cluster)
     return [(str(source / part), f"{STORE}/{part}", True) for part in ("control", "worker")]
 
 
 def describe(record: HostRecord, group: GroupRecord | None) -> Instance:
-    """Return a recorded host with its present state."""
     running = state.running(record)
     leaving = record.leaving or is_terminating(record.slot, group)
     present = "terminating" if leaving else "running" if running else "stopped"

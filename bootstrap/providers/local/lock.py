@@ -65,7 +65,6 @@ def locked(
 
 
 def lock_path(cluster: str) -> Path:
-    """Return the lock file of the cluster."""
     return paths.lock_file(paths.cluster_dir(cluster))
 
 
@@ -91,17 +90,14 @@ def _write(file: IO[str], info: LockInfo) -> None:
     file.truncate(0)
     text = json.dumps({**asdict(info), "pid": os.getpid(), "started": started(os.getpid())})
     with suppress(OSError):
-        os.write(
-            file.fileno(), text.encode()
-        )  # unbuffered: a buffer would repeat a failed write when the file is closed
+        os.write(file.fileno(), text.encode())  # a buffer would repeat a failed write when the file is closed
 
 
 def read(path: Path) -> Claim | None:
-    """Return the content of the lock file, or None."""
     try:
-        found = json.loads(path.read_text())
-        info = LockInfo(*(str(found[key]) for key in ("who", "what", "since", "id")))
-        return Claim(info, int(found["pid"]), str(found["started"]))
+        content = json.loads(path.read_text())
+        info = LockInfo(*(str(content[key]) for key in ("who", "what", "since", "id")))
+        return Claim(info, int(content["pid"]), str(content["started"]))
     except (OSError, ValueError, TypeError, KeyError):
         return None
 
@@ -140,9 +136,9 @@ def _release(cluster: str, path: Path) -> None:
 
 
 def _held(cluster: str, sleep: Callable[[float], None]) -> LockedError:
-    found = holder(cluster)
+    info = holder(cluster)
     for _ in range(40):  # two seconds: a run that has just locked the file has not yet written its name
-        if found is None:
+        if info is None:
             sleep(POLL / 4)
-            found = holder(cluster)
-    return held(cluster, found, "the lock is released when that run ends")
+            info = holder(cluster)
+    return held(cluster, info, "the lock is released when that run ends")

@@ -97,9 +97,9 @@ class LocalProvider(LocalDisks):
         ]
 
     def outdated(self) -> Iterable[Outdated]:
-        hosts = (describe(one, None) for one in records.load_hosts(self._folder) if one.data)
-        found = [*self._find_outdated(), *with_former_disks(self.disks(), hosts)]
-        return {one.name: one for one in found}.values()  # one reason for each
+        hosts = (describe(host, None) for host in records.load_hosts(self._folder) if host.data)
+        outdated = [*self._find_outdated(), *with_former_disks(self.disks(), hosts)]
+        return {host.name: host for host in outdated}.values()  # one reason for each
 
     def _find_outdated(self) -> Iterable[Outdated]:
         templates = {group.name: group.template for group in self._with_templates(self._wanted_groups())}
@@ -152,9 +152,9 @@ class LocalProvider(LocalDisks):
         )
 
     def enlarge(self, pool: str, size: int) -> Sequence[Resource]:
-        """See Enlarging. The new hosts get the last places, which a smaller size removes first."""
-        group = next(one for one in self._with_templates(self._wanted_groups()) if one.pool == pool)
-        places = next((one.slots for one in self._groups() if one.name == group.name), group.slots)
+        """See EnlargesPools. The new hosts get the last places, which a smaller size removes first."""
+        group = next(wanted for wanted in self._with_templates(self._wanted_groups()) if wanted.pool == pool)
+        places = next((recorded.slots for recorded in self._groups() if recorded.name == group.name), group.slots)
         last = max(places, default=0)
         group = at_places(group, [*places, *range(last + 1, last + 1 + size - len(places))])
         off = [slot for slot in all_slots(self.cluster, [group]) if not self._runs(slot.hostname)]
@@ -184,7 +184,7 @@ class LocalProvider(LocalDisks):
 
     def events(self, since: str = "") -> Sequence[Mapping[str, Any]]:
         _check_access()
-        return [one for one in control.read_events(self.cluster.name) if one.get("time", "") >= since]
+        return [event for event in control.read_events(self.cluster.name) if event.get("time", "") >= since]
 
     def backups(self) -> Sequence[str]:
         _check_access()
@@ -251,7 +251,7 @@ class LocalProvider(LocalDisks):
         return {
             "min": pool.size.minimum, "max": pool.size.maximum, "zones": zones_of(pool, self.cluster.zones),
             "image": pool.image or DEFAULT_IMAGE, "memory": self._memory, "disk": disk.size(pool.disk.size),
-            "binds": [list(one) for one in worker_binds(self.cluster.name)],
+            "binds": [list(bind) for bind in worker_binds(self.cluster.name)],
         }  # fmt: skip
 
     def _avoid(self) -> tuple[str, ...]:
@@ -293,13 +293,12 @@ class LocalProvider(LocalDisks):
 
 
 def open_provider(cluster: Cluster, say: Callable[[str], None]) -> LocalProvider:
-    """Return the provider for one inventory. `say` prints a line before each slow step."""
     return LocalProvider(cluster, say)
 
 
 def hostnames(cluster: str) -> list[str]:
     """Return the names of all hosts of the cluster that have a directory, even without a record."""
-    return sorted(found.name for found in (paths.cluster_dir(cluster) / "hosts").glob("*/"))
+    return sorted(folder.name for folder in (paths.cluster_dir(cluster) / "hosts").glob("*/"))
 
 
 def _check_access() -> None:

@@ -87,7 +87,6 @@ class WayResolver:
 
     @property
     def known_hosts(self) -> Path:
-        """The file with the known host keys."""
         return self.folder / Path(self.settings.known_hosts).expanduser()
 
     @property
@@ -106,27 +105,28 @@ class WayResolver:
         if hops > HOPS:
             fix = f"set `ProxyJump none` for the jump hosts; `ssh -G {stop.address}` shows the settings"
             raise BootstrapError("ProxyJump forms a loop", where=stop.address, fix=fix, code="E054")
-        found = self._target(stop)
-        jumps = jumps or _parse_jumps(found.jump)
+        target = self._target(stop)
+        jumps = jumps or _parse_jumps(target.jump)
         jump = self._way(jumps[-1], jumps[:-1], hops + 1) if jumps else None
-        files = [self.known_hosts] if "known_hosts" in self._given else list(found.known_hosts)
-        learns = self.settings.host_keys == "accept-new" if "host_keys" in self._given else found.learns
+        files = [self.known_hosts] if "known_hosts" in self._given else list(target.known_hosts)
+        learns = self.settings.host_keys == "accept-new" if "host_keys" in self._given else target.learns
+        host_keys = stop.host_key or _host_keys(target, files, "" if "known_hosts" in self._given else target.known)
         return SshWay(
-            found.user, found.address, found.port, stop.host_key or _host_keys(found, files, "" if "known_hosts" in self._given else found.known), self._key,
-            jump, "" if jump else found.proxy, found.alias, self._keys(found, stop), files[0] if learns and files else None,
+            target.user, target.address, target.port, host_keys, self._key, jump, "" if jump else target.proxy,
+            target.alias, self._keys(target, stop), files[0] if learns and files else None,
         )  # fmt: skip
 
     def _target(self, stop: Stop) -> Target:
         """Return OpenSSH's settings; `ssh -G` runs once per stop, and other threads wait for its result."""
         with self._lock:
-            ours = stop not in self._targets
+            is_first = stop not in self._targets
             answer = self._targets.setdefault(stop, Future())
-        if ours:
+        if is_first:
             try:
-                found = read_ssh_config(
+                target = read_ssh_config(
                     stop.address, stop.user, stop.port, otherwise=stop.otherwise, program=self._program
                 )
-                answer.set_result(found)
+                answer.set_result(target)
             except BaseException as error:  # noqa: BLE001 - every waiting thread raises it
                 answer.set_exception(error)
                 del self._targets[stop]
@@ -137,25 +137,25 @@ class WayResolver:
         """The key file that the inventory names, or None."""
         return None if self.settings.key == AGENT else self.folder / Path(self.settings.key).expanduser()
 
-    def _keys(self, found: Target, stop: Stop) -> Keys:
+    def _keys(self, target: Target, stop: Stop) -> Keys:
         """Return the keys of OpenSSH's configuration, unless the inventory names one.
 
         A host of ProxyJump may need both.
         """
         if "key" in self._given and stop.otherwise:
-            return Keys(agent=found.agent)
-        return Keys(found.keys, found.certificates, found.only, found.agent)
+            return Keys(agent=target.agent)
+        return Keys(target.keys, target.certificates, target.only, target.agent)
 
 
 def _explicit_port(bastion: SshBastion) -> int:
     return bastion.port if "port" in bastion.written else 0
 
 
-def _host_keys(found: Target, files: Sequence[Path], more: str) -> str:
+def _host_keys(target: Target, files: Sequence[Path], more: str) -> str:
     """Return the known keys of a host. Like OpenSSH, accept a key that is known for the name without the port."""
-    if keys := find_host_keys(files, found.alias or known_hosts_name(found.address, found.port), more):
+    if keys := find_host_keys(files, target.alias or known_hosts_name(target.address, target.port), more):
         return keys
-    plain = "" if found.alias or found.port == 22 else find_host_keys(files, found.address, more)
+    plain = "" if target.alias or target.port == 22 else find_host_keys(files, target.address, more)
     return "\n".join(key if key.startswith("@") else f"{WITHOUT_PORT} {key}" for key in plain.splitlines())
 
 

@@ -79,7 +79,6 @@ class SshControl(shared.ControlResource):
 
     @property
     def store(self) -> FleetStore:
-        """The object's store, which is accessed through the managers."""
         return FleetStore(self.fleet)
 
     def create(self) -> None:
@@ -110,16 +109,16 @@ class SshControl(shared.ControlResource):
         members = [host for host in state.hosts if host.facts is not None and host.facts.swarm]
         if self.fleet.cluster.foreign != ADOPT or not members:
             return []
-        found = [host for host in state.managers if host.reported.swarm not in {"", "worker"}]
-        if not found:
+        managers = [host for host in state.managers if host.reported.swarm not in {"", "worker"}]
+        if not managers:
             what = "cannot adopt the swarm: none of its managers is in the inventory, or it has no leader"
             fix = f"run `docker node ls` on its managers, and list them under `managers`; then {shared.AGAIN}"
             raise BootstrapError(what, where=members[0].name, fix=fix, code="foreign_swarm")
-        if len(swarms := sorted({host.reported.swarm for host in found})) > 1:
+        if len(swarms := sorted({host.reported.swarm for host in managers})) > 1:
             what = f"cannot adopt several swarms: {', '.join(swarms)}"
             fix = "keep the hosts of one swarm in the inventory, or run `docker swarm leave --force` on the others"
             raise BootstrapError(what, where=self.name, fix=fix, code="foreign_swarm")
-        return found
+        return managers
 
     def delete(self) -> None:
         """Delete the remaining copies. Until now, each run could read in them that the cluster is being deleted."""
@@ -146,7 +145,6 @@ class SshControl(shared.ControlResource):
         raise failed
 
     def wanted(self) -> dict[str, Any]:
-        """Return the part of the object that the inventory decides."""
         return {**super().wanted(), "machines": dict(self.machines)}
 
     def update(self, old: shared.ControlResource) -> None:
@@ -154,9 +152,9 @@ class SshControl(shared.ControlResource):
         del old
         wanted, places = self.wanted(), self.fleet.state.places
 
-        def merge(now: Control) -> Control:
-            leaving = find_removed(now["machines"], self.machines, places)
-            return parse_control({**now, **wanted, "machines": {**leaving, **self.machines}})
+        def merge(current: Control) -> Control:
+            leaving = find_removed(current["machines"], self.machines, places)
+            return parse_control({**current, **wanted, "machines": {**leaving, **self.machines}})
 
         self.fleet.start_rendering()
         shared.change(self.store, self.name, merge, self.advice)
@@ -300,12 +298,12 @@ class FleetStore:
 
     def events(self) -> list[Event]:
         """Return the events of all managers, oldest first."""
-        found: dict[str, Event] = {}
+        events: dict[str, Event] = {}
         for host in self._fleet.inspect().managers:
             if host.facts is not None:
                 result = self._fleet.runner(host.way).run(["sh", "-c", f"cat {STORE}/audit/*.json 2>/dev/null"])
-                found |= {str(event["id"]): event for event in _parse_events(result.stdout)}
-        return sorted(found.values(), key=lambda event: str(event["time"]))
+                events |= {str(event["id"]): event for event in _parse_events(result.stdout)}
+        return sorted(events.values(), key=lambda event: str(event["time"]))
 
     def _agents(self) -> Iterator[Agent]:
         state = self._fleet.state
@@ -334,7 +332,6 @@ def write(fleet: Fleet, host: HostState, folder: str, name: str, document: Mappi
 
 
 def create_control(fleet: Fleet, founder: HostState, control: Control) -> None:
-    """Write the control object of a new cluster on the host that will create the swarm."""
     write(fleet, founder, "control", "control.1.json", stored_form(control))
     fleet.record_control(founder.name, control, founding=1)
 
@@ -347,8 +344,8 @@ def choose_founder(managers: Sequence[HostState]) -> HostState:
 def _parse_events(text: str) -> Iterator[dict[str, Any]]:
     for line in text.splitlines():
         try:
-            found = json.loads(line)
+            event = json.loads(line)
         except ValueError:
             continue
-        if isinstance(found, dict) and "id" in found:
-            yield found
+        if isinstance(event, dict) and "id" in event:
+            yield event

@@ -25,8 +25,10 @@ from bootstrap.providers.ssh.state import HostState
 from bootstrap.remote.background import ask_all
 from bootstrap.remote.runner import Runner
 
-RAFT, GOSSIP = 2377, 7946  # TCP ports of swarm mode
-MEMORY, DISK = 512, 3 << 10  # minimum in MiB
+RAFT = 2377  # TCP
+GOSSIP = 7946  # TCP
+MEMORY = 512  # MiB
+DISK = 3 << 10  # MiB
 CONNECT = 2.0  # seconds
 LOOK = """\
 ip -4 route show | while read -r to _; do echo "route $to"; done
@@ -45,26 +47,18 @@ class HostReport:
 
 
 def checks(fleet: Fleet) -> Iterator[Finding]:
-    """Yield the findings of every check."""
     state = fleet.inspect()
     listed = [host for host in state.hosts if host.entry is not None]
     yield from _check_ssh(listed)
     responding = [host for host in listed if host.facts is not None]
-    yield from (found for host in responding if isinstance(found := _address(fleet, host), Finding))
+    yield from (result for host in responding if isinstance(result := _address(fleet, host), Finding))
     hosts = ask_all(lambda host: _examine(fleet, host), responding, fleet.settings.parallel)
-    for check in (
-        _check_duplicates,
-        _check_swarms,
-        _check_engines,
-        _check_routes,
-        _check_resources,
-        _check_public_ports,
-    ):
+    for check in _HOST_CHECKS:
         yield from check(fleet, hosts)
 
 
 def expected(fleet: Fleet) -> dict[Instance, Runner]:
-    """See Expecting. Hosts in another swarm or without a clear address are left out; `checks` reports them."""
+    """See HasPendingHosts. Hosts in another swarm or without a clear address are left out; `checks` reports them."""
     state = fleet.inspect()
     return {
         Instance(host.name, host.name, host.role, host.pool, host.zone, address, "pending", 0.0): fleet.runner(host.way)
@@ -104,7 +98,7 @@ def _check_duplicates(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Fin
     """Find duplicate machine IDs and hostnames. For an existing cluster, core/doctor/checks does this for all nodes."""
     if not exists(fleet.inspect().control):
         facts = [(host.seen.name, host.seen.reported) for host in hosts]
-        yield from find_duplicates((name, found.machine, found.hostname) for name, found in facts)
+        yield from find_duplicates((name, reported.machine, reported.hostname) for name, reported in facts)
 
 
 def _check_swarms(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
@@ -115,11 +109,10 @@ def _check_swarms(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
 
 
 def _check_engines(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
-    """Check the settings of engines that are already installed."""
     for host in hosts:
         facts = host.seen.reported
-        if found := find_incompatible_setting(facts):
-            yield fail("engine-settings", *found, host.seen.name)
+        if problem := find_incompatible_setting(facts):
+            yield fail("engine-settings", *problem, host.seen.name)
         elif not facts.identity and has_live_restore(facts):
             what = "the engine uses live-restore, which swarm mode does not support; `bootstrap up` switches it off"
             fix = "expect its containers to stop when the engine restarts; `down` and `eject` restore the setting"
@@ -146,7 +139,6 @@ def _check_routes(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding
 
 
 def _check_resources(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
-    """Check memory, disk space and the kernel's overlay file system."""
     for host in hosts:
         memory, disk = (int((host.values.get(word) or ["0"])[0] or 0) for word in ("memory", "disk"))
         if 0 < memory < MEMORY:
@@ -163,9 +155,8 @@ def _check_resources(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]
 def _check_public_ports(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     """Try the swarm's ports on public addresses: if this machine can connect, the whole internet may."""
     public = [host for host in hosts if host.seen.way.jump is None and _is_public(host.seen.way.address)]
-    ports = [
-        (host, port) for host in public for port in ((RAFT, GOSSIP) if host.seen.role is Role.MANAGER else (GOSSIP,))
-    ]
+    by_role = {Role.MANAGER: (RAFT, GOSSIP), Role.WORKER: (GOSSIP,)}
+    ports = [(host, port) for host in public for port in by_role[host.seen.role]]
     with ThreadPoolExecutor(fleet.settings.parallel) as threads:
         answers = threads.map(lambda pair: _is_open(pair[0].seen.way.address, pair[1]), ports)
         for (host, port), is_open in zip(ports, list(answers), strict=True):
@@ -173,6 +164,9 @@ def _check_public_ports(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[F
                 what = f"port {port} is open to the internet at {host.seen.way.address}"
                 fix = "allow only the hosts in a firewall, or set `ssh.network.advertise` to a private network"
                 yield warn("public", what, fix, host.seen.name)
+
+
+_HOST_CHECKS = (_check_duplicates, _check_swarms, _check_engines, _check_routes, _check_resources, _check_public_ports)
 
 
 def _is_public(address: str) -> bool:

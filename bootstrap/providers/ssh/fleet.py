@@ -33,13 +33,14 @@ from bootstrap.remote.connections import Connections
 from bootstrap.remote.runner import Runner
 from bootstrap.remote.ssh import SshRunner
 
-ADOPT, TAKE_OUT = "adopt", "leave"  # values of Cluster.foreign: what to do with hosts of another swarm
+ADOPT = "adopt"  # a value of Cluster.foreign: manage the swarm that the hosts are in
+TAKE_OUT = "leave"  # a value of Cluster.foreign: remove the hosts from that swarm
 PASSWORD = "ssh.become.password"  # noqa: S105 - a key of the inventory
 SILENT = 30.0  # minimum number of seconds before a host that did not respond is asked again
-PAUSE = 3.0  # the same as a multiple of the time that the attempt took: a frozen host can still accept connections
+PAUSE = 3.0  # the same as a multiple of the attempt's duration: a frozen host still accepts connections
 SOON = 2.0  # seconds in which one manager must respond, otherwise all are asked
 JUST_JOINED = 30.0  # seconds after its join in which a worker need not be asked for its state
-UNTOUCHED = 10.0  # the same after a worker was asked, if other hosts have joined; swarm needs 15 to detect a failure
+UNTOUCHED = 10.0  # the same after it was asked, if other hosts have joined; swarm detects a failure in 15
 FRESH = 1.0  # seconds for which a state is reused, because making one plan reads it several times
 OTHER_MACHINE = "other_machine"  # error code of a removed host whose address belongs to another machine now
 
@@ -60,8 +61,8 @@ class Fleet:
         self._clock = clock
         self.ways = WayResolver(self.settings, cluster.path.parent if cluster.path else Path())
         self.connections = Connections(partial(self.ways.learn, say))
-        given = self.settings.become.password
-        self.password = read_secret(given.source, self.ways.folder, where=PASSWORD) if given else None
+        reference = self.settings.become.password
+        self.password = read_secret(reference.source, self.ways.folder, where=PASSWORD) if reference else None
         self.guard: Callable[[], None] = lambda: None  # raises if this run has lost the cluster's lock, see lock.py
         self.holding: LockInfo | None = None  # the lock of this run
         # Writes a file with an event to the audit trail on a host through the lock's connection, if it has one.
@@ -151,7 +152,7 @@ class Fleet:
         with suppress(BootstrapError):
             status.wait(SOON)
         nodes = status.nodes
-        if not any(one["id"] == node and LABEL_POOL in one["labels"] for one in nodes):
+        if not any(other["id"] == node and LABEL_POOL in other["labels"] for other in nodes):
             self._status = None
 
     def _is_recent(self) -> bool:
@@ -250,8 +251,8 @@ class Fleet:
     def _inspect(self, read: Read) -> FleetState:
         listed = list(self._listed())
         self._status = self._ask_swarm(listed)
-        if self._skips_workers and (found := self._ask_one_manager(listed, read)):
-            return found
+        if self._skips_workers and (state := self._ask_one_manager(listed, read)):
+            return state
         hosts = self._ask_all(listed, read)
         if self.password is None and sys.stdin.isatty() and any(_wants_password(host) for host in hosts):
             self.password, self._status = Secret(getpass.getpass("sudo password: ")), None
@@ -299,12 +300,12 @@ class Fleet:
             return None
         machines = (report["control"] or NO_CONTROL)["machines"] if (report := status.document) else {}
         nodes = status.nodes  # the control object lacks new managers at first
-        records = [machines.get(one["instance"] or "") for one in nodes if one["role"] == "manager"]
+        records = [machines.get(node["instance"] or "") for node in nodes if node["role"] == "manager"]
         members = {record["ssh"]["address"] for record in records if record}
-        known = [one.listed.address in members for one in listed if one.role is Role.MANAGER]
+        known = [other.listed.address in members for other in listed if other.role is Role.MANAGER]
         if sum(known) < majority(len(known)):
             return None
-        state = combine(host if one is first else replace(one, error=self._find_silence(one)) for one in listed)
+        state = combine(host if other is first else replace(other, error=self._find_silence(other)) for other in listed)
         return state if exists(state.control) else None
 
     def _find_former_managers(self, hosts: Sequence[HostState]) -> list[HostState]:
@@ -316,8 +317,8 @@ class Fleet:
         state = (
             combine(self._ask_all(replace(host, role=Role.MANAGER) for host in members)) if members else FleetState(())
         )
-        found = self._ask_removed(replace(state, hosts=tuple(hosts)), Role.MANAGER)
-        return [host for host in found if host.facts is not None and exists(host.facts.control)]
+        removed = self._ask_removed(replace(state, hosts=tuple(hosts)), Role.MANAGER)
+        return [host for host in removed if host.facts is not None and exists(host.facts.control)]
 
     def _ask_removed(self, state: FleetState, *roles: Role) -> list[HostState]:
         """Ask the machines that the inventory does not list any more, or only those with one of these roles.
@@ -326,7 +327,8 @@ class Fleet:
         for does not.
         """
         records = find_removed(state.machines, {state.machine(host) for host in state.hosts}, state.places)
-        hosts = (self._recorded(machine, one) for machine, one in records.items() if not roles or one["role"] in roles)
+        chosen = (machine for machine in records if not roles or records[machine]["role"] in roles)
+        hosts = (self._recorded(machine, records[machine]) for machine in chosen)
         return [_without_other_machine(host) for host in self._ask_all(hosts)]
 
     def _listed(self) -> Iterable[HostState]:
@@ -338,9 +340,8 @@ class Fleet:
 
     def _recorded(self, machine: str, record: HostRecord) -> HostState:
         way = self.ways.resolve(Host(**record["ssh"]))
-        return HostState(
-            record["hostname"], record["pool"], Role(record["role"]), record["zone"], way, recorded=machine
-        )
+        role = Role(record["role"])
+        return HostState(record["hostname"], record["pool"], role, record["zone"], way, recorded=machine)
 
     def _ask_all(self, hosts: Iterable[HostState], read: Read | None = None) -> list[HostState]:
         return ask_all(partial(self._ask, read or self.read), hosts, self.settings.parallel)
@@ -359,11 +360,11 @@ class Fleet:
         began = self._clock()
         try:
             facts = read(host)
-        except BootstrapError as found:
-            if found.code in {"unreachable", "timeout"}:
+        except BootstrapError as failure:
+            if failure.code in {"unreachable", "timeout"}:
                 now = self._clock()
-                self._silent[host.way] = (now + max(SILENT, PAUSE * (now - began)), found)
-            return replace(host, error=found)
+                self._silent[host.way] = (now + max(SILENT, PAUSE * (now - began)), failure)
+            return replace(host, error=failure)
         if host.role is Role.WORKER and facts.runs and facts.progress == "joined":
             self._untouched[host.way] = (began, facts)
         return replace(host, facts=facts, error=None)

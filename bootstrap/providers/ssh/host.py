@@ -34,7 +34,7 @@ FOUNDING = 20  # seconds
 # Seconds until the other hosts are prepared too. All of them wait for the host that creates the swarm, so it first has
 # this machine's connection, and a CPU that virtual machines share, to itself.
 HEAD_START = 0.4
-ATTEMPT = 240.0  # seconds: the engine may try several managers for 20 s each, then continue on its own for a minute
+ATTEMPT = 240.0  # seconds: the engine may try several managers for 20 s each, then continue for a minute
 PAUSE = 1.0  # seconds
 NO_ANSWER = ("engine_down", "engine_slow")  # codes of an agent whose engine does not respond
 
@@ -135,10 +135,9 @@ class SshHost(Resource):
         return runner.run(["sh", "-c", REVIVE], timeout=300.0).code != DOWN
 
     def _remove_record(self, machine: str) -> None:
-        """Remove the machine from the list in the control object."""
-
-        def without(now: Control) -> Control:
-            return {**now, "machines": {key: record for key, record in now["machines"].items() if key != machine}}
+        def without(control: Control) -> Control:
+            machines = {key: record for key, record in control["machines"].items() if key != machine}
+            return {**control, "machines": machines}
 
         change(FleetStore(self.fleet), self.cluster, without)
 
@@ -181,18 +180,18 @@ class WantedHost(SshHost):
         with suppress(BootstrapError, StoreUnavailable):
             FleetStore(self.fleet).invitation(str(self.role))
 
-    def _restore_record(self, now: Control) -> Control:
+    def _restore_record(self, control: Control) -> Control:
         """Add the record that was removed when this run took the host out of the cluster."""
-        return {**now, "machines": {**now["machines"], self.seen.reported.machine: self.record}}
+        return {**control, "machines": {**control["machines"], self.seen.reported.machine: self.record}}
 
     def _prepare(self, machine: str, then: Sequence[str] = ()) -> Result | None:
         """Prepare the host. Return the result of the command `then` if it ran at once, which saves an exchange."""
         runner = self.fleet.runner(self.seen.way)
         if self.seen.reported.swarm and self.fleet.cluster.foreign == TAKE_OUT:
             with self.fleet.leaving:  # one at a time, because managers of that swarm could lose its quorum
-                gone = runner.run(["sh", "-c", LEAVE_FOREIGN], timeout=180.0)
-            if gone.code != 0:
-                raise CommandFailed(self.name, "docker swarm leave", gone)
+                outcome = runner.run(["sh", "-c", LEAVE_FOREIGN], timeout=180.0)
+            if outcome.code != 0:
+                raise CommandFailed(self.name, "docker swarm leave", outcome)
         left, runs = self.name in self.fleet.left, self.seen.reported.runs  # `left`: see _run_script
         result: Result | None = None
         if left or not self.prepared:
@@ -307,12 +306,12 @@ class Newcomer:
 
 
 def join(
-    store: FleetStore, host: Newcomer, patience: float, *,
+    store: FleetStore, host: Newcomer, timeout: float, *,
     clock: Callable[[], float] = time.monotonic, sleep: Callable[[float], None] = time.sleep,
 ) -> str:  # fmt: skip
     """Return the node's ID when the host is a member of the swarm. If the join token was rotated, a new one is used.
 
-    Raises BootstrapError if the host is in another swarm, or did not join within `patience` seconds after the first
+    Raises BootstrapError if the host is in another swarm, or did not join within `timeout` seconds after the first
     attempt.
     """
     cluster, until = store.cluster, 0.0
@@ -327,7 +326,7 @@ def join(
 
     while True:
         answer = host.agent.call_early(verbs.ADMIT, invite, ATTEMPT)  # its start takes as long as a round trip
-        until = until or clock() + patience
+        until = until or clock() + timeout
         if answer["step"] == DONE:
             return str(answer.get("node", ""))
         store.withdraw(host.role, invitation)

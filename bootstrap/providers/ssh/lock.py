@@ -26,8 +26,11 @@ from bootstrap.providers.ssh.state import DEADLINE, LOCK, SCRIPT, STORE, Facts, 
 from bootstrap.remote.runner import Result
 from bootstrap.remote.ssh import Held
 
-POLL, BEAT, FRESH = 1.0, 10.0, 45.0  # seconds; a host releases the lock after 60 without a heartbeat
-AGAIN, CONTEST = 0.1, 3.0  # seconds between and for attempts to get a lock from a run that started at the same time
+POLL = 1.0  # seconds
+BEAT = 10.0  # seconds
+FRESH = 45.0  # seconds for which a heartbeat proves the lock; a host releases it after 60 without one
+CONTEST = 3.0  # seconds for attempts to get a lock from a run that started at the same time
+AGAIN = 0.1  # seconds between these attempts
 MARGIN = 0.1  # seconds that a file's time can differ from the clock
 RELEASE = 3.0  # seconds to wait until all managers have released the lock
 FREES = "the lock of an interrupted run expires within a minute"
@@ -226,7 +229,7 @@ class Locks:
         while not self._end.wait(BEAT):
             with suppress(BootstrapError):
                 self._read(host)
-            if any(held is not beat for manager, _, held in list(self._held.values()) if manager.name == host.name):
+            if any(other is not beat for manager, _, other in list(self._held.values()) if manager.name == host.name):
                 return
 
     def _contest(self) -> bool:
@@ -241,8 +244,8 @@ class Locks:
                 return False
             self._sleep(AGAIN)
             self._changed = True
-            every, self._busy = self._busy, {}
-            for host in every.values():
+            busy, self._busy = self._busy, {}
+            for host in busy.values():
                 self._read(host)
         return True
 
@@ -275,7 +278,6 @@ def _require_majority(fleet: Fleet, state: FleetState, *, minority: bool) -> Non
 
 
 def read_holder(facts: Facts) -> LockInfo | None:
-    """Return who holds the lock according to one manager."""
     with suppress(KeyError):
         return LockInfo(*(str(facts.lock[key]) for key in ("who", "what", "since", "id")))
     return None
@@ -286,14 +288,14 @@ def holder(fleet: Fleet) -> LockInfo | None:
     if fleet.holding is not None:
         return fleet.holding
     state = fleet.inspect(fresh=not fleet.in_pass)
-    found = (read_holder(host.facts) for host in state.managers if host.facts is not None)
-    return next((one for one in found if one is not None), None)
+    holders = (read_holder(host.facts) for host in state.managers if host.facts is not None)
+    return next((info for info in holders if info is not None), None)
 
 
 def force(fleet: Fleet, lock_id: str) -> LockInfo:
     """Raise BootstrapError: a lock on ssh cannot be forced, because it expires on its own."""
-    found = holder(fleet)
-    if found is None:
+    info = holder(fleet)
+    if info is None:
         raise not_locked(fleet.cluster.name)
-    check_id(fleet.cluster.name, found, lock_id)
-    raise alive(fleet.cluster.name, found, "its connection is open", f"wait a minute; {FREES}")
+    check_id(fleet.cluster.name, info, lock_id)
+    raise alive(fleet.cluster.name, info, "its connection is open", f"wait a minute; {FREES}")

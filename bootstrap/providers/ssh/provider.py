@@ -62,21 +62,16 @@ class SshProvider:
         return {pool.name: render(self.cluster, pool, self._target) for pool in self.cluster.groups}
 
     def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
-        """Return the control object and every host of the inventory."""
         state = self._inspect()
         check_ownership(self.cluster, state.hosts, str(state.control["uid"] or ""))
         check_engine_settings(state.hosts)
         records = dict(machine_records(self.cluster, self.fleet, state))
-        hosts = [
-            self._wanted_host(host, records.get(state.machine(host), {}))
-            for host in state.hosts
-            if host.entry is not None
-        ]
+        listed = (host for host in state.hosts if host.entry is not None)
+        hosts = [self._wanted_host(host, records.get(state.machine(host), {})) for host in listed]
         self.fleet.script = next((host.script for host in hosts if not host.prepared and host.answers), None)
         return [wanted_control(self.cluster, self.fleet, records, replacing), *hosts]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
-        """Return the control object and the machines that it lists."""
         state = self._inspect()
         hosts = (self._existing_host(host, record) for host, record in state.members())
         return [*existing_control(self.cluster, self.fleet), *(replace(host, purge=purge) for host in hosts)]
@@ -108,7 +103,6 @@ class SshProvider:
         return [self._instance(host, record) for host, record in state.members()]
 
     def sizes(self) -> Mapping[str, int]:
-        """Return the number of hosts that the inventory lists in each pool."""
         return {pool.name: len(pool.hosts) for pool in self.cluster.groups}
 
     def lacking(self) -> Mapping[str, str]:
@@ -154,14 +148,14 @@ class SshProvider:
     def events(self, since: str = "") -> Sequence[Mapping[str, Any]]:
         self._inspect()  # raises if no manager responds
         with shared.translate_store_errors(self.cluster.name, "the audit trail"):
-            return [one for one in self._store.events() if one.get("time", "") >= since]
+            return [event for event in self._store.events() if event.get("time", "") >= since]
 
     def backups(self) -> Sequence[str]:
         """See Provider. They are in the folder that the inventory names, on a manager."""
         if self.cluster.backup.folder is None:
             return []
         names = self._in_backups("", "sh", "-c", '[ ! -e "$1" ] || ls "$1"')  # new managers may lack the folder
-        return sorted(one.removesuffix(BACKUP_SUFFIX) for one in names.split() if one.endswith(BACKUP_SUFFIX))
+        return sorted(name.removesuffix(BACKUP_SUFFIX) for name in names.split() if name.endswith(BACKUP_SUFFIX))
 
     def read_backup(self, name: str) -> bytes:
         return b64decode(self._in_backups(f"{name}{BACKUP_SUFFIX}", "base64"))
@@ -215,14 +209,9 @@ class SshProvider:
         what = f"cannot find out whether the cluster exists, because managers do not respond: {errors}"
         fix = next((host.error.fix for host in silent if host.error), "")
         # The cause is an error that waiting does not end, such as a refused login.
-        found = (
-            host.error
-            for host in silent
-            if host.error
-            and host.error.code not in {"unreachable", "timeout"}
-            and not host.error.what.startswith(CLOSED)
-        )
-        raise BootstrapError(what, where=self.cluster.name, fix=fix, code="unreachable") from next(found, None)
+        lasting = (host.error for host in silent if host.error and host.error.code not in {"unreachable", "timeout"})
+        causes = (error for error in lasting if not error.what.startswith(CLOSED))
+        raise BootstrapError(what, where=self.cluster.name, fix=fix, code="unreachable") from next(causes, None)
 
     @property
     def _target(self) -> NodeTarget:
@@ -237,14 +226,14 @@ class SshProvider:
         runs = host.facts is not None and bool(host.facts.engine)
         keeps_engine = runs and (host.reported.busy or not pool.docker.daemon)  # our own labels need no restart
         daemon = self._first_settings(host, pool, keeps_engine=keeps_engine)
-        given = replace(pool, docker=replace(pool.docker, daemon=daemon))
+        initial = replace(pool, docker=replace(pool.docker, daemon=daemon))
         digest = settings_hash(self.cluster, replace(pool, docker=replace(pool.docker, daemon={})), self._target)
         wanted = (digest, self._uid(), host.pool, host.zone, record.get("address"))
         return WantedHost(
             host.name, self.cluster.name, host.pool, host.zone, record.get("address", ""),
             record=record, settings=digest, keeps_engine=keeps_engine, role=host.role, seen=host, fleet=self.fleet,
             prepared=host.facts is not None and host.facts.runs and self._preparation(host) == wanted,
-            script=partial(self._render, given), uid=self._uid,
+            script=partial(self._render, initial), uid=self._uid,
             patience=(float(pool.timeouts.boot), float(pool.timeouts.healthy)),
         )  # fmt: skip
 
@@ -258,8 +247,8 @@ class SshProvider:
     def _first_settings(self, host: HostState, pool: Pool, *, keeps_engine: bool) -> Mapping[str, Any]:
         """Return the engine settings for the script. A running engine gets changes later, one node at a time."""
         if host.facts and host.facts.agent and host.facts.runs:
-            found: Mapping[str, Any] = host.facts.agent.get("daemon", {})
-            return found
+            daemon: Mapping[str, Any] = host.facts.agent.get("daemon", {})
+            return daemon
         return {} if keeps_engine else pool.docker.daemon
 
     def _preparation(self, host: HostState) -> tuple[object, ...]:
@@ -305,9 +294,9 @@ class SshProvider:
         raise BootstrapError(what, where=instance.hostname, fix="see `bootstrap status`")
 
     def _record_state(self, instance: Instance, state: str) -> None:
-        def change(now: Control) -> Control:
-            record: HostRecord = {**now["machines"][instance.id], "state": state}
-            return {**now, "machines": {**now["machines"], instance.id: record}}
+        def change(control: Control) -> Control:
+            record: HostRecord = {**control["machines"][instance.id], "state": state}
+            return {**control, "machines": {**control["machines"], instance.id: record}}
 
         shared.change(self._store, self.cluster.name, change)
         self.fleet.forget()
@@ -327,18 +316,17 @@ def run_shell(fleet: Fleet, name: str, way: SshWay, argv: Sequence[str]) -> int:
     if not (argv and asks) or sys.stdin.isatty():
         return terminal(name, way, argv, asks=asks)
     try:
-        given = sys.stdin.read()
+        stdin = sys.stdin.read()
     except UnicodeDecodeError as error:
         fix = "copy the data to the host first, with `scp`"
         raise BootstrapError("stdin must be text if sudo needs a password", where=name, fix=fix) from error
-    result = fleet.runner(way).run(argv, stdin=given, timeout=float(fleet.cluster.managers.timeouts.command))
+    result = fleet.runner(way).run(argv, stdin=stdin, timeout=float(fleet.cluster.managers.timeouts.command))
     sys.stdout.write(result.stdout)
     sys.stderr.write(result.stderr)
     return result.code
 
 
 def _has_free_sudo(fleet: Fleet, way: SshWay) -> bool:
-    """Return whether sudo needs no password on the host."""
     try:
         return SshRunner(fleet.connections, lambda: way).run(["true"]).code == 0
     except BootstrapError:

@@ -23,12 +23,8 @@ def check_ownership(cluster: Cluster, hosts: tuple[HostState, ...], uid: str = "
         if host.facts is None:
             continue
         _check_cluster(cluster, host, uid)
-        if (
-            host.facts.swarm
-            and not host.facts.identity
-            and host.entry is not None
-            and cluster.foreign not in {ADOPT, TAKE_OUT}
-        ):
+        is_foreign = host.facts.swarm and not host.facts.identity
+        if is_foreign and host.entry is not None and cluster.foreign not in {ADOPT, TAKE_OUT}:
             what = f"the host already belongs to another swarm ({host.facts.swarm})"
             fix = "add `--adopt` to manage that swarm and its services, or `--leave-foreign` to remove the host from it"
             raise BootstrapError(what, where=host.name, fix=fix, code="foreign_swarm")
@@ -46,10 +42,8 @@ def _check_role(cluster: Cluster, host: HostState) -> None:
     if facts.progress == "joined":
         role = facts.identity.get("role", "")
     elif cluster.foreign == ADOPT and not facts.identity:
-        role, fix = (
-            facts.foreign_role,
-            "correct the inventory, or run `docker node promote` or `docker node demote` first",
-        )
+        role = facts.foreign_role
+        fix = "correct the inventory, or run `docker node promote` or `docker node demote` first"
     if role and host.entry is not None and role != str(host.role):
         what = f"the host is a {role} of the swarm, but a {host.role} in the inventory"
         raise BootstrapError(what, where=host.name, fix=fix, code="role")
@@ -57,36 +51,36 @@ def _check_role(cluster: Cluster, host: HostState) -> None:
 
 def check_name(cluster: Cluster, state: FleetState) -> None:
     """Raise BootstrapError if the hosts have the control object of a cluster with another name."""
-    theirs = state.control["name"] or cluster.name
-    if state.keeper is not None and theirs != cluster.name:
+    owner = state.control["name"] or cluster.name
+    if state.keeper is not None and owner != cluster.name:
         fix = (
-            f"correct the addresses in this inventory, or use the inventory of {theirs}; if {theirs} was deleted while this "
+            f"correct the addresses in this inventory, or use the inventory of {owner}; if {owner} was deleted while this "
             f"host was off, run `{FORGET_BY_HAND}` on it as root, then run the same command again"
         )
-        what = f"the host belongs to the cluster {theirs}"
+        what = f"the host belongs to the cluster {owner}"
         raise BootstrapError(what, where=state.keeper.name, fix=fix, code="foreign_cluster")
 
 
 def _check_cluster(cluster: Cluster, host: HostState, uid: str) -> None:
     """Raise BootstrapError if the host belongs to another cluster, or to an earlier one of the same name."""
     facts = host.reported
-    theirs = facts.identity.get("cluster", cluster.name)
-    if theirs != cluster.name:
+    owner = facts.identity.get("cluster", cluster.name)
+    if owner != cluster.name:
         if host.entry is None:
             return  # it has moved there, so it is only deleted from the list
         fix = (
-            f"remove the host from {theirs} first, with the inventory of that cluster; if this was done while the host was "
-            f"off, or {theirs} does not exist any more, run `{FORGET_BY_HAND}` on the host as root, then run the same command again"
+            f"remove the host from {owner} first, with the inventory of that cluster; if this was done while the host was "
+            f"off, or {owner} does not exist any more, run `{FORGET_BY_HAND}` on the host as root, then run the same command again"
         )
         raise BootstrapError(
-            f"the host belongs to the cluster {theirs}", where=host.name, fix=fix, code="foreign_cluster"
+            f"the host belongs to the cluster {owner}", where=host.name, fix=fix, code="foreign_cluster"
         )
     other = str(facts.control["uid"] or facts.identity.get("uid") or uid)
     if other != uid:
-        mine = (
+        contrast = (
             f"the managers of this inventory belong to {uid}" if uid else "no manager of this inventory belongs to it"
         )
-        what = f"the host belongs to another cluster of the same name (uid {other}); {mine}"
+        what = f"the host belongs to another cluster of the same name (uid {other}); {contrast}"
         fix = (
             "add a manager of that cluster to the inventory again; if all of them are lost, run "
             f"`bootstrap recover {cluster.file} --from BACKUP`; if you do not need that cluster any more, run "
@@ -127,14 +121,14 @@ def has_live_restore(facts: Facts) -> bool:
 def check_engine_settings(hosts: Iterable[HostState]) -> None:
     """Raise BootstrapError for the first host of the inventory whose engine cannot join a swarm."""
     for host in hosts:
-        found = find_incompatible_setting(host.facts) if host.facts is not None and host.entry is not None else None
-        if found:
-            raise BootstrapError(found[0], where=host.name, fix=found[1], code="engine_settings")
+        problem = find_incompatible_setting(host.facts) if host.facts is not None and host.entry is not None else None
+        if problem:
+            raise BootstrapError(problem[0], where=host.name, fix=problem[1], code="engine_settings")
 
 
 def _firewall(facts: Facts) -> Mapping[str, Any]:
-    found = facts.engine.get("FirewallBackend")
-    return found if isinstance(found, Mapping) else {}
+    backend = facts.engine.get("FirewallBackend")
+    return backend if isinstance(backend, Mapping) else {}
 
 
 def advertised_address(settings: SshSettings, host: HostState) -> str:
@@ -205,13 +199,13 @@ def _without_prefix(addresses: Sequence[str]) -> list[str]:
 
 def _address_in(host: HostState, network: str, fix: str = FIX) -> str:
     """Return the only address that the host has in the range."""
-    found = [address for address in _all_addresses(host) if IPv4Address(address) in IPv4Network(network)]
-    if len(found) != 1:
+    inside = [address for address in _all_addresses(host) if IPv4Address(address) in IPv4Network(network)]
+    if len(inside) != 1:
         own = ", ".join(_all_addresses(host))
         raise _address_error(
-            host, f"the host must have one address in {network}, but has {len(found)} (of: {own})", fix
+            host, f"the host must have one address in {network}, but has {len(inside)} (of: {own})", fix
         )
-    return found[0]
+    return inside[0]
 
 
 def _address_error(host: HostState, what: str, fix: str = FIX) -> BootstrapError:

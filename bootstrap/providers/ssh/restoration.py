@@ -25,8 +25,8 @@ from bootstrap.remote.agent import Agent
 
 def find_former_uid(fleet: Fleet) -> str:
     """The UID of the cluster to which hosts of the inventory still belong, or ""."""
-    found = (str(host.facts.identity.get("uid") or "") for host in fleet.inspect().hosts if host.facts is not None)
-    return next(filter(None, found), "")
+    uids = (str(host.facts.identity.get("uid") or "") for host in fleet.inspect().hosts if host.facts is not None)
+    return next(filter(None, uids), "")
 
 
 def begin(cluster: Cluster, fleet: Fleet, described: answers.Backup) -> None:

@@ -31,7 +31,7 @@ DEADLINE = 30.0  # seconds
 DOCKERS = re.compile(r"docker0|docker_gwbridge|br-[0-9a-f]{12}")  # bridges that Docker creates
 BRIDGES = ("br-", "docker", "veth")
 SILENT = '{"ServerErrors": ["no answer"]}'
-ENGINE = 20  # seconds: if the engine does not start, systemd's socket still accepts connections, and the client waits
+ENGINE = 20  # seconds: the client waits, because systemd's socket accepts connections even without an engine
 
 # `grep` reads all files and prints each line with its path. Lines of other commands begin with a word.
 # A prepared host is in no other swarm, so the slow `docker info` runs only on hosts that are not prepared. It waits for an
@@ -183,12 +183,12 @@ class FleetState:
     @property
     def places(self) -> set[str]:
         """The names, SSH addresses and IP addresses of the hosts in the inventory."""
-        found = set[str]()
+        places = set[str]()
         for host in self.hosts:
             if host.entry is not None:
                 own = (*host.facts.addresses, *host.facts.bridges) if host.facts else ()
-                found |= {host.name, host.entry.address, *(address.partition("/")[0] for address in own)}
-        return found
+                places |= {host.name, host.entry.address, *(address.partition("/")[0] for address in own)}
+        return places
 
     def machine(self, host: HostState) -> str:
         """Return a host's machine ID; if it does not respond, the recorded one, or ""."""
@@ -210,17 +210,16 @@ def find_removed(
     another one has got is named after its SSH address, or if that is a DNS name of the other one by now, after its address
     in the swarm. If that is taken too, the host was only reinstalled.
     """
-    found = dict[str, HostRecord]()
+    removed = dict[str, HostRecord]()
     for machine, record in machines.items():
         names = (record["hostname"], record["ssh"]["address"], record["address"])
         name = next((name for name in names if name not in places), None)
         if name and machine not in listed:
-            found[machine] = {**record, "hostname": name}
-    return found
+            removed[machine] = {**record, "hostname": name}
+    return removed
 
 
 def pool_of(cluster: Cluster, host: HostState) -> Pool:
-    """Return the pool that lists the host."""
     return next(pool for pool in cluster.groups if pool.name == host.pool)
 
 
@@ -237,8 +236,8 @@ def combine(hosts: Iterable[HostState]) -> FleetState:
     A change is written to a host before it takes effect, so the newest copy is current. A host that was off during a
     `down` can have a copy of an earlier cluster with the same name; therefore the UID that most hosts have is used.
     """
-    every = tuple(hosts)
-    keepers = [host for host in every if host.facts is not None and exists(host.facts.control)]
+    states = tuple(hosts)
+    keepers = [host for host in states if host.facts is not None and exists(host.facts.control)]
     uids = Counter(str(host.reported.control["uid"]) for host in keepers)
 
     # Hosts of the inventory decide first, because a removed one may be in another cluster by now.
@@ -249,7 +248,7 @@ def combine(hosts: Iterable[HostState]) -> FleetState:
         return listed[uid], uids[uid], int(facts.control["epoch"] or 0), facts.index, facts.founding
 
     keeper = max(keepers, key=rank, default=None)
-    return FleetState(every, keeper.reported.control if keeper else NO_CONTROL, keeper)
+    return FleetState(states, keeper.reported.control if keeper else NO_CONTROL, keeper)
 
 
 def read_facts(runner: Runner, where: str, role: str = "manager") -> Facts:
@@ -296,8 +295,8 @@ def _parse(output: str) -> tuple[dict[str, str], dict[str, str]]:
     """Return the text of each file by its path, without line breaks, and the other lines by their first word."""
     files, words = dict[str, str](), dict[str, str]()
     for line in output.splitlines():
-        path, found, text = line.partition(":")
-        if found and path.startswith("/"):
+        path, colon, text = line.partition(":")
+        if colon and path.startswith("/"):
             files[path] = files.get(path, "") + text
         else:
             word, _, words[word] = line.partition(" ")
@@ -314,13 +313,13 @@ def _addresses(output: str, *, bridges: bool = False) -> Iterator[str]:
 def _latest(files: Mapping[str, str]) -> tuple[int, Mapping[str, Any]]:
     """Return number and content of the newest `control.N.json`. The host that creates the swarm writes one per step."""
     steps = ((re.fullmatch(rf"{STORE}/control/control\.(\d+)\.json", path), text) for path, text in files.items())
-    found = ((int(name[1]), _mapping(text)) for name, text in steps if name)
-    return max(found, key=itemgetter(0), default=(0, {}))
+    versions = ((int(name[1]), _mapping(text)) for name, text in steps if name)
+    return max(versions, key=itemgetter(0), default=(0, {}))
 
 
 def _mapping(text: str | None) -> Mapping[str, Any]:
     try:
-        found = json.loads(text or "{}")
+        document = json.loads(text or "{}")
     except ValueError:
         return {}
-    return found if isinstance(found, dict) else {}
+    return document if isinstance(document, dict) else {}

@@ -38,11 +38,9 @@ class SwarmStatus:
 
     @property
     def nodes(self) -> list[NodeReport]:
-        """The nodes in the answer, as far as it has any."""
         return report["swarm"]["nodes"] if (report := self.document) and report["swarm"] else []
 
     def stop(self) -> None:
-        """End the command."""
         self.stopped = True
         if isinstance(self._runner, Stoppable):
             self._runner.stop()
@@ -67,7 +65,6 @@ class MemberRunner:
         self._running: object = runner
 
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-        """Run a command as root and return its result. See Runner."""
         if tuple(argv) == STATUS and (status := self._find()) is not None:
             self._running = status
             return status.wait(timeout)
