@@ -19,13 +19,15 @@ from bootstrap.core.health.notes import (
     refused_clients,
     scaling_rules,
 )
+from bootstrap.core.session import Session
 from bootstrap.model.cluster import Backup, Docker, Packages, Size
 from bootstrap.model.resource import Resource
 from bootstrap.swarm.view import Silence
 from tests.core.documents import FORMED, MACHINES, codes, node, status
 from tests.core.test_session import session, up
+from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import cluster, pool
-from tests.fakes.provider import World
+from tests.fakes.provider import FakeProvider, World
 
 
 @pytest.mark.parametrize(("one", "other"), [("29.1.3", "28.5.2"), ("29.2.0", "29.10.1"), ("28.2.2", "28.3.0")])
@@ -96,6 +98,16 @@ def test_an_engine_version_with_known_flaws_is_a_note():
         *default_with_flaws(left, None),
         *default_with_flaws(spec, parse_control({"phase": "FORMED"})),
     ] == []
+
+
+def test_the_plan_of_a_new_cluster_has_no_note_about_the_engine_of_older_clusters():
+    spec = cluster()
+    spec = replace(spec, managers=replace(spec.managers, docker=Docker(Packages.DOCKER_CE, None)))
+    session = Session(spec, FakeProvider(spec, World()), FakeClock())
+
+    assert "engine_old" not in {note["code"] for note in session.plan_up().notes}
+    list(session.apply(session.plan_up()))  # the fake's control object has no `engine`, like that of the first release
+    assert "engine_old" in {note["code"] for note in session.plan_up().notes}
 
 
 AWS = """\

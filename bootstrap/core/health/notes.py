@@ -58,7 +58,7 @@ def configuration_notes(facts: Facts) -> Iterator[Note]:
         fix = f"if that run was interrupted, continue it with `{facts.up}` or `{again}`"
         yield Note("replacing", replacing["hostname"], message, fix)
     yield from pool_notes(facts)
-    yield from default_with_flaws(facts.cluster, facts.control or None)
+    yield from default_with_flaws(facts.cluster, facts.control)
 
 
 def costs(cluster: Cluster, plan: Plan) -> Iterator[Note]:
@@ -192,7 +192,7 @@ def _missing_backup(facts: Facts) -> Iterator[Note]:
         yield Note("backup_late", None, f"the scheduled backup was not made: {why}", fix)
 
 
-def with_notes(plan: Plan, cluster: Cluster, control: Control) -> Plan:
+def with_notes(plan: Plan, cluster: Cluster, control: Control | None) -> Plan:
     """The plan with notes about what `up` does after its changes, what it does not do, and prices."""
     facts = Facts.of_plan(cluster, control, Silence(), plan)
     added = (

@@ -43,8 +43,8 @@ def plan_up(
 
     If a replacement is in progress, the additional manager stays, and a note says that `up` removes it later.
     """
-    control = provider.control() or NO_CONTROL
-    replacing = _needed_replacement(cluster, provider, control["surge"], view)
+    control = provider.control()
+    replacing = _needed_replacement(cluster, provider, control["surge"] if control else None, view)
     return with_notes(plan_replacing(cluster, provider, replacing, say), cluster, control)
 
 
