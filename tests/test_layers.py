@@ -115,4 +115,10 @@ def test_only_the_guard_decides_from_the_margin_of_the_quorum() -> None:
     files = (ROOT / "bootstrap").rglob("*.py")
     users = {str(file.relative_to(ROOT / "bootstrap")) for file in files if "can_lose" in file.read_text("utf-8")}
 
-    assert users == {"agent/guard.py", "core/health/status.py", "cli/show/status.py", "cli/show/graph.py"}
+    assert users == {
+        "agent/guard.py",
+        "core/health/status.py",
+        "cli/show/status.py",
+        "cli/show/graph.py",
+        "model/status.py",
+    }

@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from bootstrap.core.health.https import HttpsSurvey
 from bootstrap.core.operations.roll import roll
 from bootstrap.core.operations.targets import wait_for_targets
 from bootstrap.core.session import Session
@@ -36,7 +35,8 @@ class Site:
         self.session = Session(self.provider.cluster, self.provider, subject.clock, say=lambda _: None)
         patch.setattr(type(self.provider), "runner", lambda _, machine: self._connect(machine))
         patch.setattr(type(self.provider), "start", lambda *_: None, raising=False)
-        patch.setattr(Session, "_survey_https", lambda *_: HttpsSurvey(spec.https, [], {}))
+        patch.setattr("bootstrap.core.health.https.read_report", lambda _: {})
+        patch.setattr(type(self.provider), "dns_targets", lambda _: [])
         patch.setattr(Session, "wait_healthy", lambda *_: iter(()))  # `replace` has none, so this must not matter
         patch.setattr("bootstrap.core.operations.targets.INTERVAL", SLOW)
         self._connect(self.provider.instances()[0], counts=False)

@@ -71,8 +71,8 @@ QUICK = Times(patience=0.01, grace=0.05)
 def test_managers_that_fail_or_have_no_quorum_are_skipped() -> None:
     agents = [
         Agent(Says("", 1, "no such file"), "m1"),
-        Agent(Says('{"swarm": null}'), "m2"),
-        Agent(Says('{"swarm": {"id": "s1", "nodes": [], "networks": [], "stacks": []}}'), "m3"),
+        Agent(Says(json.dumps(report())), "m2"),
+        Agent(Says(GOOD), "m3"),
     ]
 
     found = first_answer([agents], swarm_id="s1")

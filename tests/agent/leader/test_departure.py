@@ -252,7 +252,7 @@ def test_the_leader_publishes_why_a_disk_cannot_be_attached(cluster: Cluster) ->
         one.metadata.attach_disk = lambda *_: answer[0]
 
     cluster.run(60)
-    assert "unattached" not in cluster.control  # a new permission may not work yet
+    assert cluster.control["unattached"] == {}  # a new permission may not work yet
     cluster.run(120)
     assert cluster.control["unattached"] == {WORKER: "CustomerKeyHasBeenRevoked"}
     answer[0] = ""

@@ -24,7 +24,7 @@ from tests.agent.interruption import KilledError
 GIB = 1 << 30  # the memory of each node
 BOOT = 40.0  # seconds from the request until a machine boots
 IDLE = 60.0
-LIMITS = {"min": 1, "max": 6, "idle": IDLE, "boot": 120.0}
+LIMITS = {"min": 1, "max": 6, "idle": IDLE, "boot": 120.0, "machines": ["small"]}
 
 
 class Group:

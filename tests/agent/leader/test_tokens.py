@@ -15,7 +15,7 @@ from bootstrap.agent.leader import tokens
 from bootstrap.agent.leader.tokens import Wish, age, rotate
 from bootstrap.agent.leader.upkeep import Upkeep
 from bootstrap.agent.member import enter
-from bootstrap.agent.protocol.control import RECOVERING
+from bootstrap.agent.protocol.control import NO_CONTROL, RECOVERING
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import fingerprint
 from tests.agent.fakes import Cluster, formed_cluster
@@ -290,7 +290,7 @@ def test_the_age_of_a_token() -> None:
     pointer["at"] = "2030-01-01T00:00:00Z"
     assert age(control, "worker", swarm, now) == float("inf")
     assert age(control, "worker", {}, now) == float("inf")
-    assert age({"secrets": {}}, "worker", {}, now) == float("inf")
+    assert age(NO_CONTROL, "worker", {}, now) == float("inf")
 
 
 # -- tests of the tests: a fault in the code is noticed

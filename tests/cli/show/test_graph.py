@@ -70,6 +70,7 @@ def test_the_graph_fits_the_terminal(room: int) -> None:
 def test_the_graph_says_why_a_pool_has_changed() -> None:
     why = "pool web was changed from 2 to 5 machines at 12:00 UTC: service api waits for memory"
     document = {"cluster": "prod", "swarm_id": "s1", "healthy": True, "problems": [], "nodes": WHOLE, "zones": {"a": {}},
+                "disks": [], "https": None,
                 "quorum": {"managers": 3, "reachable": 3, "needed": 2, "can_lose": 1},
                 "notes": [{"code": "scaled", "message": why}, {"code": "cost", "message": "web: 5"}]}  # fmt: skip
     graph = picture(document, (), {"managers": 3, "web": 2})

@@ -99,10 +99,10 @@ def fleet(world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Flee
 
 
 def test_the_runs_own_changes_need_no_inspection(fleet: Fleet, world: World) -> None:
-    create_control(fleet, fleet.inspect().hosts[0], {"uid": "u1", "phase": "EMPTY"})
+    create_control(fleet, fleet.inspect().hosts[0], parse_control({"uid": "u1", "phase": "EMPTY"}))
 
     assert fleet.inspect().control["phase"] == "EMPTY"
-    assert FleetStore(fleet).swap({"uid": "u1", "phase": "CLAIMED"}, 1) == 2
+    assert FleetStore(fleet).swap(parse_control({"uid": "u1", "phase": "CLAIMED"}), 1) == 2
     assert fleet.inspect().control["phase"] == "CLAIMED"
     assert world.commands == ["look"] * 3 + ["write"] * 2
 
@@ -298,7 +298,7 @@ def test_an_answer_from_the_time_of_a_change_is_not_reused(
     monkeypatch.setattr(fleet, "runner", partial(Answers, run))
     fleet.member_runner(first.way).run(["deploy"])
 
-    assert json.loads(fleet.member_runner(first.way).run(STATUS).stdout)["control"] == {"stack": "new"}
+    assert json.loads(fleet.member_runner(first.way).run(STATUS).stdout)["control"]["stack"] == "new"
 
 
 def test_workers_are_only_skipped_if_a_manager_knows_the_cluster(fleet: Fleet, world: World) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.protocol.control import DESTROYED
+from bootstrap.agent.protocol.control import DESTROYED, Control
 from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DRAIN_HOOK
 from bootstrap.clouds.aws import AwsError
 from bootstrap.clouds.reads import call_all
@@ -80,7 +80,7 @@ class ScalingGroup(Resource):
     desired: int = field(default=0, compare=False, repr=False, kw_only=True)  # initial size
     distribution: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
     template: str = field(default="", compare=False, repr=False, kw_only=True)
-    control: Callable[[], Mapping[str, Any] | None] = field(default=dict, compare=False, repr=False, kw_only=True)
+    control: Callable[[], Control | None] = field(default=lambda: None, compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -326,7 +326,7 @@ def _wanted_group(
     )
 
 
-def existing_groups(context: AwsContext, control: Callable[[], Mapping[str, Any] | None]) -> Iterator[ScalingGroup]:
+def existing_groups(context: AwsContext, control: Callable[[], Control | None]) -> Iterator[ScalingGroup]:
     if not (groups := find_groups(context)):
         return
     subnets = find_names(context, SUBNETS)
@@ -363,7 +363,7 @@ def _cpu_targets(context: AwsContext) -> dict[str, tuple[int, bool]]:
 
 
 def _existing_group(
-    context: AwsContext, group: Mapping[str, Any], control: Callable[[], Mapping[str, Any] | None]
+    context: AwsContext, group: Mapping[str, Any], control: Callable[[], Control | None]
 ) -> ScalingGroup:
     name = group["AutoScalingGroupName"]
     pool = pool_of(context.cluster, name)
