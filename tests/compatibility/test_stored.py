@@ -26,6 +26,7 @@ from bootstrap.providers.gcp.context import node_target as gcp_target
 from bootstrap.providers.ssh.provider import TARGET
 from bootstrap.swarm.stack import stack_hash
 from bootstrap.userdata import NodeTarget, render, settings_hash, template_hash
+from tests.compatibility.releases import SCRIPT_DIFFERS
 from tests.providers.machine import Machine, simulate
 from tests.providers.test_local import plan_of, provider, up
 from tests.userdata.cases import renderings
@@ -33,7 +34,6 @@ from tests.userdata.cases import renderings
 STORED = Path(__file__).parent / "stored"
 LOCAL: dict[str, Any] = json.loads((STORED / "local.json").read_text(encoding="utf-8"))
 OLDER = inventory.load(STORED / "older.yml")
-SCRIPT = "new hosts boot with different user-data"  # the only difference between versions
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ def test_a_local_cluster_created_by_48faf95_has_an_empty_plan(kept: Machine) -> 
     one = provider(OLDER)
 
     assert plan_of(one).changes == ()
-    assert {each.why for each in one.outdated()} <= {SCRIPT}
+    assert {each.why for each in one.outdated()} <= {SCRIPT_DIFFERS}
     assert {each.hostname: each.address for each in one.instances()} == {
         found["hostname"]: found["address"] for name, found in LOCAL.items() if name.startswith("hosts/")
     }
@@ -136,6 +136,53 @@ def test_machines_and_templates_that_0b4ac13_created_on_gcp_are_current(tmp_path
         "a749c9177255bf8e",
     ]
     assert [settings_hash(spec, one, target) for one in spec.groups] == ["ed2a5de1964f3ac9", "1fb007344c5334a5"]
+
+
+WITH_DISKS = "count: 2, data: 10GiB"
+SITE = "stacks: {shop: shop.yml}\nhttps: {pool: web, sites: {shop.example.com: 'shop_web:80'}}\n"
+BALANCED_SITE = SITE.replace("pool: web", "pool: web, load_balancer: true")
+
+
+@pytest.mark.parametrize(
+    ("text", "make_target", "settings", "templates"),
+    [
+        (AWS, aws_target, ["0fb0dece25bce182", "f6974d0382d08283"], ["720e1503ad82c6da", "39373a732c7d29f4"]),
+        (GCP, gcp_target, ["a6284e566671e576", "3360604332828482"], ["43671eab99c38a89", "e41380effe5eddce"]),
+    ],
+    ids=["aws", "gcp"],
+)
+def test_machines_of_a64756f_with_https_logs_and_data_disks_are_current(
+    text, make_target, settings, templates, tmp_path
+):
+    spec = load_with_shop(tmp_path, f"{text.replace('min: 1, max: 3', WITH_DISKS)}logs: true\n{BALANCED_SITE}")
+    target = make_target(spec)
+
+    assert [settings_hash(spec, pool, target) for pool in spec.groups] == settings
+    assert [template_digest(pool, render(spec, pool, target)) for pool in spec.groups] == templates
+
+
+def test_ssh_hosts_of_a64756f_with_https_and_logs_are_current(tmp_path):
+    spec = load_with_shop(tmp_path, f"{SSH}logs: {{to: 'syslog+tls://10.0.0.12:6514'}}\n{SITE}")
+
+    assert [settings_hash(spec, pool, TARGET) for pool in spec.groups] == ["bdb515fb75f8ed8b", "92ac2b44f747877f"]
+
+
+@pytest.mark.parametrize(
+    ("text", "stored"),
+    [(SSH + SITE, "f6b7f646c81a7e50"), (GCP + BALANCED_SITE, "8eddb2feace024bf")],
+    ids=["ssh", "gcp"],
+)
+def test_the_stack_https_has_the_hash_that_a64756f_has_stored(text, stored, tmp_path):
+    """Behind AWS's load balancer it has another one, because the proxies of a64756f stopped too early."""
+    hashes = {stack.name: stack_hash(stack) for stack in load_with_shop(tmp_path, text).stacks}
+
+    assert hashes["https"] == stored
+
+
+def load_with_shop(folder: Path, text: str) -> Cluster:
+    (folder / "shop.yml").write_text("services: {web: {image: nginx}}\n")
+    (folder / "older.yml").write_text(text)
+    return replace(inventory.load(folder / "older.yml"), engine=lambda: "29.1.3")
 
 
 def test_the_digest_of_a_stack_is_the_same_as_in_48faf95() -> None:

@@ -1,0 +1,26 @@
+"""The code of earlier releases, from the history of this checkout."""
+
+from __future__ import annotations
+
+import io
+import subprocess
+import tarfile
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+FOLDERS = ("bootstrap", "templates", "inventories")
+SCRIPT_DIFFERS = "new hosts boot with different user-data"  # the only reason for which an upgrade makes hosts outdated
+
+
+def extract_release(commit: str, folder: Path) -> dict[str, str]:
+    """Write a release into the folder, and return the environment in which `python -m bootstrap` runs it."""
+    command = ["git", "-c", f"safe.directory={ROOT}", "-C", str(ROOT), "archive", commit, *FOLDERS]
+    done = subprocess.run(command, capture_output=True, check=False)
+    if done.returncode != 0:
+        why = done.stderr.decode(errors="replace").strip()
+        pytest.fail(f"this checkout has no {commit} ({why}): a shallow clone gets it with `git fetch --unshallow`")
+    with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
+        archive.extractall(folder, filter="data")
+    return {"PYTHONPATH": str(folder), "PYTHONSAFEPATH": "1"}
