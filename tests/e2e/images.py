@@ -23,6 +23,7 @@ folder = pathlib.Path(sys.argv[1])
 image = json.loads((folder / "index.json").read_text())["manifests"][0]
 class Registry(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    default_request_version = "HTTP/1.1"  # containerd falls back to HTTP only if its TLS greeting gets a status line
     def do_GET(self):
         part = self.path.rsplit("/", 1)[-1]
         digest = image["digest"] if part == "1" else part
