@@ -1,23 +1,19 @@
-"""Today's command line manages a cluster that 48faf95 created. The tests run in this order on one cluster."""
+"""Today's command line manages a cluster that a release created. The tests run in this order on one cluster."""
 
 from __future__ import annotations
 
-import io
 import json
-import subprocess
-import tarfile
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
+from tests.compatibility.releases import SCRIPT_DIFFERS, extract_release
 from tests.e2e.face import GUARDED, MOMENT, Face, by_role, eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-RELEASED = "48faf95"
-ROOT = Path(__file__).parents[2]
-SCRIPT = "new hosts boot with different user-data"  # the only difference between versions
+FIRST_RELEASE = "48faf95"  # its agents report no version
+RELEASES = [FIRST_RELEASE, *(pytest.param(commit, marks=pytest.mark.sweep) for commit in ("0b4ac13", "a64756f"))]
 INVENTORY = """\
 version: 1
 cluster: older
@@ -33,7 +29,7 @@ stacks:
 STACK = """\
 services:
   web:
-    image: example.invalid/none:1
+    image: localhost/none:1
     environment: {GREETING: "${GREETING}"}
     networks: [app]
     deploy: {replicas: 0, endpoint_mode: dnsrr}
@@ -41,26 +37,25 @@ networks:
   app: {external: true}
 """
 # An image for a service. It has only `sleep`, because there is no registry.
-IMAGE = "tar -C / -ch usr/bin/sleep $(ldd /usr/bin/sleep | grep -o '/[^ ]*' | cut -c 2-) | docker import - idle:1"
+IMAGE = (
+    "tar -C / -ch usr/bin/sleep $(ldd /usr/bin/sleep | grep -o '/[^ ]*' | cut -c 2-) | docker import - localhost/idle:1"
+)
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def commit(request: pytest.FixtureRequest) -> str:
+    return request.param
 
 
 @pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """The environment in which `python -m bootstrap` runs 48faf95, which is in the history of this checkout."""
-    folder = tmp_path_factory.mktemp("released")
-    command = ["git", "-c", f"safe.directory={ROOT}", "-C", str(ROOT), "archive", RELEASED, "bootstrap", "templates"]
-    done = subprocess.run(command, capture_output=True, check=False)
-    if done.returncode != 0:
-        why = done.stderr.decode(errors="replace").strip()
-        pytest.fail(f"this checkout has no {RELEASED} ({why}): a shallow clone gets it with `git fetch --unshallow`")
-    with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
-        archive.extractall(folder, filter="data")
-    return {"PYTHONPATH": str(folder), "PYTHONSAFEPATH": "1"}
+def released(commit: str, tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    """The environment in which `python -m bootstrap` runs the release."""
+    return extract_release(commit, tmp_path_factory.mktemp(commit))
 
 
 @pytest.fixture(scope="module")
 def face(released: dict[str, str], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Face]:
-    """Today's command line, on a cluster that 48faf95 created."""
+    """Today's command line, on a cluster that the release created."""
     folder = tmp_path_factory.mktemp("older")
     (folder / "site.yml").write_text(STACK)
     (folder / "cluster.yml").write_text(INVENTORY)
@@ -71,24 +66,25 @@ def face(released: dict[str, str], tmp_path_factory: pytest.TempPathFactory) -> 
         return face.run("up", str(face.file), "--yes", code=None, env=released).returncode == 0
 
     try:
-        eventually("48faf95 has created the cluster", create, 5 * MOMENT)
+        eventually("the release has created the cluster", create, 5 * MOMENT)
         yield face
     finally:
         face.run("down", str(face.file), "--yes", code=None)
 
 
-def test_the_plan_is_empty_after_an_upgrade(face: Face, released: dict[str, str]) -> None:
+def test_the_plan_is_empty_after_an_upgrade(face: Face, released: dict[str, str], commit: str) -> None:
     """Both versions agree. Only machines that booted the old script are outdated, and `up` would update their agents."""
     before = face.healthy()
 
     assert face.run("plan", str(face.file), env=released).stdout == "older: no changes\n"
     plan = face.plan()
     assert plan["changes"] == []
-    assert {one["why"] for one in plan["outdated"]} <= {SCRIPT}
-    assert {one["name"]: one["old"] for one in plan["agents"]} == {node["hostname"]: None for node in before["nodes"]}
+    assert {one["why"] for one in plan["outdated"]} <= {SCRIPT_DIFFERS}
+    assert {agent["name"] for agent in plan["agents"]} == {node["hostname"] for node in before["nodes"]}
+    assert {agent["old"] is None for agent in plan["agents"]} == {commit == FIRST_RELEASE}
 
 
-def test_new_machines_join_a_cluster_created_by_48faf95(face: Face) -> None:
+def test_new_machines_join_the_cluster(face: Face) -> None:
     """The new node has today's agent, and the old agents of the managers label and remove it."""
     face.insist("scale", "web=2", "--yes")
     joined = face.healthy()
@@ -117,7 +113,16 @@ def test_up_updates_the_agents_in_place(face: Face, released: dict[str, str]) ->
     face.run("exec", str(face.file), "--", "sh", "-c", IMAGE)
     service = ("--quiet", "--detach", "--no-resolve-image", "--mode", "global", "--endpoint-mode", "dnsrr")
     face.output(
-        face.leader(), "docker", "service", "create", *service, "--name", "idle", "idle:1", "/usr/bin/sleep", "1d"
+        face.leader(),
+        "docker",
+        "service",
+        "create",
+        *service,
+        "--name",
+        "idle",
+        "localhost/idle:1",
+        "/usr/bin/sleep",
+        "1d",
     )
     before = eventually("a task on each node", lambda: running(face), 5 * MOMENT)
 
@@ -143,7 +148,7 @@ def running(face: Face) -> dict[str, str]:
     return {one["node"]: one["stdout"] for one in results}
 
 
-def test_down_removes_the_cluster_created_by_48faf95(face: Face) -> None:
+def test_down_removes_the_cluster(face: Face) -> None:
     face.run("down", str(face.file), "--yes")
 
     eventually("the cluster is deleted", lambda: face.status()["swarm_id"] is None)
