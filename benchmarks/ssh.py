@@ -31,7 +31,7 @@ from tests.e2e.ssh.bare import Bare  # noqa: E402
 from tests.lab.live import output_of, sh, until  # noqa: E402
 
 PEERS, RECIPES = ROOT / "bench.results" / "peers", ROOT / "benchmarks" / "measured"
-WANTED = ("ansible", "pyinfra")  # the first with its collections
+PEER_PROGRAMS = {"ansible": "ansible-community", "pyinfra": "pyinfra"}  # by package; the first has the collections
 MANY = 30  # hosts
 TOOLS = ("bootstrap", "shell", "pyinfra", "ansible")
 STEPS = {"form": "create", "again": "no change", "add": "add a host", "rotate": "rotate tokens"}
@@ -232,9 +232,10 @@ def parse() -> argparse.Namespace:
 def main() -> None:
     """Measure, and print each table as soon as it is complete."""
     options, tables, found = parse(), [HEADER], []
-    if not (PEERS / "bin" / "ansible-community").exists() and {"ansible", "pyinfra"} & set(options.tools):
+    peers = [tool for tool in options.tools if tool in PEER_PROGRAMS]
+    if missing := [tool for tool in peers if not (PEERS / "bin" / PEER_PROGRAMS[tool]).exists()]:
         subprocess.run([sys.executable, "-m", "venv", str(PEERS)], check=True)
-        subprocess.run([str(PEERS / "bin" / "pip"), "install", "-q", *WANTED], check=True)
+        subprocess.run([str(PEERS / "bin" / "pip"), "install", "-q", *missing], check=True)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # all tools keep their bytecode, as installed programs do
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted"))  # deletes the hosts
     for size in options.size:

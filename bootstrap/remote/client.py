@@ -1,4 +1,4 @@
-"""Open one ssh connection: socket or ProxyCommand, host key, login. Errors are raised as BootstrapError."""
+"""Open one ssh connection with fabric: socket, jump host or ProxyCommand. Errors are raised as BootstrapError."""
 
 from __future__ import annotations
 
@@ -9,260 +9,198 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import Future
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import IO, Any, NamedTuple
+from typing import IO
+
+import fabric
+import invoke
+import paramiko
 
 from bootstrap.errors import BootstrapError
+from bootstrap.model.secret import Secret
 from bootstrap.remote.background import in_background
-from bootstrap.remote.fast_paramiko import paramiko
-from bootstrap.remote.host_keys import StrangeKey, Transport, verify
-from bootstrap.remote.login import TooManyKeysError, log_in
+from bootstrap.remote.host_keys import HostKeyError, HostKeyPolicy, create_transport
+from bootstrap.remote.login import Login, TooManyKeysError
 from bootstrap.remote.openssh import add_user_config
-from bootstrap.remote.way import BUSY, CLOSED, PATIENCE, Learn, SshWay
+from bootstrap.remote.session import CONNECTION_ERRORS, Session, close_channel
+from bootstrap.remote.way import CLOSED, CONNECT_TIMEOUT, STEP_TIMEOUT, AcceptNewKey, SshWay
 
-KEEPALIVE = 20  # seconds: firewalls drop idle connections
-QUIET = "paramiko.quiet"  # a disabled logger: paramiko would print errors that we report ourselves
-AGAIN = 0.05  # seconds between requests for a channel while all of them are in use
-IDLE = 15.0  # seconds for which a prepared channel is used without asking the machine again
-SPARE = 2  # maximum number of prepared channels
-ENDS_IN = 2.0  # seconds that the program may run after its input was closed
+KEEPALIVE_INTERVAL = 20  # seconds: firewalls drop idle connections
+HANDSHAKE_TIMEOUT = 2 * STEP_TIMEOUT  # for the greeting and for the exchange of keys
+CHANNEL_RETRY_INTERVAL = 0.05  # seconds between requests for a channel while all of them are in use
+SPARE_CHANNEL_TTL = 15.0  # seconds for which the spare channel is used without asking the machine again
+PROXY_EXIT_TIMEOUT = 2.0  # seconds that a ProxyCommand may run after its input was closed
+QUIET_LOGGER = "paramiko.quiet"  # it is disabled: paramiko would print errors that we report ourselves
 Message = tuple[str, str, str]  # what, fix, code
 
 
-class SessionRefused(paramiko.SSHException):  # type: ignore[misc]
+class SessionRefusedError(paramiko.SSHException):  # type: ignore[misc]
     """The machine responds, but allows no more sessions on this connection (`MaxSessions` of sshd_config(5))."""
 
 
-class Prepared(NamedTuple):
-    """A channel that is being opened for the next command, the time of the request, and the command that it starts."""
-
-    asked: float
-    shell: str
-    channel: Future[paramiko.Channel]
-
-
 class Connection:
-    """An open connection to one machine. It always prepares channels for the next commands, which saves round trips.
+    """A connection to one machine. It opens a spare channel for the next command, which saves a round trip."""
 
-    These are as many as the first commands that ran at the same time.
-    """
-
-    def __init__(self, transport: Transport) -> None:
-        self.transport = transport
+    def __init__(self, way: SshWay, through: Connection | socket.socket, learn: AcceptNewKey | None) -> None:
+        self._way, self._through = way, through
+        self._policy = HostKeyPolicy(way, learn)
         self._lock = threading.Lock()
-        self._next, self._spare = deque[Prepared](), 1
+        self._spare: tuple[float, Future[paramiko.Channel]] | None = None  # with the time of its request
+        self.fabric = _configure_fabric(way, through, self._policy)
 
     @property
     def is_connected(self) -> bool:
         """Whether the connection is open, as far as this is known without sending anything."""
-        return bool(self.transport.is_active())
+        return bool(self.fabric.is_connected)
 
-    def session(self, shell: str) -> tuple[paramiko.Channel, bool]:
-        """Return a channel for one command, and whether `shell` already runs in it. See `Connections.session`.
-
-        Raises SessionRefused if other commands use all channels for too long.
-        """
-        until = time.monotonic() + BUSY
-        while True:
-            prepared = self._take_prepared(shell)
-            try:
-                channel = (prepared.channel if prepared else self._open_channel("")).result()
-                break
-            except paramiko.SSHException as error:
-                # A prepared channel may have been refused because of commands that have ended since.
-                again = prepared is not None or isinstance(error, SessionRefused)
-                if not (again and self.is_connected and time.monotonic() < until):
-                    raise
-                time.sleep(AGAIN)
-        self._prepare_next(shell)
-        return channel, bool(prepared and prepared.shell)
+    @property
+    def host_key(self) -> str:
+        """The verified key of the machine, as `TYPE BASE64`."""
+        return self._policy.key
 
     def open(self) -> None:
-        """Do nothing, because the connection is open. fabric calls this."""
-
-    def prepare(self, commands: int) -> None:
-        """Open channels for so many commands that wait for this connection."""
-        self._spare = min(commands, SPARE)
-        self._next.clear()  # the machine has ignored earlier requests
-        self._prepare_next("")
+        """Verify the host key and log in."""
+        try:
+            self.fabric.open()
+        except BaseException as error:
+            transport, through = self.fabric.client.get_transport(), self._through
+            waiting = transport is not None and transport.is_active()
+            self.close()
+            if self.host_key or not isinstance(error, CONNECTION_ERRORS):
+                raise
+            if waiting:  # paramiko's error does not mention the timeout
+                raise paramiko.SSHException(f"no answer within {HANDSHAKE_TIMEOUT:g} s") from error
+            if isinstance(through, ProxySocket) and through.errors:
+                raise ProxyError(through.errors) from error
+            if isinstance(through, Connection) and transport is None and not through.responds():
+                through.close()  # the next call opens a new connection to the jump host
+            raise
+        self.fabric.transport.set_keepalive(KEEPALIVE_INTERVAL)
 
     def close(self) -> None:
         """Close the connection and everything that uses it."""
-        self.transport.close()
+        if transport := self.fabric.client.get_transport():
+            transport.close()
+        if isinstance(self._through, socket.socket):
+            self._through.close()
 
     def responds(self) -> bool:
         """Ask the machine for a channel, which it may refuse, and return whether it answers."""
         try:
-            close_channel(self._request_channel("", PATIENCE))
-        except SessionRefused:
-            return True
-        except (paramiko.SSHException, OSError, EOFError):
-            return False
+            close_channel(self._request_channel(CONNECT_TIMEOUT))
+        except CONNECTION_ERRORS as error:
+            return isinstance(error, SessionRefusedError)
         return True
 
-    def _take_prepared(self, shell: str) -> Prepared | None:
-        """Return the prepared channel, unless it has started another command than `shell`, or is too old.
-
-        In that case the connection may have been lost without a sign. The answer to a new request then shows whether the
-        machine still responds.
-        """
+    def open_session(self, password: Secret | None) -> Session:
+        """Return a session for one command. If this fails, the connection is closed, unless only the channel was refused."""
+        with translate_errors(self._way):
+            try:
+                channel = self._wait_for_channel()
+            except SessionRefusedError as error:
+                what = "the host allows no more sessions on one ssh connection"
+                fix = "set `MaxSessions 10` in its /etc/ssh/sshd_config, or remove the setting, and reload sshd"
+                raise BootstrapError(what, where=str(self._way), fix=fix, code="ssh_refused") from error
+            except Exception:
+                self.close()
+                raise
         with self._lock:
-            found = self._next.popleft() if self._next else None
-        # This clock also advances while a laptop sleeps.
-        if found is None or (0 <= time.time() - found.asked < IDLE and found.shell in {"", shell}):
-            return found
-        found.channel.add_done_callback(_close_opened)
+            request = partial(self._request_channel, STEP_TIMEOUT)
+            self._spare = self._spare or (time.time(), in_background(request, "ssh-channel"))
+        return Session(self.fabric, channel, password)
+
+    def _wait_for_channel(self) -> paramiko.Channel:
+        """Raises SessionRefusedError if other commands use all channels for too long."""
+        until = time.monotonic() + STEP_TIMEOUT
+        while True:
+            spare = self._take_spare()
+            try:
+                return spare.result() if spare else self._request_channel(STEP_TIMEOUT)
+            except paramiko.SSHException as error:
+                # The spare channel may have been refused because of commands that have ended since.
+                retry = spare is not None or isinstance(error, SessionRefusedError)
+                if not (retry and self.is_connected and time.monotonic() < until):
+                    raise
+                time.sleep(CHANNEL_RETRY_INTERVAL)
+
+    def _take_spare(self) -> Future[paramiko.Channel] | None:
+        """Return the spare channel unless it is old: only a new request shows whether the machine still responds."""
+        with self._lock:
+            (requested, spare), self._spare = self._spare or (0.0, None), None
+        if spare is None or 0 <= time.time() - requested < SPARE_CHANNEL_TTL:  # this clock runs while a laptop sleeps
+            return spare
+        spare.add_done_callback(lambda opened: None if opened.exception() else close_channel(opened.result()))
         return None
 
-    def _prepare_next(self, shell: str) -> None:
-        with self._lock:
-            while len(self._next) < self._spare:
-                self._next.append(Prepared(time.time(), shell, self._open_channel(shell)))
-
-    def _open_channel(self, shell: str) -> Future[paramiko.Channel]:
-        return in_background(partial(self._request_channel, shell), "ssh-channel")
-
-    def _request_channel(self, shell: str, limit: float = BUSY) -> paramiko.Channel:
+    def _request_channel(self, timeout: float) -> paramiko.Channel:
         began = time.monotonic()
         try:
-            channel = self.transport.open_session(timeout=limit)
+            return self.fabric.transport.open_session(timeout=timeout)
         except paramiko.SSHException as error:
             # paramiko loses the reason if the machine refuses several channels at once.
-            if self.is_connected and time.monotonic() - began < limit:
-                raise SessionRefused from error
+            if self.is_connected and time.monotonic() - began < timeout:
+                raise SessionRefusedError from error
             raise
-        if shell:
-            start(channel, shell)
-        return channel
 
 
 def open_connection(
-    way: SshWay,
-    through: Connection | socket.socket | OSError | None,
-    learn: Learn | None,
-    commands: Callable[[], int] = lambda: 1,
+    way: SshWay, through: Connection | socket.socket | OSError | None, learn: AcceptNewKey | None
 ) -> Connection:
-    """Verify the host key and log in: through a jump host, a socket, or else the ProxyCommand.
-
-    `through` is the error if the socket could not be opened. `commands` returns how many commands wait for the connection.
-    """
+    """Connect through a jump host, a socket, or else the ProxyCommand. `through` is the error of a failed socket."""
     with translate_errors(way):
-        carrier = _open_carrier(way, through)
-        logging.getLogger(QUIET).setLevel(logging.CRITICAL + 1)
-        try:
-            transport = Transport(carrier, way)
-            if carrier is through:
-                _skip_greeting(transport)
-        except BaseException:
-            carrier.close()
-            raise
-        try:
-            _start(transport)
-            verify(way, transport, learn)
-            connection = Connection(transport)
-            log_in(transport, way, lambda: connection.prepare(commands()))
-            transport.set_keepalive(KEEPALIVE)
-        except BaseException:
-            transport.close()
-            raise
+        if isinstance(through, OSError):
+            raise through
+        connection = Connection(way, through or ProxySocket(way.proxy), learn)
+        connection.open()
         return connection
 
 
-def _skip_greeting(transport: Transport) -> None:
-    """Do not send the first line again, which the socket has sent before paramiko was imported."""
-    packetizer = transport.packetizer
-    packetizer.write_all = lambda _: delattr(packetizer, "write_all")  # only the first call finds this
+def _configure_fabric(way: SshWay, through: Connection | socket.socket, policy: HostKeyPolicy) -> fabric.Connection:
+    for name in (QUIET_LOGGER, "invoke"):
+        logging.getLogger(name).setLevel(logging.CRITICAL + 1)
+    jump = through.fabric if isinstance(through, Connection) else None
+    options = {
+        "sock": None if jump else through,
+        "transport_factory": partial(create_transport, way),
+        "auth_strategy": Login(way),
+        "timeout": HANDSHAKE_TIMEOUT,
+        "banner_timeout": STEP_TIMEOUT,
+        "channel_timeout": STEP_TIMEOUT,
+    }
+    connection = fabric.Connection("host", way.user, way.port, _empty_config(), gateway=jump, connect_kwargs=options)
+    connection.host = way.address  # the constructor would split it at `@` and `:`
+    connection.client.set_missing_host_key_policy(policy)  # fabric's own policy accepts every key
+    connection.client.set_log_channel(QUIET_LOGGER)
+    return connection
 
 
-def _start(transport: Transport) -> None:
-    """Exchange the keys."""
-    transport.set_log_channel(QUIET)
-    transport.banner_timeout = transport.channel_timeout = BUSY
-    patience = 2 * BUSY  # for the greeting and for the keys
+class _NoSshConfig(paramiko.SSHConfig):  # type: ignore[misc] # it has no types
+    def lookup(self, _hostname: str) -> dict[str, str]:
+        """Return no settings. paramiko would fail for a local user without a name, as in containers."""
+        return {}
+
+
+def _empty_config() -> fabric.Config:
+    """Return a configuration that reads no files and no variables, because SshWay has all settings."""
     try:
-        transport.start_client(timeout=patience)
-    except (paramiko.SSHException, EOFError) as error:
-        transport.close()
-        transport.sock.close()  # paramiko's thread may be closing it now: this waits until `errors` is set
-        raise (ProxyFailed(output) if (output := getattr(transport.sock, "errors", "")) else error) from error
-    if not transport.initial_kex_done:  # paramiko raises nothing after the timeout
-        raise paramiko.SSHException(f"no answer within {patience:g} s")
+        return fabric.Config(ssh_config=_NoSshConfig(), lazy=True)
+    except OSError:  # since Python 3.13, fabric's defaults fail for such a user too
+        unset = dict.fromkeys(("gateway", "forward_agent", "inline_ssh_env"))
+        defaults = {**invoke.Config.global_defaults(), **unset, "connect_kwargs": {}}
+        defaults |= {"authentication": {"strategy_class": None}, "timeouts": {"connect": None, "command": None}}
+        return fabric.Config(defaults=defaults, ssh_config=_NoSshConfig(), lazy=True)
 
 
-def _open_carrier(way: SshWay, through: Connection | socket.socket | OSError | None) -> Any:
-    if isinstance(through, OSError):
-        raise through
-    if isinstance(through, Connection):
-        return _open_tunnel(way, through)
-    return through or Tunnel(way.proxy)
-
-
-def _open_tunnel(way: SshWay, jump: Connection) -> Any:
-    """Connect through a jump host. If that does not respond, its connection is closed, and the next call opens a new one.
-
-    Only this needs fabric, whose import takes as long as paramiko's.
-    """
-    import fabric  # noqa: PLC0415
-
-    machine = fabric.Connection(way.address, way.user, way.port, config=fabric.Config(lazy=True), gateway=jump)
-    try:
-        return machine.open_gateway()
-    except (paramiko.SSHException, OSError, EOFError):
-        if not jump.responds():  # else only the machine behind it is not reachable
-            jump.close()
-        raise
-
-
-def open_session(connection: Connection, way: SshWay, shell: str) -> tuple[paramiko.Channel, bool]:
-    """See `Connections.session`. If this fails, the connection is closed, unless only the channel was refused."""
-    with translate_errors(way):
-        try:
-            return connection.session(shell)
-        except SessionRefused as error:
-            what = "the host allows no more sessions on one ssh connection"
-            fix = "set `MaxSessions 10` in its /etc/ssh/sshd_config, or remove the setting, and reload sshd"
-            raise BootstrapError(what, where=str(way), fix=fix, code="ssh_refused") from error
-        except Exception:
-            connection.close()
-            raise
-
-
-def _close_opened(channel: Future[paramiko.Channel]) -> None:
-    if channel.exception() is None:
-        close_channel(channel.result())
-
-
-def close_channel(channel: paramiko.Channel) -> None:
-    """Close a channel, also if its connection is lost or is being closed by another thread."""
-    with suppress(paramiko.SSHException, OSError, EOFError):
-        channel.close()
-
-
-def start(channel: paramiko.Channel, command: str) -> None:
-    """Start a command without waiting for the answer, so that its input can follow at once.
-
-    If the machine refuses the command, it closes the channel.
-    """
-    request = paramiko.Message()
-    request.add_byte(paramiko.common.cMSG_CHANNEL_REQUEST)
-    request.add_int(channel.remote_chanid)
-    request.add_string("exec")
-    request.add_boolean(True)
-    request.add_string(command)
-    channel.get_transport()._send_user_message(request)  # noqa: SLF001 - `exec_command` waits
-
-
-class ProxyFailed(Exception):  # noqa: N818 - it is translated before it leaves this package
+class ProxyError(Exception):
     """The ProxyCommand failed; the message is its own."""
 
 
-class Tunnel(socket.socket):
-    """The socket to the program, which ends when the socket is closed. `errors` is then its error message."""
+class ProxySocket(socket.socket):
+    """The socket to a ProxyCommand, which ends when the socket is closed. `errors` is then its error message."""
 
     errors = ""
 
@@ -293,13 +231,13 @@ class Tunnel(socket.socket):
 
     def _end(self) -> None:
         try:
-            self._program.wait(ENDS_IN)
+            self._program.wait(PROXY_EXIT_TIMEOUT)
         except subprocess.TimeoutExpired:
             self._program.kill()
             self._program.wait()
         self._errors.seek(0)
         lines = self._errors.read().decode(errors="replace").strip().splitlines()
-        self.errors = next((one for one in lines if one.startswith("ERROR:")), lines[-1] if lines else "")  # of gcloud
+        self.errors = next((line for line in lines if line.startswith("ERROR:")), lines[-1] if lines else "")  # gcloud
         self._errors.close()
         self._folder.cleanup()
 
@@ -309,18 +247,18 @@ def translate_errors(way: SshWay) -> Iterator[None]:
     """Raise errors of the connection as BootstrapError with cause and fix."""
     try:
         yield
-    except StrangeKey as error:
+    except HostKeyError as error:
         what, fix, code = _describe_host_key_error(error, way)
         raise BootstrapError(what, where=str(way), fix=fix, code=code) from error
     except paramiko.AuthenticationException as error:
         what, fix, code = _describe_refused_login(error, way)
         raise BootstrapError(what, where=str(way), fix=fix, code=code) from error
-    except (paramiko.SSHException, OSError, EOFError, ValueError, RuntimeError, ProxyFailed) as error:
+    except (*CONNECTION_ERRORS, ValueError, RuntimeError, ProxyError) as error:
         what, fix, code = _describe_connection_error(error, way)
         raise BootstrapError(what, where=str(way), fix=fix, code=code) from error
 
 
-def _describe_host_key_error(error: StrangeKey, way: SshWay) -> Message:
+def _describe_host_key_error(error: HostKeyError, way: SshWay) -> Message:
     if not error.known:
         fix = (
             "compare it with the output of `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, "
@@ -352,7 +290,7 @@ def _describe_refused_login(error: paramiko.AuthenticationException, way: SshWay
 
 def _describe_connection_error(error: Exception, way: SshWay) -> Message:
     reason = getattr(error, "strerror", None) or str(getattr(error, "text", error)) or type(error).__name__
-    if isinstance(error, ProxyFailed):
+    if isinstance(error, ProxyError):
         fix = f"make sure that `{way.proxy}` works"
         return f"cannot connect over ssh: the ProxyCommand failed: {reason}", fix, "unreachable"
     if isinstance(error, socket.gaierror):

@@ -9,15 +9,21 @@ import base64
 import time
 from typing import Any
 
-from bootstrap.remote.fast_paramiko import paramiko
+import paramiko
+
 from bootstrap.remote.known_hosts import AUTHORITY, REVOKED, WITHOUT_PORT, matches
-from bootstrap.remote.way import GREETING, Learn, SshWay
+from bootstrap.remote.way import AcceptNewKey, SshWay
 
-HOST = 2  # the type of a certificate for hosts; 1 is for users
-FIELDS = {"ssh-ed25519": 1, "ssh-rsa": 2, "ecdsa-sha2": 2}  # number of fields of a key, by the prefix of its type
+HOST_CERTIFICATE = 2  # the type of a certificate for hosts; 1 is for users
+KEY_FIELD_COUNTS = {
+    "ssh-ed25519": 1,
+    "ssh-rsa": 2,
+    "ecdsa-sha2": 2,
+}  # number of fields of a key, by the prefix of its type
+CERTIFICATE_SUFFIX = "-cert-v01@openssh.com"
 
 
-class StrangeKey(Exception):  # noqa: N818 - it is translated before it leaves this package
+class HostKeyError(Exception):
     """The host key is not accepted. `known` is true if the machine has other known keys."""
 
     def __init__(self, way: SshWay, key: Any, why: str = "") -> None:
@@ -25,51 +31,48 @@ class StrangeKey(Exception):  # noqa: N818 - it is translated before it leaves t
         self.known = bool(_accepted(way))
 
 
-class Transport(paramiko.Transport):  # type: ignore[misc] # it has no types
-    """A connection that prefers the key types that can be verified. `shown` is the host key, or its certificate."""
+class HostKeyPolicy(paramiko.MissingHostKeyPolicy):  # type: ignore[misc] # it has no types
+    """Verifies the key before the login. paramiko asks it about every key, because it is given no known keys."""
 
-    shown = b""
+    def __init__(self, way: SshWay, learn: AcceptNewKey | None) -> None:
+        self.key = ""  # what the machine has presented, as `TYPE BASE64`
+        self._way, self._learn = way, learn
 
-    def __init__(self, connection: Any, way: SshWay) -> None:
-        super().__init__(connection)
-        self.local_version = GREETING
-        self._types = {line.split()[0] for line in _accepted(way) if not line.startswith("@")}
-        self._certified = bool(authorities_of(way))
-
-    @property
-    def preferred_keys(self) -> tuple[str, ...]:
-        """paramiko's list, with the types that can be verified first."""
-        every: tuple[str, ...] = super().preferred_keys
-        return tuple(sorted(every, key=self._rank))
-
-    def _rank(self, kind: str) -> int:
-        if "-cert-" in kind:
-            return 0 if self._certified else 3
-        return 1 if kind.replace("rsa-sha2-512", "ssh-rsa").replace("rsa-sha2-256", "ssh-rsa") in self._types else 2
-
-    def _verify_key(self, host_key: bytes, signature: bytes) -> None:
-        super()._verify_key(host_key, signature)
-        self.shown = host_key
+    def missing_host_key(self, _client: paramiko.SSHClient, _hostname: str, key: paramiko.PKey) -> None:
+        """Raise HostKeyError unless the key is accepted."""
+        self.key = format_key(key)
+        verify(self._way, key, self._learn)
 
 
-def verify(way: SshWay, transport: Transport, learn: Learn | None) -> None:
-    """Raise StrangeKey unless `way.host_key` accepts the machine's key. `learn` may accept the key of a new machine."""
-    key = transport.get_remote_server_key()
-    line, lines = line_of(key), _accepted(way)
+def create_transport(way: SshWay, sock: Any, **options: Any) -> paramiko.Transport:
+    """Return a transport that prefers the types of host keys that can be verified."""
+    transport = paramiko.Transport(sock, **options)
+    security = transport.get_security_options()
+    known = {line.split()[0] for line in _accepted(way)}
+    plain = sorted(security.key_types, key=lambda kind: ("ssh-rsa" if "rsa" in kind else kind) not in known)
+    certified = [kind + CERTIFICATE_SUFFIX for kind in security.key_types] if authorities_of(way) else []
+    security.key_types = [*certified, *plain]
+    return transport
+
+
+def verify(way: SshWay, key: paramiko.PKey, learn: AcceptNewKey | None) -> None:
+    """Raise HostKeyError unless `way.host_key` accepts the machine's key. `learn` may accept the key of a new machine."""
+    line, lines = format_key(key), _accepted(way)
     if f"{REVOKED} {line}" in lines:
-        raise StrangeKey(way, key, "it was revoked")
+        raise HostKeyError(way, key, "it was revoked")
     if {line, f"{WITHOUT_PORT} {line}", key.fingerprint} & set(lines):
         return
     if authorities := authorities_of(way):
-        if why := find_certificate_error(transport.shown, way.alias or way.address, authorities):
-            raise StrangeKey(way, key, why)
+        certificate = key.public_blob.key_blob if key.public_blob else key.asbytes()
+        if why := find_certificate_error(certificate, way.alias or way.address, authorities):
+            raise HostKeyError(way, key, why)
         return
     expected = any(not line.startswith((REVOKED, WITHOUT_PORT)) for line in lines)
     if expected or learn is None or not learn(way, line):
-        raise StrangeKey(way, key)
+        raise HostKeyError(way, key)
 
 
-def line_of(key: Any) -> str:
+def format_key(key: Any) -> str:
     """Format a paramiko key as `TYPE BASE64`."""
     return f"{key.get_name()} {key.get_base64()}"
 
@@ -91,17 +94,17 @@ def _accepted(way: SshWay) -> list[str]:
     ]
 
 
-def find_certificate_error(shown: bytes, name: str, authorities: list[str]) -> str:
+def find_certificate_error(certificate: bytes, name: str, authorities: list[str]) -> str:
     """Return why the certificate is not valid for the host `name`, or "" if it is.
 
     `authorities` are the accepted signers, each as `TYPE BASE64`.
     """
-    message = paramiko.Message(shown)
+    message = paramiko.Message(certificate)
     kind = message.get_text()
     if "-cert-" not in kind:
         return "it has no certificate"
     message.get_binary()  # nonce
-    for _ in range(next(count for begin, count in FIELDS.items() if kind.startswith(begin))):
+    for _ in range(next(count for begin, count in KEY_FIELD_COUNTS.items() if kind.startswith(begin))):
         message.get_binary()
     _, purpose, _ = message.get_int64(), message.get_int(), message.get_binary()
     names = _texts(message.get_binary())
@@ -110,7 +113,7 @@ def find_certificate_error(shown: bytes, name: str, authorities: list[str]) -> s
         message.get_binary()
     authority = message.get_binary()
     signed, signature = message.get_so_far(), message.get_binary()
-    if purpose != HOST or (names and not any(matches(name, pattern) for pattern in names)):
+    if purpose != HOST_CERTIFICATE or (names and not any(matches(name, pattern) for pattern in names)):
         return f"its certificate is for {', '.join(names) or 'a user'}, not for {name}"
     if not after <= time.time() < before:
         return "its certificate is expired or not valid yet"
@@ -123,7 +126,7 @@ def find_certificate_error(shown: bytes, name: str, authorities: list[str]) -> s
 
 
 def _texts(packed: bytes) -> list[str]:
-    message, found = paramiko.Message(packed), []
+    message, texts = paramiko.Message(packed), []
     while message.get_remainder():
-        found.append(message.get_text())
-    return found
+        texts.append(message.get_text())
+    return texts

@@ -183,7 +183,7 @@ def _parsed(printed: str) -> Options:
 
 def _without_ssh(host: str) -> Options:
     """Read the options with paramiko's parser, which supports only simple files. Raises BootstrapError for others."""
-    from bootstrap.remote.fast_paramiko import paramiko  # noqa: PLC0415 - takes a tenth of a second
+    import paramiko  # noqa: PLC0415 - its import is slow
 
     path = user_config()
     text = decoded(path.read_bytes())[0] if path.is_file() else ""

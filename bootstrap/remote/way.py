@@ -6,11 +6,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-PATIENCE = 10.0  # seconds for a TCP connection
-BUSY = 30.0  # seconds for each later step: a busy machine still accepts connections, but starts processes slowly
+CONNECT_TIMEOUT = 10.0  # seconds for a TCP connection
+STEP_TIMEOUT = (
+    30.0  # seconds for each later step: a busy machine still accepts connections, but starts processes slowly
+)
 # The start of an error. A host that boots does this to all users but root.
 CLOSED = "the host closed the connection before all keys were tried"
-GREETING = "SSH-2.0-bootstrap"  # the first line that a client sends (RFC 4253)
 
 
 @dataclass(frozen=True)
@@ -57,7 +58,7 @@ class SshWay:
 
 
 # Decides whether the host key (`TYPE BASE64`) of a new machine is accepted.
-Learn = Callable[[SshWay, str], bool]
+AcceptNewKey = Callable[[SshWay, str], bool]
 
 
 def known_hosts_name(address: str, port: int) -> str:

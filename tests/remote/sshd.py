@@ -30,9 +30,9 @@ SetEnv HOME={folder} PATH={folder}/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/s
 """
 
 
-def make_key(path: Path) -> str:
+def make_key(path: Path, kind: str = "ed25519") -> str:
     """Create a key pair and return the public key as `TYPE BASE64`."""
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(path)], check=True)
+    subprocess.run(["ssh-keygen", "-q", "-t", kind, "-N", "", "-f", str(path)], check=True)
     return " ".join(path.with_suffix(".pub").read_text().split()[:2])
 
 

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from socket import create_server
 
+import paramiko
 import pytest
 
 from bootstrap.errors import BootstrapError
+from bootstrap.remote.background import in_background
 from bootstrap.remote.connections import Connections
 from bootstrap.remote.runner import Result
 from bootstrap.remote.ssh import SshRunner
@@ -126,12 +129,39 @@ def test_user_certificates(tmp_path: Path, server: Sshd) -> None:
     assert connects(server.way(key=None, keys=Keys((key,), (moved,))))
 
 
-def test_programs_that_use_this_package_can_import_invoke() -> None:
-    """paramiko is imported without it, because that takes half the time."""
-    code = "import sys, bootstrap.remote.client; print('invoke' in sys.modules); import fabric, invoke"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
+class TwoFactorServer(paramiko.ServerInterface):
+    """Accepts each key, and then asks for a code."""
 
-    assert (done.returncode, done.stdout, done.stderr) == (0, "False\n", "")
+    def get_allowed_auths(self, username):
+        return "keyboard-interactive"
+
+    def check_auth_publickey(self, username, key):
+        return paramiko.common.AUTH_PARTIALLY_SUCCESSFUL
+
+    def check_auth_interactive(self, username, submethods):
+        return paramiko.InteractiveQuery("", "", "Code:")
+
+    def check_auth_interactive_response(self, responses):
+        return paramiko.common.AUTH_SUCCESSFUL if responses == ["123456"] else paramiko.common.AUTH_FAILED
+
+
+def test_the_user_is_asked_for_a_second_factor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    host_key = make_key(tmp_path / "host")
+    make_key(tmp_path / "user")
+    monkeypatch.setattr("builtins.input", lambda: "123456")
+
+    def serve() -> paramiko.Transport:
+        transport = paramiko.Transport(listener.accept()[0])
+        transport.add_server_key(paramiko.PKey.from_path(tmp_path / "host"))
+        transport.start_server(server=TwoFactorServer())
+        return transport
+
+    with create_server(("127.0.0.1", 0)) as listener:
+        serving, connections = in_background(serve, "server"), Connections()
+        connections.connect(SshWay("ops", "127.0.0.1", listener.getsockname()[1], host_key, tmp_path / "user"))
+
+    with serving.result(30) as transport:
+        assert any(transport.is_authenticated() or time.sleep(0.05) for _ in range(200))
 
 
 CARRY = """\
@@ -149,7 +179,7 @@ def test_a_proxy_command_carries_the_connection_and_ends_with_it(tmp_path: Path)
     pid = tmp_path / "pid"
     with Sshd(tmp_path / "server") as server:
         way = server.way(proxy=f"sh -c 'echo $$ >{pid}; exec python3 {tmp_path}/carry.py {server.port}'")
-        way = SshWay(way.user, "nowhere.invalid", 1, way.host_key, way.key, proxy=way.proxy)
+        way = SshWay(way.user, "zone@nowhere.invalid:a", 1, way.host_key, way.key, proxy=way.proxy)
         connections, text = Connections(), "0123456789abcde\n" * 100_000
 
         assert SshRunner(connections, lambda: way).run(["cat"], stdin=text) == Result(0, text)

@@ -91,3 +91,19 @@ def test_a_revoked_authority_is_refused(tmp_path: Path) -> None:
     with server, pytest.raises(BootstrapError) as caught:
         Connections().connect(server.way(host_key=f"@cert-authority {authority}\n@revoked {authority}"))
     assert caught.value.code == "host_key"
+
+
+@pytest.mark.parametrize("kind", ["rsa", "ecdsa"])
+def test_the_known_type_is_chosen_from_several_host_keys(tmp_path: Path, kind: str) -> None:
+    """The server also has an Ed25519 key without a certificate, which paramiko prefers."""
+    key, authority = make_key(tmp_path / kind, kind), make_key(tmp_path / "ca")
+    subprocess.run(
+        ["ssh-keygen", "-q", "-s", tmp_path / "ca", "-I", "m1", "-h", "-n", "127.0.0.1", tmp_path / f"{kind}.pub"],
+        check=True,
+    )
+
+    with Sshd(
+        tmp_path / "server", f"HostKey {tmp_path}/{kind}\nHostCertificate {tmp_path}/{kind}-cert.pub\n"
+    ) as server:
+        for known in (key, f"@cert-authority {authority}"):
+            assert Connections().verified(server.way(host_key=known)).host_key == key

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import getpass
+import io
 import os
 import shlex
+import signal
 import socket
 import subprocess
 import sys
 import threading
 import time
-from collections import defaultdict
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -17,16 +19,18 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import fabric
 import paramiko
 import pytest
-from paramiko.packet import Packetizer
 
 from bootstrap.errors import BootstrapError
 from bootstrap.model.secret import Secret
-from bootstrap.remote import client, connections
+from bootstrap.remote import client
 from bootstrap.remote.connections import Connections
 from bootstrap.remote.runner import Result, Stoppable
-from bootstrap.remote.ssh import END, SCRIPT, Held, SshRunner
+from bootstrap.remote.session import Session
+from bootstrap.remote.shell import ARGUMENTS_END, SCRIPT
+from bootstrap.remote.ssh import Held, SshRunner
 from bootstrap.remote.way import SshWay
 from tests.remote.sshd import Sshd, make_key
 
@@ -104,10 +108,10 @@ def test_unread_input_does_not_block(server: Sshd) -> None:
 
 def test_a_command_with_incomplete_input_does_not_start(tmp_path: Path) -> None:
     words = shlex.join(["text", "9", "tee", str(tmp_path / "file")]).encode()
-    for said, there in ((words[:-1], False), (words + END, True)):
+    for said, there in ((words[:-1], False), (words + ARGUMENTS_END, True)):
         with subprocess.Popen(["sh", "-c", SCRIPT], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as process:
             assert process.stdin is not None
-            process.stdin.write(b"%d\n%s" % (len(words + END), said))
+            process.stdin.write(b"%d\n%s" % (len(words + ARGUMENTS_END), said))
             process.stdin.flush()
             if there:
                 process.wait(30)
@@ -153,95 +157,83 @@ def test_all_commands_share_one_connection_per_machine(server: Sshd, start: Call
     assert (gate.logins(), server.logins()) == (1, 1)
 
 
-# Answers of the server, and the message that must be sent without waiting for each of them (RFC 4250).
-AHEAD = {"SERVICE_ACCEPT": "USERAUTH_REQUEST", "USERAUTH_SUCCESS": "CHANNEL_OPEN"}
+def test_fabric_runs_only_the_commands_without_input(server: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Input is in no command line."""
+    commands, run = list[str](), fabric.Remote.run
+    monkeypatch.setattr(fabric.Remote, "run", lambda self, line, **how: commands.append(line) or run(self, line, **how))
+    look = "cat >/dev/null; cat /proc/$$/cmdline /proc/$PPID/cmdline /proc/$(ps -o ppid= $PPID | xargs)/cmdline"
+
+    assert runner(server.way()).run(["echo", "plain"]).stdout == "plain\n"
+    command_lines = runner(server.way()).run(["sh", "-c", look], stdin="sesame").stdout
+
+    assert [command.endswith(" echo plain") for command in commands] == [True]
+    assert "unset TMOUT" in command_lines
+    assert "sesame" not in command_lines
 
 
-def test_a_first_command_waits_only_for_greeting_keys_login_and_answer(
-    server: Sshd, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Each takes a round trip. Everything else is sent together with them."""
-    numbers = {name: getattr(paramiko.common, f"MSG_{name}") for name in {*AHEAD, *AHEAD.values()}}
-    follows = {numbers[answer]: numbers[sent] for answer, sent in AHEAD.items()}
-    sent, send, read = defaultdict(threading.Event), Packetizer.send_message, Packetizer.read_message
+def test_large_output_without_input_is_unchanged(server: Sshd) -> None:
+    """Reads end in the middle of characters. The time must not grow with the square of the size."""
+    script = "import sys; sys.stdout.buffer.write('€\\r\\n'.encode() * 12_000_000); sys.stderr.buffer.write(b'\\xff')"
 
-    def send_message(self: Packetizer, data: paramiko.Message) -> None:
-        send(self, data)
-        sent[data.asbytes()[0]].set()
+    result = runner(server.way()).run([sys.executable, "-c", script], timeout=60)
 
-    def read_message(self: Packetizer) -> tuple[int, paramiko.Message]:
-        kind, message = read(self)
-        assert kind not in follows or sent[follows[kind]].wait(20), f"it waits for message {kind}"
-        return kind, message
-
-    monkeypatch.setattr(Packetizer, "send_message", send_message)
-    monkeypatch.setattr(Packetizer, "read_message", read_message)
-
-    assert runner(server.way()).run(["echo", "here"]).stdout == "here\n"
-    assert all(sent[number].is_set() for number in follows.values())
-    assert not sent[paramiko.common.MSG_CHANNEL_DATA].is_set(), (
-        "sshd accepts data only after it has started the command"
-    )
+    assert (result.code, result.stdout == "€\r\n" * 12_000_000, result.stderr) == (0, True, "\ufffd")
 
 
-def test_the_shell_for_the_next_command_is_already_running(server: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It accepts data, so a command with input waits only for its answer."""
-    connections, started, start = Connections(), list[paramiko.Channel](), client.start
-    one = runner(server.way(), connections)
-    one.run(["true"])
-    channel = connections.connect(server.way())._next[0].channel.result()
-    assert any(channel.recv_ready() or time.sleep(0.05) for _ in range(4000))  # type: ignore[func-returns-value]
-    monkeypatch.setattr(client, "start", lambda *what: started.append(what[0]) or start(*what))  # type: ignore[func-returns-value]
+def test_our_own_stdin_is_not_read(server: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "stdin", io.StringIO("yes\n"))
 
-    assert one.run(["cat"], stdin="it's here\n").stdout == "it's here\n"
-    assert channel not in started
-    assert channel.closed
+    assert runner(server.way()).run(["cat"]) == Result(0)
+    assert sys.stdin.read() == "yes\n"
 
 
-def test_parallel_first_commands_get_their_channels_with_the_login(
-    server: Sshd, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A manager is asked for its own state and for that of the swarm at the same time."""
-    pool, way, numbers = Connections(), server.way(), list[int]()
-    prepare, connect = client.Connection.prepare, connections._open_socket
+@pytest.mark.parametrize("stdin", ["", "text"])
+def test_ctrl_c_ends_the_command_at_once(server: Sshd, stdin: str) -> None:
+    pid, connections = server.folder / "pid", Connections()
 
-    def connect_late(way: SshWay) -> Any:
-        assert any(pool._attempts[way].waiting == 2 or time.sleep(0.01) for _ in range(20_000))  # type: ignore[func-returns-value]
-        return connect(way)
+    def interrupt() -> None:
+        if any(pid.exists() or time.sleep(0.05) for _ in range(1000)):
+            time.sleep(0.5)
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
 
-    monkeypatch.setattr(connections, "_open_socket", connect_late)
-    monkeypatch.setattr(
-        client.Connection, "prepare", lambda one, number: numbers.append(number) or prepare(one, number)
-    )  # type: ignore[func-returns-value]
+    threading.Thread(target=interrupt).start()
+    with pytest.raises(KeyboardInterrupt):
+        runner(server.way(), connections).run(["sh", "-c", f"echo $$ >{pid}; exec sleep 600"], stdin=stdin, timeout=600)
 
-    with ThreadPoolExecutor(2) as threads:
-        done = [threads.submit(runner(way, pool).run, ["true"]) for _ in range(2)]
-
-    assert [one.result().code for one in done] == [0, 0]
-    assert numbers == [2]
+    assert ends(pid)
+    assert connections.alive(server.way())
 
 
-def test_the_library_is_loaded_while_the_machine_answers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Loading it takes as long as some round trips, so the socket is opened before."""
-    order = list[str]()
+def test_settings_for_fabric_are_ignored(server: Sshd, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / ".ssh").mkdir()
+    (tmp_path / ".ssh" / "config").write_text("ProxyCommand false\n")
+    for name in (".fabric.yml", "fabric.yml", ".invoke.yml", "invoke.yml"):
+        (tmp_path / name).write_text("run: {dry: true}\n")
+    monkeypatch.chdir(tmp_path)
+    for name, value in {"HOME": str(tmp_path), "FABRIC_RUN_DRY": "1", "INVOKE_RUN_DRY": "1"}.items():
+        monkeypatch.setenv(name, value)
 
-    class Client:
-        def __getattr__(self, name: str) -> object:
-            if name.startswith("open_"):
-                order.append(name)
-                return lambda *_: None
-            raise AttributeError(name)
+    assert runner(server.way()).run(["echo", "here"]) == Result(0, "here\n")
 
-    monkeypatch.setitem(sys.modules, "bootstrap.remote.client", Client())  # type: ignore[arg-type]
-    monkeypatch.setattr("bootstrap.remote.connections._open_socket", lambda _: order.append("socket"))
 
-    Connections().session(SshWay("root", "127.0.0.1", 22, "", None))
+@pytest.mark.parametrize("error", [KeyError, OSError], ids=["python-3.12", "python-3.13"])
+def test_the_local_user_needs_no_name(server: Sshd, monkeypatch: pytest.MonkeyPatch, error: type[Exception]) -> None:
+    """Containers run with users that are not in /etc/passwd."""
 
-    assert [name for name in order if name.startswith(("socket", "open"))] == [
-        "socket",
-        "open_connection",
-        "open_session",
-    ]
+    def unknown() -> str:
+        raise error
+
+    monkeypatch.setattr(getpass, "getuser", unknown)
+
+    assert runner(server.way(jump=server.way())).run(["echo", "here"]) == Result(0, "here\n")
+
+
+def test_a_server_that_exchanges_no_keys_is_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(client, "HANDSHAKE_TIMEOUT", 0.3)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        error = refused(SshWay("ops", "127.0.0.1", silent.getsockname()[1], "", None))
+
+    assert (error.code, error.what) == ("unreachable", "cannot connect over ssh: no answer within 0.3 s")
 
 
 def test_parallel_commands_share_a_failed_attempt(server: Sshd) -> None:
@@ -268,7 +260,7 @@ def test_parallel_commands_share_a_failed_attempt(server: Sshd) -> None:
 def test_a_lost_connection_is_replaced(server: Sshd) -> None:
     connections = Connections()
     runner(server.way(), connections).run(["true"])
-    connections.connect(server.way()).transport.close()
+    connections.connect(server.way()).fabric.transport.close()
 
     assert not connections.alive(server.way())
     assert runner(server.way(), connections).run(["true"]).code == 0
@@ -281,9 +273,9 @@ def test_a_jump_host_that_stopped_responding_is_connected_again(
     """Its connection can be lost without a sign, for example after a laptop has slept."""
     connections, gate = Connections(), start("gate")
     way, first = server.way(jump=gate.way()), connections.connect(gate.way())
-    first.transport.channel_timeout = 0.2
-    monkeypatch.setattr(client, "PATIENCE", 0.2)
-    monkeypatch.setattr(first.transport, "_send_user_message", lambda message: None)
+    first.fabric.transport.channel_timeout = 0.2
+    monkeypatch.setattr(client, "CONNECT_TIMEOUT", 0.2)
+    monkeypatch.setattr(first.fabric.transport, "_send_user_message", lambda message: None)
 
     with pytest.raises(BootstrapError, match="Timeout"):
         runner(way, connections).run(["true"])
@@ -298,7 +290,7 @@ def test_a_jump_host_stays_connected_if_only_the_machine_behind_it_does_not_resp
 ) -> None:
     """Commands on other machines may use the same connection."""
     connections, gate = Connections(), start("gate")
-    connections.connect(gate.way()).transport.channel_timeout = 0.2
+    connections.connect(gate.way()).fabric.transport.channel_timeout = 0.2
     with (
         socket.create_server(("127.0.0.1", 0), backlog=0) as full,
         socket.create_connection(full.getsockname()),  # the kernel ignores further connections
@@ -485,7 +477,7 @@ def test_the_input_of_a_command_can_be_made_while_it_starts(server: Sshd, passwo
         assert begun.exists() != bool(password)
         return "late\n"
 
-    for _ in range(2):  # the second time, its shell runs in advance
+    for _ in range(2):  # the second time, it gets the spare channel
         result = one.run_early(["sh", "-c", 'touch "$1"; cat; exit 3', "sh", str(begun)], make)
         assert (result.code, result.stdout) == (3, "late\n")
         begun.unlink()
@@ -535,7 +527,7 @@ def test_a_script_that_keeps_running_answers_each_line(server: Sshd, how: dict[s
     assert not held.ended
     held.close()
     assert held.ended
-    again = runner(server.way(), connections, **how).hold(HOLD, "it's back", str(ended))  # its shell runs in advance
+    again = runner(server.way(), connections, **how).hold(HOLD, "it's back", str(ended))
     assert again.answer == "I am it's back\n"
     again.close()
     assert any(ended.exists() or time.sleep(0.05) for _ in range(200))  # type: ignore[func-returns-value]
@@ -586,7 +578,7 @@ def test_a_connection_that_breaks_while_a_script_starts_is_an_error(
 
     connections = Connections()
     connections.connect(server.way())
-    monkeypatch.setattr(client, "start", broken)
+    monkeypatch.setattr(paramiko.Channel, "exec_command", broken)
 
     with pytest.raises(BootstrapError, match="the ssh connection was lost") as caught:
         runner(server.way(), connections).hold(HOLD)
@@ -617,7 +609,7 @@ class SilentChannel:
 def test_a_machine_that_stops_responding_blocks_only_the_thread_that_waits() -> None:
     """The heartbeat waits for a minute. The end of the run sends `release` and waits only for a moment."""
     channel = SilentChannel()
-    held = Held(channel, "")
+    held = Held(Session(None, channel, None), "")
     held.send("")
 
     def beat() -> None:
@@ -659,7 +651,7 @@ def test_a_host_without_a_free_session_is_an_error(tmp_path: Path, monkeypatch: 
     with Sshd(tmp_path / "server", "MaxSessions 1\n") as server:
         connections = Connections()
         held = runner(server.way(), connections).hold(HOLD, "here", str(tmp_path / "ended"))
-        monkeypatch.setattr(client, "BUSY", 0.5)
+        monkeypatch.setattr(client, "STEP_TIMEOUT", 0.5)
 
         with pytest.raises(BootstrapError, match="allows no more sessions") as caught:
             runner(server.way(), connections).run(["true"])
@@ -669,22 +661,20 @@ def test_a_host_without_a_free_session_is_an_error(tmp_path: Path, monkeypatch: 
         held.wait()
 
 
-def test_a_prepared_channel_is_not_used_after_a_pause(server: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_spare_channel_is_used_except_after_a_pause(server: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a laptop has slept, the connection can be lost without a sign. Only a new request shows this at once."""
     connections = Connections()
-    connection = connections.connect(server.way())
-    asked, ask = list[float](), connection.transport.open_session
-    monkeypatch.setattr(connection.transport, "open_session", lambda **how: asked.append(now[0]) or ask(**how))
-    now = [time.time()]
+    transport = connections.connect(server.way()).fabric.transport
+    threads, request, now = list[threading.Thread](), transport.open_session, [time.time()]
+    monkeypatch.setattr(
+        transport, "open_session", lambda **how: threads.append(threading.current_thread()) or request(**how)
+    )
     monkeypatch.setattr(client.time, "time", lambda: now[0])
 
-    assert runner(server.way(), connections).run(["true"]).code == 0
-    assert any(asked or time.sleep(0.01) for _ in range(2000))
-    assert asked == [now[0]], "only the next channel"
-    now[0] += 3600
-    assert runner(server.way(), connections).run(["true"]).code == 0
-    assert any(len(asked) > 2 or time.sleep(0.01) for _ in range(2000))
-    assert asked[1:] == [now[0]] * 2
+    for pause, awaited_requests in ((0, 1), (1, 1), (3600, 2)):
+        now[0] += pause
+        assert runner(server.way(), connections).run(["true"]).code == 0
+        assert threads.count(threading.current_thread()) == awaited_requests
 
 
 def test_a_host_key_can_be_given_by_its_fingerprint(server: Sshd) -> None:

@@ -1,0 +1,190 @@
+"""Run one command in a channel of an ssh connection.
+
+fabric runs commands without input. It would send input one byte at a time, so the others use paramiko's channel.
+"""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import closing, suppress
+from functools import partial
+from typing import NamedTuple
+
+import fabric
+import paramiko
+from invoke.exceptions import ThreadException
+
+from bootstrap.model.secret import Secret
+from bootstrap.remote.background import in_background
+from bootstrap.remote.shell import ANSWER_END, OUTPUT_START
+
+CONNECTION_ERRORS = (paramiko.SSHException, OSError, EOFError)
+READ_SIZE = 1 << 16  # bytes
+# sudo-rs prints its name before our prompt, and PAM's prompt and a line end after it: `[sudo: \x05] Password: \n`.
+OUR_PROMPT = re.compile(rb"(?:\[sudo[^\]\n]*)?\x05(?:\][^\n:]*: ?\n?)?")
+# PAM modules of directory services have prompts of their own: `Password for jane@CORP.EXAMPLE: `.
+ANY_PROMPT = re.compile(rb"\x05|^[^\n]*pass(?:word|phrase|code)[^\n]*: ?\Z", re.IGNORECASE | re.MULTILINE)
+
+
+class Outcome(NamedTuple):
+    """How a command ended. The code is negative if it was interrupted."""
+
+    code: int = -1
+    stdout: bytes = b""
+    stderr: bytes = b""
+
+
+class Session:
+    """A channel for one command. With a `password`, sudo's prompt is answered. Timeouts are in seconds."""
+
+    def __init__(self, connection: fabric.Connection, channel: paramiko.Channel, password: Secret | None) -> None:
+        self.channel = channel
+        self._connection = connection
+        self._password = password
+
+    def run(self, command: str, stdin: bytes, timeout: float) -> Outcome:
+        """Run a command and close the session. The command's stdin stays open until then."""
+
+        def run_with_input() -> Outcome:
+            self.channel.exec_command(command)
+            return self._communicate(stdin, close_stdin=False)
+
+        with closing(self):
+            has_input = stdin or self._password
+            return self._limit(timeout, run_with_input if has_input else partial(self._run_with_fabric, command))
+
+    def start(self, command: str, timeout: float) -> Future[Outcome]:
+        """Start a command for `finish` in the background. The code is 0 once the machine has accepted it."""
+
+        def execute() -> Outcome:
+            self.channel.exec_command(command)
+            return Outcome(0)
+
+        return in_background(partial(self._limit, timeout, execute), "ssh-start")
+
+    def finish(self, stdin: bytes, timeout: float) -> Outcome:
+        """Send the whole input of the started command, and wait for its end."""
+        return self._limit(timeout, partial(self._communicate, stdin, close_stdin=True))
+
+    def run_until_answer(self, command: str, timeout: float) -> Outcome:
+        """Run a script until it has printed ANSWER_END, or has ended."""
+        return self._limit(timeout, partial(self._read_answer, command))
+
+    def close(self) -> None:
+        """Close the channel, which interrupts the command. Any thread may call this."""
+        close_channel(self.channel)
+
+    def _limit(self, timeout: float, step: Callable[[], Outcome]) -> Outcome:
+        """Return the outcome of a step. The session is closed if the step fails or times out."""
+        expired = threading.Event()
+
+        def expire() -> None:
+            expired.set()
+            self.close()
+
+        timer = threading.Timer(timeout, expire)
+        timer.daemon = True  # fabric's own timer would delay the end of the process
+        timer.start()
+        try:
+            outcome = step()
+        except BaseException as error:
+            self.close()
+            if isinstance(error, (*CONNECTION_ERRORS, ThreadException)):
+                return Outcome()
+            raise
+        finally:
+            timer.cancel()
+        return Outcome() if expired.is_set() else outcome
+
+    def _run_with_fabric(self, command: str) -> Outcome:
+        # fabric decodes each read by itself, which would break characters of UTF-8. Latin-1 keeps the bytes.
+        runner = _ChannelRunner(self._connection, self.channel)
+        result = runner.run(command, in_stream=False, hide=True, warn=True, encoding="latin-1")
+        return Outcome(result.exited, result.stdout.encode("latin-1"), result.stderr.encode("latin-1"))
+
+    def _communicate(self, stdin: bytes, *, close_stdin: bool) -> Outcome:
+        """Input, output and errors are handled in parallel, because one full pipe would block the command."""
+        started = threading.Event()
+        stderr = in_background(partial(self._read_stderr, started), "ssh-errors")
+        stdout = self._read_until(OUTPUT_START) if self._password else b""  # else sudo could read input as the password
+        started.set()
+        in_background(partial(self._send, stdin, close_stdin=close_stdin), "ssh-input")
+        stdout += self.channel.makefile("rb").read()
+        return Outcome(self.channel.recv_exit_status(), stdout, stderr.result())
+
+    def _read_answer(self, command: str) -> Outcome:
+        self.channel.exec_command(command)
+        started = threading.Event()
+        stderr = in_background(partial(self._read_stderr, started), "ssh-errors")
+        stdout = self._read_until(OUTPUT_START)
+        started.set()
+        if ANSWER_END not in stdout.partition(OUTPUT_START)[2]:
+            stdout += self._read_until(ANSWER_END)
+        if stdout.endswith(ANSWER_END):
+            return Outcome(0, stdout)
+        return Outcome(self.channel.recv_exit_status(), stdout, stderr.result())
+
+    def _read_until(self, mark: bytes) -> bytes:
+        """Read stdout until it contains `mark` or ends."""
+        stdout = b""
+        while mark not in stdout and (part := self.channel.recv(READ_SIZE)):
+            stdout += part
+        return stdout
+
+    def _read_stderr(self, started: threading.Event) -> bytes:
+        """Return stderr without the prompts, and answer them.
+
+        sudo gets the password once. If it asks again, the password was wrong, and its input is closed. After `started` is
+        set, the command itself runs, and its output is never taken for a prompt.
+        """
+        if self._password is None:
+            return bytes(self.channel.makefile_stderr("rb").read())
+        stderr, answered = b"", 0
+        while part := self.channel.recv_stderr(READ_SIZE):
+            stderr += part
+            if not started.is_set() and ANY_PROMPT.search(stderr, answered):
+                self._send(b"" if answered else f"{self._password.reveal()}\n".encode(), close_stdin=answered > 0)
+                answered = len(stderr)
+        return OUR_PROMPT.sub(b"", stderr)
+
+    def _send(self, data: bytes, *, close_stdin: bool) -> None:
+        with suppress(OSError):  # the command has ended without reading its input
+            self.channel.sendall(data)
+            if close_stdin:
+                self.channel.shutdown_write()
+
+
+class _ChannelRunner(fabric.Remote):  # type: ignore[misc] # it has no types
+    """fabric's runner in a channel that is already open, so that another thread can close it at any time."""
+
+    read_chunk_size = READ_SIZE
+
+    def __init__(self, connection: fabric.Connection, channel: paramiko.Channel) -> None:
+        super().__init__(connection)
+        self.channel = channel
+
+    def start(self, command: str, *_: object) -> None:
+        self.channel.exec_command(command)
+
+    def wait(self) -> None:
+        """End the command at Ctrl-C. Otherwise fabric would wait for the end of its output."""
+        try:
+            self.channel.recv_exit_status()
+        except BaseException:
+            self.stop()
+            raise
+
+    def respond(self, _: list[str]) -> None:
+        """Answer no prompts. fabric would copy the whole output after each read, which takes minutes for a backup."""
+
+    def stop(self) -> None:
+        close_channel(self.channel)
+
+
+def close_channel(channel: paramiko.Channel) -> None:
+    """Close a channel, also if its connection is lost or is being closed by another thread."""
+    with suppress(*CONNECTION_ERRORS):
+        channel.close()
