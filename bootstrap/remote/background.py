@@ -16,9 +16,9 @@ Item = TypeVar("Item")
 
 def in_background(call: Callable[[], T], name: str) -> Future[T]:
     """Start a thread with this name, and return its future result or error."""
-    found = Future[T]()
-    threading.Thread(target=partial(_settle, found, call), name=name, daemon=True).start()
-    return found
+    future = Future[T]()
+    threading.Thread(target=partial(_settle, future, call), name=name, daemon=True).start()
+    return future
 
 
 def ask_all(ask: Callable[[Item], T], items: Iterable[Item], parallel: int = 8) -> list[T]:
@@ -33,19 +33,19 @@ def ask_all(ask: Callable[[Item], T], items: Iterable[Item], parallel: int = 8) 
     def work() -> None:
         with suppress(IndexError):  # no job is left
             while True:
-                item, found = waiting.popleft()
-                _settle(found, partial(ask, item))
+                item, future = waiting.popleft()
+                _settle(future, partial(ask, item))
 
     for _ in range(min(parallel, len(jobs))):
         threading.Thread(target=work, name="ask", daemon=True).start()
     try:
-        return [found.result() for _, found in jobs]
+        return [future.result() for _, future in jobs]
     finally:
         waiting.clear()
 
 
-def _settle(found: Future[T], call: Callable[[], T]) -> None:
+def _settle(future: Future[T], call: Callable[[], T]) -> None:
     try:
-        found.set_result(call())
+        future.set_result(call())
     except BaseException as error:  # noqa: BLE001 - `result` raises it
-        found.set_exception(error)
+        future.set_exception(error)

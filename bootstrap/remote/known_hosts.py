@@ -23,7 +23,7 @@ WITHOUT_PORT = "@without-port"  # our own mark for a key that is known for the s
 
 
 @dataclass
-class _Book:
+class _KnownHosts:
     """The keys of one file, as `[MARK ]TYPE BASE64`. Plain names have an index, because files can have many lines."""
 
     by_name: dict[str, list[str]] = field(default_factory=lambda: defaultdict(list))
@@ -57,30 +57,30 @@ def read_host_keys(path: Path, name: str) -> str:
 
 def find_host_keys(paths: Iterable[Path], name: str, more: str = "") -> str:
     """Return a host's keys from several files and from `more`, the text of another known_hosts file."""
-    books = [*(_read(path, _changed(path)) for path in paths), _book(more.splitlines())]
-    found = list(dict.fromkeys(key for book in books for key in book.keys(name.lower())))
-    return "\n".join(key for key in found if f"{REVOKED} {key}" not in found)
+    files = [*(_read(path, _modification_time(path)) for path in paths), _parse(more.splitlines())]
+    keys = list(dict.fromkeys(key for known in files for key in known.keys(name.lower())))
+    return "\n".join(key for key in keys if f"{REVOKED} {key}" not in keys)
 
 
 @cache
-def _read(path: Path, changed: int) -> _Book:
+def _read(path: Path, changed: int) -> _KnownHosts:
     """Parse a file once per modification time, because hundreds of machines may look it up."""
-    return _book(_lines(path) if changed else ())
+    return _parse(_lines(path) if changed else ())
 
 
-def _book(lines: Iterable[str]) -> _Book:
+def _parse(lines: Iterable[str]) -> _KnownHosts:
     """Parse known_hosts lines; invalid lines are skipped."""
-    book = _Book()
+    known = _KnownHosts()
     for line in lines:
         words = line.split()
         mark = [words.pop(0)] if words and words[0] in {AUTHORITY, REVOKED} else []
         if len(words) > 2 and not words[0].startswith(("#", "@")):
             try:
                 base64.b64decode(words[2], validate=True)
-                book.add(words[0], " ".join([*mark, *words[1:3]]))
+                known.add(words[0], " ".join([*mark, *words[1:3]]))
             except (binascii.Error, ValueError):
                 continue
-    return book
+    return known
 
 
 def _lines(path: Path) -> list[str]:
@@ -93,7 +93,7 @@ def _lines(path: Path) -> list[str]:
         ) from error
 
 
-def _changed(path: Path) -> int:
+def _modification_time(path: Path) -> int:
     try:
         return path.stat().st_mtime_ns if path.is_file() else 0
     except OSError:
@@ -131,7 +131,7 @@ def _compiled(pattern: str) -> re.Pattern[str]:
 
 def matches_any(name: str, patterns: str) -> bool:
     """Return whether the name matches a comma-separated list, in which patterns with `!` exclude names."""
-    every = patterns.split(",")
-    return not any(matches(name, pattern[1:]) for pattern in every if pattern.startswith("!")) and any(
-        matches(name, pattern) for pattern in every
+    parts = patterns.split(",")
+    return not any(matches(name, pattern[1:]) for pattern in parts if pattern.startswith("!")) and any(
+        matches(name, pattern) for pattern in parts
     )

@@ -25,20 +25,20 @@ from bootstrap.errors import BootstrapError
 from bootstrap.remote.runner import SUDO
 from bootstrap.remote.way import Keys, SshWay
 
-DEPTH = 16  # OpenSSH's own limit of nested includes
-SSH = re.compile(r"((?:\S*/)?ssh)(\s.*)", re.DOTALL)
-TWICE = re.compile(r"^\s*(match\b.*\bfinal\b|canonicalizehostname\b)", re.IGNORECASE | re.MULTILINE)
+MAX_INCLUDE_DEPTH = 16  # OpenSSH's own limit of nested includes
+SSH_COMMAND = re.compile(r"((?:\S*/)?ssh)(\s.*)", re.DOTALL)
+SECOND_PASS_LINE = re.compile(r"^\s*(match\b.*\bfinal\b|canonicalizehostname\b)", re.IGNORECASE | re.MULTILINE)
 # `Match` and `Host`, except `Host *`; and paths in which `ssh -G` prints a hash of the host's name.
-SELECTIVE = re.compile(
+HOST_SPECIFIC_LINE = re.compile(
     r"^\s*(?:match\b|host\b(?!\s*=?\s*\*\s*(?:#.*)?$)|(?:identityagent|userknownhostsfile)\b.*%C)",
     re.IGNORECASE | re.MULTILINE,
 )
 # Lines that do not change how a host is reached, as in the files of Debian and Ubuntu.
-HARMLESS = re.compile(
+IRRELEVANT_LINE = re.compile(
     r"\s*(#.*|include\b.*|host\s+\S.*|sendenv\s+\S.*|(hashknownhosts|gssapiauthentication)\s+(yes|no)\s*)?",
     re.IGNORECASE,
 )
-INCLUDE = re.compile(r"\s*include(?:\s*=\s*|\s+)(.+)", re.IGNORECASE)
+INCLUDE_LINE = re.compile(r"\s*include(?:\s*=\s*|\s+)(.+)", re.IGNORECASE)
 
 
 def entries(name: str, way: SshWay, known_hosts: Path) -> str:
@@ -155,13 +155,13 @@ def system_config() -> Path:
 
 
 @dataclass
-class Files:
+class ConfigFiles:
     """Makes OpenSSH's configuration usable with `ssh -F`. Copies of unreadable files are written to `folder`."""
 
     folder: Path
     read_twice: bool = False  # `ssh` reads the files a second time with the final host name, which may match more lines
     selective: bool = False  # some settings are only for some hosts
-    matter: bool = False  # some settings change how a host is reached
+    affects_connections: bool = False  # some settings change how a host is reached
 
     def wrapper(self, *defaults: str, at_once: bool = True) -> Path:
         """Write a file that has the same effect as no `-F`, followed by `defaults` with the lowest priority.
@@ -195,14 +195,14 @@ class Files:
         """Return the path, or that of a copy if `ssh` cannot read the file. Relative includes start at `base`."""
         try:
             text, usable = decoded(path.read_bytes())
-            usable = usable and not _foreign(path.stat())
+            usable = usable and not _has_other_owner(path.stat())
         except OSError:
-            self.matter = True
+            self.affects_connections = True
             return path  # `ssh` reports the error
-        self.read_twice |= TWICE.search(text) is not None
-        self.selective |= SELECTIVE.search(text) is not None
+        self.read_twice |= SECOND_PASS_LINE.search(text) is not None
+        self.selective |= HOST_SPECIFIC_LINE.search(text) is not None
         lines = text.splitlines()
-        self.matter |= not all(map(HARMLESS.fullmatch, lines))
+        self.affects_connections |= not all(map(IRRELEVANT_LINE.fullmatch, lines))
         new = [self._replace_include(line, base, depth) for line in lines]
         if usable and new == lines:
             return path
@@ -213,18 +213,18 @@ class Files:
 
     def _replace_include(self, line: str, base: Path, depth: int) -> str:
         """Return an `Include` line with copies in place of unreadable files, and any other line unchanged."""
-        found = INCLUDE.fullmatch(line.rstrip())
-        if found is None:
+        match = INCLUDE_LINE.fullmatch(line.rstrip())
+        if match is None:
             return line
         try:
-            words = shlex.split(found[1], comments=True)
+            words = shlex.split(match[1], comments=True)
         except ValueError:
             words = []
-        if depth == DEPTH or not words:
-            self.matter = True  # `ssh` reports the error
+        if depth == MAX_INCLUDE_DEPTH or not words:
+            self.affects_connections = True  # `ssh` reports the error
             return line
         if any("%" in word or "$" in word for word in words):
-            self.selective = self.matter = True
+            self.selective = self.affects_connections = True
             return line  # only `ssh` knows the values of tokens
         paths = [path for word in words for path in _matching(base, word)]
         usable = [self.readable(path, base, depth + 1) for path in paths]
@@ -237,20 +237,20 @@ def add_user_config(command: str, folder: Path) -> str:
 
     Copies of configuration files are written to `folder`.
     """
-    found, config = SSH.fullmatch(command), Files(folder).for_programs()
-    if found is None or config is None or re.search(r"\s-F", command):
+    match, config = SSH_COMMAND.fullmatch(command), ConfigFiles(folder).for_programs()
+    if match is None or config is None or re.search(r"\s-F", command):
         return command
-    return f"{found[1]} -F {config}{found[2]}"
+    return f"{match[1]} -F {config}{match[2]}"
 
 
-def _foreign(status: os.stat_result) -> bool:
+def _has_other_owner(status: os.stat_result) -> bool:
     """Return whether `ssh` refuses the file because it belongs to another user, as with `sudo -E`."""
     return status.st_uid not in {0, os.getuid()} and not status.st_mode & 0o022
 
 
 def _matching(base: Path, pattern: str) -> list[Path]:
     """Return the files that match a pattern of `Include`, in the order of `ssh`."""
-    return [Path(one) for one in sorted(glob(os.path.join(base, os.path.expanduser(pattern))))]  # noqa: PTH111, PTH118, PTH207 - patterns
+    return [Path(name) for name in sorted(glob(os.path.join(base, os.path.expanduser(pattern))))]  # noqa: PTH111, PTH118, PTH207 - patterns
 
 
 def _quoted(path: Path) -> str:

@@ -10,7 +10,7 @@ from typing import Protocol, runtime_checkable
 from bootstrap.errors import BootstrapError
 
 SUDO = ("sudo", "-n", "-H", "--")  # runs a command as root without asking for a password
-LONG = 120  # maximum length of a command in a message
+MAX_SHOWN_LENGTH = 120  # characters of a command in a message
 
 
 @dataclass(frozen=True)
@@ -34,7 +34,7 @@ class CommandFailed(BootstrapError):  # noqa: N818 - the name is a statement
 def shown(argv: Sequence[str]) -> str:
     """Format a command for a message. Only the beginning of a long command, such as a script, is shown."""
     text = shlex.join(argv)
-    return text if len(text) <= LONG else f"{text[:LONG].splitlines()[0]} …"
+    return text if len(text) <= MAX_SHOWN_LENGTH else f"{text[:MAX_SHOWN_LENGTH].splitlines()[0]} …"
 
 
 class Runner(Protocol):

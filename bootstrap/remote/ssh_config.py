@@ -20,26 +20,26 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bootstrap.errors import BootstrapError
-from bootstrap.remote.openssh import Files, decoded, user_config
+from bootstrap.remote.openssh import ConfigFiles, decoded, user_config
 from bootstrap.remote.way import known_hosts_name
 
-ANY = "any-host.invalid"  # replaced by the name of each host
-TIMEOUT = 30.0  # seconds for `ssh -G`, which may resolve names and run the programs of `Match exec`
-INSTALL = "install it, for example with `apt-get install openssh-client`"
-LEARNS = {"accept-new", "no", "off", "false"}  # values of StrictHostKeyChecking that accept the key of a new host
+PLACEHOLDER_HOST = "any-host.invalid"  # replaced by the name of each host
+PROGRAM_TIMEOUT = 30.0  # seconds for `ssh -G`, which may resolve names and run the programs of `Match exec`
+INSTALL_HINT = "install it, for example with `apt-get install openssh-client`"
+ACCEPT_NEW_VALUES = {"accept-new", "no", "off", "false"}  # of StrictHostKeyChecking
 # paramiko's parser ignores or misreads these.
-ONLY_SSH = re.compile(r"^\s*(include|match)\b", re.IGNORECASE | re.MULTILINE)
-USUAL = {f"~/.ssh/id_{kind}" for kind in ("rsa", "ecdsa", "ed25519")}  # printed if the configuration sets no key
-UNEXPANDED = ("identityfile", "certificatefile", "knownhostscommand")  # `ssh -G` prints them with their tokens
+NEEDS_OPENSSH_LINE = re.compile(r"^\s*(include|match)\b", re.IGNORECASE | re.MULTILINE)
+DEFAULT_IDENTITY_FILES = {f"~/.ssh/id_{kind}" for kind in ("rsa", "ecdsa", "ed25519")}  # printed if no key is set
+OPTIONS_WITH_TOKENS = ("identityfile", "certificatefile", "knownhostscommand")  # `ssh -G` prints them with their tokens
 Options = Mapping[str, Sequence[str]]  # values by the option's name in lower case
-KNOWN_HOSTS: Options = {
+DEFAULT_KNOWN_HOSTS: Options = {
     "userknownhostsfile": ["~/.ssh/known_hosts ~/.ssh/known_hosts2"],
     "globalknownhostsfile": ["/etc/ssh/ssh_known_hosts /etc/ssh/ssh_known_hosts2"],
 }
 
 
 @dataclass(frozen=True)
-class Target:
+class HostConfig:
     """The settings that OpenSSH uses for one host."""
 
     user: str
@@ -57,16 +57,16 @@ class Target:
     learns: bool = False  # the key of a new host is accepted and stored
 
 
-class SshG:
+class SshConfigReader:
     """Runs `ssh -G`, and only once for all hosts if the configuration has the same settings for each of them."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._files: Files | None = None
+        self._files: ConfigFiles | None = None
         self._printed: dict[tuple[tuple[str, ...], str], str] = {}
 
     @property
-    def files(self) -> Files:
+    def files(self) -> ConfigFiles:
         """What the configuration files contain. They are read once."""
         with self._lock:
             self._files = self._files or _read_files()
@@ -79,20 +79,20 @@ class SshG:
             key = tuple(options), otherwise
             alike = not (files.selective or files.read_twice) and host == host.lower()
             if alike and key not in self._printed:
-                self._printed[key] = run_ssh_g(ANY, options, otherwise)
-        return self._printed[key].replace(ANY, host) if alike else run_ssh_g(host, options, otherwise)
+                self._printed[key] = run_ssh_g(PLACEHOLDER_HOST, options, otherwise)
+        return self._printed[key].replace(PLACEHOLDER_HOST, host) if alike else run_ssh_g(host, options, otherwise)
 
 
-def _read_files() -> Files:
+def _read_files() -> ConfigFiles:
     with tempfile.TemporaryDirectory(prefix="bootstrap-ssh-") as folder:
-        files = Files(Path(folder))
+        files = ConfigFiles(Path(folder))
         files.wrapper()
         return files
 
 
 def read_ssh_config(
-    host: str, user: str = "", port: int = 0, *, otherwise: str = "", program: SshG | None = None
-) -> Target:
+    host: str, user: str = "", port: int = 0, *, otherwise: str = "", program: SshConfigReader | None = None
+) -> HostConfig:
     """Return the settings that `ssh -l user -p port host` uses.
 
     `otherwise` is the login name if neither `user` nor the configuration sets one; "" is the local user's name.
@@ -100,8 +100,8 @@ def read_ssh_config(
     """
     given = ["-l", user] if user else []
     given += ["-p", str(port)] if port else []
-    program = program or SshG()
-    if not program.files.matter:
+    program = program or SshConfigReader()
+    if not program.files.affects_connections:
         options: Options = {}
     elif _has_ssh():
         options = _parsed(program.run(host, given, otherwise))
@@ -112,7 +112,7 @@ def read_ssh_config(
         "user": [otherwise or login_name() or "root"],
         "hostname": [host],
         "port": ["22"],
-        **KNOWN_HOSTS,
+        **DEFAULT_KNOWN_HOSTS,
     }
     own = {"user": [user] if user else [], "port": [str(port)] if port else []}
     return _target(host, {**defaults, **options, **{key: value for key, value in own.items() if value}})
@@ -128,7 +128,7 @@ def _tokens_of_ssh(host: str, options: Options) -> dict[str, str]:
 
     Only `ssh` knows them: since OpenSSH 9.6, `%j` is the last jump host, and is a part of the hash `%C`.
     """
-    used = " ".join(value for key in UNEXPANDED for value in options.get(key, ()))
+    used = " ".join(value for key in OPTIONS_WITH_TOKENS for value in options.get(key, ()))
     letters = sorted({"C", "j"}.intersection(re.findall(r"%(.)", used)))
     if not letters or not _has_ssh():
         return {}
@@ -142,7 +142,7 @@ def run_ssh_g(host: str, options: Sequence[str], otherwise: str) -> str:
     """Return the output of `ssh -G`."""
     defaults = [f"User {otherwise}"] if otherwise else []
     with tempfile.TemporaryDirectory(prefix="bootstrap-ssh-") as folder:
-        files = Files(Path(folder))
+        files = ConfigFiles(Path(folder))
         printed = _run(host, options, files.wrapper(*defaults, at_once=False))
         mine = f"\nuser {login_name()}\n"
         if not files.read_twice or otherwise in {"", login_name()} or mine not in printed:
@@ -155,9 +155,11 @@ def run_ssh_g(host: str, options: Sequence[str], otherwise: str) -> str:
 def _run(host: str, options: Sequence[str], config: Path) -> str:
     command = ["ssh", "-G", "-T", "-F", str(config), *options, "--", host]
     try:
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=TIMEOUT, check=False)
+        done = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, timeout=PROGRAM_TIMEOUT, check=False
+        )
     except subprocess.TimeoutExpired as error:
-        raise _unusable(host, f"no answer within {TIMEOUT:g} s") from error
+        raise _unusable(host, f"no answer within {PROGRAM_TIMEOUT:g} s") from error
     if done.returncode:
         errors = done.stderr.decode(errors="replace").strip().splitlines()
         raise _unusable(host, next((line for line in errors if "terminating" not in line), "no error message"))
@@ -174,11 +176,11 @@ def _unusable(host: str, what: str) -> BootstrapError:
 
 
 def _parsed(printed: str) -> Options:
-    found = dict[str, list[str]]()
+    options = dict[str, list[str]]()
     for line in printed.splitlines():
         key, _, value = line.partition(" ")
-        found.setdefault(key, []).append(value)
-    return found
+        options.setdefault(key, []).append(value)
+    return options
 
 
 def _without_ssh(host: str) -> Options:
@@ -188,19 +190,19 @@ def _without_ssh(host: str) -> Options:
     path = user_config()
     text = decoded(path.read_bytes())[0] if path.is_file() else ""
     why = "`ssh` is not installed" if login_name() else "`ssh` does not run for a user who is not in /etc/passwd"
-    fix = INSTALL if login_name() else "add the user to /etc/passwd, or remove the file"
-    if ONLY_SSH.search(text):
+    fix = INSTALL_HINT if login_name() else "add the user to /etc/passwd, or remove the file"
+    if NEEDS_OPENSSH_LINE.search(text):
         what = f"{why}, and only `ssh` can read `Include` and `Match`"
         raise BootstrapError(what, where=str(path), fix=fix, code="tool_missing")
     try:
-        found = paramiko.SSHConfig.from_text(text).lookup(host)
-        int(found.get("port", 22))
+        options = paramiko.SSHConfig.from_text(text).lookup(host)
+        int(options.get("port", 22))
     except (paramiko.SSHException, ValueError) as error:
         raise BootstrapError(
             f"{why}, and only `ssh` can read this file: {error}", where=str(path), fix=fix, code="tool_missing"
         ) from error
-    lists = {key: value if isinstance(value, list) else [str(value)] for key, value in found.items()}
-    return {key: [_without_comment(key, one) for one in values] for key, values in lists.items()}
+    lists = {key: value if isinstance(value, list) else [str(value)] for key, value in options.items()}
+    return {key: [_without_comment(key, value) for value in values] for key, values in lists.items()}
 
 
 def _without_comment(key: str, value: str) -> str:
@@ -208,23 +210,23 @@ def _without_comment(key: str, value: str) -> str:
     return value if key.endswith("command") else re.sub(r"\s+#.*", "", value)
 
 
-def _target(host: str, options: Options) -> Target:
-    def one(key: str) -> str:
+def _target(host: str, options: Options) -> HostConfig:
+    def first(key: str) -> str:
         value = options.get(key, ["none"])[0]
         return "" if value.lower() == "none" else value
 
     user, address, port = options["user"][0], options["hostname"][0], int(options["port"][0])
     tokens = {**ssh_tokens(host, user, address, port), **_tokens_of_ssh(host, options)}
-    alias = expand_tokens(one("hostkeyalias"), tokens)
+    alias = expand_tokens(first("hostkeyalias"), tokens)
     tokens = {**tokens, "k": alias or host, "H": alias or known_hosts_name(address, port), "I": "HOSTNAME"}
-    known = [path for key in KNOWN_HOSTS for path in split_paths(options[key])]
+    known = [path for key in DEFAULT_KNOWN_HOSTS for path in split_paths(options[key])]
     agent, keys = options.get("identityagent", [""])[0], options.get("identityfile", ())
-    return Target(
+    return HostConfig(
         user, address, port,
-        alias=alias, jump=one("proxyjump"), proxy=expand_tokens(one("proxycommand"), tokens),
-        keys=() if set(keys) >= USUAL else tuple(expand_paths(keys, tokens)), certificates=tuple(expand_paths(options.get("certificatefile", ()), tokens)),
-        only=one("identitiesonly") in {"yes", "true"}, agent=str(move_home(Path(agent))) if "/" in agent else agent,
-        known_hosts=tuple(known), known=_printed(one("knownhostscommand"), tokens), learns=one("stricthostkeychecking") in LEARNS,
+        alias=alias, jump=first("proxyjump"), proxy=expand_tokens(first("proxycommand"), tokens),
+        keys=() if set(keys) >= DEFAULT_IDENTITY_FILES else tuple(expand_paths(keys, tokens)), certificates=tuple(expand_paths(options.get("certificatefile", ()), tokens)),
+        only=first("identitiesonly") in {"yes", "true"}, agent=str(move_home(Path(agent))) if "/" in agent else agent,
+        known_hosts=tuple(known), known=_printed(first("knownhostscommand"), tokens), learns=first("stricthostkeychecking") in ACCEPT_NEW_VALUES,
     )  # fmt: skip
 
 
@@ -234,7 +236,7 @@ def _printed(command: str, tokens: Mapping[str, str]) -> str:
         return ""
     try:
         words = [expand_tokens(word, tokens) for word in shlex.split(command)]
-        done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, timeout=TIMEOUT, check=True)
+        done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, timeout=PROGRAM_TIMEOUT, check=True)
     except (OSError, ValueError, subprocess.SubprocessError):
         return ""
     return done.stdout.decode(errors="replace")
@@ -258,14 +260,14 @@ def expand_paths(values: Sequence[str], tokens: Mapping[str, str]) -> list[Path]
     """Return the paths with their tokens and `${VARIABLES}` expanded."""
     known = (expand_tokens(value, tokens) for value in values if value.lower() != "none")
     return [
-        Path(re.sub(r"\$\{(\w+)\}", lambda found: os.environ.get(found[1], found[0]), path)).expanduser()
+        Path(re.sub(r"\$\{(\w+)\}", lambda match: os.environ.get(match[1], match[0]), path)).expanduser()
         for path in known
     ]
 
 
 def expand_tokens(text: str, tokens: Mapping[str, str]) -> str:
     """Replace the `%` tokens of ssh_config(5)."""
-    return re.sub(r"%(.)", lambda found: tokens.get(found[1], found[0]), text)
+    return re.sub(r"%(.)", lambda match: tokens.get(match[1], match[0]), text)
 
 
 def ssh_tokens(host: str, user: str, address: str, port: int) -> Mapping[str, str]:

@@ -11,7 +11,7 @@ import pytest
 
 from bootstrap.errors import BootstrapError
 from bootstrap.remote import openssh, ssh_config
-from bootstrap.remote.ssh_config import Target, read_ssh_config
+from bootstrap.remote.ssh_config import HostConfig, read_ssh_config
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / ".ssh"
 
 
-def place(found: Target) -> tuple[str, str, int]:
+def place(found: HostConfig) -> tuple[str, str, int]:
     """Return login name, address and port."""
     return found.user, found.address, found.port
 
@@ -99,7 +99,7 @@ def test_ssh_is_only_started_for_settings_that_matter(
     (home / "more").write_text("Port 2022\n")
     (home / "config").write_text(text)
 
-    assert ssh_config.SshG().files.matter is matter
+    assert ssh_config.SshConfigReader().files.affects_connections is matter
 
 
 @pytest.mark.process
@@ -129,7 +129,7 @@ def test_ssh_runs_once_for_hosts_with_the_same_settings(
     alone = [ask(host, ["-p", "22"], "root") for host in hosts]
     monkeypatch.setattr(ssh_config, "run_ssh_g", lambda host, *rest: (asked.append(host), ask(host, *rest))[1])
 
-    program = ssh_config.SshG()
+    program = ssh_config.SshConfigReader()
 
     assert [program.run(host, ["-p", "22"], "root") for host in hosts] == alone
     assert len(asked) == runs

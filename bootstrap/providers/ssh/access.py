@@ -17,15 +17,15 @@ from bootstrap.inventory.providers.ssh import AGENT, SshBastion, SshSettings
 from bootstrap.model.cluster import Host
 from bootstrap.providers.base import SshWay
 from bootstrap.remote.known_hosts import WITHOUT_PORT, find_host_keys, fingerprint, read_host_keys, remember_key
-from bootstrap.remote.ssh_config import SshG, Target, read_ssh_config
+from bootstrap.remote.ssh_config import HostConfig, SshConfigReader, read_ssh_config
 from bootstrap.remote.way import Keys, known_hosts_name
 
-HOPS = 8  # a longer chain of jump hosts counts as a loop
-LOOKUPS = 16  # parallel runs of `ssh -G`, each of which needs some milliseconds of CPU time
+MAX_JUMPS = 8  # a longer chain of jump hosts counts as a loop
+PARALLEL_LOOKUPS = 16  # parallel runs of `ssh -G`, each of which needs some milliseconds of CPU time
 
 
 @dataclass(frozen=True)
-class Stop:
+class Hop:
     """A host or jump host as named in the inventory or by ProxyJump.
 
     With "" and 0, OpenSSH's configuration decides. `otherwise` is the login name if that has none either; "" is
@@ -45,9 +45,9 @@ class WayResolver:
 
     settings: SshSettings
     folder: Path
-    _targets: dict[Stop, Future[Target]] = field(default_factory=dict, compare=False, repr=False)
-    _ways: dict[Stop, SshWay] = field(default_factory=dict, compare=False, repr=False)
-    _program: SshG = field(default_factory=SshG, compare=False, repr=False)
+    _configs: dict[Hop, Future[HostConfig]] = field(default_factory=dict, compare=False, repr=False)
+    _ways: dict[Hop, SshWay] = field(default_factory=dict, compare=False, repr=False)
+    _program: SshConfigReader = field(default_factory=SshConfigReader, compare=False, repr=False)
     _lock: threading.Lock = field(default_factory=threading.Lock, compare=False, repr=False)
 
     def resolve(self, host: Host) -> SshWay:
@@ -57,14 +57,14 @@ class WayResolver:
         """
         first = self._first(host)
         if first not in self._ways:
-            jumps = [self._stop(bastion, _explicit_port(bastion)) for bastion in self.settings.bastion]
+            jumps = [self._hop(bastion, _explicit_port(bastion)) for bastion in self.settings.bastion]
             self._ways.setdefault(first, self._way(first, jumps))
         return self._ways[first]
 
     def prepare(self, hosts: Iterable[Host]) -> None:
         """Run `ssh -G` for all hosts in parallel, so that `resolve` returns at once."""
-        new = [host for host in hosts if self._first(host) not in self._targets]
-        with ThreadPoolExecutor(min(LOOKUPS, len(new) or 1), "ssh-config") as threads:
+        new = [host for host in hosts if self._first(host) not in self._configs]
+        with ThreadPoolExecutor(min(PARALLEL_LOOKUPS, len(new) or 1), "ssh-config") as threads:
             list(threads.map(self.resolve, new))
 
     def learn(self, say: Callable[[str], None], way: SshWay, key: str) -> bool:
@@ -94,42 +94,42 @@ class WayResolver:
         """The names of the settings that the inventory contains."""
         return self.settings.written
 
-    def _first(self, host: Host) -> Stop:
-        return self._stop(host, host.port or (self.settings.port if "port" in self._given else 0))
+    def _first(self, host: Host) -> Hop:
+        return self._hop(host, host.port or (self.settings.port if "port" in self._given else 0))
 
-    def _stop(self, host: Host | SshBastion, port: int) -> Stop:
+    def _hop(self, host: Host | SshBastion, port: int) -> Hop:
         user = host.user or (self.settings.user if "user" in self._given else "")
-        return Stop(host.address, user, port, host.host_key or "", self.settings.user)
+        return Hop(host.address, user, port, host.host_key or "", self.settings.user)
 
-    def _way(self, stop: Stop, jumps: Sequence[Stop], hops: int = 0) -> SshWay:
-        if hops > HOPS:
-            fix = f"set `ProxyJump none` for the jump hosts; `ssh -G {stop.address}` shows the settings"
-            raise BootstrapError("ProxyJump forms a loop", where=stop.address, fix=fix, code="E054")
-        target = self._target(stop)
-        jumps = jumps or _parse_jumps(target.jump)
+    def _way(self, hop: Hop, jumps: Sequence[Hop], hops: int = 0) -> SshWay:
+        if hops > MAX_JUMPS:
+            fix = f"set `ProxyJump none` for the jump hosts; `ssh -G {hop.address}` shows the settings"
+            raise BootstrapError("ProxyJump forms a loop", where=hop.address, fix=fix, code="E054")
+        config = self._read_config(hop)
+        jumps = jumps or _parse_jumps(config.jump)
         jump = self._way(jumps[-1], jumps[:-1], hops + 1) if jumps else None
-        files = [self.known_hosts] if "known_hosts" in self._given else list(target.known_hosts)
-        learns = self.settings.host_keys == "accept-new" if "host_keys" in self._given else target.learns
-        host_keys = stop.host_key or _host_keys(target, files, "" if "known_hosts" in self._given else target.known)
+        files = [self.known_hosts] if "known_hosts" in self._given else list(config.known_hosts)
+        learns = self.settings.host_keys == "accept-new" if "host_keys" in self._given else config.learns
+        host_keys = hop.host_key or _host_keys(config, files, "" if "known_hosts" in self._given else config.known)
         return SshWay(
-            target.user, target.address, target.port, host_keys, self._key, jump, "" if jump else target.proxy,
-            target.alias, self._keys(target, stop), files[0] if learns and files else None,
+            config.user, config.address, config.port, host_keys, self._key, jump, "" if jump else config.proxy,
+            config.alias, self._keys(config, hop), files[0] if learns and files else None,
         )  # fmt: skip
 
-    def _target(self, stop: Stop) -> Target:
-        """Return OpenSSH's settings; `ssh -G` runs once per stop, and other threads wait for its result."""
+    def _read_config(self, hop: Hop) -> HostConfig:
+        """Return OpenSSH's settings; `ssh -G` runs once per hop, and other threads wait for its result."""
         with self._lock:
-            is_first = stop not in self._targets
-            answer = self._targets.setdefault(stop, Future())
+            is_first = hop not in self._configs
+            answer = self._configs.setdefault(hop, Future())
         if is_first:
             try:
-                target = read_ssh_config(
-                    stop.address, stop.user, stop.port, otherwise=stop.otherwise, program=self._program
+                config = read_ssh_config(
+                    hop.address, hop.user, hop.port, otherwise=hop.otherwise, program=self._program
                 )
-                answer.set_result(target)
+                answer.set_result(config)
             except BaseException as error:  # noqa: BLE001 - every waiting thread raises it
                 answer.set_exception(error)
-                del self._targets[stop]
+                del self._configs[hop]
         return answer.result()
 
     @property
@@ -137,38 +137,38 @@ class WayResolver:
         """The key file that the inventory names, or None."""
         return None if self.settings.key == AGENT else self.folder / Path(self.settings.key).expanduser()
 
-    def _keys(self, target: Target, stop: Stop) -> Keys:
+    def _keys(self, config: HostConfig, hop: Hop) -> Keys:
         """Return the keys of OpenSSH's configuration, unless the inventory names one.
 
         A host of ProxyJump may need both.
         """
-        if "key" in self._given and stop.otherwise:
-            return Keys(agent=target.agent)
-        return Keys(target.keys, target.certificates, target.only, target.agent)
+        if "key" in self._given and hop.otherwise:
+            return Keys(agent=config.agent)
+        return Keys(config.keys, config.certificates, config.only, config.agent)
 
 
 def _explicit_port(bastion: SshBastion) -> int:
     return bastion.port if "port" in bastion.written else 0
 
 
-def _host_keys(target: Target, files: Sequence[Path], more: str) -> str:
+def _host_keys(config: HostConfig, files: Sequence[Path], more: str) -> str:
     """Return the known keys of a host. Like OpenSSH, accept a key that is known for the name without the port."""
-    if keys := find_host_keys(files, target.alias or known_hosts_name(target.address, target.port), more):
+    if keys := find_host_keys(files, config.alias or known_hosts_name(config.address, config.port), more):
         return keys
-    plain = "" if target.alias or target.port == 22 else find_host_keys(files, target.address, more)
+    plain = "" if config.alias or config.port == 22 else find_host_keys(files, config.address, more)
     return "\n".join(key if key.startswith("@") else f"{WITHOUT_PORT} {key}" for key in plain.splitlines())
 
 
-def _parse_jumps(value: str) -> list[Stop]:
+def _parse_jumps(value: str) -> list[Hop]:
     """Parse ProxyJump of ssh_config(5): `[user@]host[:port]` or `ssh://…`, separated by commas, the first hop first."""
     return [_parse_jump(jump.strip()) for jump in value.split(",")] if value else []
 
 
-def _parse_jump(jump: str) -> Stop:
+def _parse_jump(jump: str) -> Hop:
     user, _, place = jump.removeprefix("ssh://").rpartition("@")
     address, port = place, ""
     if place.startswith("["):
         address, _, port = place[1:].partition("]")
     elif place.count(":") == 1:
         address, _, port = place.partition(":")
-    return Stop(address, unquote(user) if jump.startswith("ssh://") else user, int(port.strip(":/") or 0))
+    return Hop(address, unquote(user) if jump.startswith("ssh://") else user, int(port.strip(":/") or 0))
