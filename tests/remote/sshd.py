@@ -83,7 +83,7 @@ class Sshd:
 
     def _wait(self) -> None:
         for _ in range(1200):
-            if "Server listening" in self.log:
+            if "Server listening on 127.0.0.1" in self.log:  # it may listen on ::1 first
                 return
             time.sleep(0.05)
         self.__exit__()
