@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import IO
 
 import fabric
-import invoke
+import invoke.config
 import paramiko
 
 from bootstrap.errors import BootstrapError
@@ -190,7 +190,7 @@ def _empty_config() -> fabric.Config:
         return fabric.Config(ssh_config=_NoSshConfig(), lazy=True)
     except OSError:  # since Python 3.13, fabric's defaults fail for such a user too
         unset = dict.fromkeys(("gateway", "forward_agent", "inline_ssh_env"))
-        defaults = {**invoke.Config.global_defaults(), **unset, "connect_kwargs": {}}
+        defaults = {**invoke.config.Config.global_defaults(), **unset, "connect_kwargs": {}}
         defaults |= {"authentication": {"strategy_class": None}, "timeouts": {"connect": None, "command": None}}
         return fabric.Config(defaults=defaults, ssh_config=_NoSshConfig(), lazy=True)
 
