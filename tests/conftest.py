@@ -1,4 +1,4 @@
-"""Fixtures for every test. Unit tests cannot use processes, the network or credentials."""
+"""Fixtures for every test. Unit tests cannot use processes, the network, simulated clouds or credentials."""
 
 from __future__ import annotations
 
@@ -13,12 +13,14 @@ import time
 from collections.abc import Callable, Generator
 from pathlib import Path
 from typing import Any, NoReturn
+from unittest.mock import patch
 
 import pytest
 from hypothesis import settings
 
 from tests.e2e.aws import terraform
 from tests.samples import shuffled, some
+from tests.simulators import gate
 from tests.simulators.gcp import gcloud
 
 # No deadline, because the machine may be busy. No database, because it would be a folder in the checkout.
@@ -29,6 +31,8 @@ settings.load_profile("default")
 LAB_TIMEOUT = 1800  # seconds, including the time to create the cluster and its image
 GRACE = 240  # seconds after `--minutes` in which tests still start if their cluster may exist already
 UNRESTRICTED = ("process", "lab")  # markers of tests that may use processes and the network
+CLOUD_FOLDERS = ("tests/simulators/", "tests/providers/aws/", "tests/providers/gcp/", "tests/agent/aws/")
+CLOUD_SUBJECTS = ("aws", "gcp")  # parameters of the fixture `subject` in tests/providers/test_contract.py
 SETTINGS = ("AWS_", "AMAZON_", "GOOGLE_", "GCLOUD_", "CLOUDSDK_", "GCE_", "DOCKER_", "BOOTSTRAP_", "STORAGE_EMULATOR_")
 TERMINAL = ("NO_COLOR", "FORCE_COLOR", "COLUMNS", "LINES", "SSH_AUTH_SOCK")
 LAB_KEEPS = ("BOOTSTRAP_CACHE_DIR", "BOOTSTRAP_LOCAL_DIR")  # shared, because an image takes a minute to build
@@ -37,7 +41,7 @@ _CLUSTERS: set[str] = set()  # of the tests on real hosts that this process has 
 
 
 class ForbiddenCallError(BaseException):
-    """A unit test used a process, the network or `sleep`. Not an Exception, so `except Exception` does not catch it."""
+    """A unit test used a process, the network, `sleep` or a cloud. `except Exception` does not catch this."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -68,11 +72,13 @@ def pytest_report_header() -> list[str]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, None, None]:
-    """Give tests on real hosts a longer timeout, and run those of one file and cloud in the same process.
+    """Mark the tests of clouds. Give those on real hosts a longer timeout, and one process for each file and cloud.
 
     Before version 3.9, xdist reads the groups in its own hook, and the sample is taken from what the markers have selected.
     """
     for item in items:
+        if item.nodeid.startswith(CLOUD_FOLDERS) or _parameter(item, "subject") in CLOUD_SUBJECTS:
+            item.add_marker(pytest.mark.cloud)
         if item.get_closest_marker("lab"):
             item.add_marker(pytest.mark.xdist_group(_cluster_of(item)))
             if not item.get_closest_marker("timeout"):
@@ -92,8 +98,13 @@ def _select_sample(config: pytest.Config, items: list[pytest.Item]) -> None:
 
 def _cluster_of(item: pytest.Item) -> str:
     """The file of a test, and its cloud if the file's tests run on several."""
+    return f"{item.nodeid.partition('::')[0]} {_parameter(item, 'cloud')}"
+
+
+def _parameter(item: pytest.Item, name: str) -> object:
+    """The value of a test's parameter, or "" if it has none of that name."""
     parameters = getattr(item, "callspec", None)
-    return f"{item.nodeid.partition('::')[0]} {parameters.params.get('cloud', '') if parameters else ''}"
+    return parameters.params.get(name, "") if parameters else ""
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -114,11 +125,20 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         pytest.fail("lab tests need root: run `make test`, or leave them out with -m 'not lab'", pytrace=False)
 
 
-def _forbid(what: str) -> Callable[..., NoReturn]:
+@pytest.hookimpl(wrapper=True, specname="pytest_runtest_protocol")
+def pytest_runtest_protocol_without_clouds(item: pytest.Item) -> Generator[None, object, object]:
+    """Forbid simulated clouds in a unit test. A fixture would come too late for those that a module's tests share."""
+    if any(item.get_closest_marker(marker) for marker in ("cloud", *UNRESTRICTED)):
+        return (yield)
+    with patch.object(gate, "check", _forbid("a simulated cloud", "`cloud`")):
+        return (yield)
+
+
+def _forbid(what: str, markers: str = "`process` or `lab`") -> Callable[..., NoReturn]:
     """A replacement for a function that raises ForbiddenCallError."""
 
     def fail(*args: Any, **kwargs: Any) -> NoReturn:
-        raise ForbiddenCallError(f"{what} in a unit test: inject it, or mark the test `process` or `lab`")
+        raise ForbiddenCallError(f"{what} in a unit test: inject it, or mark the test {markers}")
 
     return fail
 

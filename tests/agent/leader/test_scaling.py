@@ -184,7 +184,7 @@ def workers(cluster: Cluster) -> list[str]:
     return [one.instance for one in cluster.machines.values() if one.pool == "web" and one.state == "running"]
 
 
-@pytest.fixture(params=["memory", pytest.param("gcp", marks=pytest.mark.sweep)])
+@pytest.fixture(params=["memory", pytest.param("gcp", marks=[pytest.mark.cloud, pytest.mark.sweep])])
 def cloud(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cloud]:
     """Three managers that run no tasks, and a pool with one worker."""
     cluster = formed_cluster(tmp_path, managers=3, workers=1)
