@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import Any, Protocol
 
 from moto import backend_index
@@ -51,8 +52,7 @@ class Call:
 
 def read(request: Any) -> Call | None:
     """The call in an HTTP request; None if it is for no known service."""
-    url = f"{request.scheme}://{request.host}{request.raw_path}"
-    service = next((name for name, pattern in backend_index.backend_url_patterns if pattern.match(url)), None)
+    service = _service_at(f"{request.scheme}://{request.host}{request.raw_path}")
     service = "dlm" if request.host.startswith("dlm.") else service  # moto does not know it
     service = "elbv2" if service == "elb" else service  # both versions have the same host
     if service is None:
@@ -72,6 +72,11 @@ def read(request: Any) -> Call | None:
     signed = KEY.search(request.headers.get("Authorization", ""))
     key, region = (signed[1], signed[2]) if signed else ("", "")
     return Call(service, operation.name, dict(parameters), region, key, protocol)
+
+
+@lru_cache
+def _service_at(url: str) -> str | None:
+    return next((name for name, pattern in backend_index.backend_url_patterns if pattern.match(url)), None)
 
 
 def describe_call(call: Call) -> dict[str, Any]:

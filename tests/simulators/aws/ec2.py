@@ -56,6 +56,7 @@ PUBLISHED = {
     **{AMAZON.format(arch): arch for arch in ARCHITECTURES.values()},
 }
 KEPT = 64 * 1024  # bytes
+OFFERINGS: dict[str, list[Any]] = {}  # by query, since moto searches thousands of them and they never change
 PAGE = "page-"  # prefix of our tokens
 
 
@@ -79,7 +80,10 @@ def refusal(ec2: Any, machine: str) -> str:
 @replaces(InstanceTypeOfferingBackend, "describe_instance_type_offerings", closes=TYPES)
 def offerings(original: Any, self: Any, location_type: str | None = None, filters: Any = None) -> list[Any]:
     """The recorded machine types of each zone, without withheld ones. Zones of `have_zones` have all of their region."""
-    found: list[Any] = original(self, location_type, filters)
+    query = repr((self.region_name, location_type, filters))
+    if query not in OFFERINGS:
+        OFFERINGS[query] = original(self, location_type, filters)
+    found = list(OFFERINGS[query])
     if location_type != "availability-zone":
         return found
     recorded = {(one["InstanceType"], one["Location"]) for one in found}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Any
 
 from moto.autoscaling.models import autoscaling_backends
@@ -118,8 +119,13 @@ def _filled(text: str, demand: Demand) -> str:
 
 
 def _like(pattern: str, text: str) -> bool:
+    return _compile(pattern).fullmatch(text) is not None
+
+
+@cache
+def _compile(pattern: str) -> re.Pattern[str]:
     parts = {"*": ".*", "?": "."}
-    return re.fullmatch("".join(parts.get(one, re.escape(one)) for one in pattern), text, re.DOTALL) is not None
+    return re.compile("".join(parts.get(one, re.escape(one)) for one in pattern), re.DOTALL)
 
 
 def _many(one: Any) -> list[Any]:

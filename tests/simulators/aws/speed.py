@@ -4,45 +4,76 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from functools import cache
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 from xml.sax.saxutils import escape, quoteattr
 
-from moto.core.serialize import AttributePickerContext, XFormedAttributePicker
-from moto.core.utils import MISSING, get_value
+from moto.core.base_backend import BaseBackend
+from moto.core.errors import ErrorLookupFactory
+from moto.core.serialize import AttributePickerContext, ResponseSerializer
+from moto.core.utils import MISSING, get_value, method_names_from_class
+from moto.ec2.models import EC2Backend
 from moto.ec2.models.core import TaggedEC2Resource
 from moto.ec2.utils import EC2_PREFIX_TO_RESOURCE, get_prefix
 
 KNOWN: dict[tuple[type, Any, str], tuple[str, ...]] = {}  # the names under which moto looks for a member of an answer
+URLS: dict[type, Any] = {}
 HEADER = '<?xml version="1.0" encoding="utf-8"?>\n'
+list_urls = vars(BaseBackend)["urls"].fget
 
 
 @contextmanager
 def applied() -> Iterator[None]:
     """Use them while the fake cloud is running."""
     with (
-        patch.object(XFormedAttributePicker, "__call__", pick),
+        patch.object(ResponseSerializer, "get_value", pick),
         patch("moto.core.serialize.xmltodict", SimpleNamespace(unparse=write_xml)),
         patch.object(TaggedEC2Resource, "get_tags", tags_of),
+        patch.object(BaseBackend, "urls", property(urls_of)),
+        patch("moto.core.responses.method_names_from_class", cache(method_names_from_class)),
+        patch("moto.core.errors.ErrorLookupFactory", cache(ErrorLookupFactory)),  # it has a cache, but is not kept
+        patch.object(EC2Backend, "reset", lambda _: None),  # moto drops the region right afterwards
     ):
         yield
 
 
-def pick(picker: XFormedAttributePicker, context: AttributePickerContext) -> Any:
+def pick(serializer: Any, given: Any, key: str, shape: Any) -> Any:
     """The value of one member of an answer, or None."""
-    given, key = context.obj, context.key
-    place = (type(given), context.shape, key)
+    picker = serializer._value_picker
+    place = (type(given), shape, key)
     if (names := KNOWN.get(place)) is None:
-        names = KNOWN[place] = tuple(dict.fromkeys(picker.get_possible_keys(context)))
-    value = next((found for name in names if (found := get_value(given, name, MISSING)) is not MISSING), None)
-    changes = vars(picker).setdefault("changes_by_key", {})  # the few that can apply to this member
-    if (possible := changes.get(key)) is None:
-        ends = picker.response_transformers.items()
-        possible = changes[key] = [(end, change) for end, change in ends if key.endswith(end.rpartition(".")[2])]
-    path = f"{context.key_path}.{key}"
-    change = next((change for end, change in possible if path.endswith(end)), None)
+        names = KNOWN[place] = tuple(dict.fromkeys(picker.get_possible_keys(AttributePickerContext(given, key, shape))))
+    value = _first_member(given, names)
+    if (ends := vars(picker).get("ends")) is None:  # of the keys to which a transformer can apply
+        ends = picker.ends = tuple(end.rpartition(".")[2] for end in picker.response_transformers)
+    if not key.endswith(ends):
+        return value
+    path = ".".join((*serializer.path, key))
+    change = next((change for end, change in picker.response_transformers.items() if path.endswith(end)), None)
     return change(value) if change else value
+
+
+def _first_member(given: Any, names: tuple[str, ...]) -> Any:
+    """The value under the first of these names that exists. moto's own search is needed for paths and special types."""
+    is_dict = type(given) is dict
+    is_simple = is_dict or not hasattr(given, "__getitem__")
+    for name in names:
+        if "." in name or not is_simple:
+            value = get_value(given, name, MISSING)
+        else:
+            value = given.get(name, MISSING) if is_dict else getattr(given, name, MISSING)
+        if value is not MISSING:
+            return value
+    return None
+
+
+def urls_of(backend: BaseBackend) -> Any:
+    """The handlers of a service by pattern. moto lists them for each request, and for S3 it reloads a module."""
+    if type(backend) not in URLS:
+        URLS[type(backend)] = list_urls(backend)
+    return URLS[type(backend)]
 
 
 def tags_of(resource: Any) -> list[dict[str, str]]:

@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 import xmltodict
 from moto import mock_aws
-from moto.core.serialize import AttributePicker, XFormedAttributePicker
+from moto.core.serialize import ResponseSerializer
 
 from bootstrap.clouds.aws import Aws
 from tests.fakes.clock import FakeClock
@@ -23,6 +23,7 @@ from tests.simulators.aws.sketch import Sketch
 assert moto_gaps_over_time.WAITING  # imported for its tests, which it adds to GAPS
 assert moto_gaps_of_disks.DEVICE  # likewise
 assert moto_gaps_of_balancers.DELAY  # likewise
+get_value_of_moto = ResponseSerializer.get_value
 every_gap = pytest.mark.parametrize("name", sampled(sorted(GAPS), 8))
 
 
@@ -78,7 +79,7 @@ def test_faster_answers_are_those_of_moto(cloud: Cloud) -> None:
 
         fast = answers()
         with (
-            patch.object(XFormedAttributePicker, "__call__", AttributePicker.__call__),
+            patch.object(ResponseSerializer, "get_value", get_value_of_moto),
             patch("moto.core.serialize.xmltodict", xmltodict),
         ):
             assert answers() == fast

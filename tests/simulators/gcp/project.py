@@ -57,6 +57,7 @@ def environment(port: int, project: str) -> dict[str, str]:
         "STORAGE_EMULATOR_HOST": root.rstrip("/"),
         "CLOUDSDK_AUTH_DISABLE_CREDENTIALS": "true",
         "CLOUDSDK_CORE_PROJECT": project,
+        "no_proxy": "127.0.0.1",  # without it, each request also searches the whole environment for a proxy, twice
     }
 
 
