@@ -31,7 +31,7 @@ RUN      := .venv/.run-$(WANTED)
 DEV      := .venv/.dev-$(WANTED)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up down test long sweep unit lint e2e real bench fuzz chaos packages browser
+.PHONY: help setup up down test long sweep unit quick lint e2e real bench fuzz chaos packages browser
 
 help: ## list all targets
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 10
@@ -47,14 +47,18 @@ up: $(RUN) ## create a cluster of real Docker engines on this machine
 down: $(RUN) ## delete that cluster
 	$(ROOT) .venv/bin/bootstrap down $(FILE) --yes
 
-# First the tests without real hosts, then one life cycle per provider on real hosts, all at the same time, since they wait
-# a lot.
-UNIT = -m 'not lab and not sweep' --numprocesses 2 --dist loadfile
-LAB  = $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)
+# One life cycle per provider on real hosts, all at the same time, since they wait a lot. The quick tests use the time of the
+# processors that they leave. They run as the user, so Python may cache their bytecode, and their output follows at the end.
+PARALLEL = .venv/bin/pytest --numprocesses 2 --dist loadfile
+QUICK    = $(PARALLEL) -m 'not lab and not sweep'
+LAB      = $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)
 test: $(DEV) ## run the tests that every change must pass, with real hosts
-	@worst=0; set -x; \
-	$(PYTEST) $(UNIT) --durations 20 || worst=$$?; \
+	@worst=0; output=$$(mktemp); trap 'rm -f $$output' EXIT; \
+	nice -n 5 $(QUICK) --durations 20 >$$output 2>&1 & quick=$$!; \
 	$(PYTEST) -m 'lab and not long and not sweep' --numprocesses 4 --dist loadgroup --durations 20 $(LAB) || worst=$$?; \
+	tail -n +1 --follow --pid $$quick $$output; \
+	wait $$quick || worst=$$?; \
+	[ $$worst = 0 ] || echo 'some tests failed: see both summaries above' >&2; \
 	exit $$worst
 
 # The files that take longest come first, so that all processes end at about the same time.
@@ -67,8 +71,11 @@ long: $(DEV) ## run the longer tests on real hosts, of which CI adds half
 sweep: $(DEV) browser ## run the long random tests, all variants, and rare faults on real hosts; CI runs a part
 	$(PYTEST) -m sweep --numprocesses 3 --dist loadgroup --no-loadscope-reorder --durations 30 $(ARGS)
 
-unit: $(DEV) ## run the quick tests, which do not need root
-	.venv/bin/pytest $(UNIT) $(ARGS)
+unit: $(DEV) ## run the tests that need no processes and no simulated clouds
+	$(PARALLEL) -m 'not lab and not sweep and not process and not cloud' $(ARGS)
+
+quick: $(DEV) ## run all tests of `make test` that need no real hosts and no root
+	$(QUICK) $(ARGS)
 
 lint: $(DEV) ## run ruff, mypy, import contracts and shellcheck
 	.venv/bin/ruff check .

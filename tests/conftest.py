@@ -64,6 +64,11 @@ def pytest_configure() -> None:
     os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
 
 
+def pytest_collection_finish() -> None:
+    """Modules and tests stay until the end, so the garbage collector need not search them again and again."""
+    gc.freeze()
+
+
 def pytest_report_header() -> list[str]:
     """Name the missing programs that could verify the cloud resources of tests."""
     witnesses = {"terraform": terraform.is_there(), "gcloud": gcloud.is_there()}
