@@ -23,6 +23,7 @@ from bootstrap.providers.aws.machines.launch_templates import Catalogue
 from bootstrap.providers.aws.provider import AwsProvider
 from tests.fakes.clock import FakeClock
 from tests.simulators.aws.overlay import Cloud, Fault, install
+from tests.simulators.aws.saved import once
 from tests.simulators.aws.scaling import RETRY
 
 FILE = """\
@@ -72,6 +73,11 @@ def plan(spec: Cluster, cloud: Cloud) -> Plan:
     return diff(spec.name, one.desired(None), one.existing())
 
 
+def create_cluster(cloud: Cloud, write: Write) -> None:
+    """Create the usual cluster in an empty account."""
+    once("limits", lambda: list(apply(plan(write(), cloud))))
+
+
 def managers(found: Plan) -> list[str]:
     """The zones of the managers' groups in a plan."""
     return [one.resource.name[-1] for one in found.changes if one.resource.name.startswith("prod-managers-")]
@@ -119,7 +125,7 @@ def test_plan_checks_the_inventorys_zones(
 
 def test_a_new_machine_type_must_exist_in_the_zones_of_the_managers(cloud: Cloud, write: Write) -> None:
     """Otherwise `roll` would terminate a manager that its group cannot create again."""
-    list(apply(plan(write(), cloud)))
+    create_cluster(cloud, write)
     cloud.allowance.withheld = ("t3.small a", "m7i.large b")
     spec = write()
     assert plan(spec, cloud).changes == ()  # the present types are not checked
@@ -274,7 +280,7 @@ def test_the_first_launch_of_an_account(cloud: Cloud, write: Write, message: str
 
 
 def test_status_names_a_group_that_aws_has_suspended(cloud: Cloud, write: Write) -> None:
-    list(apply(plan(write(), cloud)))
+    create_cluster(cloud, write)
     one, group = opened(write(), cloud), {"AutoScalingGroupName": "prod-pool-web"}
     one.api.call("autoscaling", "suspend_processes", **group, ScalingProcesses=["AZRebalance"])
     assert one.setbacks() == []
@@ -297,7 +303,7 @@ def monitored(one: AwsProvider) -> set[str]:
 
 def test_a_pool_that_follows_its_cpu_usage_gets_detailed_monitoring(cloud: Cloud, write: Write) -> None:
     """Also its running machines, which do not become outdated. The plan shows the cost once."""
-    list(apply(plan(write(), cloud)))
+    create_cluster(cloud, write)
     spec = follow_cpu(write())
     one, change = opened(spec, cloud), plan(spec, cloud)
     (note,) = costs(spec, change)
@@ -312,7 +318,7 @@ def test_a_pool_that_follows_its_cpu_usage_gets_detailed_monitoring(cloud: Cloud
 
 def test_an_existing_group_gets_the_hook_for_new_machines(cloud: Cloud, write: Write) -> None:
     """Without it, AWS terminates a worker as soon as EC2 considers its successor healthy."""
-    list(apply(plan(write(), cloud)))
+    create_cluster(cloud, write)
     one, group = opened(write(), cloud), {"AutoScalingGroupName": "prod-pool-web"}
     one.api.call("autoscaling", "delete_lifecycle_hook", **group, LifecycleHookName=ARRIVAL_HOOK)
 

@@ -21,6 +21,7 @@ from bootstrap.providers.aws.machines.scaling_groups import wanted_groups
 from bootstrap.providers.aws.provider import AwsProvider
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import REGION, cluster, on_aws, pool
+from tests.simulators.aws.ec2 import forget_terminated
 from tests.simulators.aws.overlay import Cloud, Fault, install
 
 WEB = pool("web", Size(1, 6, 2))
@@ -95,6 +96,7 @@ def test_a_plan_reads_each_source_once(region: Region) -> None:
     more = client.call("ec2", "run_instances", MinCount=200, MaxCount=200, TagSpecifications=tags)["Instances"]
     many = calls_of_a_plan(region)
     client.call("ec2", "terminate_instances", InstanceIds=[one["InstanceId"] for one in more])
+    forget_terminated(REGION)  # otherwise each later plan takes twice as long
 
     assert many == few
     assert [call for call, times in few.items() if times > 1] == []

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
+from moto.core.models import DEFAULT_ACCOUNT_ID as ACCOUNT
 from moto.core.responses import ActionResult, BaseResponse, EmptyResult
 from moto.core.types import Base64EncodedString
 from moto.core.utils import get_pagination_model, utcnow
@@ -95,6 +96,16 @@ def offerings(original: Any, self: Any, location_type: str | None = None, filter
         if (one, zone.name) in recorded or zone.zone_id.startswith("lab-")
         if f"{one} {zone.name.removeprefix(self.region_name)}" not in withheld
     ]
+
+
+def forget_terminated(region: str) -> None:
+    """Remove terminated instances with their tags, as AWS does after about an hour."""
+    ec2 = ec2_backends[ACCOUNT][region]
+    for name, reservation in list(ec2.reservations.items()):
+        if all(instance.state == "terminated" for instance in reservation.instances):
+            del ec2.reservations[name]
+            for instance in reservation.instances:
+                ec2.tags.pop(instance.id, None)
 
 
 def zones_with(ec2: Any, machines: list[str]) -> set[str]:
