@@ -119,8 +119,8 @@ def user_key() -> Path:
 
 
 def _read_host_keys(context: GcpContext, path: str) -> str:
-    found = or_none(lambda: context.gcp.get(f"{path}/getGuestAttributes", queryPath="hostkeys/")) or {}
-    items = {one["key"]: one["value"] for one in (found.get("queryValue") or {}).get("items") or ()}
+    attributes = or_none(lambda: context.gcp.get(f"{path}/getGuestAttributes", queryPath="hostkeys/")) or {}
+    items = {item["key"]: item["value"] for item in (attributes.get("queryValue") or {}).get("items") or ()}
     return "\n".join(f"{kind} {items[kind]}" for kind in KINDS if kind in items)
 
 
@@ -130,11 +130,11 @@ def add_login(context: GcpContext, path: str, public: str) -> bool:
 
     def add() -> bool:
         metadata = context.gcp.get(path)["metadata"]
-        lines = next((one["value"] for one in metadata.get("items") or () if one["key"] == SSH_KEYS), "").splitlines()
+        lines = next((item["value"] for item in metadata.get("items") or () if item["key"] == SSH_KEYS), "").splitlines()
         if line in lines:
             return False
-        old = [one for one in lines if one.startswith(f"{USER}:")][: 1 - LOGINS]
-        set_metadata(context, path, metadata, SSH_KEYS, "\n".join([*(one for one in lines if one not in old), line]))
+        old = [known for known in lines if known.startswith(f"{USER}:")][: 1 - LOGINS]
+        set_metadata(context, path, metadata, SSH_KEYS, "\n".join([*(kept for kept in lines if kept not in old), line]))
         return True
 
     try:

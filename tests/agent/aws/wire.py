@@ -15,7 +15,7 @@ from moto.core.models import DEFAULT_ACCOUNT_ID, botocore_stubber
 
 from bootstrap.agent.aws.fetch import IMDS
 from bootstrap.agent.web import Answer, Ask
-from bootstrap.lab.metadata import Request
+from bootstrap.lab.metadata import Request as MetadataRequest
 from bootstrap.providers.aws.machines.reserve import arrival_hook
 from tests.simulators.aws.cloud import FABRIC, current
 from tests.simulators.aws.metadata_service import Ec2Tree
@@ -61,7 +61,7 @@ class Wire:
         headers = {name.lower(): value for name, value in ask.headers.items()}
         host: Any = SimpleNamespace(instance=self.instance)
         roster: Any = None
-        answer = self.imds.answer(Request(ask.method, ask.path, "10.0.0.9", headers=headers), host, roster)
+        answer = self.imds.answer(MetadataRequest(ask.method, ask.path, "10.0.0.9", headers=headers), host, roster)
         return Answer(answer.status, answer.body, {})
 
 
