@@ -73,7 +73,7 @@ def measure_spreading(services: int, used: int, *, zones: bool, allowed: bool) -
     began = time.process_time()
     found = layout.Layout(nodes, tasks, known)
     allows = partial(spreading.allow_by_pools, control, ())
-    moves = found.choose_shifts(list(found.list_crowded()), allows, spreading.AT_ONCE)
+    moves = found.choose_shifts(list(found.list_crowded()), allows, spreading.MAX_MOVES)
     seconds = time.process_time() - began
     assert bool(moves) == allowed
     return seconds

@@ -19,12 +19,12 @@ from typing import Any
 ROOT = Path(__file__).parent.parent
 sys.path.insert(0, str(ROOT))
 from bootstrap.core.session import Session, open_session  # noqa: E402 - of this checkout
-from bootstrap.providers.base import SshWay  # noqa: E402
+from bootstrap.providers.base import SshTarget  # noqa: E402
 from bootstrap.providers.ssh.control import SshControl  # noqa: E402
 from bootstrap.providers.ssh.host import WantedHost  # noqa: E402
 from bootstrap.remote.runner import Result  # noqa: E402
-from bootstrap.userdata.agent_zip import agent_version
-from tests.fakes.report import report
+from bootstrap.userdata.agent_zip import agent_version  # noqa: E402
+from tests.fakes.report import report  # noqa: E402
 from tests.providers.ssh.answers import Answers, seen  # noqa: E402
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIN7/xme85Dm/o60FFYrUfR1Zlyvxr0CPmS+DaRCyUKgk"
@@ -37,11 +37,11 @@ class Hosts:
         self.states: dict[str, str] = {}
         self.status: dict[str, Any] = {}
 
-    def runner(self, way: SshWay) -> Answers:
+    def runner(self, way: SshTarget) -> Answers:
         """Return a runner for one host."""
         return Answers(self._answer, way)
 
-    def _answer(self, way: SshWay, argv: Sequence[str], _: str) -> Result:
+    def _answer(self, way: SshTarget, argv: Sequence[str], _: str) -> Result:
         return Result(0, json.dumps(self.status) if "status" in argv else self.states[way.address])
 
 

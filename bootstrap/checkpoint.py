@@ -21,10 +21,10 @@ from pathlib import Path
 from bootstrap.errors import UsageError
 
 VARIABLE = "BOOTSTRAP_CHECKPOINT"
-FOLDER = "BOOTSTRAP_CHECKPOINT_DIR"
+FOLDER_VARIABLE = "BOOTSTRAP_CHECKPOINT_DIR"
 MODES = ("kill", "interrupt", "hold")
-PATIENCE = 120.0  # seconds that a run is held, in case the test has ended
-POLL = 0.02
+HOLD_TIMEOUT = 120.0  # seconds that a run is held, in case the test has ended
+POLL_INTERVAL = 0.02
 
 Watcher = Callable[[str], None]
 _watcher: Watcher | None = None
@@ -36,7 +36,7 @@ def reach(name: str) -> None:
     """Mark the next step of the run. Nothing happens unless a test asks for it."""
     if _watcher is not None:
         _watcher(name)
-    elif VARIABLE in os.environ or FOLDER in os.environ:
+    elif VARIABLE in os.environ or FOLDER_VARIABLE in os.environ:
         _act(name)
 
 
@@ -76,7 +76,7 @@ def _modes() -> dict[tuple[str, int], str]:
 
 
 def _folder() -> Path | None:
-    folder = os.environ.get(FOLDER)
+    folder = os.environ.get(FOLDER_VARIABLE)
     return Path(folder) if folder else None
 
 
@@ -90,12 +90,12 @@ def _note(name: str) -> None:
 def _hold(name: str) -> None:
     folder = _folder()
     if folder is None:
-        raise UsageError("`hold` needs a folder", where=VARIABLE, fix=f"set {FOLDER}")
+        raise UsageError("`hold` needs a folder", where=VARIABLE, fix=f"set {FOLDER_VARIABLE}")
     held = folder / f"{name}.held"
     held.touch()
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + HOLD_TIMEOUT
     while held.exists() and time.monotonic() < end:
-        time.sleep(POLL)
+        time.sleep(POLL_INTERVAL)
 
 
 def _warn(text: str) -> None:

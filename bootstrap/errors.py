@@ -12,19 +12,19 @@ EXIT_USAGE = 2
 EXIT_DIFFERENT = 3
 EXIT_LOCKED = 4
 EXIT_INTERRUPTED = 130
-_ROOM = "free disk space (`df -h` lists the disks)"
-_REPAIR = "run `dmesg` to see the error of the disk, and repair it"
+_FREE_SPACE_HINT = "free disk space (`df -h` lists the disks)"
+_REPAIR_HINT = "run `dmesg` to see the error of the disk, and repair it"
 DISK_FAULTS = {  # errors that the disk causes, with the fix
-    errno.ENOSPC: _ROOM,
-    errno.EDQUOT: _ROOM,
-    errno.EFBIG: _ROOM,
-    errno.EIO: _REPAIR,
-    errno.EROFS: f"{_REPAIR}; it is mounted read-only",
+    errno.ENOSPC: _FREE_SPACE_HINT,
+    errno.EDQUOT: _FREE_SPACE_HINT,
+    errno.EFBIG: _FREE_SPACE_HINT,
+    errno.EIO: _REPAIR_HINT,
+    errno.EROFS: f"{_REPAIR_HINT}; it is mounted read-only",
 }
-ACCESS = frozenset({errno.EACCES, errno.EPERM})  # missing permissions
-OF_ROOT = ("/dev", "/etc", "/proc", "/run", "/sys", "/usr", "/var/cache", "/var/lib")
+ACCESS_ERRORS = frozenset({errno.EACCES, errno.EPERM})  # missing permissions
+ROOT_FOLDERS = ("/dev", "/etc", "/proc", "/run", "/sys", "/usr", "/var/cache", "/var/lib")
 # Environment variables that move the folders of `local`.
-OF_ROOT_BY_NAME = ("BOOTSTRAP_LOCAL_DIR", "BOOTSTRAP_CACHE_DIR")
+ROOT_FOLDER_VARIABLES = ("BOOTSTRAP_LOCAL_DIR", "BOOTSTRAP_CACHE_DIR")
 
 
 class BootstrapError(Exception):
@@ -93,10 +93,10 @@ def translate_os_error(error: OSError, where: str = "") -> BootstrapError | None
     """
     if error.errno in DISK_FAULTS:
         return disk_error(error, where)
-    if error.errno not in ACCESS or not isinstance(error.filename, str | bytes | os.PathLike):
+    if error.errno not in ACCESS_ERRORS or not isinstance(error.filename, str | bytes | os.PathLike):
         return None
     path = os.fsdecode(error.filename)
-    access = "run the command as root (`sudo`)" if _of_root(path) else "make the file readable and writable for you"
+    access = "run the command as root (`sudo`)" if _needs_root(path) else "make the file readable and writable for you"
     fix = f"{access}; `namei -l {path}` shows the permissions"
     what = f"cannot access: {os.strerror(error.errno)}"
     return BootstrapError(what, where=path, fix=fix, code="no_access")
@@ -105,12 +105,12 @@ def translate_os_error(error: OSError, where: str = "") -> BootstrapError | None
 def disk_error(error: OSError, where: str = "") -> BootstrapError:
     """The error of a full or broken disk, whose errno is in DISK_FAULTS. `where` is used if the error names no file."""
     number = error.errno or 0
-    fix = f"{DISK_FAULTS.get(number, _REPAIR)}, then run the same command again to continue"
+    fix = f"{DISK_FAULTS.get(number, _REPAIR_HINT)}, then run the same command again to continue"
     what = f"cannot write: {os.strerror(number)}"
     return BootstrapError(what, where=str(error.filename or where), fix=fix, code="cannot_write")
 
 
-def _of_root(path: str) -> bool:
+def _needs_root(path: str) -> bool:
     """Whether only root may change the path: it belongs to the system or to `local`."""
-    named = (os.environ[name] for name in OF_ROOT_BY_NAME if os.environ.get(name))
-    return any(Path(path).absolute().is_relative_to(Path(folder).absolute()) for folder in (*OF_ROOT, *named))
+    named = (os.environ[name] for name in ROOT_FOLDER_VARIABLES if os.environ.get(name))
+    return any(Path(path).absolute().is_relative_to(Path(folder).absolute()) for folder in (*ROOT_FOLDERS, *named))

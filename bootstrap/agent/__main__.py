@@ -19,8 +19,8 @@ from .errors import RETRYABLE, AgentError, explain, log
 if TYPE_CHECKING:
     from threading import Event
 
-_INVITED = 30.0  # seconds in which `bootstrap up` lets a new host on ssh join
-_REST = 15.0  # seconds between the join of a new worker and its main loop
+_INVITATION_TIMEOUT = 30.0  # seconds in which `bootstrap up` lets a new host on ssh join
+_NEW_WORKER_DELAY = 15.0  # seconds between the join of a new worker and its main loop
 
 
 def _boot(context: Context, _: SimpleNamespace) -> Any:
@@ -84,7 +84,7 @@ def _stay(context: Context, version: str) -> None:
 
     reconciler = Reconciler(context)
     if new and context.role == "manager":  # all modules are loaded by now, since other hosts wait for its main loop
-        wake.wait(_INVITED)
+        wake.wait(_INVITATION_TIMEOUT)
     reconciler.run(wake)
 
 
@@ -97,11 +97,11 @@ def _wait_for_invitation(context: Context, wake: Event) -> None:
     from .member import admit  # noqa: F401 - admit is loaded before the invitation arrives
     from .member.hooks import POST_JOIN, find_hooks
 
-    if wake.wait(_INVITED) and not find_hooks(context, POST_JOIN):
+    if wake.wait(_INVITATION_TIMEOUT) and not find_hooks(context, POST_JOIN):
         # This write waits for the disk, so that a power failure cannot undo the rename of the join's last file.
         this_node.remember(context, hooked=this_node.recall(context).get("node_id"))
         wake.clear()
-        wake.wait(_REST)
+        wake.wait(_NEW_WORKER_DELAY)
 
 
 _VERBS = {"boot": _boot, "join": _join, "reconcile": _reconcile, "admit": _admit}

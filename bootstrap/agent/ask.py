@@ -12,7 +12,7 @@ import sys
 SOCKET = "/run/bootstrap/agent.sock"
 TAKEN = b"+"  # the first byte of the resident agent's answer
 WITH_INPUT = b"<"  # the same, if it needs the command's input
-_PATIENCE = 2.0  # seconds: a resident agent that is stopped accepts connections, but does not answer
+_ANSWER_TIMEOUT = 2.0  # seconds: a resident agent that is stopped accepts connections, but does not answer
 
 
 def ask(version: str, argv: list[str], path: str = SOCKET) -> int | None:
@@ -52,7 +52,7 @@ def takes_commands(version: str, path: str = SOCKET) -> bool:
 
 
 def _offer(peer: socket.socket, path: str, command: str) -> bytes:
-    peer.settimeout(_PATIENCE)
+    peer.settimeout(_ANSWER_TIMEOUT)
     peer.connect(path)
     peer.sendall(command.encode() + b"\n")
     taken = peer.recv(1)

@@ -15,7 +15,7 @@ from typing import Callable
 from .errors import log
 
 FILE = "/run/bootstrap/checkpoint"
-PATIENCE = 120.0  # seconds
+HOLD_TIMEOUT = 120.0  # seconds
 Watcher = Callable[[str], None]
 
 _watcher: Watcher | None = None
@@ -65,6 +65,6 @@ def _read() -> str | None:
 
 
 def _hold(text: str) -> None:
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + HOLD_TIMEOUT
     while _read() == text and time.monotonic() < end:
         time.sleep(0.05)

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 
 _SECRET = re.compile(r"SWMTKN-\S+|SWMKEY-\S+|-----BEGIN [A-Z0-9 ]+-----.*?(?:-----END [A-Z0-9 ]+-----|\Z)", re.DOTALL)
-_AGAIN = 900.0  # seconds until the same message is logged again
+_LOG_REPEAT_INTERVAL = 900.0  # seconds until the same message is logged again
 
 
 class AgentError(Exception):
@@ -68,7 +68,7 @@ class Attempts:
     def log_once(self, text: str) -> None:
         """Log a message at most once in 15 minutes, even if its seconds differ."""
         now, key = self._now(), re.sub(r"\b\d+ s\b", "", text)
-        self._logged = {logged: when for logged, when in self._logged.items() if now - when < _AGAIN}
+        self._logged = {logged: when for logged, when in self._logged.items() if now - when < _LOG_REPEAT_INTERVAL}
         if key not in self._logged:
             log(text)
             self._logged[key] = now

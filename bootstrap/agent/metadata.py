@@ -20,8 +20,8 @@ RESERVE = "reserve"
 _LOCK_HOLDER = "/run/bootstrap/operator.pid"  # on ssh: the process that holds the operator lock on a manager
 SPOT = "spot"
 NOWHERE = "nowhere"  # an address that equals no other
-LASTING = 120.0  # seconds for which an instance must be missing, in at least two lists, until it counts as gone
-_FORGOTTEN = 3600.0  # seconds after which a missing instance that no caller asks for is forgotten
+MISSING_TIMEOUT = 120.0  # seconds for which an instance must be missing, in at least two lists, until it counts as gone
+_MISSING_TTL = 3600.0  # seconds after which a missing instance that no caller asks for is forgotten
 
 
 class MetadataUnavailable(Unavailable):
@@ -207,9 +207,13 @@ class Absence:
         now, known = self._now(), set(known)
         ended = {key: machine for key, machine in self._seen.items() if machine.state == "terminated"}
         wanted = (known | set(self._seen)) - set(listed) - set(ended)
-        before = {key: span for key, span in self._missing.items() if key not in listed and now - span[1] < _FORGOTTEN}
+        before = {
+            key: span for key, span in self._missing.items() if key not in listed and now - span[1] < _MISSING_TTL
+        }
         self._missing = {**before, **{key: (before.get(key, (now,))[0], now) for key in wanted}}
-        kept = {key: self._seen.get(key, _unseen(key)) for key in wanted if now - self._missing[key][0] < LASTING}
+        kept = {
+            key: self._seen.get(key, _unseen(key)) for key in wanted if now - self._missing[key][0] < MISSING_TIMEOUT
+        }
         self._seen = {**{key: machine for key, machine in ended.items() if key in known}, **kept, **listed}
         return {**kept, **listed}
 

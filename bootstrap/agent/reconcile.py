@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from .leader.departures import OwnDeparture
     from .leader.upkeep import Upkeep
 
-_PERIOD = 15.0
+_TICK_INTERVAL = 15.0
 
 
 class Reconciler:
@@ -70,7 +70,7 @@ class Reconciler:
             if turn.observed.me.state != RESERVE:
                 return turn.pause
             self._attempts.run(partial(self._arrival.prepare, turn.observed.me))
-            return _PERIOD / 3
+            return _TICK_INTERVAL / 3
         self._attempts.run(partial(self._arrive, turn.observed))
         self._attempts.run(self._context.metadata.protect)
         self._attempts.run(partial(self._prepare_departure, turn.observed.me))
@@ -78,7 +78,7 @@ class Reconciler:
             return self._maintain(turn.observed)
         except RETRYABLE as error:
             self._attempts.log_once(f"no swarm state available: {explain(error)}")
-            return _PERIOD / 3
+            return _TICK_INTERVAL / 3
 
     def _arrive(self, observed: Observation) -> None:
         """Run the post-join hooks, then let the group continue that has started this machine."""
@@ -86,7 +86,7 @@ class Reconciler:
             self._arrival.report(observed.me)
 
     def _maintain(self, observed: Observation) -> float:
-        period = min(_PERIOD, timer(observed.control, "stable") / 2)
+        period = min(_TICK_INTERVAL, timer(observed.control, "stable") / 2)
         if not observed.local.control_available:
             if self._context.role != "manager":
                 self.upkeep = None  # an operator has demoted it again

@@ -16,7 +16,7 @@ from functools import lru_cache
 from typing import Callable, NamedTuple
 
 
-class Ask(NamedTuple):
+class Request(NamedTuple):
     """A request. Path and query are encoded, and the query is sorted."""
 
     method: str
@@ -34,7 +34,7 @@ class Answer(NamedTuple):
     headers: dict[str, str]
 
 
-def exchange(url: str, request: Ask, timeout: float = 5.0) -> Answer:
+def exchange(url: str, request: Request, timeout: float = 5.0) -> Answer:
     """Send one request on a new connection. Raises OSError."""
     timeout += len(request.body) / 1e6  # Python's limit is for the whole body, and backups are large
     scheme, _, host = url.partition("://")

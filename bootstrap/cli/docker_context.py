@@ -19,17 +19,19 @@ from pathlib import Path
 from typing import Any
 
 from bootstrap.errors import BootstrapError
-from bootstrap.providers.base import SshWay
-from bootstrap.remote.openssh import decoded, entries, host_keys
+from bootstrap.providers.base import SshTarget
+from bootstrap.remote.openssh import decode_config, render_known_hosts, render_ssh_config
 from bootstrap.remote.runner import Result
 
-DEADLINE = 30.0  # seconds; it only reads and writes small files
-OURS = "made by `bootstrap context`"  # in the description of our contexts; others are never changed or removed
+DOCKER_TIMEOUT = 30.0  # seconds; it only reads and writes small files
+OWNER_MARK = "made by `bootstrap context`"  # in the description of our contexts; others are never changed or removed
 _NOT_FOUND = "not found"
 INCLUDE = "Include bootstrap/*/config"  # relative to ~/.ssh, as ssh_config(5) says
-MARK = "# the machines of `bootstrap context`; it goes with the last of them\n"  # earlier releases wrote the same
-HEAD = "# Written by `bootstrap context`; `bootstrap context FILE --remove` removes it.\n"
-FOLDER = "# docker: "  # precedes the folder of each docker configuration that has a context of this cluster
+INCLUDE_COMMENT = (
+    "# the machines of `bootstrap context`; it goes with the last of them\n"  # earlier releases wrote the same
+)
+CONFIG_HEADER = "# Written by `bootstrap context`; `bootstrap context FILE --remove` removes it.\n"
+FOLDER_PREFIX = "# docker: "  # precedes the folder of each docker configuration that has a context of this cluster
 
 
 def config_folder(environment: Mapping[str, str]) -> str:
@@ -58,14 +60,14 @@ def run_docker(argv: Sequence[str], environment: Mapping[str, str]) -> Result:
     """Run `docker argv…`. BootstrapError if docker is not installed or does not finish in time."""
     try:
         done = subprocess.run(
-            ["docker", *argv], env=dict(environment), capture_output=True, text=True, check=False, timeout=DEADLINE,
+            ["docker", *argv], env=dict(environment), capture_output=True, text=True, check=False, timeout=DOCKER_TIMEOUT,
             stdin=subprocess.DEVNULL,
         )  # fmt: skip
     except FileNotFoundError as error:
         fix = "install docker's client (package docker-ce-cli or docker.io)"
         raise BootstrapError("`docker` is not installed", where="this machine", fix=fix, code="tool_missing") from error
     except subprocess.TimeoutExpired as error:
-        what = f"`docker` did not finish within {DEADLINE:.0f} s"
+        what = f"`docker` did not finish within {DOCKER_TIMEOUT:.0f} s"
         raise BootstrapError(what, where="this machine", fix="run the same command again", code="timeout") from error
     return Result(done.returncode, done.stdout, done.stderr)
 
@@ -85,7 +87,7 @@ class Contexts:
                 return None
             raise _failed(result)
         context: dict[str, Any] = json.loads(result.stdout)[0]
-        if OURS not in (context.get("Metadata") or {}).get("Description", ""):
+        if OWNER_MARK not in (context.get("Metadata") or {}).get("Description", ""):
             fix = f"remove or rename it: `docker context rm {name}`"
             raise BootstrapError(
                 "a docker context with this name exists and was not created by bootstrap",
@@ -101,7 +103,7 @@ class Contexts:
         if current == host:
             return False
         verb = "create" if current is None else "update"
-        description = f"swarm {cluster}, {OURS}"
+        description = f"swarm {cluster}, {OWNER_MARK}"
         self._docker("context", verb, name, "--description", description, "--docker", f"host={host}")
         return True
 
@@ -153,7 +155,7 @@ def _translate_errors() -> Iterator[None]:
 
 
 @_translate_errors()
-def write_ssh_entries(cluster: str, ways: Mapping[str, SshWay], docker: str) -> bool:
+def write_ssh_entries(cluster: str, ways: Mapping[str, SshTarget], docker: str) -> bool:
     """Let `ssh HOSTNAME` reach these machines and verify their host keys. Returns whether a file changed.
 
     `docker` is the folder of docker's configuration. Folders of earlier calls are kept.
@@ -161,12 +163,12 @@ def write_ssh_entries(cluster: str, ways: Mapping[str, SshWay], docker: str) -> 
     ours = ssh_folder(cluster)
     for place in (ours.parent.parent, ours.parent, ours):
         place.mkdir(mode=0o700, exist_ok=True)
-    known = "".join(host_keys(name, way) for name, way in ways.items())
-    hosts = "".join(entries(name, way, ours / "known_hosts") for name, way in ways.items())
-    places = "".join(f"{FOLDER}{place}\n" for place in sorted({*docker_folders(cluster), docker}))
+    known = "".join(render_known_hosts(name, way) for name, way in ways.items())
+    hosts = "".join(render_ssh_config(name, way, ours / "known_hosts") for name, way in ways.items())
+    places = "".join(f"{FOLDER_PREFIX}{place}\n" for place in sorted({*docker_folders(cluster), docker}))
     changed = [
         _replace_text(ours / "known_hosts", known),
-        _replace_text(ours / "config", f"{HEAD}{places}{hosts}"),
+        _replace_text(ours / "config", f"{CONFIG_HEADER}{places}{hosts}"),
         _include(),
     ]
     return any(changed)
@@ -174,7 +176,7 @@ def write_ssh_entries(cluster: str, ways: Mapping[str, SshWay], docker: str) -> 
 
 def docker_folders(cluster: str) -> list[str]:
     lines = _read_text(ssh_folder(cluster) / "config").splitlines()
-    return [line.removeprefix(FOLDER) for line in lines if line.startswith(FOLDER)]
+    return [line.removeprefix(FOLDER_PREFIX) for line in lines if line.startswith(FOLDER_PREFIX)]
 
 
 @_translate_errors()
@@ -197,13 +199,13 @@ def _include() -> bool:
     """
     config = home() / ".ssh" / "config"
     text = _read_text(config)
-    return _replace_text(config, text if INCLUDE in text.splitlines() else f"{MARK}{INCLUDE}\n\n{text}")
+    return _replace_text(config, text if INCLUDE in text.splitlines() else f"{INCLUDE_COMMENT}{INCLUDE}\n\n{text}")
 
 
 def _exclude() -> None:
     config = home() / ".ssh" / "config"
     text = _read_text(config)
-    left = text.replace(f"{MARK}{INCLUDE}\n\n", "").replace(f"{INCLUDE}\n", "")
+    left = text.replace(f"{INCLUDE_COMMENT}{INCLUDE}\n\n", "").replace(f"{INCLUDE}\n", "")
     if left.strip() or config.is_symlink():
         _replace_text(config, left)
     elif text:
@@ -213,7 +215,7 @@ def _exclude() -> None:
 def _read_text(path: Path) -> str:
     """The text of a file of the user, which must stay the same to the byte."""
     try:
-        return decoded(path.read_bytes())[0]
+        return decode_config(path.read_bytes())[0]
     except FileNotFoundError:
         return ""
 

@@ -18,15 +18,15 @@ from bootstrap.core.log_output import redact
 from bootstrap.errors import EXIT_FAILED, BootstrapError, FailedTogether, InterruptedRun, UsageError, translate_os_error
 from bootstrap.inventory import InvalidInventory, Problem
 
-BUG = "this is a bug in bootstrap; run the command again with -v to get the stack trace, and please report it"
-_FILE = "the inventory needs no option: write `bootstrap plan prod.yml`"
-OTHER_TOOLS = {  # options that other tools have, with what to do here
+BUG_HINT = "this is a bug in bootstrap; run the command again with -v to get the stack trace, and please report it"
+_FILE_HINT = "the inventory needs no option: write `bootstrap plan prod.yml`"
+OPTION_HINTS = {  # options that other tools have, with what to do here
     "--dry-run": "run `bootstrap plan` to see what `up` would change",
     "--auto-approve": "add --yes to confirm in advance",
     "--json": "add -o json",
-    "-f": _FILE,
-    "--file": _FILE,
-    "--config": _FILE,
+    "-f": _FILE_HINT,
+    "--file": _FILE_HINT,
+    "--config": _FILE_HINT,
 }
 
 
@@ -116,7 +116,7 @@ def _translated(error: BaseException, run: Run) -> BootstrapError:
         return _usage(error)
     if isinstance(error, OSError) and (translated := translate_os_error(error)) is not None:
         return translated
-    return BootstrapError(f"{type(error).__name__}: {error}".splitlines()[0], fix=BUG, code="bug")
+    return BootstrapError(f"{type(error).__name__}: {error}".splitlines()[0], fix=BUG_HINT, code="bug")
 
 
 def _usage(error: click.ClickException) -> UsageError:
@@ -125,7 +125,7 @@ def _usage(error: click.ClickException) -> UsageError:
     path = context.command_path if context else "bootstrap"
     if isinstance(error, click.exceptions.NoArgsIsHelpError):
         return UsageError("no command given", fix=f"run `{path} --help` for a list of commands")
-    advice = OTHER_TOOLS.get(error.option_name) if isinstance(error, click.NoSuchOption) else None
+    advice = OPTION_HINTS.get(error.option_name) if isinstance(error, click.NoSuchOption) else None
     message = (error.message if advice else error.format_message()).strip().removesuffix(".")
     if message[1:2].islower():  # but not of NODE and POOL=N
         message = message[:1].lower() + message[1:]

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 FILE_VARIABLE = "BOOTSTRAP_FILE"
 FILE_DEFAULT = "bootstrap.yml"
-COMPLETE = "_BOOTSTRAP_COMPLETE"  # the variable with which a shell asks for completions
+COMPLETE_VARIABLE = "_BOOTSTRAP_COMPLETE"  # the variable with which a shell asks for completions
 _SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 _SWITCHES = {"true": 1, "yes": 1, "on": 1, "false": 0, "no": 0, "off": 0}
 _AFTER_DASHES = "bootstrap.after_dashes"

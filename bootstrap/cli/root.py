@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 import click
 
 from bootstrap.cli import errors
-from bootstrap.cli.options import COMPLETE, global_options, refuse_questions
+from bootstrap.cli.options import COMPLETE_VARIABLE, global_options, refuse_questions
 from bootstrap.cli.run import Run
 from bootstrap.cli.signals import Signals
 from bootstrap.errors import EXIT_FAILED
@@ -126,8 +126,8 @@ def root(version: bool) -> None:
 def execute(argv: Sequence[str], run: Run | None = None) -> int:
     """Run the command line and return its exit code. It raises nothing."""
     run = run or Run()
-    if COMPLETE in os.environ:
-        return _complete(os.environ[COMPLETE], run)
+    if COMPLETE_VARIABLE in os.environ:
+        return _complete(os.environ[COMPLETE_VARIABLE], run)
     with Signals() as signals:
         run.signals = signals
         signals.final_message = lambda: errors.interruption_message(run)
@@ -157,4 +157,4 @@ def _complete(instruction: str, run: Run) -> int:
     from click.shell_completion import shell_complete  # noqa: PLC0415 - only completion needs it
 
     refuse_questions()
-    return shell_complete(root, {"obj": run}, "bootstrap", COMPLETE, instruction)
+    return shell_complete(root, {"obj": run}, "bootstrap", COMPLETE_VARIABLE, instruction)

@@ -13,8 +13,8 @@ from bootstrap.core.watch.service_logs import Timeline, open_reader
 from bootstrap.errors import BootstrapError
 from bootstrap.model.logs import Line, Query, format_time
 
-_OLDEST = 20 * 365 * 86400  # seconds
-_RECENT = 600  # seconds of earlier lines with which `--follow` begins by default
+_MAX_AGE = 20 * 365 * 86400  # seconds
+_FOLLOW_PERIOD = 600  # seconds of earlier lines with which `--follow` begins by default
 
 
 def build_query(service: str, since: float | None, grep: str) -> Query:
@@ -25,7 +25,7 @@ def build_query(service: str, since: float | None, grep: str) -> Query:
         re.compile(grep)
     except (re.error, OverflowError, RecursionError) as error:
         raise click.UsageError(f"--grep is not a valid regular expression: {error}") from None
-    return Query(service, "" if since is None else _format_ago(min(since, _OLDEST)), grep)
+    return Query(service, "" if since is None else _format_ago(min(since, _MAX_AGE)), grep)
 
 
 def _format_ago(seconds: float) -> str:
@@ -35,8 +35,8 @@ def _format_ago(seconds: float) -> str:
 def show_service(run: Run, file: Path, query: Query, *, follow: bool) -> None:
     """Print the lines; with `follow`, also new ones until the run is interrupted."""
     if follow and not query.since:
-        query = query._replace(since=_format_ago(_RECENT))
-        run.say(f"beginning with the last {_RECENT // 60} minutes; --since sets another period")
+        query = query._replace(since=_format_ago(_FOLLOW_PERIOD))
+        run.say(f"beginning with the last {_FOLLOW_PERIOD // 60} minutes; --since sets another period")
     reader = open_reader(run.open(file), query, lambda text: run.say(text, level="warning"))
     timeline = Timeline(reader, query.grep)
     if run.json:

@@ -21,13 +21,21 @@ from bootstrap.core.operations.successors import end_enlargement
 from bootstrap.core.operations.tasks import list_new_stacks, spread_after_plan, wait_for_pools
 from bootstrap.core.session import Session
 from bootstrap.core.wait.progress import in_words
-from bootstrap.core.wait.ready import POLL, Wanted, grouped, healthy_timeout, is_settled, resume_upkeep, wait_in_service
+from bootstrap.core.wait.ready import (
+    POLL_INTERVAL,
+    WantedHosts,
+    grouped,
+    healthy_timeout,
+    is_settled,
+    resume_upkeep,
+    wait_in_service,
+)
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.resource import Action, Plan
 from bootstrap.model.status import NodeStatus, Status
 from bootstrap.providers.base import Instance
 
-SETTLING = 15.0  # seconds for the effects of new nodes, such as more tasks of a stack
+SETTLE_TIMEOUT = 15.0  # seconds for the effects of new nodes, such as more tasks of a stack
 _DELETING = frozenset({Action.DELETE, Action.REPLACE})
 
 
@@ -138,7 +146,7 @@ def _plan_with_manager(session: Session, progress: Progress) -> Plan:
             require_known(plan, session.cluster.name)
         with progress:
             progress.follow(session.wait_formed(patience.timeout - begun.waited))
-        patience.clock.sleep(POLL)
+        patience.clock.sleep(POLL_INTERVAL)
     return plan
 
 
@@ -230,7 +238,7 @@ class ScaledPool:
     name: str
     plan: Plan
 
-    def awaited(self, nodes: Sequence[NodeStatus], size: Callable[[], int]) -> Wanted:
+    def awaited(self, nodes: Sequence[NodeStatus], size: Callable[[], int]) -> WantedHosts:
         """The machines to wait for.
 
         These are the machines that this run created or started, those of the pool that never were in service, and those
@@ -288,7 +296,7 @@ def _wait_for_pool(run: Run, session: Session, progress: Progress, looks: list[S
     patience = session.patience(healthy_timeout(session.cluster, looks[0]))
     begun = patience.start()
     while not looks[-1]["nodes"] and not patience.is_over(begun):  # an election: the nodes in service are not known
-        patience.clock.sleep(POLL)
+        patience.clock.sleep(POLL_INTERVAL)
         session.ask()
         looks.append(session.status())
     awaited = scaled.awaited(looks[-1]["nodes"], lambda: session.sizes()[scaled.name])
@@ -298,10 +306,12 @@ def _wait_for_pool(run: Run, session: Session, progress: Progress, looks: list[S
         and not resume_upkeep(looks[-1])
         and not patience.is_over(begun)
     ):
-        patience.clock.sleep(POLL)  # a cloud's group deletes a machine only when the leader has removed its node
+        patience.clock.sleep(
+            POLL_INTERVAL
+        )  # a cloud's group deletes a machine only when the leader has removed its node
         looks.append(session.status())
     try:
-        progress.follow(session.wait_healthy(SETTLING, looks.append, start_stopped=False))
+        progress.follow(session.wait_healthy(SETTLE_TIMEOUT, looks.append, start_stopped=False))
     except BootstrapError as error:
         if error.code != "unhealthy":
             raise

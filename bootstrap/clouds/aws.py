@@ -19,22 +19,22 @@ from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
 
 SDK = "boto3>=1.36"  # has S3's conditional writes; the same version as in pyproject.toml
-READS = ("describe_", "filter_", "get_", "head_", "list_", "simulate_")  # they change nothing
+READ_PREFIXES = ("describe_", "filter_", "get_", "head_", "list_", "simulate_")  # they change nothing
 COMMANDS = frozenset({"send_command", "cancel_command", "get_command_invocation"})  # they concern only one machine
-TRIES = 10  # attempts per call by botocore: about two minutes if AWS throttles
-EXTRAS = frozenset({"service-quotas"})  # give up soon if a firewall blocks them
-AGAIN = "run the same command again to continue"
+MAX_ATTEMPTS = 10  # attempts per call by botocore: about two minutes if AWS throttles
+OPTIONAL_SERVICES = frozenset({"service-quotas"})  # give up soon if a firewall blocks them
+RERUN_HINT = "run the same command again to continue"
 _GONE = re.compile(r"NotFound|NoSuch|NotExist|^404$|InvalidParameterValue\.Missing")
 _THROTTLED = re.compile(r"Throttl|RequestLimitExceeded|TooManyRequests|SlowDown|PriorRequestNotComplete")
 _INVALID = re.compile(r"InvalidClientTokenId|UnrecognizedClient|InvalidAccessKeyId|AuthFailure|Signature|TooSkewed")
 _DENIED = re.compile(r"AccessDenied|Unauthorized|^403$|NotAuthorized")
-_FULL = re.compile(r"LimitExceeded|Quota|InsufficientInstanceCapacity")
+_EXHAUSTED = re.compile(r"LimitExceeded|Quota|InsufficientInstanceCapacity")
 # Refusals that pass by themselves, mostly because a resource is new or is being changed.
-_PASSING = re.compile(
+_TRANSIENT = re.compile(
     r"^Incorrect\w*State$|^InvalidState$|InProgress|Concurrent|Contention|^ConditionalRequestConflict|OperationAborted|"
     r"PreconditionFailed|TooManyUpdates|Timeout|ServiceLinkedRoleFailure|Temporarily|InsufficientVolumeCapacity"
 )
-_CURES = {  # by AWS's error code
+_FIXES = {  # by AWS's error code
     "PendingVerification": "wait for AWS's email that it has validated your account for this region (up to four hours)",
     "OptInRequired": "complete the account's sign-up, or subscribe to the image",
     "VolumeModificationRateExceeded": "wait up to 24 hours, in which AWS allows four modifications of a volume",
@@ -79,7 +79,7 @@ class Aws:
         """The answer of one operation, with the content of its `Body` as bytes. Raises AwsError."""
         if operation in COMMANDS:
             return self._send(service, operation, params)
-        if not operation.startswith(READS):
+        if not operation.startswith(READ_PREFIXES):
             self.before_change()
             with self.reads.changing():
                 return self._send(service, operation, params)
@@ -136,11 +136,13 @@ class Aws:
             from botocore.config import Config  # noqa: PLC0415 - likewise
             from botocore.session import get_session  # noqa: PLC0415 - likewise
         except ImportError as error:
-            fix = f"run `{install_command(SDK)}`, then {AGAIN}"
+            fix = f"run `{install_command(SDK)}`, then {RERUN_HINT}"
             raise BootstrapError(
                 "boto3 is not installed", where="provider aws", fix=fix, code="tool_missing"
             ) from error
-        tries, timeout = (2, 3) if service in EXTRAS else (int(os.environ.get("AWS_MAX_ATTEMPTS") or TRIES), 10)
+        tries, timeout = (
+            (2, 3) if service in OPTIONAL_SERVICES else (int(os.environ.get("AWS_MAX_ATTEMPTS") or MAX_ATTEMPTS), 10)
+        )
         retries = {"mode": "standard", "max_attempts": tries}
         config = Config(retries=retries, max_pool_connections=32, connect_timeout=timeout, read_timeout=60)
         with translate_errors(service, "connect", self.profile):
@@ -155,7 +157,7 @@ class Aws:
         return client
 
 
-class _Roles(dict[Any, Any]):
+class _RoleCache(dict[Any, Any]):
     """Temporary credentials of roles, by botocore's keys. Those that the `aws` command line has stored are used too.
 
     New ones are only kept in memory. All clients share them, since AWS accepts each MFA code only once.
@@ -168,11 +170,11 @@ class _Roles(dict[Any, Any]):
         return super().__contains__(key)
 
 
-_ROLES = _Roles()
+_ROLE_CACHE = _RoleCache()
 
 
 def _share_roles(session: Any) -> None:
-    """Give a session of botocore a provider for roles that uses `_ROLES` and `_ask_for_code`.
+    """Give a session of botocore a provider for roles that uses `_ROLE_CACHE` and `_ask_for_code`.
 
     Only the provider's constructor accepts a function that asks for MFA codes.
     """
@@ -183,7 +185,7 @@ def _share_roles(session: Any) -> None:
     roles = credentials.AssumeRoleProvider(
         load_config=lambda: session.full_config,
         client_creator=session.create_client,
-        cache=_ROLES,
+        cache=_ROLE_CACHE,
         profile_name=session.get_config_variable("profile") or "default",
         prompter=_ask_for_code,
         credential_sourcer=credentials.CanonicalNameCredentialSourcer(sources),
@@ -218,7 +220,7 @@ def translate_errors(service: str, operation: str, profile: str | None = None) -
 
     where = f"{service}:{''.join(part.title() for part in operation.split('_'))}"
     check = "aws sts get-caller-identity" + (f" --profile {shlex.quote(profile)}" if profile else "")
-    login = f"log in until `{check}` succeeds, then {AGAIN}"
+    login = f"log in until `{check}` succeeds, then {RERUN_HINT}"
     try:
         yield
     except ClientError as error:
@@ -230,34 +232,34 @@ def translate_errors(service: str, operation: str, profile: str | None = None) -
         raise AwsError(f"{message.rstrip('.')} ({reason})", where=where, fix=fix, code=code, reason=reason) from error
     except BotoCoreError as error:
         no_credentials = _LOGIN.search(type(error).__name__)
-        fix = login if no_credentials else f"check your network connection, then {AGAIN}"
+        fix = login if no_credentials else f"check your network connection, then {RERUN_HINT}"
         code = "E120" if no_credentials else "aws_unreachable"
         raise AwsError(str(error).rstrip("."), where=where, fix=fix, code=code) from error
 
 
 def _advice(reason: str, status: int, check: str) -> tuple[str, str]:
     """(fix, code of ours) for AWS's error code and HTTP status. `check` is a command that needs valid credentials."""
-    if reason in _CURES:
-        return f"{_CURES[reason]}, then {AGAIN}", "aws_refused"
+    if reason in _FIXES:
+        return f"{_FIXES[reason]}, then {RERUN_HINT}", "aws_refused"
     if _THROTTLED.search(reason):
-        return f"AWS limits the rate of calls; wait a minute, then {AGAIN}", "aws_throttled"
+        return f"AWS limits the rate of calls; wait a minute, then {RERUN_HINT}", "aws_throttled"
     if "Expired" in reason:
-        return f"renew your credentials until `{check}` succeeds, then {AGAIN}", "E120"
+        return f"renew your credentials until `{check}` succeeds, then {RERUN_HINT}", "E120"
     if _INVALID.search(reason):  # AWS gives the same reason for a wrong clock and for a region that is not enabled
         return (
             f"check your credentials with `{check}`, this machine's clock, and that the region is "
-            f"enabled in your account, then {AGAIN}"
+            f"enabled in your account, then {RERUN_HINT}"
         ), "E120"
     if _DENIED.search(reason):
-        return "attach the policy that `bootstrap iam FILE` prints, then " + AGAIN, "aws_denied"
-    if _FULL.search(reason):
-        return f"ask AWS for a higher quota, or choose another machine type or zone, then {AGAIN}", "aws_quota"
+        return "attach the policy that `bootstrap iam FILE` prints, then " + RERUN_HINT, "aws_denied"
+    if _EXHAUSTED.search(reason):
+        return f"ask AWS for a higher quota, or choose another machine type or zone, then {RERUN_HINT}", "aws_quota"
     return _general_advice(reason, status), "aws_refused"
 
 
 def _general_advice(reason: str, status: int) -> str:
-    if status >= 500 or _PASSING.search(reason):
-        return AGAIN
+    if status >= 500 or _TRANSIENT.search(reason):
+        return RERUN_HINT
     if _GONE.search(reason):
-        return f"check the names and IDs in the inventory; if it was deleted meanwhile, {AGAIN}"
+        return f"check the names and IDs in the inventory; if it was deleted meanwhile, {RERUN_HINT}"
     return "correct what AWS's message names, in the inventory or in the account"

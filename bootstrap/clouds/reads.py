@@ -8,14 +8,14 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
-AT_ONCE = 10  # parallel calls
+MAX_PARALLEL_READS = 10  # parallel calls
 Item = TypeVar("Item")
 Answer = TypeVar("Answer")
 
 
 def read_all(read: Callable[[Item], Answer], items: Iterable[Item]) -> list[Answer]:
     """The results of `read` for all items, in the same order. The calls run in parallel."""
-    with ThreadPoolExecutor(AT_ONCE) as threads:
+    with ThreadPoolExecutor(MAX_PARALLEL_READS) as threads:
         return list(threads.map(read, items))
 
 

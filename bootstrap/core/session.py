@@ -18,8 +18,8 @@ from bootstrap.core.health import Facts
 from bootstrap.core.health.features import When, add_features
 from bootstrap.core.health.nodes import describe_unlisted
 from bootstrap.core.health.status import (
-    Answers,
     Cause,
+    CauseCache,
     Survey,
     add_causes,
     describe_nodes,
@@ -31,37 +31,37 @@ from bootstrap.core.health.volumes import interruption_notes, volume_notes
 from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.engine_versions import outdated_engines
 from bootstrap.core.plan.planning import diff, drift_of, list_ejectable, plan_replacing, plan_up
-from bootstrap.core.trail import OURS, Step, begin, flush, noted, read_trail, recorded
+from bootstrap.core.trail import OWN_RUNS, Step, begin, flush, noted, read_trail, recorded
 from bootstrap.core.wait.progress import Clock, SystemClock
-from bootstrap.core.wait.ready import ELECTION, POLL, Patience, Refusals, wait_formed, wait_healthy
-from bootstrap.core.wait.repair import EngineRepair, Recovery, plan_start
+from bootstrap.core.wait.ready import ELECTION_TIMEOUT, POLL_INTERVAL, Refusals, WaitSettings, wait_formed, wait_healthy
+from bootstrap.core.wait.repair import EngineRepair, MachineRepair, plan_start
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.model.cluster import Cluster, KeptDisks
-from bootstrap.model.engines import NEWEST
+from bootstrap.model.engines import NEWEST_ENGINE
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Plan
 from bootstrap.model.status import NodeStatus, Status
 from bootstrap.providers import open_provider
 from bootstrap.providers.base import (
-    Contacting,
+    CachesReads,
+    ChoosesZones,
+    HasReserve,
     Instance,
+    ListsPartially,
     LockInfo,
-    Placing,
     Provider,
-    Remembering,
-    Reserving,
-    SshWay,
-    Tolerating,
+    ReadsFromHosts,
+    SshTarget,
 )
-from bootstrap.providers.disks import Disk, Storing
-from bootstrap.remote.agent import ANSWER, Agent
+from bootstrap.providers.disks import Disk, HasDataDisks
+from bootstrap.remote.agent import ANSWER_MARGIN, Agent
 from bootstrap.remote.runner import Runner
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
 from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
 from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
 
-ENGINE_ANSWER = 5.0  # seconds to wait for the engine version that the cluster was created with
+VERSION_TIMEOUT = 5.0  # seconds to wait for the engine version that the cluster was created with
 
 
 def open_session(
@@ -89,7 +89,7 @@ class Session:
     _started: datetime = field(default_factory=lambda: datetime.now(UTC), compare=False, repr=False)
     _reported: dict[str, str] = field(default_factory=dict, compare=False, repr=False)  # last step of each machine
     # Why machines are not in the swarm, cached for a wait.
-    _causes: Answers = field(default_factory=dict, compare=False, repr=False)
+    _causes: CauseCache = field(default_factory=dict, compare=False, repr=False)
 
     def plan_up(self) -> Plan:
         """What `up` would do. If no manager responds, the kinds inside the swarm are `unknown`."""
@@ -108,7 +108,7 @@ class Session:
 
     def disks(self) -> list[Disk]:
         """The data disks that `down` keeps and `down --purge` deletes."""
-        disks = self.provider.disks() if isinstance(self.provider, Storing) else ()
+        disks = self.provider.disks() if isinstance(self.provider, HasDataDisks) else ()
         return sorted(disks, key=lambda disk: (disk.name, disk.generation))
 
     def plan_eject(self) -> Plan:
@@ -125,10 +125,10 @@ class Session:
             begin()
         return apply(plan, parallel=parallel, ended=flush)
 
-    def patience(self, timeout: float) -> Patience:
+    def patience(self, timeout: float) -> WaitSettings:
         """Settings for a wait of at most `timeout` seconds. Within one run, each step of a machine is reported once."""
         again = f"bootstrap {self.again} {self.cluster.file}"
-        return Patience(timeout, self.clock, self.cluster.name, again, self._reported, self.cluster.file)
+        return WaitSettings(timeout, self.clock, self.cluster.name, again, self._reported, self.cluster.file)
 
     def wait_formed(self, timeout: float) -> Iterator[Event]:
         """Wait until a manager responds with a quorum. The events show the boot steps of the machines."""
@@ -203,9 +203,9 @@ class Session:
         return survey._replace(document=add_features(facts, self.provider, when))
 
     def _reserve(self) -> Mapping[str, Mapping[str, int]]:
-        """The machines in reserve, see Reserving. The provider is only asked if the inventory wants some."""
+        """The machines in reserve, see HasReserve. The provider is only asked if the inventory wants some."""
         wanted = any(pool.warm for pool in self.cluster.pools)
-        return self.provider.reserve() if wanted and isinstance(self.provider, Reserving) else {}
+        return self.provider.reserve() if wanted and isinstance(self.provider, HasReserve) else {}
 
     def _cause(self, machine: Instance) -> Cause | None:
         up = f"bootstrap up {self.cluster.file}" if self.cluster.by_hosts else ""
@@ -214,18 +214,18 @@ class Session:
     @property
     def placed(self) -> Cluster:
         """The cluster with its zones. If the inventory names none, the provider determines them."""
-        return self.provider.placed() if isinstance(self.provider, Placing) else self.cluster
+        return self.provider.placed() if isinstance(self.provider, ChoosesZones) else self.cluster
 
     def running(self) -> dict[str, str] | None:
         """The run that holds the lock: {"who", "what", "since", "id"}. None if it is our own."""
         holder = self.provider.holder()
-        return None if holder is None or holder.id in OURS else asdict(holder)
+        return None if holder is None or holder.id in OWN_RUNS else asdict(holder)
 
     def ask(self) -> View:
         """The swarm's state from a manager. Waits for an election; BootstrapError without a quorum or a cluster."""
-        until = self.clock.now() + ELECTION
+        until = self.clock.now() + ELECTION_TIMEOUT
         while isinstance(view := self._look(), Silence) and view.electing and self.clock.now() < until:
-            self.clock.sleep(POLL)
+            self.clock.sleep(POLL_INTERVAL)
         if isinstance(view, View):
             return view
         raise no_cluster_error(self.cluster) if self.control() is None else no_quorum_error(self.cluster, view)
@@ -237,7 +237,7 @@ class Session:
 
     def managers_only(self) -> AbstractContextManager[None]:
         """For commands that need only a manager: while the block runs, the other machines are not contacted."""
-        return self.provider.managers_only() if isinstance(self.provider, Contacting) else nullcontext()
+        return self.provider.managers_only() if isinstance(self.provider, ReadsFromHosts) else nullcontext()
 
     def nodes(self) -> Sequence[NodeStatus]:
         """The `nodes` of the status. Unlike there, they are never missing: see `ask`."""
@@ -260,11 +260,13 @@ class Session:
     def drain(self, node_id: str, timeout: float) -> None:
         """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""
         arguments = (node_id, "--hold", "--timeout", f"{timeout:g}")
-        report_interrupted(self.ask().agent.call(verbs.DRAIN, *arguments, timeout=timeout + ANSWER), node_id, self.say)
+        report_interrupted(
+            self.ask().agent.call(verbs.DRAIN, *arguments, timeout=timeout + ANSWER_MARGIN), node_id, self.say
+        )
 
     def activate(self, node_id: str) -> None:
         """End a drain by hand. The leader then sets the availability of the node's pool."""
-        self.ask().agent.call(verbs.ACTIVATE, node_id, timeout=ANSWER)
+        self.ask().agent.call(verbs.ACTIVATE, node_id, timeout=ANSWER_MARGIN)
 
     def upkeep(self, on: bool) -> None:
         """Resume or pause the automatic upkeep by the leader."""
@@ -290,7 +292,7 @@ class Session:
         The machines of such a zone have the state `unknown`. Without a quorum, they are missing: the second value has the
         zones that lack their machines.
         """
-        if not isinstance(self.provider, Tolerating):
+        if not isinstance(self.provider, ListsPartially):
             return self.instances(), ()
         with self._one_pass(), self._partial_lists() as unlisted:
             listed = self.provider.instances()
@@ -316,7 +318,7 @@ class Session:
     def runner(self, instance: Instance) -> Runner:
         return self.provider.runner(instance)
 
-    def way(self, instance: Instance) -> SshWay:
+    def way(self, instance: Instance) -> SshTarget:
         """How the user's `ssh` reaches one machine."""
         return self.provider.way(instance)
 
@@ -358,16 +360,16 @@ class Session:
 
     def _one_pass(self) -> AbstractContextManager[None]:
         """Read each of a cloud's lists once while the block runs."""
-        return self.provider.one_pass() if isinstance(self.provider, Remembering) else nullcontext()
+        return self.provider.one_pass() if isinstance(self.provider, CachesReads) else nullcontext()
 
     @property
-    def recovery(self) -> Recovery:
+    def recovery(self) -> MachineRepair:
         repair = EngineRepair(self.cluster, self.provider, self.clock)
-        return Recovery(self.clock, lambda names: plan_start(self.provider, names), self.apply, repair)
+        return MachineRepair(self.clock, lambda names: plan_start(self.provider, names), self.apply, repair)
 
     def _partial_lists(self) -> AbstractContextManager[Collection[str]]:
         """Read what the provider can list. Yields the zones that are missing."""
-        return self.provider.partial_lists() if isinstance(self.provider, Tolerating) else nullcontext(())
+        return self.provider.partial_lists() if isinstance(self.provider, ListsPartially) else nullcontext(())
 
     def _look(self) -> View | Silence:
         with self._one_pass():
@@ -403,10 +405,10 @@ def render_scripts(cluster: Cluster, provider: Provider, say: Callable[[str], No
 
     thread = threading.Thread(target=ask, daemon=True)  # in a thread, because a cloud's library retries for minutes
     thread.start()
-    thread.join(ENGINE_ANSWER)
+    thread.join(VERSION_TIMEOUT)
     if scripts:
         return scripts
-    new = open_provider(cluster, say, engine=NEWEST).scripts()  # raises if the inventory is the reason
-    why = failed[0] if failed else f"no response within {ENGINE_ANSWER:g} s"
-    say(f"cannot find out the engine version of {cluster.name} ({why}): showing that of a new cluster, {NEWEST}")
+    new = open_provider(cluster, say, engine=NEWEST_ENGINE).scripts()  # raises if the inventory is the reason
+    why = failed[0] if failed else f"no response within {VERSION_TIMEOUT:g} s"
+    say(f"cannot find out the engine version of {cluster.name} ({why}): showing that of a new cluster, {NEWEST_ENGINE}")
     return new

@@ -25,7 +25,7 @@ KILLED = "killed"  # shown instead of `began`; never written, because a killed r
 NO_END = "the run ended without a result: it was killed, or its machine or disk failed"
 # Codes of errors that are raised before anything is changed.
 REFUSALS = frozenset({"guard", "declined", "protected", "change_in_flight"})
-LONGEST = 300  # characters of a detail
+MAX_DETAIL_LENGTH = 300  # characters of a detail
 
 
 class Trail:
@@ -65,7 +65,7 @@ class Trail:
             "node": self._node,
             "epoch": self.read_epoch(),
             "outcome": outcome,
-            "detail": redact(detail)[:LONGEST],
+            "detail": redact(detail)[:MAX_DETAIL_LENGTH],
             "id": secrets.token_hex(8),
             "run": self._lock.id,
         }
@@ -84,7 +84,7 @@ class Trail:
         return self._epoch_of_swarm
 
 
-OURS: dict[str, Trail] = {}  # the runs of this process, in any session, by the ID of their lock
+OWN_RUNS: dict[str, Trail] = {}  # the runs of this process, in any session, by the ID of their lock
 
 
 @contextmanager
@@ -93,7 +93,7 @@ def recorded(provider: Provider, lock: LockInfo, node: str | None = None, *, if_
 
     With `if_needed`, the start is recorded only by `begin`. A run without it leaves an event only if it fails.
     """
-    trail = OURS[lock.id] = Trail(provider, lock, node)
+    trail = OWN_RUNS[lock.id] = Trail(provider, lock, node)
     if not if_needed:
         trail.begin()
     try:
@@ -105,7 +105,7 @@ def recorded(provider: Provider, lock: LockInfo, node: str | None = None, *, if_
         if trail.begun:
             trail.record(DONE)
     finally:
-        del OURS[lock.id]
+        del OWN_RUNS[lock.id]
 
 
 @dataclass
@@ -136,16 +136,16 @@ def read_trail(provider: Provider, since: str = "") -> Sequence[Mapping[str, Any
     otherwise a run that starts or ends in between would be shown as killed.
     """
     events = provider.events(since)
-    if not (dead := _endless(events)):
+    if not (dead := _unfinished_runs(events)):
         return events
     holder = provider.holder()
-    dead -= {*OURS, *([holder.id] if holder else ())}
+    dead -= {*OWN_RUNS, *([holder.id] if holder else ())}
     events = provider.events(since)
-    dead &= _endless(events)
+    dead &= _unfinished_runs(events)
     return [{**event, "outcome": KILLED, "detail": NO_END} if _is_of(event, dead) else event for event in events]
 
 
-def _endless(events: Sequence[Mapping[str, Any]]) -> set[str]:
+def _unfinished_runs(events: Sequence[Mapping[str, Any]]) -> set[str]:
     began, ended = (
         {str(event["run"]) for event in events if event.get("run") and (event.get("outcome") == BEGAN) is begins}
         for begins in (True, False)
@@ -159,13 +159,13 @@ def _is_of(event: Mapping[str, Any], runs: set[str]) -> bool:
 
 def begin() -> None:
     """Record the start of all runs of this process, because they are about to change something."""
-    for trail in OURS.values():
+    for trail in OWN_RUNS.values():
         trail.begin()
 
 
 def flush() -> None:
     """Write the events that were kept, in all runs of this process."""
-    for trail in OURS.values():
+    for trail in OWN_RUNS.values():
         trail.flush()
 
 

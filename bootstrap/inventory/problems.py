@@ -9,9 +9,9 @@ from bootstrap.errors import UsageError
 from bootstrap.inventory.redaction import scrub
 from bootstrap.inventory.tree import Loc, Map, Place, cut, find, where
 
-LIMIT = 50  # number of problems that are shown at once
-KEPT = 1000  # limits the work for a file with very many problems
-LATER = "W080"  # the key is valid, but not implemented yet
+MAX_SHOWN = 50  # number of problems that are shown at once
+MAX_PROBLEMS = 1000  # limits the work for a file with very many problems
+NOT_IMPLEMENTED = "W080"  # the key is valid, but not implemented yet
 NOT_SET = "E067"  # a value of a stack is invalid without a variable, which only its deployment needs
 
 
@@ -38,7 +38,7 @@ class Problem:
 
     def as_error(self) -> Problem:
         """The problem as an error, for `--strict`. W080 stays a warning, because the file is correct."""
-        return self if self.code == LATER else replace(self, severity="error")
+        return self if self.code == NOT_IMPLEMENTED else replace(self, severity="error")
 
 
 def problem_at(file: str, place: Place, code: str, path: str, *, what: str, hint: str) -> Problem:
@@ -165,15 +165,15 @@ class Report:
         )
 
     def _add(self, at: tuple[str, Place], code: str, labels: Loc, what: str, hint: str) -> None:
-        if len(self.problems) < KEPT:
+        if len(self.problems) < MAX_PROBLEMS:
             self.problems.setdefault((at[1], code, what), problem_at(*at, code, where(labels), what=what, hint=hint))
 
 
 def shown_problems(problems: list[Problem]) -> tuple[Problem, ...]:
-    """The first `LIMIT` problems in file order. Errors take precedence over `NOT_SET`, and that over warnings."""
+    """The first `MAX_SHOWN` problems in file order. Errors take precedence over `NOT_SET`, and that over warnings."""
     errors = [problem for problem in problems if problem.severity == "error"]
-    errors = sorted(errors, key=lambda problem: problem.code == NOT_SET)[:LIMIT]
-    warnings = [problem for problem in problems if problem.severity != "error"][: LIMIT - len(errors)]
+    errors = sorted(errors, key=lambda problem: problem.code == NOT_SET)[:MAX_SHOWN]
+    warnings = [problem for problem in problems if problem.severity != "error"][: MAX_SHOWN - len(errors)]
     kept = {id(problem) for problem in (*errors, *warnings)}
     return tuple(problem for problem in problems if id(problem) in kept)
 

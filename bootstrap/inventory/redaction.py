@@ -19,7 +19,7 @@ TOKEN = re.compile(
 URL_PASSWORD = re.compile(r"://[^/\s:@]*:[^@\s/]+@")
 SECRET = re.compile(f"{TOKEN.pattern}|{URL_PASSWORD.pattern}", re.DOTALL)
 
-LONGEST = 48  # characters of a value in a message
+MAX_QUOTED_LENGTH = 48  # characters of a value in a message
 # `$VAR`, `${VAR}`, and the forms with a message or a default. Group 1 is the default.
 _VARIABLE = re.compile(r"(?<!\$)\$+(?:\{\w+(?::?(?:[-=+]([^{}]*)|\?[^{}]*))?\}|\w+)")
 
@@ -48,7 +48,7 @@ def scrub(text: str) -> str:
 def quoted(value: object) -> str:
     """A value for a message: in quotes, shortened, without secrets."""
     text = scrub(str(value))
-    return f"'{text[: LONGEST - 1]}…'" if len(text) > LONGEST else f"'{text}'"
+    return f"'{text[: MAX_QUOTED_LENGTH - 1]}…'" if len(text) > MAX_QUOTED_LENGTH else f"'{text}'"
 
 
 def _escaped(char: str) -> str:

@@ -14,8 +14,8 @@ from bootstrap.inventory.tree import Loc, find, plain
 from bootstrap.inventory.values import convert_variable
 
 EXTENSION = "x-"  # start of keys at the top that are ignored, as in compose files
-_ROUNDS = 20  # validation is repeated without the invalid values, because each round can hide errors of others
-_PER_ROUND = 200
+_MAX_ROUNDS = 20  # validation is repeated without the invalid values, because each round can hide errors of others
+_MAX_PER_ROUND = 200
 
 
 @cache
@@ -31,7 +31,7 @@ def inventory_block(names: tuple[str, ...]) -> type[Inventory]:
 def validate(report: Report) -> Inventory | None:
     """The file without the invalid values, which are reported. None if too much is invalid."""
     kind = inventory_block(tuple(name for name in NAMES if name in report.root.entries))
-    for _ in range(_ROUNDS):
+    for _ in range(_MAX_ROUNDS):
         file, mistakes = convert(kind, plain(report.root))
         if not mistakes:
             return file
@@ -43,7 +43,7 @@ def validate(report: Report) -> Inventory | None:
 def _report_invalid(report: Report, mistakes: Mistakes) -> bool:
     """Report the mistakes of one round and remove their values. False if another round is useless."""
     findings, converted = list[tuple[Finding, Loc]](), set[int]()
-    for loc, error in mistakes[:_PER_ROUND]:
+    for loc, error in mistakes[:_MAX_PER_ROUND]:
         node = find(report.root, loc).node
         if isinstance(error, WrongScalar) and (id(node) in converted or convert_variable(node)):
             converted.add(id(node))  # aliases share their node
@@ -55,7 +55,7 @@ def _report_invalid(report: Report, mistakes: Mistakes) -> bool:
         if problem.code == "E021" and problem.hint.startswith("did you mean"):
             report.ignore_missing((*loc[:-1], problem.hint.split("'")[1]))
     # With so many errors, the user has enough to correct, and further rounds would be slow.
-    return len(mistakes) <= _PER_ROUND and (report.drop(loc for _, loc in findings) or bool(converted))
+    return len(mistakes) <= _MAX_PER_ROUND and (report.drop(loc for _, loc in findings) or bool(converted))
 
 
 def unquoted(loc: Loc, kind: str) -> Finding | None:

@@ -24,7 +24,7 @@ _LEADING_ZERO = re.compile(r"[-+]?0[0-9]+")
 _VARIABLE = re.compile(r"\$\$\{|\$\{([^}]*)(\}?)")
 _REFERENCE = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)(?::-(.*))?", re.DOTALL)
 _WITHOUT_BRACES = re.compile(r"\$([A-Z_][A-Z0-9_]*)")  # lower case is usual for variables of nginx and others
-_DIGITS = 30  # more than any valid number has; int() raises an error for more than 4,300 digits
+_MAX_DIGITS = 30  # more than any valid number has; int() raises an error for more than 4,300 digits
 
 SECRET_HINT = "use a reference (env, file, command, ssm, gsm) or a docker secret"  # noqa: S105 - not a secret
 
@@ -128,9 +128,9 @@ def parse_scalar(text: str) -> Any:
         what = f"{quoted(text)} is {'a different number in YAML 1.1' if _octal(text) else 'an ambiguous number'}"
         raise InvalidValue("E020", what, "remove the leading zero, or put it in quotes")
     if _INT.fullmatch(text):
-        return int(text[:_DIGITS])
+        return int(text[:_MAX_DIGITS])
     if _BASED.fullmatch(text):
-        return int(text[:_DIGITS], 0)
+        return int(text[:_MAX_DIGITS], 0)
     if _SPECIAL.fullmatch(text):
         raise InvalidValue("E022", f"{quoted(text)} is not a finite number", "write a finite number")
     if _FLOAT.fullmatch(text):

@@ -20,11 +20,11 @@ from bootstrap.errors import BootstrapError
 TOP = "bootstrap"
 INSIDE = "inside"
 OUTSIDE = "outside"
-USED = {"cpu", "cpuset", "io", "memory", "pids"}  # the controllers that engines need in v2
+CONTROLLERS = {"cpu", "cpuset", "io", "memory", "pids"}  # the controllers that engines need in v2
 # On a busy machine, all hosts together get this many times the CPU time of any other process group. Swarm changes its leader
 # if managers have to wait for too long.
-SHARE = 8
-GONE = 60.0  # seconds for killed processes to end: usually a moment, but longer if their disk does not respond
+CPU_WEIGHT_FACTOR = 8
+KILL_TIMEOUT = 60.0  # seconds for killed processes to end: usually a moment, but longer if their disk does not respond
 MODES = {"rw", "ro", "xattr"}  # mount options that are not controllers
 
 
@@ -130,7 +130,7 @@ class Group:
                 return state.read_text().strip() in {"1", "FROZEN", "FREEZING"}
         return False
 
-    def destroy(self, timeout: float = GONE) -> None:
+    def destroy(self, timeout: float = KILL_TIMEOUT) -> None:
         """Kill all processes and remove the group. Raises BootstrapError if this takes more than `timeout` seconds."""
         self._kill(timeout)
         deadline = time.monotonic() + timeout
@@ -186,15 +186,15 @@ def _enter(tree: Hierarchy, folder: Path) -> None:
 def _delegate(tree: Hierarchy, folder: Path) -> None:
     if not tree.unified:
         return
-    for controller in USED & set((folder / "cgroup.controllers").read_text().split()):
+    for controller in CONTROLLERS & set((folder / "cgroup.controllers").read_text().split()):
         _write(folder / "cgroup.subtree_control", f"+{controller}")
 
 
 def _prefer(tree: Hierarchy) -> None:
     if tree.unified:
-        _write(tree.path / TOP / "cpu.weight", str(100 * SHARE))
+        _write(tree.path / TOP / "cpu.weight", str(100 * CPU_WEIGHT_FACTOR))
     elif "cpu" in tree.controllers:
-        _write(tree.path / TOP / "cpu.shares", str(1024 * SHARE))
+        _write(tree.path / TOP / "cpu.shares", str(1024 * CPU_WEIGHT_FACTOR))
 
 
 def _write(path: Path, text: str) -> None:

@@ -25,7 +25,7 @@ PACKAGES = {
     "setsid": "util-linux",
 }
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8"}
-POLL = 0.01  # seconds between two checks of `wait`
+POLL_INTERVAL = 0.01  # seconds between two checks of `wait`
 
 
 def available(program: str) -> bool:
@@ -100,7 +100,7 @@ def wait(done: Callable[[], bool], *, timeout: float) -> bool:
     while not done():
         if time.monotonic() > deadline:
             return False
-        time.sleep(POLL)
+        time.sleep(POLL_INTERVAL)
     return True
 
 

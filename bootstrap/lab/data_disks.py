@@ -16,7 +16,7 @@ from bootstrap.lab.records import HostRecord
 
 RECORD = "disk.json"
 SET_CAPACITY = 0x4C07  # loop(4): read the size of the file again
-LET_GO = 30.0  # seconds for the kernel to release the disk of a host that has ended
+RELEASE_TIMEOUT = 30.0  # seconds for the kernel to release the disk of a host that has ended
 
 
 def folder(cluster: str, disk_id: str) -> Path:
@@ -97,7 +97,7 @@ def attached(record: HostRecord) -> Iterator[int | None]:
         return
     home = folder(record.cluster, record.data)
     missing = BootstrapError(
-        f"its data disk {record.data} is gone", where=record.hostname, fix=_REPLACE, code="disk_lost"
+        f"its data disk {record.data} is gone", where=record.hostname, fix=_REPLACE_HINT, code="disk_lost"
     )
     with records.locked(home, missing):
         if not (home / paths.DISK).exists():
@@ -110,10 +110,10 @@ def attached(record: HostRecord) -> Iterator[int | None]:
         os.close(device)
 
 
-_REPLACE = "restore its file; or run `bootstrap up FILE --new-disks`, then `bootstrap replace` for this host"
+_REPLACE_HINT = "restore its file; or run `bootstrap up FILE --new-disks`, then `bootstrap replace` for this host"
 
 
 def _wait_until_free(cluster: str, disk_id: str) -> None:
-    if not command.wait(lambda: not is_in_use(cluster, disk_id), timeout=LET_GO):
+    if not command.wait(lambda: not is_in_use(cluster, disk_id), timeout=RELEASE_TIMEOUT):
         fix = "find its device with `losetup -a`, unmount and detach it, then run the same command again"
         raise BootstrapError("the data disk is still in use", where=disk_id, fix=fix, code="disk_held")

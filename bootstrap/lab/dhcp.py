@@ -16,10 +16,10 @@ MAC_LENGTH = 6
 SERVER_PORT = 67
 CLIENT_PORT = 68
 BROADCAST = 0x8000  # the flag with which a client asks for broadcast answers
-EVERYBODY = "255.255.255.255"
-NOWHERE = bytes(4)
-LEASE = 3600  # seconds
-SHORTEST = 300  # bytes; some clients drop shorter BOOTP packets
+ALL_HOSTS = "255.255.255.255"
+NO_ADDRESS = bytes(4)
+LEASE_DURATION = 3600  # seconds
+MIN_PACKET_SIZE = 300  # bytes; some clients drop shorter BOOTP packets
 
 # Message types
 DISCOVER = 1
@@ -99,7 +99,7 @@ def parse(packet: bytes) -> Message | None:
 def answer(packet: bytes, network: Network, lease: Callable[[str], str | None]) -> Answer | None:
     """Return the reply to a packet, or None. `lease` returns the address of a MAC, or None if it is unknown."""
     message = parse(packet)
-    if message is None or message.relay != NOWHERE:  # a fabric is one network, so there are no relays
+    if message is None or message.relay != NO_ADDRESS:  # a fabric is one network, so there are no relays
         return None
     leased = lease(message.mac)
     if leased is None:
@@ -110,7 +110,7 @@ def answer(packet: bytes, network: Network, lease: Callable[[str], str | None]) 
     if message.kind == REQUESTED:
         return _requested(message, network, address)
     if message.kind == INFORM:  # the client has an address and asks for the other settings
-        return _reply(message, network, ACK, NOWHERE)
+        return _reply(message, network, ACK, NO_ADDRESS)
     return None  # DECLINE and RELEASE have no effect, because addresses are fixed
 
 
@@ -128,7 +128,7 @@ def _reply(message: Message, network: Network, kind: int, address: bytes) -> Ans
     options: list[Option] = [
         (KIND, bytes([kind])),
         (SERVER, server),
-        *([(LEASE_TIME, struct.pack("!I", LEASE))] if address != NOWHERE else []),
+        *([(LEASE_TIME, struct.pack("!I", LEASE_DURATION))] if address != NO_ADDRESS else []),
         (MASK, network.subnet.netmask.packed),
         (ROUTER, server),
         (DNS, server),
@@ -137,14 +137,14 @@ def _reply(message: Message, network: Network, kind: int, address: bytes) -> Ans
         (BROADCAST_ADDRESS, network.subnet.broadcast_address.packed),
     ]
     # A client without an address cannot answer ARP yet, so it gets a broadcast.
-    to = EVERYBODY if message.client == NOWHERE or message.flags & BROADCAST else str(IPv4Address(message.client))
+    to = ALL_HOSTS if message.client == NO_ADDRESS or message.flags & BROADCAST else str(IPv4Address(message.client))
     return Answer(_packet(message, options, server, message.client, address), to, CLIENT_PORT)
 
 
 def _refusal(message: Message, network: Network) -> Answer:
     server = network.server.packed
     options: list[Option] = [(KIND, bytes([NAK])), (SERVER, server)]
-    return Answer(_packet(message, options, server, NOWHERE, NOWHERE), EVERYBODY, CLIENT_PORT)
+    return Answer(_packet(message, options, server, NO_ADDRESS, NO_ADDRESS), ALL_HOSTS, CLIENT_PORT)
 
 
 def _packet(message: Message, options: list[Option], server: bytes, client: bytes, address: bytes) -> bytes:
@@ -154,7 +154,7 @@ def _packet(message: Message, options: list[Option], server: bytes, client: byte
     )  # fmt: skip
     echoed = [(CLIENT, message.options[CLIENT])] if CLIENT in message.options else []  # RFC 6842
     body = b"".join(bytes([code, len(value)]) + value for code, value in [*options, *echoed])
-    return (head + body + bytes([END])).ljust(SHORTEST, b"\0")
+    return (head + body + bytes([END])).ljust(MIN_PACKET_SIZE, b"\0")
 
 
 def _options(data: bytes) -> dict[int, bytes]:

@@ -16,12 +16,12 @@ from bootstrap.lab.records import HostRecord
 
 FULL = "full"  # marker in the host's directory: the disk stays full after a reboot, until `heal`
 BALLAST = "var/lib/full"  # on the host; init.py deletes it at the next boot without the marker
-DEFAULT = 20 << 30  # bytes; the file is sparse, so it uses only the space of written data
-BIGGEST = 1 << 30  # bytes; first step when the disk is filled
-SMALLEST = 4096  # bytes; last step, one block
-LET_GO = 120.0  # seconds for the kernel to release a disk, which can take long if it still has data to write
-UNREPAIRED = 4  # e2fsck(8): errors remain if the exit code is this or higher
-CONTROL = Path("/dev/loop-control")
+DEFAULT_SIZE = 20 << 30  # bytes; the file is sparse, so it uses only the space of written data
+MAX_FILL_STEP = 1 << 30  # bytes; first step when the disk is filled
+MIN_FILL_STEP = 4096  # bytes; last step, one block
+RELEASE_TIMEOUT = 120.0  # seconds for the kernel to release a disk, which can take long if it still has data to write
+EXIT_UNREPAIRED = 4  # e2fsck(8): errors remain if the exit code is this or higher
+LOOP_CONTROL = Path("/dev/loop-control")
 # -m 0: no blocks are reserved for root, so a full disk is full for dockerd too. A small journal and lazily created
 # inode tables keep a new disk small; it would otherwise use 300 MB.
 MKFS = ("mkfs.ext4", "-q", "-F", "-m", "0", "-J", "size=16", "-E", "nodiscard,lazy_itable_init=1,lazy_journal_init=1")
@@ -29,12 +29,12 @@ MKFS = ("mkfs.ext4", "-q", "-F", "-m", "0", "-J", "size=16", "-E", "nodiscard,la
 
 def available() -> bool:
     """Return whether this machine supports separate disks for hosts. Otherwise they share the machine's disk."""
-    return CONTROL.exists() and command.available("mkfs.ext4")
+    return LOOP_CONTROL.exists() and command.available("mkfs.ext4")
 
 
 def size(wanted: int | None) -> int:
     """Convert the disk size of the inventory from GiB to bytes, or return the default. 0 means no separate disk."""
-    return (wanted << 30 if wanted else DEFAULT) if available() else 0
+    return (wanted << 30 if wanted else DEFAULT_SIZE) if available() else 0
 
 
 def make(folder: Path, size: int) -> None:
@@ -63,11 +63,11 @@ def repair(folder: Path) -> None:
     """
     if not (folder / DISK).exists():
         return
-    if not command.wait(lambda: not is_in_use(folder), timeout=LET_GO):
+    if not command.wait(lambda: not is_in_use(folder), timeout=RELEASE_TIMEOUT):
         fix = "run the same command again; if the error persists, check `losetup -a` and reboot this machine"
         raise BootstrapError("the host's disk is still in use", where=folder.name, fix=fix, code="disk_held")
     for how in ("-p", "-y"):  # first only safe repairs, then all, because there is no other copy
-        if (result := command.attempt(["e2fsck", how, str(folder / DISK)])).code < UNREPAIRED:
+        if (result := command.attempt(["e2fsck", how, str(folder / DISK)])).code < EXIT_UNREPAIRED:
             return
     raise command.failed(["e2fsck", "-y", str(folder / DISK)], result)
 
@@ -121,8 +121,8 @@ def _take_all(file: Path) -> None:
     """Reserve blocks for `file` in decreasing steps, without writing them."""
     descriptor = os.open(file, os.O_CREAT | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
     try:
-        end, step = os.fstat(descriptor).st_size, BIGGEST
-        while step >= SMALLEST:
+        end, step = os.fstat(descriptor).st_size, MAX_FILL_STEP
+        while step >= MIN_FILL_STEP:
             try:
                 os.posix_fallocate(descriptor, end, step)
                 end += step

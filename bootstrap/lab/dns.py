@@ -17,7 +17,7 @@ RESPONSE = 0x8000
 AUTHORITATIVE = 0x0400
 RECURSION_WANTED = 0x0100
 RECURSION_OFFERED = 0x0080
-OPERATION = 0x7800  # the bits of the operation code; zero is a query
+OPCODE_MASK = 0x7800  # the bits of the operation code; zero is a query
 NOERROR = 0
 FORMERR = 1
 SERVFAIL = 2
@@ -31,18 +31,18 @@ ANY = 255
 INTERNET = 1
 ASKED_NAME = b"\xc0\x0c"  # a pointer to the question's name, which always starts at byte 12
 TTL = 5  # seconds; short, because another host can get the address
-LONGEST_NAME = 255
+MAX_NAME_LENGTH = 255
 
-NOWHERE = ("invalid", "localhost", "onion", "alt")  # names that no resolver can know (RFC 6761, 7686, 9476)
+RESERVED_DOMAINS = ("invalid", "localhost", "onion", "alt")  # names that no resolver can know (RFC 6761, 7686, 9476)
 REVERSE = ".in-addr.arpa"
 Address = tuple[str, int]
 PORT = 53
-PATIENCE = 1.0  # seconds for a resolver's answer
-GRUDGE = 30.0  # seconds for which an unanswered name is refused at once
-RETRY = 5.0  # seconds between two tests while no resolver responds
-GLANCE = 0.1  # seconds that a client waits for such a test
-MOST = 256  # maximum number of pending questions
-CODE = 0x000F
+RESOLVER_TIMEOUT = 1.0  # seconds for a resolver's answer
+NEGATIVE_CACHE_TTL = 30.0  # seconds for which an unanswered name is refused at once
+PROBE_INTERVAL = 5.0  # seconds between two tests while no resolver responds
+PROBE_TIMEOUT = 0.1  # seconds that a client waits for such a test
+MAX_PENDING = 256  # maximum number of pending questions
+CODE_MASK = 0x000F
 
 
 @dataclass(frozen=True)
@@ -75,7 +75,7 @@ def answer(packet: bytes, names: Mapping[str, str], domain: str, subnet: IPv4Net
     `names` contains the addresses of this fabric by name, in lower case. `domain` and `subnet` are the fabric's own.
     """
     query = parse(packet)
-    if query is None or query.flags & OPERATION:
+    if query is None or query.flags & OPCODE_MASK:
         return refusal(packet)
     if query.family != INTERNET:
         return reply(query, REFUSED)
@@ -105,8 +105,8 @@ def refusal(packet: bytes) -> bytes:
     number, flags, *_ = HEAD.unpack_from(packet)
     if flags & RESPONSE:
         return b""  # replying to a response could cause an endless loop
-    code = NOTIMP if flags & OPERATION else FORMERR
-    return HEAD.pack(number, RESPONSE | flags & (OPERATION | RECURSION_WANTED) | RECURSION_OFFERED | code, 0, 0, 0, 0)
+    code = NOTIMP if flags & OPCODE_MASK else FORMERR
+    return HEAD.pack(number, RESPONSE | flags & (OPCODE_MASK | RECURSION_WANTED) | RECURSION_OFFERED | code, 0, 0, 0, 0)
 
 
 def encoded(name: str) -> bytes:
@@ -117,7 +117,7 @@ def encoded(name: str) -> bytes:
 def _name_end(packet: bytes) -> int | None:
     """Return the end of the question's name; None if it is incomplete, too long or compressed, which is not allowed."""
     at = HEAD.size
-    while at < len(packet) and at - HEAD.size < LONGEST_NAME:
+    while at < len(packet) and at - HEAD.size < MAX_NAME_LENGTH:
         length = packet[at]
         if length == 0:
             return at + 1
@@ -142,7 +142,7 @@ def _inside(name: str, domain: str, subnet: IPv4Network) -> bool:
         return bool(name)
     if (address := _asked_address(name)) is not None:
         return address in subnet or address.is_loopback or address.is_link_local
-    return any(f".{name}".endswith(f".{suffix}") for suffix in (domain, *NOWHERE))
+    return any(f".{name}".endswith(f".{suffix}") for suffix in (domain, *RESERVED_DOMAINS))
 
 
 def _reverse(name: str, names: Mapping[str, str]) -> str | None:
@@ -221,7 +221,7 @@ class Forwarder:
             self._refused.clear()
         self._heard, self._silent = now, False
         number, flags, *_ = HEAD.unpack_from(packet)
-        if flags & CODE not in {NOERROR, NXDOMAIN}:
+        if flags & CODE_MASK not in {NOERROR, NXDOMAIN}:
             pending.poor[source[0]] = packet
             if len(pending.poor) < len(pending.asked):
                 return []
@@ -239,14 +239,14 @@ class Forwarder:
 
     def _send(self, query: Query, client: Address | None, now: float) -> list[Send]:
         asked = tuple(dict.fromkeys(self._resolvers()))
-        if not asked or len(self._pending) >= MOST:
+        if not asked or len(self._pending) >= MAX_PENDING:
             return []
         number = self._number() & 0xFFFF
         while number in self._pending:
             number = (number + 1) & 0xFFFF
-        deadline = now + (GLANCE if self._silent else PATIENCE)
+        deadline = now + (PROBE_TIMEOUT if self._silent else RESOLVER_TIMEOUT)
         self._pending[number] = Pending(query, client, asked, now, deadline)
-        self._next_try = now + RETRY
+        self._next_try = now + PROBE_INTERVAL
         packet = HEAD.pack(number, query.flags, 1, 0, 0, 0) + query.question
         return [Send(packet, (address, PORT), outside=True) for address in asked]
 
@@ -264,19 +264,19 @@ class Forwarder:
 
     def _give_up(self, number: int, pending: Pending, now: float) -> list[Send]:
         client, pending.client = pending.client, None
-        if now < pending.sent + PATIENCE:  # only the client's short wait is over; the answer may still arrive
-            pending.deadline = pending.sent + PATIENCE
+        if now < pending.sent + RESOLVER_TIMEOUT:  # only the client's short wait is over; the answer may still arrive
+            pending.deadline = pending.sent + RESOLVER_TIMEOUT
             return [_refuse(pending.query, client)] if client else []
         del self._pending[number]
         if client and pending.poor:
             return [_passed_on(next(iter(pending.poor.values())), pending.query, client)]
         # One unanswered name does not mean that the resolvers are silent, because some drop certain questions.
-        quiet, is_test = self._heard < now - GRUDGE, not pending.query.name
+        quiet, is_test = self._heard < now - NEGATIVE_CACHE_TTL, not pending.query.name
         self._silent = self._silent or (quiet and is_test)
         test = self.try_out(now) if quiet and not self._silent else []
         self._refused = {key: until for key, until in self._refused.items() if until > now}
         if client:
-            self._refused[pending.query.name, pending.query.kind] = now + GRUDGE
+            self._refused[pending.query.name, pending.query.kind] = now + NEGATIVE_CACHE_TTL
         return [*([_refuse(pending.query, client)] if client else []), *test]
 
 

@@ -16,7 +16,7 @@ from bootstrap.lab.records import FabricRecord, HostRecord
 
 PACKAGE_ROOT = Path(__file__).parents[2]  # added to PYTHONPATH, because `bootstrap` may not be installed
 SERVICES = "services"  # name of the services' control group; no host has it, because host names contain a hyphen
-START = 30.0  # seconds for the services to start on a busy machine; 0.3 on an idle one
+START_TIMEOUT = 30.0  # seconds for the services to start on a busy machine; 0.3 on an idle one
 FILES = ("services.pid", "services.ready", "services.log", network.PARTITION, "fabric.json")
 BRIDGES = Path("/proc/sys/net/bridge")  # exists if the kernel module br_netfilter is loaded
 SYSTEMD = Path("/run/systemd/system")  # exists if this machine runs systemd, see sd_booted(3)
@@ -71,7 +71,7 @@ def _new(cluster: str, uid: str, subnet: IPv4Network) -> FabricRecord:
 
 def restore(member: HostRecord) -> None:
     """Write the lost record of a network again, for its existing hosts. `member` is one of them."""
-    subnet = IPv4Network(f"{member.address}/{network.SIZE}", strict=False)
+    subnet = IPv4Network(f"{member.address}/{network.PREFIX_LENGTH}", strict=False)
     records.save_fabric(paths.cluster_dir(member.cluster), _new(member.cluster, member.uid, subnet))
 
 
@@ -233,8 +233,8 @@ def _serve(record: FabricRecord) -> None:
     environment = {"DOORS": doors, "PYTHONPATH": str(PACKAGE_ROOT), "BOOTSTRAP_CACHE_DIR": str(paths.images())}
     command.detach(["sh", "-c", enter, "sh", *daemon], log, environment)
     reach("fabric.detached")
-    command.wait(lambda: bool(group.pids()), timeout=START)
-    command.wait(lambda: ready.exists() or not group.pids(), timeout=START)
+    command.wait(lambda: bool(group.pids()), timeout=START_TIMEOUT)
+    command.wait(lambda: ready.exists() or not group.pids(), timeout=START_TIMEOUT)
     if not ready.exists():
         raise command.start_error("the services of the network did not start", record.cluster, log)
 

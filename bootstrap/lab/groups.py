@@ -26,7 +26,7 @@ from bootstrap.lab.roster import Roster
 PATHS = {"/bootstrap/v1/groups": "GET"} | {
     f"/bootstrap/v1/{verb}": "POST" for verb in ("resize", "terminate", "release")
 }
-AGAIN = 15.0  # seconds until a failed job is tried again
+RETRY_INTERVAL = 15.0  # seconds until a failed job is tried again
 
 
 class GroupController:
@@ -113,7 +113,7 @@ class GroupController:
                     self._jobs.difference_update(jobs)
             elif jobs:
                 self._log(f"groups: failed, will be tried again: {', '.join(jobs)}")
-                threading.Timer(AGAIN, self._due.set).start()
+                threading.Timer(RETRY_INTERVAL, self._due.set).start()
 
     def _run(self, jobs: list[str]) -> bool:
         """Run one process for these jobs, with signals that are not blocked. Return whether all of them succeeded."""

@@ -17,12 +17,12 @@ from bootstrap.errors import BootstrapError
 from bootstrap.lab import cgroups, command, disk, image, network, paths, records, short_boot, state
 from bootstrap.lab.records import HostRecord
 from bootstrap.lab.state import folder, group, init_of, running, switch
-from bootstrap.remote.runner import Result, shown
+from bootstrap.remote.runner import Result, format_command
 
-UNPLUG = 2.0  # seconds for a supervisor to end after its host
+END_TIMEOUT = 2.0  # seconds for a supervisor to end after its host
 IMAGE = "image"  # a file in a host's directory: the path of the image that the host's disk is based on
-DISK = ("upper", "work", "docker", "containerd", "settings")
-FIRST = 11  # lower numbers are reserved for the gateway, this machine and future use
+DISK_FOLDERS = ("upper", "work", "docker", "containerd", "settings")
+FIRST_HOST_NUMBER = 11  # lower numbers are reserved for the gateway, this machine and future use
 
 ENVIRONMENT = {**command.ENVIRONMENT, "HOME": "/root", "USER": "root", "LANG": "C.UTF-8"}
 NAMESPACES = ("--mount", "--uts", "--ipc", "--net", "--cgroup", "--pid")
@@ -31,8 +31,8 @@ NAMESPACES = ("--mount", "--uts", "--ipc", "--net", "--cgroup", "--pid")
 # The `exit` keeps the shell from replacing itself with the command.
 FORK = ("/bin/sh", "-c", 'trap : TERM; "$@"; exit $?', "sh")
 # Dropped as in init.py: otherwise `date -s` on the host would set this machine's clock.
-WITHOUT = ("setpriv", "--bounding-set=-sys_module,-sys_time,-syslog")
-GRACE = 1.0  # seconds between terminating a command and killing it
+DROP_CAPABILITIES = ("setpriv", "--bounding-set=-sys_module,-sys_time,-syslog")
+KILL_DELAY = 1.0  # seconds between terminating a command and killing it
 
 
 def new_instance() -> str:
@@ -125,7 +125,7 @@ def wipe(record: HostRecord) -> HostRecord:
             raise BootstrapError("cannot wipe a host that is on", where=record.hostname, fix=fix)
         group(record).destroy()  # processes can remain if the supervisor has ended
         disk.remove(folder(record))
-        for name in DISK:
+        for name in DISK_FOLDERS:
             records.remove(folder(record) / name)
         (folder(record) / IMAGE).unlink(missing_ok=True)  # the new disk uses the present image
         return _make(
@@ -146,7 +146,7 @@ def _pull(host: cgroups.Group) -> None:
     with suppress(ProcessLookupError):
         os.kill(pid, signal.SIGKILL)
     host.freeze(False)
-    command.wait(lambda: not host.pids(), timeout=UNPLUG)
+    command.wait(lambda: not host.pids(), timeout=END_TIMEOUT)
 
 
 def discard(cluster: str, hostname: str, address: str | None = None) -> None:
@@ -161,7 +161,7 @@ def discard(cluster: str, hostname: str, address: str | None = None) -> None:
         command.attempt(["ip", "-n", paths.fabric_namespace(cluster), "link", "del", network.port(address)])
     reach("host.unplugged")
     home = paths.host_dir(cluster, hostname)
-    command.wait(lambda: not disk.is_in_use(home), timeout=UNPLUG)
+    command.wait(lambda: not disk.is_in_use(home), timeout=END_TIMEOUT)
     for name in (paths.COPY, paths.RECORD):  # before the disk, so that a partly deleted disk belongs to no host
         (home / name).unlink(missing_ok=True)
     reach("host.forgotten")
@@ -170,7 +170,7 @@ def discard(cluster: str, hostname: str, address: str | None = None) -> None:
 
 def pick_address(subnet: IPv4Network, taken: Collection[str]) -> str:
     """Return the lowest host address that is not in `taken`. Raises BootstrapError if there is none."""
-    for number in range(int(subnet.network_address) + FIRST, int(subnet.broadcast_address)):
+    for number in range(int(subnet.network_address) + FIRST_HOST_NUMBER, int(subnet.broadcast_address)):
         if (address := str(IPv4Address(number))) not in taken:
             return address
     what = f"the network {subnet} has no free address"
@@ -245,7 +245,7 @@ def enter(record: HostRecord) -> list[str]:
 
 
 def _enter(pid: int) -> list[str]:
-    return [*WITHOUT, "nsenter", f"--target={pid}", *NAMESPACES, "--no-fork", "--root", "--wd", "--", *FORK]
+    return [*DROP_CAPABILITIES, "nsenter", f"--target={pid}", *NAMESPACES, "--no-fork", "--root", "--wd", "--", *FORK]
 
 
 def _pid(record: HostRecord) -> int:
@@ -298,7 +298,7 @@ class HostRunner:
 
     def _failed(self, argv: Sequence[str], what: str, code: str) -> BootstrapError:
         fix = f"check the host with `bootstrap logs FILE {self.record.hostname}`, then run the same command again"
-        return BootstrapError(f"`{shown(argv)}` {what}", where=self.record.hostname, fix=fix, code=code)
+        return BootstrapError(f"`{format_command(argv)}` {what}", where=self.record.hostname, fix=fix, code=code)
 
 
 def _end(process: subprocess.Popen[str]) -> None:
@@ -307,7 +307,7 @@ def _end(process: subprocess.Popen[str]) -> None:
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGTERM)
         try:
-            process.wait(GRACE)
+            process.wait(KILL_DELAY)
         except subprocess.TimeoutExpired:
             os.killpg(process.pid, signal.SIGKILL)
             process.wait()

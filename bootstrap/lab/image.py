@@ -84,12 +84,14 @@ FILES: Mapping[str, str] = {
         "apt: {preserve_sources_list: true}\n"
     ),
 }
-DEFAULT = "http://deb.debian.org/debian"
+DEFAULT_MIRROR = "http://deb.debian.org/debian"
 KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
-KEPT = re.compile(r"^(Acquire::(?:https?|ftp)::(?:[^ ]*::)?Proxy|Acquire::Check-(?:Valid-Until|Date)) \"(.*)\";$")
+APT_SETTING = re.compile(
+    r"^(Acquire::(?:https?|ftp)::(?:[^ ]*::)?Proxy|Acquire::Check-(?:Valid-Until|Date)) \"(.*)\";$"
+)
 Say = Callable[[str], None]
 UNITS = "etc/systemd/system"
-OWN = ("var/lib/dbus/machine-id", "etc/resolv.conf", "etc/hostname")  # files that each host creates itself
+OWN_FILES = ("var/lib/dbus/machine-id", "etc/resolv.conf", "etc/hostname")  # files that each host creates itself
 STEPS = {  # mmdebstrap's output, and our progress lines
     "I: downloading packages with apt": "downloading packages",
     "I: extracting archives": "unpacking",
@@ -118,14 +120,14 @@ class Recipe:
         return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:12]
 
 
-STALE = 'Acquire::Check-Valid-Until "false"'  # mirrors often have copies of sid whose date has expired
+ALLOW_EXPIRED = 'Acquire::Check-Valid-Until "false"'  # mirrors often have copies of sid whose date has expired
 
 RECIPES = {
     image.name: image
     for image in (
         Recipe("debian-13", "trixie", (*PACKAGES, "docker-cli")),
         Recipe("debian-12", "bookworm", PACKAGES),
-        Recipe("debian-sid", "sid", (*PACKAGES, "docker-cli"), updates=False, unified=True, options=(STALE,)),
+        Recipe("debian-sid", "sid", (*PACKAGES, "docker-cli"), updates=False, unified=True, options=(ALLOW_EXPIRED,)),
     )
 }
 
@@ -163,16 +165,16 @@ def apt_lines(suite: str, sources: list[str], *, updates: bool) -> list[str]:
     security = next((address for address in plain if re.search(r"/debian-security$", address)), None)
     trust = f"[signed-by={KEYRING}] " if KEYRING.exists() else ""
     suites = f"{suite} {suite}-updates" if updates else suite
-    lines = [f"deb {trust}{archive or DEFAULT} {suites} main"]
+    lines = [f"deb {trust}{archive or DEFAULT_MIRROR} {suites} main"]
     # With a mirror that has no security updates, others may be unreachable.
     if updates and (security or archive is None):
-        lines.append(f"deb {trust}{security or DEFAULT + '-security'} {suite}-security main")
+        lines.append(f"deb {trust}{security or DEFAULT_MIRROR + '-security'} {suite}-security main")
     return lines
 
 
 def apt_settings(dump: str) -> list[str]:
     """Return the settings in the output of `apt-config dump` that downloads may need: proxies and date checks."""
-    return [f'{match[1]} "{match[2]}"' for line in dump.splitlines() if (match := KEPT.match(line)) and match[2]]
+    return [f'{match[1]} "{match[2]}"' for line in dump.splitlines() if (match := APT_SETTING.match(line)) and match[2]]
 
 
 def apt_options() -> list[str]:
@@ -261,7 +263,7 @@ def _build(wanted: Recipe, target: Path, say: Say, lock: int) -> None:
 
 
 # mmdebstrap mounts /proc, /sys and /dev. In separate namespaces, a killed build leaves neither mounts nor processes.
-ALONE = ("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--")
+IN_NAMESPACES = ("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--")
 
 
 def mmdebstrap(wanted: Recipe, folder: Path) -> list[str]:
@@ -269,7 +271,7 @@ def mmdebstrap(wanted: Recipe, folder: Path) -> list[str]:
     dropped = [f"--dpkgopt=path-exclude=/usr/share/{folder}/*" for folder in SLIM]
     options = [*apt_options(), *wanted.options, 'Acquire::Languages "none"', 'Acquire::Retries "3"']
     return [
-        *ALONE, "mmdebstrap", "--mode=root", "--variant=apt", "--dpkgopt=force-unsafe-io", *dropped,
+        *IN_NAMESPACES, "mmdebstrap", "--mode=root", "--variant=apt", "--dpkgopt=force-unsafe-io", *dropped,
         *(f"--aptopt={option}" for option in dict.fromkeys(options)), f"--include={','.join(wanted.packages)}",
         wanted.suite, str(folder), *apt_lines(wanted.suite, apt_sources(), updates=wanted.updates),
     ]  # fmt: skip
@@ -316,7 +318,7 @@ def customise(root: Path, wanted: Recipe) -> None:
             (wants / unit).unlink(missing_ok=True)
     for unit, target_wants in ENABLED.items():
         _link(root / UNITS / target_wants / unit, f"/lib/systemd/system/{unit}")
-    for file in (*root.glob("etc/ssh/ssh_host_*"), *root.glob("var/log/*.log"), *(root / name for name in OWN)):
+    for file in (*root.glob("etc/ssh/ssh_host_*"), *root.glob("var/log/*.log"), *(root / name for name in OWN_FILES)):
         file.unlink(missing_ok=True)
 
 

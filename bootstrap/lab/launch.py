@@ -12,13 +12,13 @@ from concurrent.futures import ThreadPoolExecutor
 from bootstrap.errors import BootstrapError
 from bootstrap.lab import host, paths, power, records, sysctl
 
-PARALLEL = 8  # hosts
+PARALLEL_JOBS = 8  # hosts
 
 
 def main(arguments: Sequence[str]) -> int:
     """Run all jobs in parallel. Return 1 if one failed."""
     cluster, *jobs = arguments
-    with ThreadPoolExecutor(PARALLEL) as threads:
+    with ThreadPoolExecutor(PARALLEL_JOBS) as threads:
         return int(not all(threads.map(lambda job: _run(cluster, job), jobs)))
 
 

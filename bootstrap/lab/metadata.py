@@ -22,13 +22,13 @@ from bootstrap.lab.roster import Roster
 
 HEADER = "x-bootstrap-metadata"
 JSON = "application/json"
-READING = ("GET", "HEAD")
+READ_METHODS = ("GET", "HEAD")
 ADDRESS = ("169.254.169.254", 80)
-PATIENCE = 10.0  # seconds for the next bytes, so that a frozen host does not block a thread
-LARGEST_HEAD = 16 * 1024  # bytes
-LARGEST_BODY = 64 * 1024  # bytes
-MOST = 256  # maximum number of threads, which limits the memory
-REMEMBERED = 4096  # maximum number of remembered outcomes
+READ_TIMEOUT = 10.0  # seconds for the next bytes, so that a frozen host does not block a thread
+MAX_HEAD_SIZE = 16 * 1024  # bytes
+MAX_BODY_SIZE = 64 * 1024  # bytes
+MAX_THREADS = 256  # maximum number of threads, which limits the memory
+MAX_OUTCOMES = 4096  # maximum number of remembered outcomes
 
 
 @dataclass(frozen=True)
@@ -69,7 +69,7 @@ class BootstrapTree:
 
     def answer(self, request: Request, host: HostRecord, roster: Roster) -> Response:
         """Return JSON, or 403 without the header or the permission."""
-        if request.method not in READING:
+        if request.method not in READ_METHODS:
             return plain(405, "only GET and HEAD are allowed")
         if refused := refuse(request):
             return refused
@@ -95,7 +95,7 @@ class SeedTree:
 
     def answer(self, request: Request, host: HostRecord, roster: Roster) -> Response:
         """Return a file of the seed. All files exist, because cloud-init repeats a request ten times after a 404."""
-        if request.method not in READING:
+        if request.method not in READ_METHODS:
             return plain(405, "only GET and HEAD are allowed")
         match request.path.removeprefix("/cloud-init/"):
             case "meta-data":
@@ -183,7 +183,7 @@ class MetadataServer(ThreadingTCPServer):
 
     def verify_request(self, *_: Any) -> bool:
         """Accept a connection unless there are too many. Clients repeat refused requests."""
-        return threading.active_count() < MOST
+        return threading.active_count() < MAX_THREADS
 
     def handle_error(self, _request: Any, client_address: Any) -> None:
         """Log one line instead of a traceback, and nothing if the client has closed the connection."""
@@ -196,7 +196,7 @@ class MetadataServer(ThreadingTCPServer):
         key = (request.source, f"{request.method} {request.path}")
         if self._outcomes.get(key) == status:
             return
-        if len(self._outcomes) >= REMEMBERED:
+        if len(self._outcomes) >= MAX_OUTCOMES:
             self._outcomes.clear()
         self._outcomes[key] = status
         self.log(f"metadata: {request.source} {key[1]!r} {status}")
@@ -206,7 +206,7 @@ class Handler(StreamRequestHandler):
     """Reads one request, writes one response, and closes the connection."""
 
     server: MetadataServer
-    timeout = PATIENCE
+    timeout = READ_TIMEOUT
     wbufsize = -1  # buffered, so that head and body are sent in one packet
 
     def handle(self) -> None:
@@ -225,8 +225,8 @@ class Handler(StreamRequestHandler):
     def _head(self) -> bytes:
         """Read the request up to its empty line, its end or the maximum length."""
         head = b""
-        while len(head) < LARGEST_HEAD:
-            line = self.rfile.readline(LARGEST_HEAD)
+        while len(head) < MAX_HEAD_SIZE:
+            line = self.rfile.readline(MAX_HEAD_SIZE)
             head += line
             if line in {b"\r\n", b"\n", b""}:
                 break
@@ -258,7 +258,7 @@ def body_length(headers: Mapping[str, str]) -> int | None:
     """Return the length of the body in bytes; None if it is unclear or too large."""
     length = headers.get("content-length", "0")
     plainly = length.isascii() and length.isdigit() and len(length) < 10 and "transfer-encoding" not in headers
-    return int(length) if plainly and int(length) <= LARGEST_BODY else None
+    return int(length) if plainly and int(length) <= MAX_BODY_SIZE else None
 
 
 def head_of(response: Response) -> bytes:

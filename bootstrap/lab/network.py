@@ -16,7 +16,7 @@ from bootstrap.model.naming import short_hash
 BRIDGE = "br0"
 UPLINK = "up0"  # the fabric's end of the link to this machine
 METADATA = "169.254.169.254/32"
-SIZE = 20  # prefix length of a cluster's subnet, enough for 4,000 hosts
+PREFIX_LENGTH = 20  # prefix length of a cluster's subnet, enough for 4,000 hosts
 RANGES = tuple(  # the second part is for networks with a VPN that uses 10.0.0.0/8
     IPv4Network(f"{first}.{second}.0.0/16")
     for first, seconds in ((10, range(91, 200)), (172, range(24, 32)))
@@ -31,7 +31,7 @@ def choose(taken: Iterable[IPv4Network]) -> IPv4Network:
     """Return the first subnet that does not overlap with `taken`. Raises BootstrapError if all are in use."""
     used = list(taken)
     for wide in RANGES:
-        for subnet in wide.subnets(new_prefix=SIZE):
+        for subnet in wide.subnets(new_prefix=PREFIX_LENGTH):
             if not any(subnet.overlaps(other) for other in used):
                 return subnet
     raise BootstrapError(

@@ -22,8 +22,8 @@ Bind = tuple[str | Path, str, bool]  # path on this machine, path on the host, r
 HERE = Path(__file__).parent
 POWER_OFF = signal.SIGRTMIN + 4  # starts poweroff.target, see systemd(1)
 REBOOT = signal.SIGRTMIN + 5  # starts reboot.target
-AGAIN = 1.0  # seconds between two power-off signals; repeating them is harmless
-START = 30.0  # seconds for a host's systemd to start; 0.1 on an idle machine
+SIGNAL_INTERVAL = 1.0  # seconds between two power-off signals; repeating them is harmless
+START_TIMEOUT = 30.0  # seconds for a host's systemd to start; 0.1 on an idle machine
 
 
 def boot(record: HostRecord, binds: Sequence[Bind] = ()) -> None:
@@ -48,7 +48,7 @@ def boot(record: HostRecord, binds: Sequence[Bind] = ()) -> None:
             reach("host.described")
             start_supervisor(_environment(record), console, () if data is None else (data,))
         reach("host.powered")
-        command.wait(lambda: ready(record) or ended.exists(), timeout=START)
+        command.wait(lambda: ready(record) or ended.exists(), timeout=START_TIMEOUT)
         if not ready(record):
             raise command.start_error("the host did not start", record.hostname, console)
 
@@ -94,18 +94,18 @@ def off(record: HostRecord, timeout: float = 30.0) -> None:
 
     The signal is repeated each second, because it is lost during a reboot.
     """
-    pressed = -AGAIN
+    pressed = -SIGNAL_INTERVAL
 
     def ended() -> bool:
         nonlocal pressed
-        if time.monotonic() - pressed >= AGAIN and _send_signal(record, POWER_OFF):
+        if time.monotonic() - pressed >= SIGNAL_INTERVAL and _send_signal(record, POWER_OFF):
             pressed = time.monotonic()
         return not group(record).pids()
 
     _until(record, ended, timeout)
 
 
-def kill(record: HostRecord, timeout: float = cgroups.GONE) -> None:
+def kill(record: HostRecord, timeout: float = cgroups.KILL_TIMEOUT) -> None:
     """Cut the power of a host: all its processes are killed, and its connections are not closed. The disk stays."""
 
     def ended() -> bool:
@@ -122,9 +122,9 @@ def reboot(record: HostRecord) -> None:
     """Reboot a host with systemd, as soon as it has booted far enough. Raises BootstrapError if it is off."""
     if not _on(record):
         raise off_error(record)
-    if not command.wait(lambda: _send_signal(record, REBOOT) or not _on(record), timeout=START):
-        what = f"the host's systemd did not accept the reboot within {START:g} s"
-        raise BootstrapError(what, where=record.hostname, fix=_kill(record), code="timeout")
+    if not command.wait(lambda: _send_signal(record, REBOOT) or not _on(record), timeout=START_TIMEOUT):
+        what = f"the host's systemd did not accept the reboot within {START_TIMEOUT:g} s"
+        raise BootstrapError(what, where=record.hostname, fix=_kill_hint(record), code="timeout")
 
 
 def pause(record: HostRecord) -> None:
@@ -181,8 +181,8 @@ def _until(record: HostRecord, ended: Callable[[], bool], timeout: float) -> Non
     """Wait until the supervisor has ended too, because it removes the host's network."""
     if not command.wait(ended, timeout=timeout):
         what = f"the host is still on after {timeout:g} s"
-        raise BootstrapError(what, where=record.hostname, fix=_kill(record), code="timeout")
+        raise BootstrapError(what, where=record.hostname, fix=_kill_hint(record), code="timeout")
 
 
-def _kill(record: HostRecord) -> str:
+def _kill_hint(record: HostRecord) -> str:
     return f"cut its power with `bootstrap local kill FILE {record.hostname}`"

@@ -19,7 +19,7 @@ LINKS = ("bridge", "veth", "vxlan")
 CAPABILITIES = {"CAP_SYS_ADMIN": 21, "CAP_NET_ADMIN": 12}  # the bit of each in /proc/self/status
 MIB = 1 << 20
 HOST_MEMORY = 100 * MIB  # per host; 60 MiB were measured in a swarm
-FREE_DISK = 2048 * MIB
+MIN_FREE_DISK = 2048 * MIB
 IMAGE_DISK = 1024 * MIB  # needed to build an image, which finally has 460 MiB
 
 
@@ -85,7 +85,7 @@ def _sizes(facts: Facts, hosts: int) -> Iterator[BootstrapError]:
         needed, free = hosts * HOST_MEMORY // MIB, facts.memory_free // MIB
         what = f"{hosts} hosts need {needed} MiB of memory, but {free} MiB are free"
         yield _error(what, "use fewer hosts, or free some memory", "memory")
-    needed = FREE_DISK + (0 if facts.image_built else IMAGE_DISK)
+    needed = MIN_FREE_DISK + (0 if facts.image_built else IMAGE_DISK)
     if facts.disk_free < needed:
         what = (
             f"{needed // MIB} MiB of disk space are needed in {paths.root()}, but {facts.disk_free // MIB} MiB are free"
@@ -95,7 +95,7 @@ def _sizes(facts: Facts, hosts: int) -> Iterator[BootstrapError]:
     if not facts.inotify_writable and facts.inotify < sysctl.needed(hosts):
         needs = f"{hosts} hosts need {sysctl.INOTIFY}={sysctl.needed(hosts)}"
         what = f"{needs}, but it is {facts.inotify} and read-only here"
-        fix = f"run `sysctl -w {sysctl.INOTIFY}={sysctl.PLENTY}` on the machine that runs this container"
+        fix = f"run `sysctl -w {sysctl.INOTIFY}={sysctl.INOTIFY_LIMIT}` on the machine that runs this container"
         yield _error(what, fix, "inotify")
 
 

@@ -34,11 +34,11 @@ from bootstrap.lab.records import FabricRecord, write_text
 from bootstrap.lab.roster import Roster, domain_of
 
 CLONE_NEWNET = 0x40000000
-ENDING = frozenset({signal.SIGTERM, signal.SIGINT})
-LOOK = 5.0  # seconds between two checks whether the fabric's record still exists
+STOP_SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT})
+CHECK_INTERVAL = 5.0  # seconds between two checks whether the fabric's record still exists
 Outside = Mapping[int, socket.socket]  # by address family
 SIOCGIFADDR = 0x8915
-LARGEST = 65535  # bytes of a datagram
+MAX_DATAGRAM_SIZE = 65535  # bytes of a datagram
 Handled = TypeVar("Handled")
 
 
@@ -48,7 +48,7 @@ def main(arguments: Sequence[str]) -> int:
         log("usage: python -m bootstrap.lab.services CLUSTER_DIR [NETWORK_NAMESPACE]")
         return 2
     # Signals are blocked before the first thread starts, so that all threads inherit this and only `_wait` gets them.
-    signal.pthread_sigmask(signal.SIG_BLOCK, ENDING)
+    signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
     roster = Roster(Path(arguments[0]))
     try:
         fabric = roster.fabric()
@@ -139,7 +139,7 @@ def _recorded(folder: Path) -> Iterator[None]:
 
 def _wait(roster: Roster, fabric: FabricRecord) -> None:
     while True:
-        received = signal.sigtimedwait(ENDING, LOOK)
+        received = signal.sigtimedwait(STOP_SIGNALS, CHECK_INTERVAL)
         if received is not None:
             return log(f"ended by {signal.Signals(received.si_signo).name}")
         if not _on_record(roster, fabric):
@@ -242,7 +242,7 @@ def _carefully(handle: Callable[..., Handled], *arguments: object) -> Handled | 
 
 def _receive(sock: socket.socket) -> tuple[bytes, Address]:
     try:
-        packet, source = sock.recvfrom(LARGEST)
+        packet, source = sock.recvfrom(MAX_DATAGRAM_SIZE)
     except OSError:  # the kernel reports an error of an earlier packet
         return b"", ("", 0)
     return packet, (source[0], source[1])

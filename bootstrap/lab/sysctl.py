@@ -13,28 +13,28 @@ from bootstrap.errors import BootstrapError
 from bootstrap.lab import command, paths, records
 
 SETTINGS = Path("/proc/sys")
-MACHINE = Path("/run")  # locked by all runs on this machine
-REMEMBERED = MACHINE / "bootstrap-local.json"  # the original settings; one file for all BOOTSTRAP_LOCAL_DIRs
+LOCK_FOLDER = Path("/run")  # locked by all runs on this machine
+ORIGINALS_FILE = LOCK_FOLDER / "bootstrap-local.json"  # the original settings; one file for all BOOTSTRAP_LOCAL_DIRs
 INOTIFY = "fs.inotify.max_user_instances"
 FORWARD = "net.ipv4.ip_forward"
-BOOT = "kernel.random.boot_id"  # also in this file: the machine's boot in which the settings were changed
+BOOT_ID = "kernel.random.boot_id"  # also in this file: the machine's boot in which the settings were changed
 ARP = ("net.ipv4.neigh.default.gc_thresh3", "net.ipv4.neigh.default.gc_thresh2")  # the hard and the soft limit
-PLENTY = 8192
-ARP_PLENTY = 32768
-NEIGHBOURS = 16  # ARP entries of a host in addition to the other hosts: its gateway and its containers
-BASE = 40  # inotify instances of the machine itself
-EACH = 10  # 7 were measured, more during a boot
+INOTIFY_LIMIT = 8192
+ARP_LIMIT = 32768
+EXTRA_ARP_ENTRIES = 16  # ARP entries of a host in addition to the other hosts: its gateway and its containers
+INOTIFY_BASE = 40  # inotify instances of the machine itself
+INOTIFY_PER_HOST = 10  # 7 were measured, more during a boot
 
 
 def locked() -> AbstractContextManager[None]:
     """Hold the lock for everything that all clusters on this machine share."""
     paths.root().mkdir(parents=True, exist_ok=True)
-    return records.locked(MACHINE)
+    return records.locked(LOCK_FOLDER)
 
 
 def needed(hosts: int) -> int:
     """Return the number of inotify instances that this machine must allow for so many hosts."""
-    return BASE + EACH * hosts
+    return INOTIFY_BASE + INOTIFY_PER_HOST * hosts
 
 
 def read(name: str) -> str:
@@ -54,11 +54,11 @@ def _missing_limits(hosts: int) -> dict[str, int]:
 
     In a container, its limits cannot be changed, and may not be visible.
     """
-    limits = {INOTIFY: PLENTY} if int(read(INOTIFY)) < needed(hosts) else {}
-    entries = hosts * (hosts + NEIGHBOURS)
+    limits = {INOTIFY: INOTIFY_LIMIT} if int(read(INOTIFY)) < needed(hosts) else {}
+    entries = hosts * (hosts + EXTRA_ARP_ENTRIES)
     for name in ARP:
         if os.access(SETTINGS / name.replace(".", "/"), os.W_OK) and int(read(name)) < entries:
-            limits[name] = max(ARP_PLENTY, 4 * entries)
+            limits[name] = max(ARP_LIMIT, 4 * entries)
     return limits
 
 
@@ -69,7 +69,7 @@ def change(name: str, value: str) -> None:
         return
     remembered = load()
     # Saved first, so that the setting can be restored if this run is killed in between.
-    records.write(REMEMBERED, {**remembered, name: remembered.get(name, before), BOOT: read(BOOT)})
+    records.write(ORIGINALS_FILE, {**remembered, name: remembered.get(name, before), BOOT_ID: read(BOOT_ID)})
     reach("sysctl.remembered")
     _set(name, value)
 
@@ -77,10 +77,10 @@ def change(name: str, value: str) -> None:
 def load() -> dict[str, str]:
     """Return the original values of changed settings by name; {} after a reboot, which has restored them."""
     try:
-        originals: dict[str, str] = json.loads(REMEMBERED.read_text())
+        originals: dict[str, str] = json.loads(ORIGINALS_FILE.read_text())
     except FileNotFoundError:
         return {}
-    return originals if originals.pop(BOOT, read(BOOT)) == read(BOOT) else {}
+    return originals if originals.pop(BOOT_ID, read(BOOT_ID)) == read(BOOT_ID) else {}
 
 
 def restore(keep: Collection[str] = ()) -> None:
@@ -92,7 +92,7 @@ def restore(keep: Collection[str] = ()) -> None:
         if name not in keep:
             _set(name, value)
     reach("sysctl.put_back")
-    REMEMBERED.unlink(missing_ok=True)
+    ORIGINALS_FILE.unlink(missing_ok=True)
     _leave_namespaces()
 
 

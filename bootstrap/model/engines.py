@@ -16,26 +16,26 @@ from bootstrap.agent.protocol.control import Control
 #   Ubuntu 26.04, 24.04, 22.04 and Debian 13, 12: `apt-cache madison docker-ce`
 #   Fedora and the RHEL family: docker/packaging builds every release for them, but not for CentOS 8
 # Unsupported distributions only have an older release, which user-data installs instead: Ubuntu 20.04 has 28.1.1.
-NEWEST = "29.10.1"
+NEWEST_ENGINE = "29.10.1"
 
-FIRST = "29.1.3"  # of clusters whose control object has no `engine`, because they are older than this key
+FIRST_ENGINE = "29.1.3"  # of clusters whose control object has no `engine`, because they are older than this key
 
 Version = tuple[int, ...]
 
 # The first version with a bug, the version with the fix, and the bug; the most serious one first. Versions before 29 are
 # only named if the advisory or the source shows that they have it.
-_PLUGINS = "authorization plugins can be bypassed (CVE-2026-34040)"
+_PLUGIN_BYPASS = "authorization plugins can be bypassed (CVE-2026-34040)"
 _FLAWS: tuple[tuple[Version, Version, str], ...] = (
     ((23, 0, 0), (29, 9, 3), "a worker can obtain a manager's certificate (CVE-2026-115539)"),
     ((29, 1, 0), (29, 5, 0), "snapshots of a large swarm state can be corrupt (moby/moby#52441)"),
     ((29, 0, 0), (29, 8, 0), "service names can stop resolving after a node was disconnected (moby/moby#53141)"),
     ((29, 0, 0), (29, 10, 1), "`docker cp` can make a read-only bind mount writable (CVE-2026-135124)"),
-    ((0, 0, 0), (25, 0, 16), _PLUGINS),
-    ((26, 0, 0), (29, 3, 1), _PLUGINS),
+    ((0, 0, 0), (25, 0, 16), _PLUGIN_BYPASS),
+    ((26, 0, 0), (29, 3, 1), _PLUGIN_BYPASS),
 )
 
 # Ranges of versions that derive the keys of encrypted networks differently: moby/moby#51951, `buildSPI` in the source.
-_OTHER_KEYS: tuple[tuple[Version, Version], ...] = (
+_OTHER_KEY_RANGES: tuple[tuple[Version, Version], ...] = (
     ((25, 0, 13), (25, 0, 14)),
     ((28, 2, 2), (28, 2, 2)),
     ((29, 0, 0), (29, 2, 0)),
@@ -45,7 +45,7 @@ _OTHER_KEYS: tuple[tuple[Version, Version], ...] = (
 _OLDEST_API: tuple[tuple[Version, str], ...] = (((29, 3, 0), "1.40"), ((29, 0, 0), "1.44"))
 
 # The engines of Debian's releases, which stay the same until the next release: packages.debian.org/docker.io
-_OF_DEBIAN = {"debian-12": "20.10.24", "debian-13": "26.1.5"}
+_DEBIAN_ENGINES = {"debian-12": "20.10.24", "debian-13": "26.1.5"}
 
 
 def engine_of(control: Control | None) -> str:
@@ -53,7 +53,7 @@ def engine_of(control: Control | None) -> str:
 
     A cluster keeps the version that it was created with, so that an upgrade of bootstrap does not change machines.
     """
-    return NEWEST if control is None else str(control["engine"] or FIRST)
+    return NEWEST_ENGINE if control is None else str(control["engine"] or FIRST_ENGINE)
 
 
 def parsed(version: str) -> Version:
@@ -70,7 +70,7 @@ def flaws(version: str) -> list[str]:
 def split_incompatible(versions: Iterable[str]) -> tuple[list[str], list[str]]:
     """Two groups of versions between which encrypted networks do not work. Both are empty if all are compatible."""
     known = sorted({version for version in versions if parsed(version)}, key=parsed)
-    other = [version for version in known if any(first <= parsed(version) <= last for first, last in _OTHER_KEYS)]
+    other = [version for version in known if any(first <= parsed(version) <= last for first, last in _OTHER_KEY_RANGES)]
     usual = [version for version in known if version not in other]
     return (other, usual) if other and usual else ([], [])
 
@@ -83,4 +83,4 @@ def oldest_api(before: str, after: str) -> str:
 
 def packaged_engine(image: str | None) -> str | None:
     """The version of the distribution's engine, if it is known for this image family."""
-    return _OF_DEBIAN.get(image or "")
+    return _DEBIAN_ENGINES.get(image or "")

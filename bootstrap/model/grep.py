@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-LONGEST = 1000  # characters of a pattern; CloudWatch allows 1,024
+MAX_PATTERN_LENGTH = 1000  # characters of a pattern; CloudWatch allows 1,024
 # These characters have no special meaning in the filters of any store, and JSON does not escape them.
 _PLAIN = re.compile(r"[A-Za-z0-9 _:=@/;,-]")
 # One character, simple set or escape, with its quantifiers. Groups, flags and character codes do not match.
@@ -14,7 +14,7 @@ _ATOM = re.compile(r"(?:[^\\\[(){|*+?]|\[\^?+[^\\\[\]]+\]|\\[\WbBdDsSwW])(?:[*+?
 def required_texts(pattern: str) -> list[str]:
     """Texts of which every message that matches contains at least one; [] if none are known."""
     atoms = _ATOM.findall(pattern)
-    if "".join(atoms) != pattern or len(pattern) > LONGEST:
+    if "".join(atoms) != pattern or len(pattern) > MAX_PATTERN_LENGTH:
         return []
     plain = "".join(atom if atom == "|" or _PLAIN.fullmatch(atom) else "\n" for atom in atoms)
     texts = [max(alternative.split("\n"), key=len) for alternative in plain.split("|")]

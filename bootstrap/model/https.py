@@ -48,11 +48,11 @@ class Https:
 
     def time_to_update(self, nodes: int) -> float:
         """The seconds that an update of this many proxies needs in addition, so that a load balancer loses no request."""
-        return LONGEST_STOP * nodes if self.load_balancer else 0.0
+        return PROXY_STOP_TIME * nodes if self.load_balancer else 0.0
 
 
 ENTRY_PORTS = ((80, "tcp"), (443, "tcp"), (443, "udp"))  # UDP is for HTTP/3
 INTERNET = "0.0.0.0/0"
 HEALTH_PORT = 80
 HEALTH_PATH = "/.bootstrap/ready"  # where an entry node answers the checks of a load balancer
-LONGEST_STOP = 80.0  # seconds that a proxy behind a load balancer needs to stop, on any provider
+PROXY_STOP_TIME = 80.0  # seconds that a proxy behind a load balancer needs to stop, on any provider

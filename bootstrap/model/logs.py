@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 SETTING = "logs"  # the key among an engine's settings; the agent does not pass it on to the engine
 SWARM_CA = "swarm"
-FILES = {"max-size": "20m", "max-file": "5"}  # of each container, for `docker logs`
+LOG_FILE_LIMITS = {"max-size": "20m", "max-file": "5"}  # of each container, for `docker logs`
 
 
 @dataclass(frozen=True)

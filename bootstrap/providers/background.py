@@ -10,8 +10,8 @@ from typing import Literal, Protocol, runtime_checkable
 
 from bootstrap.providers.disks import Disk
 
-SLACK = 7200  # seconds that a snapshot may be late: a cloud starts it within an hour, and it has to complete
-FIRST = 86400  # seconds until the first snapshot of a schedule, whose time the cloud chooses
+SNAPSHOT_GRACE = 7200  # seconds that a snapshot may be late: a cloud starts it within an hour, and it has to complete
+FIRST_DELAY = 86400  # seconds until the first snapshot of a schedule, whose time the cloud chooses
 TargetState = Literal["healthy", "initial", "unhealthy", "draining", "unused"]
 
 
@@ -43,7 +43,7 @@ class Setback:
 
 
 @runtime_checkable
-class Watching(Protocol):
+class ReportsBackground(Protocol):
     """A provider whose cloud works in the background. A cluster that does not use a feature causes no call for it."""
 
     def targets(self) -> Sequence[Target]:
@@ -59,8 +59,8 @@ def find_late_snapshot(disk: Disk, interval: int, scheduled: datetime, why: str,
     """A setback if the disk's snapshot is overdue. Its schedule has had this `interval` (s) since the time `scheduled`."""
     since = max(scheduled, datetime.fromisoformat(disk.created)) if disk.created else scheduled
     last = datetime.fromisoformat(disk.snapshot) if disk.snapshot else None
-    due = last.timestamp() + interval if last and last >= since else since.timestamp() + max(interval, FIRST)
-    if time.time() <= due + SLACK:
+    due = last.timestamp() + interval if last and last >= since else since.timestamp() + max(interval, FIRST_DELAY)
+    if time.time() <= due + SNAPSHOT_GRACE:
         return []
     what = f"disk {disk.name} has no snapshot"
     if last:

@@ -18,7 +18,7 @@ from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.remote.runner import Runner
-from bootstrap.remote.way import SshWay as SshWay  # noqa: PLC0414 - part of this interface
+from bootstrap.remote.target import SshTarget as SshTarget  # noqa: PLC0414 - part of this interface
 
 RECOVER = "recover"  # the command that holds the lock although most managers may not respond
 
@@ -81,7 +81,7 @@ class LockInfo:
 
 
 @runtime_checkable
-class Ejecting(Protocol):
+class CanEject(Protocol):
     """A provider whose machines can keep running as a swarm without bootstrap."""
 
     def ejected(self) -> Sequence[Resource]:
@@ -90,7 +90,7 @@ class Ejecting(Protocol):
 
 
 @runtime_checkable
-class Expecting(Protocol):
+class HasPendingHosts(Protocol):
     """A provider whose machines exist before they belong to the cluster."""
 
     def expected(self) -> Mapping[Instance, Runner]:
@@ -99,7 +99,7 @@ class Expecting(Protocol):
 
 
 @runtime_checkable
-class Restoring(Protocol):
+class RestoresControl(Protocol):
     """A provider whose control object is lost together with all managers. `recover --from` creates it again."""
 
     def former_uid(self) -> str:
@@ -116,7 +116,7 @@ class Restoring(Protocol):
 
 
 @runtime_checkable
-class Placing(Protocol):
+class ChoosesZones(Protocol):
     """A provider that chooses the cluster's zones if the inventory names none."""
 
     def placed(self) -> Cluster:
@@ -125,7 +125,7 @@ class Placing(Protocol):
 
 
 @runtime_checkable
-class Templating(Protocol):
+class HasTemplates(Protocol):
     """A provider whose groups create machines from a template, which can be older than this version of bootstrap."""
 
     def update_template(self, pool: str) -> None:
@@ -134,7 +134,7 @@ class Templating(Protocol):
 
 
 @runtime_checkable
-class Enlarging(Protocol):
+class EnlargesPools(Protocol):
     """A provider that can start additional workers while others are replaced."""
 
     def enlarge(self, pool: str, size: int) -> Sequence[Resource]:
@@ -147,7 +147,7 @@ class Enlarging(Protocol):
 
 
 @runtime_checkable
-class Reserving(Protocol):
+class HasReserve(Protocol):
     """A provider whose groups can have stopped machines in reserve. `instances` does not list these."""
 
     def reserve(self) -> Mapping[str, Mapping[str, int]]:
@@ -156,7 +156,7 @@ class Reserving(Protocol):
 
 
 @runtime_checkable
-class Permitting(Protocol):
+class HasPolicies(Protocol):
     """A provider whose cloud has permissions, which `bootstrap iam` prints."""
 
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
@@ -165,7 +165,7 @@ class Permitting(Protocol):
 
 
 @runtime_checkable
-class Remembering(Protocol):
+class CachesReads(Protocol):
     """A provider whose state takes many calls to a cloud."""
 
     def one_pass(self) -> AbstractContextManager[None]:
@@ -174,7 +174,7 @@ class Remembering(Protocol):
 
 
 @runtime_checkable
-class Tolerating(Protocol):
+class ListsPartially(Protocol):
     """A provider whose cloud may not list a zone, such as during a failure of this zone."""
 
     def partial_lists(self) -> AbstractContextManager[Collection[str]]:
@@ -183,7 +183,7 @@ class Tolerating(Protocol):
 
 
 @runtime_checkable
-class Starting(Protocol):
+class StartsEarly(Protocol):
     """A provider that delivers commands slowly, and can therefore start one before its result is needed."""
 
     def start(self, manager: str, argv: Sequence[str], timeout: float) -> Runner | None:
@@ -195,7 +195,7 @@ class Starting(Protocol):
 
 
 @runtime_checkable
-class Contacting(Protocol):
+class ReadsFromHosts(Protocol):
     """A provider that connects to each machine to read its state."""
 
     def managers_only(self) -> AbstractContextManager[None]:
@@ -216,7 +216,7 @@ class Refusal:
 
 
 @runtime_checkable
-class Refusing(Protocol):
+class ReportsRefusals(Protocol):
     """A provider that distinguishes a permanent refusal from a temporary shortage."""
 
     def refused(self) -> Mapping[str, Refusal]:
@@ -324,7 +324,7 @@ class Provider(Protocol):
         """A runner that executes commands on that machine."""
         ...
 
-    def way(self, instance: Instance) -> SshWay:
+    def way(self, instance: Instance) -> SshTarget:
         """How docker's client connects to that machine over SSH."""
         ...
 

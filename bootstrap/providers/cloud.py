@@ -18,7 +18,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.finding import Finding, Outcome
 from bootstrap.model.resource import Resource
 from bootstrap.providers import control, fleet, object_lock, object_store
-from bootstrap.providers.base import Instance, LockInfo, SshWay
+from bootstrap.providers.base import Instance, LockInfo, SshTarget
 from bootstrap.remote import openssh
 from bootstrap.remote.connections import Connections
 from bootstrap.remote.runner import Runner
@@ -39,7 +39,7 @@ class Access(Protocol):
     def patience(self) -> float: ...
 
     def runner(self, instance: Instance) -> Runner: ...
-    def way(self, instance: Instance) -> SshWay: ...
+    def way(self, instance: Instance) -> SshTarget: ...
     def shell(self, instance: Instance, argv: Sequence[str]) -> int: ...
 
 
@@ -53,10 +53,10 @@ class SshConnections(ABC, Generic[Context]):
     cluster: Cluster
     context: Callable[[], Context]  # called each time it is needed
     connections: Connections = field(default_factory=Connections)
-    ways: dict[str, SshWay] = field(default_factory=dict)  # by instance
+    ways: dict[str, SshTarget] = field(default_factory=dict)  # by instance
 
     @abstractmethod
-    def way(self, instance: Instance) -> SshWay:
+    def way(self, instance: Instance) -> SshTarget:
         """The SSH connection to that machine, opened if necessary. BootstrapError if that fails."""
 
     def runner(self, instance: Instance) -> Runner:
@@ -64,9 +64,9 @@ class SshConnections(ABC, Generic[Context]):
         return SshRunner(self.connections, lambda: self.way(instance))
 
     def shell(self, instance: Instance, argv: Sequence[str]) -> int:
-        return openssh.terminal(instance.hostname, self.way(instance), argv)
+        return openssh.run_on_terminal(instance.hostname, self.way(instance), argv)
 
-    def _open_way(self, instance: str) -> SshWay | None:
+    def _open_way(self, instance: str) -> SshTarget | None:
         """The open connection to that instance, if there is one."""
         known = self.ways.get(instance)
         return known if known is not None and self.connections.alive(known) else None
@@ -176,7 +176,7 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
     def runner(self, instance: Instance) -> Runner:
         return self._access.runner(instance)
 
-    def way(self, instance: Instance) -> SshWay:
+    def way(self, instance: Instance) -> SshTarget:
         """The SSH connection. BootstrapError if the inventory's `access` has none."""
         return self._access.way(instance)
 

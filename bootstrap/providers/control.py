@@ -16,11 +16,11 @@ from bootstrap.agent.store import ControlStore
 from bootstrap.agent.store.control import new, swap
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Backup, Cluster, Pool
-from bootstrap.model.engines import NEWEST
+from bootstrap.model.engines import NEWEST_ENGINE
 from bootstrap.model.resource import Resource
 
-AGAIN = "run the command again"
-ADVICE = f"{AGAIN}; if the error persists, `bootstrap status FILE` shows the cause and what helps"
+RERUN_HINT = "run the command again"
+STORE_HINT = f"{RERUN_HINT}; if the error persists, `bootstrap status FILE` shows the cause and what helps"
 
 
 @dataclass(frozen=True)
@@ -28,7 +28,7 @@ class ControlResource(Resource):
     """What the inventory sets and the nodes must know: number of managers, each pool's labels and availability."""
 
     kind: ClassVar[str] = "control"
-    advice: ClassVar[str] = ADVICE  # the fix that errors of the store suggest
+    advice: ClassVar[str] = STORE_HINT  # the fix that errors of the store suggest
 
     managers_target: int
     pools: Mapping[str, Any]
@@ -38,7 +38,7 @@ class ControlResource(Resource):
     surge: Replacement | None = None  # the manager that is being replaced; the name is part of the format
     registry_account: str | None = None  # on gcp: the service account whose tokens are the logins to its registries
     registry_fallback: bool | None = None  # on gcp: whether a login may be the managers' own token instead
-    engine: str = field(default=NEWEST, compare=False, repr=False, kw_only=True)  # docker-ce of a new cluster
+    engine: str = field(default=NEWEST_ENGINE, compare=False, repr=False, kw_only=True)  # docker-ce of a new cluster
 
     @property
     @abstractmethod
@@ -86,7 +86,7 @@ def wanted_fields(cluster: Cluster, replacing: Replacement | None) -> dict[str, 
     settings = {"managers_target": target, "pools": pools, "rotate_every": cluster.rotate_every, "surge": replacing,
                 "backup": None if cluster.backup == Backup() else asdict(cluster.backup)}  # fmt: skip
     versions = {pool.docker.version for pool in cluster.groups}
-    return {**settings, "engine": (versions.pop() if len(versions) == 1 else None) or NEWEST}
+    return {**settings, "engine": (versions.pop() if len(versions) == 1 else None) or NEWEST_ENGINE}
 
 
 def _scaling_rule(pool: Pool, cluster: Cluster) -> dict[str, Any]:
@@ -115,26 +115,26 @@ def existing_fields(current: Mapping[str, Any]) -> dict[str, Any]:
     return {**known, **{key: current.get(key) for key in optional}}
 
 
-def read(store: ControlStore, cluster: str, advice: str = ADVICE) -> Control | None:
+def read(store: ControlStore, cluster: str, advice: str = STORE_HINT) -> Control | None:
     with translate_store_errors(cluster, advice=advice):
         control, _ = store.read()
     return control if exists(control) else None
 
 
-def change(store: ControlStore, cluster: str, how: Change, advice: str = ADVICE) -> None:
+def change(store: ControlStore, cluster: str, how: Change, advice: str = STORE_HINT) -> None:
     """Replace the control object by `how(object)`. A swap that loses the race is repeated."""
     with translate_store_errors(cluster, advice=advice):
         swap(store, how, by="cli")
 
 
-def retire(store: ControlStore, cluster: str, advice: str = ADVICE) -> None:
+def retire(store: ControlStore, cluster: str, advice: str = STORE_HINT) -> None:
     """Set the phase to DESTROYED, so that a partly deleted cluster is not used. An unreadable object is ignored."""
     with suppress(BootstrapError):
         if read(store, cluster, advice) is not None:
             change(store, cluster, lambda current: {**current, "phase": DESTROYED}, advice)
 
 
-def change_existing(store: ControlStore, cluster: str, how: Change, advice: str = ADVICE) -> None:
+def change_existing(store: ControlStore, cluster: str, how: Change, advice: str = STORE_HINT) -> None:
     """The same for a cluster that may not exist yet, which is an error."""
     if read(store, cluster, advice) is None:
         what, fix = "the cluster does not exist yet", "run `bootstrap up` to create it"
@@ -160,7 +160,7 @@ def read_node_key(content: bytes) -> str:
 
 
 @contextmanager
-def translate_store_errors(cluster: str, what: str = "the control object", advice: str = ADVICE) -> Iterator[None]:
+def translate_store_errors(cluster: str, what: str = "the control object", advice: str = STORE_HINT) -> Iterator[None]:
     """Translate errors of the store into BootstrapError.
 
     If a cloud's error caused it, that error's fix is used, since it is more specific.

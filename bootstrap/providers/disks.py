@@ -46,7 +46,7 @@ class Disk:
 
 
 @runtime_checkable
-class Storing(Protocol):
+class HasDataDisks(Protocol):
     """A provider that creates data disks. Each call has completed its change when it returns, and `disks` shows it."""
 
     @property
@@ -149,7 +149,7 @@ class PurgedSnapshot(PurgedDisk):
     kind: ClassVar[str] = "snapshot"
 
 
-def purged_disks(cluster: str, provider: Storing) -> list[PurgedDisk]:
+def purged_disks(cluster: str, provider: HasDataDisks) -> list[PurgedDisk]:
     """The disks for `Provider.existing` with `purge`. Their machines must be `after` them."""
     disks = provider.disks()
     return [PurgedDisk(disk.id, cluster=cluster, remove=partial(provider.delete_disk, disk)) for disk in disks]

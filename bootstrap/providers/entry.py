@@ -9,14 +9,14 @@ from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.https import ENTRY_PORTS, INTERNET
 from bootstrap.providers.fleet import Machine
 
-INTERVAL = 5  # seconds between two health checks
-TIMEOUT = 4  # seconds
-CHECKS = 2  # failed checks until a load balancer stops using a node, and successful ones until it starts
-DRAINING = 30  # seconds for the open connections of a machine that its group deletes
+CHECK_INTERVAL = 5  # seconds between two health checks
+CHECK_TIMEOUT = 4  # seconds
+CHECK_THRESHOLD = 2  # failed checks until a load balancer stops using a node, and successful ones until it starts
+DRAIN_TIMEOUT = 30  # seconds for the open connections of a machine that its group deletes
 
 
 @runtime_checkable
-class Exposing(Protocol):
+class HasDnsTargets(Protocol):
     """A provider whose entry nodes are not reached at `Instance.address`, which is private."""
 
     def dns_targets(self) -> Sequence[str]:
@@ -29,7 +29,7 @@ class Exposing(Protocol):
 
 
 @runtime_checkable
-class Opening(Protocol):
+class OpensPorts(Protocol):
     """A resource with firewall rules."""
 
     def public_ports(self, pool: str) -> Collection[str]:
@@ -38,7 +38,7 @@ class Opening(Protocol):
 
 
 @runtime_checkable
-class Balancing(Protocol):
+class HasBalancerCost(Protocol):
     """The resource of a load balancer for which the cloud charges."""
 
     def describe_balancer_cost(self) -> str:

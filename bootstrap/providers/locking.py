@@ -8,7 +8,7 @@ from pathlib import Path
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.providers.base import LockInfo
 
-STARTED = 19  # of /proc/PID/stat; the start time distinguishes processes that had the same PID
+START_TIME_FIELD = 19  # of /proc/PID/stat; the start time distinguishes processes that had the same PID
 UNKNOWN_HOLDER = LockInfo("another run", "unknown command", "a moment ago", "unknown")
 
 
@@ -23,10 +23,10 @@ def started(pid: int) -> str | None:
         state, *fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
         return None
-    return None if state in {"Z", "X"} else fields[STARTED - 1]
+    return None if state in {"Z", "X"} else fields[START_TIME_FIELD - 1]
 
 
-def held(cluster: str, holder: LockInfo | None, frees: str) -> LockedError:
+def held_error(cluster: str, holder: LockInfo | None, frees: str) -> LockedError:
     """The error for a lock that another run holds. `frees` says when the lock of a killed run becomes free."""
     holder = holder or UNKNOWN_HOLDER
     return LockedError(
@@ -37,7 +37,7 @@ def held(cluster: str, holder: LockInfo | None, frees: str) -> LockedError:
     )
 
 
-def not_locked(cluster: str) -> BootstrapError:
+def not_locked_error(cluster: str) -> BootstrapError:
     fix = "run the command that was refused"
     return BootstrapError("the cluster is not locked", where=cluster, fix=fix, code="not_locked")
 

@@ -27,15 +27,15 @@ from bootstrap.agent.store import StaleWrite
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.providers.base import LockInfo
 from bootstrap.providers.control import translate_store_errors
-from bootstrap.providers.locking import UNKNOWN_HOLDER, alive, awake, check_id, held, not_locked, started
+from bootstrap.providers.locking import UNKNOWN_HOLDER, alive, awake, check_id, held_error, not_locked_error, started
 
-BEAT = 15.0  # seconds between two renewals
-FRESH = 40.0  # seconds until a run checks its lock: well below OPERATOR_LOCK_TTL, as calls take time
-POLL = 2.0  # seconds between two attempts while another run holds it
-PARTING = 15.0  # seconds to wait for the cloud at the end of a run
-FREES = f"the lock of a killed run expires after {OPERATOR_LOCK_TTL:.0f} s"
-BOOT = "/proc/sys/kernel/random/boot_id"
-SPACE = "/proc/self/ns/pid"
+RENEW_INTERVAL = 15.0  # seconds between two renewals
+MAX_RENEWAL_AGE = 40.0  # seconds until a run checks its lock: well below OPERATOR_LOCK_TTL, as calls take time
+RETRY_INTERVAL = 2.0  # seconds between two attempts while another run holds it
+RELEASE_TIMEOUT = 15.0  # seconds to wait for the cloud at the end of a run
+EXPIRY_HINT = f"the lock of a killed run expires after {OPERATOR_LOCK_TTL:.0f} s"
+BOOT_ID_FILE = "/proc/sys/kernel/random/boot_id"
+PID_NAMESPACE = "/proc/self/ns/pid"
 
 
 class Api(Protocol):
@@ -112,9 +112,9 @@ class Lock:
 
     def check(self) -> None:
         """LockedError if this run cannot be sure that it still holds the lock."""
-        if not self._lost and self._age() > FRESH:
+        if not self._lost and self._age() > MAX_RENEWAL_AGE:
             self.beat()
-        if not self._lost and self._age() <= FRESH:
+        if not self._lost and self._age() <= MAX_RENEWAL_AGE:
             return
         why = "another run took or deleted it" if self._lost else "its bucket does not respond"
         fix = "run the same command again to continue"
@@ -135,7 +135,7 @@ class Lock:
 
     def live(self, end: threading.Event) -> None:
         """Renew the lock until `end` is set, then delete it. If that fails, it expires after a minute."""
-        while not end.wait(BEAT):
+        while not end.wait(RENEW_INTERVAL):
             self.beat()
         with self._turn, suppress(AgentError, BootstrapError):
             lock = read_lock(self._file)
@@ -174,8 +174,8 @@ def locked(
     with translate_store_errors(file.cluster, "the operator lock"):
         while not lock.take(sleep):
             if clock() >= deadline and (other := holder(file)):
-                raise held(file.cluster, other, FREES)
-            sleep(POLL)
+                raise held_error(file.cluster, other, EXPIRY_HINT)
+            sleep(RETRY_INTERVAL)
     end, before = threading.Event(), api.before_change
     heart = threading.Thread(target=lock.live, args=(end,), name="lock", daemon=True)
     heart.start()
@@ -185,7 +185,7 @@ def locked(
     finally:
         api.before_change = before
         end.set()
-        heart.join(PARTING)
+        heart.join(RELEASE_TIMEOUT)
 
 
 def holder(file: LockFile) -> LockInfo | None:
@@ -198,10 +198,10 @@ def force(file: LockFile, lock_id: str) -> LockInfo:
     """Delete the lock of a run that has ended. A run that is alive must be ended where it runs."""
     lock = read_lock(file)
     if lock is None:
-        raise not_locked(file.cluster)
+        raise not_locked_error(file.cluster)
     check_id(file.cluster, lock.info, lock_id)
     if lock.is_alive or not file.delete(lock.tag):
-        fix = f"wait for it, or stop it on its machine; {FREES}"
+        fix = f"wait for it, or stop it on its machine; {EXPIRY_HINT}"
         raise alive(file.cluster, lock.info, "it renewed the lock within the last minute", fix)
     return lock.info
 
@@ -238,6 +238,6 @@ def _process_ended(process: Mapping[str, Any]) -> bool:
 def _machine_id() -> str | None:
     """The boot ID and PID namespace of this process; None on systems without them."""
     try:
-        return f"{Path(BOOT).read_text().strip()} {Path(SPACE).readlink()}"
+        return f"{Path(BOOT_ID_FILE).read_text().strip()} {Path(PID_NAMESPACE).readlink()}"
     except OSError:
         return None

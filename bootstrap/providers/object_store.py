@@ -18,19 +18,19 @@ from typing import Any, Protocol
 from bootstrap.agent.protocol.control import DESTROYED, Control
 from bootstrap.agent.protocol.names import JOIN_TOKEN, UNLOCK_KEY
 from bootstrap.agent.store import NO_GENERATION, StaleWrite, StoreUnavailable
-from bootstrap.agent.store.objects import Doors, ObjectStore
+from bootstrap.agent.store.objects import CloudStores, ObjectStore
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers import control
-from bootstrap.providers.control import AGAIN, ControlResource, translate_store_errors
+from bootstrap.providers.control import RERUN_HINT, ControlResource, translate_store_errors
 from bootstrap.userdata.agent_zip import agent_zipapp
 
 SECRETS = {Role.WORKER: (JOIN_TOKEN,), Role.MANAGER: (JOIN_TOKEN, UNLOCK_KEY)}  # names of the secrets by role
-READERS = 32  # objects read in parallel
+PARALLEL_READS = 32  # objects read in parallel
 
 
-class Bucket(Doors, Protocol):
-    """The bucket that contains the object: the cluster's own, or the user's. `BucketDoors` has a part of `Doors`."""
+class Bucket(CloudStores, Protocol):
+    """The bucket that contains the object: the cluster's own, or the user's. `BucketStores` has a part of `CloudStores`."""
 
     @property
     def name(self) -> str: ...
@@ -58,15 +58,15 @@ class Bucket(Doors, Protocol):
         ...
 
 
-class BucketDoors(Doors):
-    """The part of `Doors` that is the same for the command line on every cloud."""
+class BucketStores(CloudStores):
+    """The part of `CloudStores` that is the same for the command line on every cloud."""
 
     @abstractmethod
     def _write(self, key: str, body: bytes, match: str | None, *, absent: bool) -> str:
         """Like `put`, but the cloud's SDK may have repeated the call."""
 
     def put(self, key: str, body: bytes, *, match: str | None = None, absent: bool = False) -> str:
-        """See Doors. If a repeated call is refused because the answer to the first was lost, the content shows this."""
+        """See CloudStores. If a repeated call is refused because the answer to the first was lost, the content shows this."""
         try:
             return self._write(key, body, match, absent=absent)
         except StaleWrite:
@@ -112,7 +112,7 @@ class ObjectControl(ControlResource):
             current, generation = self.store.read()
             if generation != NO_GENERATION and not current["ended"]:
                 what = "another run has just created this cluster"
-                raise BootstrapError(what, where=self.name, fix=AGAIN, code="stale_write")
+                raise BootstrapError(what, where=self.name, fix=RERUN_HINT, code="stale_write")
             self.store.swap(self.first(self.uid), generation)
 
     def delete(self) -> None:
@@ -176,7 +176,7 @@ class ParallelStore(ObjectStore):
     `seen` caches events, so that following the audit trail reads each one only once.
     """
 
-    def __init__(self, doors: Doors, cluster: str, seen: dict[str, dict[str, Any]]) -> None:
+    def __init__(self, doors: CloudStores, cluster: str, seen: dict[str, dict[str, Any]]) -> None:
         super().__init__(doors, cluster)
         self._seen = seen
 
@@ -195,14 +195,14 @@ class ParallelStore(ObjectStore):
     def _read(self, keys: Sequence[str]) -> dict[str, dict[str, Any]]:
         """The objects by key, without those that are damaged or were deleted in the meantime."""
         documents = {}
-        with ThreadPoolExecutor(READERS) as threads:
+        with ThreadPoolExecutor(PARALLEL_READS) as threads:
             for key, answer in zip(keys, threads.map(self._doors.get, keys), strict=True):
                 with suppress(StoreUnavailable):
                     documents[key] = self._mapping(answer[0] if answer else b"", key)
         return documents
 
 
-def upload_agent(doors: Doors, cluster: str, key_of: Callable[[str, str], str]) -> None:
+def upload_agent(doors: CloudStores, cluster: str, key_of: Callable[[str, str], str]) -> None:
     """Upload this program's agent, if it is missing. `key_of` returns its key for the cluster and its SHA-256.
 
     Older agents are kept, since machines of an older template fetch theirs. A newer agent is therefore no change in a

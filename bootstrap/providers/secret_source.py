@@ -15,7 +15,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.secret import Secret
 from bootstrap.providers import SECRET_STORES
 
-DEADLINE = 60.0  # seconds; a command may ask its user for a passphrase
+COMMAND_TIMEOUT = 60.0  # seconds; a command may ask its user for a passphrase
 _FIX = "correct this, then run the same command again"
 
 
@@ -56,12 +56,12 @@ def _read(path: Path) -> Secret:
 @lru_cache(maxsize=64)  # a command may ask for a passphrase, and `up` makes several plans
 def _run(command: tuple[str, ...], folder: Path) -> Secret:
     try:
-        process = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, timeout=DEADLINE, check=True)
+        process = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, timeout=COMMAND_TIMEOUT, check=True)
         return Secret(decode_text(process.stdout).removesuffix("\n"))
     except subprocess.CalledProcessError as error:
         reason = f"exit code {error.returncode}"
     except subprocess.TimeoutExpired:
-        reason = f"timed out after {DEADLINE:g} s"
+        reason = f"timed out after {COMMAND_TIMEOUT:g} s"
     except UnicodeDecodeError:
         reason = "its output is not text"
     except OSError as error:

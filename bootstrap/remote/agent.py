@@ -19,18 +19,18 @@ from bootstrap.agent.protocol.names import AGENT_PROGRAM
 from bootstrap.agent.protocol.report import Report, parse_report
 from bootstrap.agent.protocol.verbs import Answer, Request, Verb
 from bootstrap.errors import EXIT_USAGE, BootstrapError
-from bootstrap.remote.runner import CommandFailed, Early, Result, Runner, Stoppable
+from bootstrap.remote.runner import CommandFailed, Result, Runner, StartsBeforeInput, Stoppable
 from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
 
-COMMAND = ("python3", "-IS", AGENT_PROGRAM)
-STATUS = (*COMMAND, verbs.STATUS, "--json")
+AGENT_COMMAND = ("python3", "-IS", AGENT_PROGRAM)
+STATUS_COMMAND = (*AGENT_COMMAND, verbs.STATUS, "--json")
 _PYTHON = ("python3", "-I", "-c")
-STATUS_DEADLINE = 40.0  # seconds: an engine without a quorum needs up to 25 to answer
-ANSWER = 150.0  # seconds that an agent may need in addition to its timeout, such as for an election
-ADVICE = "run the same command again; if it fails again, `bootstrap logs FILE NODE` shows the agent's log"
-DOCKERD_DEADLINE = 300.0  # seconds: on a busy machine, each of up to two checks by dockerd takes up to a minute
+STATUS_TIMEOUT = 40.0  # seconds: an engine without a quorum needs up to 25 to answer
+ANSWER_MARGIN = 150.0  # seconds that an agent may need in addition to its timeout, such as for an election
+FAILURE_HINT = "run the same command again; if it fails again, `bootstrap logs FILE NODE` shows the agent's log"
+DOCKERD_TIMEOUT = 300.0  # seconds: on a busy machine, each of up to two checks by dockerd takes up to a minute
 # Runs the agent from /run, which is in memory.
-_RUN_SENT = """\
+_RUN_SENT_AGENT = """\
 import base64, io, json, os, runpy, sys, tempfile
 given = json.load(sys.stdin)
 os.makedirs("/run/bootstrap", 0o700, exist_ok=True)
@@ -45,7 +45,7 @@ finally:
 """
 # `install` runs in a unit of its own, so that it is completed if the connection or this process ends. If it is killed
 # itself, for example because memory is short, systemd starts the engine again. Systemd counts SIGTERM as a success.
-PUSH = """\
+UPGRADE_SCRIPT = """\
 umask 077; mkdir -p /run/bootstrap && cd /run/bootstrap && cat >upgrade.new && mv upgrade.new upgrade.sh || exit 1
 [ "$1" = install ] || exec sh upgrade.sh "$1"
 [ -z "$2" ] || : >/run/reboot-required
@@ -67,7 +67,7 @@ class Agent:
         """Return an agent that has this version, on a node with the `installed` one. None counts as this version."""
         return self if installed in {None, agent_version()} else replace(self, sends=True)
 
-    def status(self, *options: str, timeout: float = STATUS_DEADLINE) -> Report:
+    def status(self, *options: str, timeout: float = STATUS_TIMEOUT) -> Report:
         """Return the node's state, the control object and, on a manager with a quorum, the state of the swarm."""
         return parse_report(self.call(verbs.STATUS, *options, timeout=timeout))
 
@@ -84,10 +84,10 @@ class Agent:
         The agent's own errors are raised as BootstrapError.
         """
         stdin = "" if document is None else json.dumps(document)
-        command: Sequence[str] = COMMAND
+        command: Sequence[str] = AGENT_COMMAND
         if self.sends:
             command, stdin = (
-                (*_PYTHON, _RUN_SENT),
+                (*_PYTHON, _RUN_SENT_AGENT),
                 json.dumps({"agent": b64encode(agent_zipapp()).decode(), "stdin": stdin}),
             )
         return self.read(
@@ -105,9 +105,9 @@ class Agent:
 
     def call_early(self, verb: Verb[Request, Answer], make: Callable[[], Request], timeout: float = 60.0) -> Answer:
         """Do the same as `call`, but start the command before `make` returns the document, if the runner can do this."""
-        if self.sends or not isinstance(self.runner, Early):
+        if self.sends or not isinstance(self.runner, StartsBeforeInput):
             return self.call(verb, document=make(), timeout=timeout)
-        argv = [*COMMAND, *verb.split(), "--json"]
+        argv = [*AGENT_COMMAND, *verb.split(), "--json"]
         return self.read(verb, self.runner.run_early(argv, lambda: json.dumps(make()), timeout=timeout))
 
     def read(self, verb: Verb[Any, Answer], result: Result) -> Answer:
@@ -121,7 +121,7 @@ class Agent:
         raise BootstrapError(
             str(error.get("what", "the agent failed")),
             where=str(error.get("where") or self.where),
-            fix=str(error.get("fix") or ADVICE),
+            fix=str(error.get("fix") or FAILURE_HINT),
             code=str(error.get("code", "agent_failed")),
         )
 
@@ -147,9 +147,9 @@ def run_script(runner: Runner, path: str, *arguments: str, timeout: float) -> Re
 def ask_dockerd(runner: Runner, verb: str, settings: Mapping[str, Any] | None = None) -> Mapping[str, Any]:
     """Run a command of the agent's dockerd.py as a script and return its answer, or {} if the script fails."""
     given = json.dumps(dict(settings or {}))
-    return parse_answer(run_script(runner, "agent/engine/dockerd.py", verb, given, timeout=DOCKERD_DEADLINE)) or {}
+    return parse_answer(run_script(runner, "agent/engine/dockerd.py", verb, given, timeout=DOCKERD_TIMEOUT)) or {}
 
 
 def run_upgrade(runner: Runner, script: str, step: str, *arguments: str, timeout: float) -> Result:
     """Run a step of the shell script that upgrades the engine."""
-    return runner.run(["sh", "-c", PUSH, "sh", step, *arguments], stdin=script, timeout=timeout)
+    return runner.run(["sh", "-c", UPGRADE_SCRIPT, "sh", step, *arguments], stdin=script, timeout=timeout)

@@ -27,7 +27,7 @@ from bootstrap.remote.host_keys import HostKeyError, HostKeyPolicy, create_trans
 from bootstrap.remote.login import Login, TooManyKeysError
 from bootstrap.remote.openssh import add_user_config
 from bootstrap.remote.session import CONNECTION_ERRORS, Session, close_channel
-from bootstrap.remote.way import CLOSED, CONNECT_TIMEOUT, STEP_TIMEOUT, AcceptNewKey, SshWay
+from bootstrap.remote.target import CLOSED_DURING_LOGIN, CONNECT_TIMEOUT, STEP_TIMEOUT, AcceptNewKey, SshTarget
 
 KEEPALIVE_INTERVAL = 20  # seconds: firewalls drop idle connections
 HANDSHAKE_TIMEOUT = 2 * STEP_TIMEOUT  # for the greeting and for the exchange of keys
@@ -45,7 +45,7 @@ class SessionRefusedError(paramiko.SSHException):  # type: ignore[misc]
 class Connection:
     """A connection to one machine. It opens a spare channel for the next command, which saves a round trip."""
 
-    def __init__(self, way: SshWay, through: Connection | socket.socket, learn: AcceptNewKey | None) -> None:
+    def __init__(self, way: SshTarget, through: Connection | socket.socket, learn: AcceptNewKey | None) -> None:
         self._way, self._through = way, through
         self._policy = HostKeyPolicy(way, learn)
         self._lock = threading.Lock()
@@ -148,7 +148,7 @@ class Connection:
 
 
 def open_connection(
-    way: SshWay, through: Connection | socket.socket | OSError | None, learn: AcceptNewKey | None
+    way: SshTarget, through: Connection | socket.socket | OSError | None, learn: AcceptNewKey | None
 ) -> Connection:
     """Connect through a jump host, a socket, or else the ProxyCommand. `through` is the error of a failed socket."""
     with translate_errors(way):
@@ -159,7 +159,7 @@ def open_connection(
         return connection
 
 
-def _configure_fabric(way: SshWay, through: Connection | socket.socket, policy: HostKeyPolicy) -> fabric.Connection:
+def _configure_fabric(way: SshTarget, through: Connection | socket.socket, policy: HostKeyPolicy) -> fabric.Connection:
     for name in (QUIET_LOGGER, "invoke"):
         logging.getLogger(name).setLevel(logging.CRITICAL + 1)
     jump = through.fabric if isinstance(through, Connection) else None
@@ -243,7 +243,7 @@ class ProxySocket(socket.socket):
 
 
 @contextmanager
-def translate_errors(way: SshWay) -> Iterator[None]:
+def translate_errors(way: SshTarget) -> Iterator[None]:
     """Raise errors of the connection as BootstrapError with cause and fix."""
     try:
         yield
@@ -258,7 +258,7 @@ def translate_errors(way: SshWay) -> Iterator[None]:
         raise BootstrapError(what, where=str(way), fix=fix, code=code) from error
 
 
-def _describe_host_key_error(error: HostKeyError, way: SshWay) -> Message:
+def _describe_host_key_error(error: HostKeyError, way: SshTarget) -> Message:
     if not error.known:
         fix = (
             "compare it with the output of `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, "
@@ -272,13 +272,13 @@ def _describe_host_key_error(error: HostKeyError, way: SshWay) -> Message:
     return f"the host key does not match the known one: {error}", fix, "host_key"
 
 
-def _describe_refused_login(error: paramiko.AuthenticationException, way: SshWay) -> Message:
+def _describe_refused_login(error: paramiko.AuthenticationException, way: SshTarget) -> Message:
     if isinstance(error, TooManyKeysError):
         fix = (
             "select the right key with `ssh.key` in the inventory, "
             "or with `IdentityFile` and `IdentitiesOnly yes` in ~/.ssh/config"
         )
-        return f"{CLOSED}: {error}", fix, "ssh_refused"
+        return f"{CLOSED_DURING_LOGIN}: {error}", fix, "ssh_refused"
     if isinstance(error, paramiko.PasswordRequiredException):
         return "the ssh key has a passphrase", "add the key to your ssh agent with `ssh-add`", "ssh_refused"
     if way.key:
@@ -288,7 +288,7 @@ def _describe_refused_login(error: paramiko.AuthenticationException, way: SshWay
     return "the host accepts none of your ssh keys", fix, "ssh_refused"
 
 
-def _describe_connection_error(error: Exception, way: SshWay) -> Message:
+def _describe_connection_error(error: Exception, way: SshTarget) -> Message:
     reason = getattr(error, "strerror", None) or str(getattr(error, "text", error)) or type(error).__name__
     if isinstance(error, ProxyError):
         fix = f"make sure that `{way.proxy}` works"

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from bootstrap.model.secret import Secret
-from bootstrap.remote.way import CONNECT_TIMEOUT, AcceptNewKey, SshWay
+from bootstrap.remote.target import CONNECT_TIMEOUT, AcceptNewKey, SshTarget
 
 if TYPE_CHECKING:
     from bootstrap.remote.client import Connection
@@ -32,17 +32,17 @@ class Connections:
     def __init__(self, learn: AcceptNewKey | None = None) -> None:
         self._learn = learn
         self._lock = threading.Lock()
-        self._attempts: dict[SshWay, Future[Connection]] = {}
-        self._slots: dict[SshWay, threading.Semaphore] = {}
-        self._open: dict[SshWay, Connection] = {}
+        self._attempts: dict[SshTarget, Future[Connection]] = {}
+        self._slots: dict[SshTarget, threading.Semaphore] = {}
+        self._open: dict[SshTarget, Connection] = {}
         weakref.finalize(self, _close, self._open)
 
-    def alive(self, way: SshWay) -> bool:
+    def alive(self, way: SshTarget) -> bool:
         """Return whether a connection is open, without sending anything."""
         connection = self._open.get(way)
         return connection is not None and connection.is_connected
 
-    def connect(self, way: SshWay) -> Connection:
+    def connect(self, way: SshTarget) -> Connection:
         """Return the open connection to a machine, or open one. BootstrapError says why this is not possible.
 
         Threads that ask for the same machine at the same time share one attempt and its error.
@@ -61,7 +61,7 @@ class Connections:
                 del self._attempts[way]
         return attempt.result()
 
-    def _connect(self, way: SshWay) -> Connection:
+    def _connect(self, way: SshTarget) -> Connection:
         gateway = self.connect(way.jump) if way.jump else None
         sock = None if way.jump or way.proxy else _open_socket(way)
         # The machine starts its sshd process while this imports fabric, which is slow.
@@ -72,22 +72,22 @@ class Connections:
         self._open[way] = open_connection(way, gateway or sock, self._learn)
         return self._open[way]
 
-    def verified(self, way: SshWay) -> SshWay:
+    def verified(self, way: SshTarget) -> SshTarget:
         """Return the way with the verified host key of each machine on it, for use with any other ssh client."""
         key = self.connect(way).host_key
         return replace(way, host_key=key, jump=self.verified(way.jump) if way.jump else None)
 
-    def command_slot(self, way: SshWay) -> AbstractContextManager[object]:
+    def command_slot(self, way: SshTarget) -> AbstractContextManager[object]:
         """Return a semaphore to hold while a command runs on the machine; it limits the number of parallel commands."""
         with self._lock:
             return self._slots.setdefault(way, threading.Semaphore(MAX_PARALLEL_COMMANDS))
 
-    def open_session(self, way: SshWay, password: Secret | None) -> Session:
+    def open_session(self, way: SshTarget, password: Secret | None) -> Session:
         """Return a session for one command, with the password for sudo. Raises BootstrapError like `connect`."""
         return self.connect(way).open_session(password)
 
 
-def _open_socket(way: SshWay) -> socket.socket | OSError:
+def _open_socket(way: SshTarget) -> socket.socket | OSError:
     """Connect without ssh. An error is returned, because it is described together with those of ssh."""
     try:
         sock = socket.create_connection((way.address, way.port), timeout=CONNECT_TIMEOUT)
@@ -97,7 +97,7 @@ def _open_socket(way: SshWay) -> socket.socket | OSError:
     return sock
 
 
-def _close(connections: Mapping[SshWay, Connection]) -> None:
+def _close(connections: Mapping[SshTarget, Connection]) -> None:
     """Close the newest connection first, because it may go through an older one."""
     for connection in reversed(list(connections.values())):
         with suppress(Exception):

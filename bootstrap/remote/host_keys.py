@@ -12,7 +12,7 @@ from typing import Any
 import paramiko
 
 from bootstrap.remote.known_hosts import AUTHORITY, REVOKED, WITHOUT_PORT, matches
-from bootstrap.remote.way import AcceptNewKey, SshWay
+from bootstrap.remote.target import AcceptNewKey, SshTarget
 
 HOST_CERTIFICATE = 2  # the type of a certificate for hosts; 1 is for users
 KEY_FIELD_COUNTS = {
@@ -26,7 +26,7 @@ CERTIFICATE_SUFFIX = "-cert-v01@openssh.com"
 class HostKeyError(Exception):
     """The host key is not accepted. `known` is true if the machine has other known keys."""
 
-    def __init__(self, way: SshWay, key: Any, why: str = "") -> None:
+    def __init__(self, way: SshTarget, key: Any, why: str = "") -> None:
         super().__init__(f"{key.get_name()} {key.fingerprint}" + (f" ({why})" if why else ""))
         self.known = bool(_accepted(way))
 
@@ -34,7 +34,7 @@ class HostKeyError(Exception):
 class HostKeyPolicy(paramiko.MissingHostKeyPolicy):  # type: ignore[misc] # it has no types
     """Verifies the key before the login. paramiko asks it about every key, because it is given no known keys."""
 
-    def __init__(self, way: SshWay, learn: AcceptNewKey | None) -> None:
+    def __init__(self, way: SshTarget, learn: AcceptNewKey | None) -> None:
         self.key = ""  # what the machine has presented, as `TYPE BASE64`
         self._way, self._learn = way, learn
 
@@ -44,7 +44,7 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):  # type: ignore[misc] # it h
         verify(self._way, key, self._learn)
 
 
-def create_transport(way: SshWay, sock: Any, **options: Any) -> paramiko.Transport:
+def create_transport(way: SshTarget, sock: Any, **options: Any) -> paramiko.Transport:
     """Return a transport that prefers the types of host keys that can be verified."""
     transport = paramiko.Transport(sock, **options)
     security = transport.get_security_options()
@@ -55,7 +55,7 @@ def create_transport(way: SshWay, sock: Any, **options: Any) -> paramiko.Transpo
     return transport
 
 
-def verify(way: SshWay, key: paramiko.PKey, learn: AcceptNewKey | None) -> None:
+def verify(way: SshTarget, key: paramiko.PKey, learn: AcceptNewKey | None) -> None:
     """Raise HostKeyError unless `way.host_key` accepts the machine's key. `learn` may accept the key of a new machine."""
     line, lines = format_key(key), _accepted(way)
     if f"{REVOKED} {line}" in lines:
@@ -77,14 +77,14 @@ def format_key(key: Any) -> str:
     return f"{key.get_name()} {key.get_base64()}"
 
 
-def authorities_of(way: SshWay) -> list[str]:
+def authorities_of(way: SshTarget) -> list[str]:
     """Return the keys that may sign the machine's certificate, each as `TYPE BASE64`."""
     lines = _accepted(way)
     keys = [line.removeprefix(f"{AUTHORITY} ") for line in lines if line.startswith(AUTHORITY)]
     return [key for key in keys if f"{REVOKED} {key}" not in lines]
 
 
-def _accepted(way: SshWay) -> list[str]:
+def _accepted(way: SshTarget) -> list[str]:
     """Return the lines of `way.host_key` without comments."""
     every = (line.split() for line in way.host_key.splitlines())
     return [

@@ -16,7 +16,7 @@ from functools import cache, lru_cache
 from pathlib import Path
 
 from bootstrap.errors import BootstrapError
-from bootstrap.remote.openssh import decoded
+from bootstrap.remote.openssh import decode_config
 
 AUTHORITY, REVOKED = "@cert-authority", "@revoked"
 WITHOUT_PORT = "@without-port"  # our own mark for a key that is known for the same name at port 22
@@ -51,7 +51,7 @@ class _KnownHosts:
 
 
 def read_host_keys(path: Path, name: str) -> str:
-    """Return a host's keys in the format of `SshWay.host_key`; "" if there are none or the file does not exist."""
+    """Return a host's keys in the format of `SshTarget.host_key`; "" if there are none or the file does not exist."""
     return find_host_keys((path,), name)
 
 
@@ -85,7 +85,7 @@ def _parse(lines: Iterable[str]) -> _KnownHosts:
 
 def _lines(path: Path) -> list[str]:
     try:
-        return decoded(path.read_bytes())[0].splitlines()
+        return decode_config(path.read_bytes())[0].splitlines()
     except OSError as error:
         fix = "make the file readable for your user"
         raise BootstrapError(

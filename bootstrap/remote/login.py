@@ -12,7 +12,7 @@ from typing import Any
 import paramiko
 
 from bootstrap.remote.patches import AgentAtSocket
-from bootstrap.remote.way import Keys, SshWay
+from bootstrap.remote.target import LoginKeys, SshTarget
 
 DEFAULT_KEY_FILES = ("id_rsa", "id_ecdsa", "id_ed25519")  # in ~/.ssh
 SECOND_FACTOR_METHOD = "keyboard-interactive"
@@ -26,7 +26,7 @@ class TooManyKeysError(paramiko.AuthenticationException):  # type: ignore[misc] 
 class Login(paramiko.AuthStrategy):  # type: ignore[misc] # it has no types
     """The login to one machine."""
 
-    def __init__(self, way: SshWay) -> None:
+    def __init__(self, way: SshTarget) -> None:
         super().__init__(ssh_config=None)
         self._way = way
 
@@ -63,8 +63,8 @@ def _try_key(transport: paramiko.Transport, user: str, key: paramiko.PKey) -> bo
 class _KeySource:
     """The keys to try on one machine."""
 
-    def __init__(self, way: SshWay) -> None:
-        self._way, self._keys = way, way.keys or Keys()
+    def __init__(self, way: SshTarget) -> None:
+        self._way, self._keys = way, way.keys or LoginKeys()
         defaults = () if way.key else tuple(Path("~/.ssh").expanduser() / name for name in DEFAULT_KEY_FILES)
         self._files = ((way.key,) if way.key else ()) + (self._keys.files or defaults)
         self._agent: AgentAtSocket | None = None

@@ -23,7 +23,7 @@ from pathlib import Path
 from bootstrap.encoding import Encoding, detect_encoding
 from bootstrap.errors import BootstrapError
 from bootstrap.remote.runner import SUDO
-from bootstrap.remote.way import Keys, SshWay
+from bootstrap.remote.target import LoginKeys, SshTarget
 
 MAX_INCLUDE_DEPTH = 16  # OpenSSH's own limit of nested includes
 SSH_COMMAND = re.compile(r"((?:\S*/)?ssh)(\s.*)", re.DOTALL)
@@ -41,7 +41,7 @@ IRRELEVANT_LINE = re.compile(
 INCLUDE_LINE = re.compile(r"\s*include(?:\s*=\s*|\s+)(.+)", re.IGNORECASE)
 
 
-def entries(name: str, way: SshWay, known_hosts: Path) -> str:
+def render_ssh_config(name: str, way: SshTarget, known_hosts: Path) -> str:
     """Return the ssh_config with which `ssh NAME` reaches the machine. Its jump host is named `NAME-jump`."""
     options = {
         "HostName": way.address,
@@ -59,12 +59,12 @@ def entries(name: str, way: SshWay, known_hosts: Path) -> str:
         options["ProxyCommand"] = way.proxy.replace("%", "%%")
     lines = [f"  {key} {value}\n" for key, value in [*options.items(), *_keys(way)]]
     own = f"\nHost {name}\n{''.join(lines)}"
-    return own + (entries(_jump(name), way.jump, known_hosts) if way.jump else "")
+    return own + (render_ssh_config(_jump(name), way.jump, known_hosts) if way.jump else "")
 
 
-def _keys(way: SshWay) -> Iterator[tuple[str, str]]:
+def _keys(way: SshTarget) -> Iterator[tuple[str, str]]:
     """Yield the options that select keys; without them, `ssh` uses its defaults."""
-    keys = way.keys or Keys()
+    keys = way.keys or LoginKeys()
     for path in (*((way.key,) if way.key else ()), *keys.files):
         yield "IdentityFile", f'"{path}"'.replace("%", "%%")
     for path in keys.certificates:
@@ -75,13 +75,13 @@ def _keys(way: SshWay) -> Iterator[tuple[str, str]]:
         yield "IdentityAgent", f'"{keys.agent}"'.replace("%", "%%")
 
 
-def host_keys(name: str, way: SshWay) -> str:
-    """Return the known_hosts lines that belong to `entries`."""
+def render_known_hosts(name: str, way: SshTarget) -> str:
+    """Return the known_hosts lines that belong to `render_ssh_config`."""
     own = "".join(f"{name} {key}\n" for key in way.host_key.splitlines())
-    return own + (host_keys(_jump(name), way.jump) if way.jump else "")
+    return own + (render_known_hosts(_jump(name), way.jump) if way.jump else "")
 
 
-def terminal(name: str, way: SshWay, argv: Sequence[str], *, asks: bool = False) -> int:
+def run_on_terminal(name: str, way: SshTarget, argv: Sequence[str], *, asks: bool = False) -> int:
     """Run `argv` as root, or a login shell if it is empty, on this terminal, and return the exit code.
 
     `asks` lets sudo ask for a password on this terminal.
@@ -91,19 +91,21 @@ def terminal(name: str, way: SshWay, argv: Sequence[str], *, asks: bool = False)
     with tempfile.TemporaryDirectory(prefix="bootstrap-ssh-") as folder:
         config, known_hosts = Path(folder) / "config", Path(folder) / "known_hosts"
         (Path(folder) / "user").mkdir()
-        config.write_text(entries(name, _configure_proxies(way, Path(folder) / "user"), known_hosts), encoding="utf-8")
-        known_hosts.write_text(host_keys(name, way), encoding="utf-8")
+        config.write_text(
+            render_ssh_config(name, _configure_proxies(way, Path(folder) / "user"), known_hosts), encoding="utf-8"
+        )
+        known_hosts.write_text(render_known_hosts(name, way), encoding="utf-8")
         return run_attached(["ssh", "-F", str(config), *command[:-1], name, *command[-1:]])
 
 
-def _configure_proxies(way: SshWay, folder: Path) -> SshWay:
+def _configure_proxies(way: SshTarget, folder: Path) -> SshTarget:
     """Make each ProxyCommand that starts `ssh` use the user's configuration."""
     jump = _configure_proxies(way.jump, folder) if way.jump else None
     return replace(way, proxy=add_user_config(way.proxy, folder), jump=jump)
 
 
 @contextmanager
-def left_to_child() -> Iterator[None]:
+def ignore_ctrl_c() -> Iterator[None]:
     """While entered, ignore Ctrl-C: a child process uses the terminal.
 
     The handler is a function because the child would inherit SIG_IGN.
@@ -118,7 +120,7 @@ def left_to_child() -> Iterator[None]:
 def run_attached(command: Sequence[str]) -> int:
     """Run `ssh` on this terminal and return its exit code."""
     try:
-        with left_to_child():
+        with ignore_ctrl_c():
             code = subprocess.run(command, check=False).returncode
     except FileNotFoundError as error:
         fix = "install it, for example with `apt-get install openssh-client`"
@@ -130,7 +132,7 @@ def _jump(name: str) -> str:
     return f"{name}-jump"
 
 
-def decoded(data: bytes) -> tuple[str, bool]:
+def decode_config(data: bytes) -> tuple[str, bool]:
     """Return the text of a configuration file, and whether `ssh` can read the file as it is.
 
     Bytes that are not UTF-8 survive in the text as surrogates.
@@ -194,7 +196,7 @@ class ConfigFiles:
     def readable(self, path: Path, base: Path, depth: int = 0) -> Path:
         """Return the path, or that of a copy if `ssh` cannot read the file. Relative includes start at `base`."""
         try:
-            text, usable = decoded(path.read_bytes())
+            text, usable = decode_config(path.read_bytes())
             usable = usable and not _has_other_owner(path.stat())
         except OSError:
             self.affects_connections = True

@@ -31,7 +31,7 @@ class CommandFailed(BootstrapError):  # noqa: N818 - the name is a statement
         self.result = result
 
 
-def shown(argv: Sequence[str]) -> str:
+def format_command(argv: Sequence[str]) -> str:
     """Format a command for a message. Only the beginning of a long command, such as a script, is shown."""
     text = shlex.join(argv)
     return text if len(text) <= MAX_SHOWN_LENGTH else f"{text[:MAX_SHOWN_LENGTH].splitlines()[0]} …"
@@ -49,7 +49,7 @@ class Runner(Protocol):
 
 
 @runtime_checkable
-class Early(Protocol):
+class StartsBeforeInput(Protocol):
     """A runner that can start a command before its input is known."""
 
     def run_early(self, argv: Sequence[str], make_input: Callable[[], str], *, timeout: float = 60.0) -> Result:

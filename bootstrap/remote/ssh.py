@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from bootstrap.errors import BootstrapError
 from bootstrap.model.secret import Secret
 from bootstrap.remote.connections import Connections
-from bootstrap.remote.runner import CommandFailed, Result, shown
+from bootstrap.remote.runner import CommandFailed, Result, format_command
 from bootstrap.remote.shell import ANSWER_END, OUTPUT_START, command_line, encode_arguments
-from bootstrap.remote.way import STEP_TIMEOUT, SshWay
+from bootstrap.remote.target import STEP_TIMEOUT, SshTarget
 
 if TYPE_CHECKING:
     from bootstrap.remote.session import Outcome, Session
@@ -25,7 +25,7 @@ ANSWER_TIMEOUT = 60.0  # seconds to wait for one of its answers
 KILL_DELAY = 10  # seconds after our own timeout at which the machine ends the command if the connection is lost
 
 
-class Held:
+class RunningScript:
     """A script that keeps running on a machine, and its first `answer`. It answers each line with one byte."""
 
     def __init__(self, session: Session, answer: str) -> None:
@@ -90,7 +90,7 @@ class SshRunner:
     def __init__(
         self,
         connections: Connections,
-        find: Callable[[], SshWay],
+        find: Callable[[], SshTarget],
         *,
         sudo: bool | None = None,
         password: Secret | None = None,
@@ -133,7 +133,7 @@ class SshRunner:
                 return self._result(argv, way, session.finish(stdin.encode(), timeout), _lateness(timeout, until))
         return self.run(argv, stdin=stdin, timeout=timeout)  # the connection was lost before that
 
-    def hold(self, script: str, *arguments: str, timeout: float = STEP_TIMEOUT) -> Held:
+    def hold(self, script: str, *arguments: str, timeout: float = STEP_TIMEOUT) -> RunningScript:
         """Start a shell script as root that keeps running, and return it after its first answer.
 
         The script ends that answer with ANSWER_END, and must end when its stdin is closed.
@@ -144,21 +144,21 @@ class SshRunner:
         outcome = session.run_until_answer(command, timeout)
         answer = outcome.stdout.partition(OUTPUT_START)[2]
         if answer.endswith(ANSWER_END):
-            return Held(session, answer.removesuffix(ANSWER_END).decode(errors="replace"))
+            return RunningScript(session, answer.removesuffix(ANSWER_END).decode(errors="replace"))
         session.close()
         result = self._result([script], way, outcome, _lateness(timeout, until))
-        raise CommandFailed(str(way), shown([script]), Result(result.code, "", result.stderr))
+        raise CommandFailed(str(way), format_command([script]), Result(result.code, "", result.stderr))
 
-    def _needs_sudo(self, way: SshWay) -> bool:
+    def _needs_sudo(self, way: SshTarget) -> bool:
         return way.user != "root" if self._sudo is None else self._sudo
 
-    def _command_line(self, way: SshWay, arguments: Sequence[str]) -> str:
+    def _command_line(self, way: SshTarget, arguments: Sequence[str]) -> str:
         return command_line(arguments, sudo=self._needs_sudo(way), password=bool(self._password))
 
-    def _open_session(self, way: SshWay) -> Session:
+    def _open_session(self, way: SshTarget) -> Session:
         return self._connections.open_session(way, self._password if self._needs_sudo(way) else None)
 
-    def _open_stoppable(self, way: SshWay, argv: Sequence[str]) -> Session:
+    def _open_stoppable(self, way: SshTarget, argv: Sequence[str]) -> Session:
         """Return a session that `stop` can end. Raises BootstrapError if it was already called."""
         session = self._session = self._open_session(way)
         if self._stopped:
@@ -166,7 +166,7 @@ class SshRunner:
             raise self._interruption(argv, way)
         return session
 
-    def _result(self, argv: Sequence[str], way: SshWay, outcome: Outcome, late: str) -> Result:
+    def _result(self, argv: Sequence[str], way: SshTarget, outcome: Outcome, late: str) -> Result:
         """Return the result, or raise the reason why there is none."""
         if outcome.code < 0 or self._stopped:
             raise self._interruption(argv, way, late)
@@ -176,13 +176,13 @@ class SshRunner:
             raise _sudo_error(way, stderr, greeting.decode(errors="replace"))
         return Result(outcome.code, stdout.decode(errors="replace"), stderr)
 
-    def _interruption(self, argv: Sequence[str], way: SshWay, late: str = "") -> BootstrapError:
+    def _interruption(self, argv: Sequence[str], way: SshTarget, late: str = "") -> BootstrapError:
         """Return the error for a command without an exit code."""
         what, code = (late, "timeout") if late else ("was interrupted: the ssh connection was lost", "unreachable")
         if self._stopped:
             what, code = "was stopped", "stopped"
         fix = "check the machine with `bootstrap status`, then run the same command again"
-        return BootstrapError(f"`{shown(argv)}` {what}", where=str(way), fix=fix, code=code)
+        return BootstrapError(f"`{format_command(argv)}` {what}", where=str(way), fix=fix, code=code)
 
 
 def _lateness(timeout: float, until: float) -> str:
@@ -190,7 +190,7 @@ def _lateness(timeout: float, until: float) -> str:
     return f"timed out after {timeout:g} s" if time.monotonic() >= until else ""
 
 
-def _sudo_error(way: SshWay, errors: str, output: str) -> BootstrapError:
+def _sudo_error(way: SshTarget, errors: str, output: str) -> BootstrapError:
     """Return the error for a login user that could not start a shell as root.
 
     Cloud images print the right login name instead, if the user is root.

@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bootstrap.errors import BootstrapError
-from bootstrap.remote.openssh import ConfigFiles, decoded, user_config
-from bootstrap.remote.way import known_hosts_name
+from bootstrap.remote.openssh import ConfigFiles, decode_config, user_config
+from bootstrap.remote.target import known_hosts_name
 
 PLACEHOLDER_HOST = "any-host.invalid"  # replaced by the name of each host
 PROGRAM_TIMEOUT = 30.0  # seconds for `ssh -G`, which may resolve names and run the programs of `Match exec`
@@ -188,7 +188,7 @@ def _without_ssh(host: str) -> Options:
     import paramiko  # noqa: PLC0415 - its import is slow
 
     path = user_config()
-    text = decoded(path.read_bytes())[0] if path.is_file() else ""
+    text = decode_config(path.read_bytes())[0] if path.is_file() else ""
     why = "`ssh` is not installed" if login_name() else "`ssh` does not run for a user who is not in /etc/passwd"
     fix = INSTALL_HINT if login_name() else "add the user to /etc/passwd, or remove the file"
     if NEEDS_OPENSSH_LINE.search(text):

@@ -18,7 +18,7 @@ from bootstrap.swarm.view import Silence, View
 from bootstrap.userdata import agent_units
 from bootstrap.userdata.agent_zip import agent_version
 
-PATIENCE = 300.0  # seconds for one node: the agent may first complete a change of the node's membership
+INSTALL_TIMEOUT = 300.0  # seconds for one node: the agent may first complete a change of the node's membership
 
 
 @dataclass(frozen=True)
@@ -46,8 +46,8 @@ class NodeAgent(Resource):
     def update(self, old: Self) -> None:
         del old
         agent = Agent(self.runner, self.name, sends=True)
-        answer = agent.call(verbs.INSTALL, document=Install(units=dict(self.units())), timeout=PATIENCE)
-        self.manager.call(verbs.RECORD_AGENT, answer["agent"], self.id, timeout=PATIENCE)
+        answer = agent.call(verbs.INSTALL, document=Install(units=dict(self.units())), timeout=INSTALL_TIMEOUT)
+        self.manager.call(verbs.RECORD_AGENT, answer["agent"], self.id, timeout=INSTALL_TIMEOUT)
 
     def delete(self) -> None:
         """Not possible: an agent exists as long as its node."""

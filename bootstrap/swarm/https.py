@@ -10,7 +10,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.https import CERTS, MANAGERS_SITE, STACK
 from bootstrap.swarm.view import View
 
-_DEADLINE = 40.0  # seconds
+_REPORT_TIMEOUT = 40.0  # seconds
 
 
 def create_link() -> dict[str, str]:
@@ -36,6 +36,6 @@ def read_report(view: View) -> HttpsState:
     if not any(stack["name"] == STACK and stack["ours"] for stack in view.stacks):
         return {}
     try:
-        return view.current_agent.call(verbs.HTTPS, timeout=_DEADLINE)
+        return view.current_agent.call(verbs.HTTPS, timeout=_REPORT_TIMEOUT)
     except BootstrapError as error:
         return {"error": error.what}

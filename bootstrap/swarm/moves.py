@@ -10,7 +10,7 @@ from bootstrap.agent.protocol.answers import Emptied, Interruption, SpreadServic
 from bootstrap.agent.protocol.report import LateService, NodeName
 from bootstrap.agent.protocol.requests import Spread
 from bootstrap.errors import EXIT_USAGE, BootstrapError
-from bootstrap.remote.agent import ANSWER, Agent
+from bootstrap.remote.agent import ANSWER_MARGIN, Agent
 from bootstrap.remote.runner import CommandFailed
 from bootstrap.swarm.view import View
 
@@ -74,7 +74,7 @@ def report_interrupted(answer: Emptied, node: str, say: Callable[[str], None]) -
 def vacate(agent: Agent, node_id: str, timeout: float) -> Emptied:
     """Let a manager move the tasks off a node whose engine will restart. An older agent moves none."""
     try:
-        return agent.call(verbs.VACATE, node_id, "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)
+        return agent.call(verbs.VACATE, node_id, "--timeout", f"{timeout:g}", timeout=timeout + ANSWER_MARGIN)
     except CommandFailed as error:
         if error.result.code != EXIT_USAGE:
             raise
@@ -86,10 +86,12 @@ def await_tasks(view: View, timeout: float) -> list[LateService]:
     if not has_services(view):
         return []
     return list(
-        view.current_agent.call(verbs.AWAIT_TASKS, "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)["late"]
+        view.current_agent.call(verbs.AWAIT_TASKS, "--timeout", f"{timeout:g}", timeout=timeout + ANSWER_MARGIN)["late"]
     )
 
 
 def spread(view: View, request: Spread, timeout: float) -> list[SpreadService]:
     options = ("--timeout", f"{timeout:g}")
-    return list(view.current_agent.call(verbs.SPREAD, *options, document=request, timeout=timeout + ANSWER)["services"])
+    return list(
+        view.current_agent.call(verbs.SPREAD, *options, document=request, timeout=timeout + ANSWER_MARGIN)["services"]
+    )

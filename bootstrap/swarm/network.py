@@ -16,8 +16,8 @@ from bootstrap.model.resource import Resource
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import View
 
-UPDATE = 120.0  # seconds for the old tasks of an updated service
-POLL = 2.0  # seconds
+OLD_TASKS_TIMEOUT = 120.0  # seconds for the old tasks of an updated service
+RETRY_INTERVAL = 2.0  # seconds
 
 
 @dataclass(frozen=True)
@@ -50,7 +50,7 @@ class SwarmNetwork(Resource):
 
     def delete(self) -> None:
         """Wait for old tasks, then remove the network. Raises BootstrapError if it is in use."""
-        until = time.monotonic() + UPDATE + self.proxies
+        until = time.monotonic() + OLD_TASKS_TIMEOUT + self.proxies
         while True:
             try:
                 self.agent.call(verbs.REMOVE_NETWORK, self.name)
@@ -59,7 +59,7 @@ class SwarmNetwork(Resource):
                     raise
             else:
                 return
-            time.sleep(POLL)
+            time.sleep(RETRY_INTERVAL)
 
 
 def existing_networks(cluster: Cluster, view: View) -> list[SwarmNetwork]:

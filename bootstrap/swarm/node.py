@@ -20,7 +20,7 @@ from bootstrap.remote.agent import Agent
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.view import View
 
-DEMOTION = 150.0  # seconds in addition to the drain and the waiting times of the guard
+DEMOTION_TIMEOUT = 150.0  # seconds in addition to the drain and the waiting times of the guard
 
 
 @dataclass(frozen=True)
@@ -173,7 +173,7 @@ def read_timer(control: Control | None, name: Timer) -> float:
 def _margin(view: View) -> float:
     """Return the waiting times of the agent's guard: the managers must be stable, and one that is not must be dead."""
     settle, stable, dead = (read_timer(view.document["control"], name) for name in ("settle", "stable", "dead"))
-    return DEMOTION + settle + 2 * stable + dead
+    return DEMOTION_TIMEOUT + settle + 2 * stable + dead
 
 
 def is_manager(host: Resource) -> bool:

@@ -24,11 +24,11 @@ from bootstrap.remote.agent import Agent, ask_dockerd
 from bootstrap.swarm.moves import report_interrupted, vacate
 from bootstrap.swarm.view import View, observe
 
-CHANGE = 300.0  # seconds: the unlock key may be stored by a command of the user
-RESTART = 300.0  # seconds for an engine to stop, start and rejoin the swarm
-READY = 60.0  # seconds until the managers see the node with its new settings
-POLL = 0.5  # seconds
-SURE = 3  # consecutive successful checks
+OPTIONS_TIMEOUT = 300.0  # seconds: the unlock key may be stored by a command of the user
+RESTART_TIMEOUT = 300.0  # seconds for an engine to stop, start and rejoin the swarm
+READY_TIMEOUT = 60.0  # seconds until the managers see the node with its new settings
+POLL_INTERVAL = 0.5  # seconds
+MIN_GOOD_CHECKS = 3  # consecutive successful checks
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ class SwarmOptions(Resource):
         """Apply the options. If the unlock key cannot be stored, autolock stays off and BootstrapError is raised."""
         del old
         document: report.SwarmOptions = {"autolock": self.autolock, "cert_expiry": self.cert_expiry}
-        self.agent.call(verbs.CONFIGURE_SWARM, document=document, timeout=CHANGE)
+        self.agent.call(verbs.CONFIGURE_SWARM, document=document, timeout=OPTIONS_TIMEOUT)
 
     def delete(self) -> None:
         """Not possible: the options exist as long as the swarm."""
@@ -113,12 +113,12 @@ class NodeSettings(Resource):
         self._check()
         before = self.late()
         self.move_tasks()
-        document, timeout = Configure(daemon=self.daemon), self.patience + 2 * RESTART
+        document, timeout = Configure(daemon=self.daemon), self.patience + 2 * RESTART_TIMEOUT
         self.agent.call(verbs.CONFIGURE, "--timeout", str(self.patience), document=document, timeout=timeout)
-        for _ in range(round(READY / POLL)):
+        for _ in range(round(READY_TIMEOUT / POLL_INTERVAL)):
             if self._is_seen():
                 return self._await_tasks(before)
-            self.sleep(POLL)
+            self.sleep(POLL_INTERVAL)
         raise BootstrapError(
             "the engine was restarted with its new settings, but the node is not ready",
             where=self.name,
@@ -143,12 +143,12 @@ class NodeSettings(Resource):
         still fails after a minute.
         """
         begun, good = self.clock(), 0
-        while good < SURE:  # right after the restart, managers can still show dead tasks as running
+        while good < MIN_GOOD_CHECKS:  # right after the restart, managers can still show dead tasks as running
             late = (service for name, service in self.late().items() if name not in before)
             lost = [service for service in late if not service["ended"] or self.id in service["ended"]]
             good = 0 if lost else good + 1
             waited = self.clock() - begun
-            if waited > self.healthy or (waited > READY and any(service["error"] for service in lost)):
+            if waited > self.healthy or (waited > READY_TIMEOUT and any(service["error"] for service in lost)):
                 services = (
                     f"{service['name']} runs {service['running']} of {service['desired']} tasks: {service['error']}"
                     for service in lost
@@ -156,7 +156,7 @@ class NodeSettings(Resource):
                 what = f"services fail since the engine was restarted: {'; '.join(services)}"
                 fix = "correct the settings or the service, then run the same command again; no other engine restarted"
                 raise BootstrapError(what, where=self.name, fix=fix, code="tasks_lost")
-            self.sleep(POLL)
+            self.sleep(POLL_INTERVAL)
 
     def delete(self) -> None:
         """Not possible: settings exist as long as their node."""
@@ -201,7 +201,7 @@ def changed_settings(
             move_tasks=partial(_move_tasks, view, node, timeouts.drain, say),
             late=partial(_late, provider, instances),
             healthy=float(timeouts.healthy),
-            patience=_patience(view),
+            patience=_turn_timeout(view),
             depends=(*behind, *(settings.key for settings in wanted[-1:])),
         )
         wanted.append(change)
@@ -265,6 +265,6 @@ def _late(provider: Provider, instances: Sequence[Instance]) -> Mapping[str, Lat
     return {service["name"]: service for service in services}
 
 
-def _patience(view: View) -> float:
+def _turn_timeout(view: View) -> float:
     """Return how long a manager may wait for its turn, because the previous one must be stable first."""
     return 60.0 + 4 * timer(view.document["control"] or NO_CONTROL, "stable")

@@ -24,9 +24,9 @@ from bootstrap.model.secret import Secret
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import View
 
-ROUNDS = 100_000
+HASH_ROUNDS = 100_000
 # Seconds: a login may take 420, moves, ports and old networks 180, `docker stack deploy` 300 and an update 30; then the cleanup.
-DEPLOY_DEADLINE = 1000.0
+DEPLOY_TIMEOUT = 1000.0
 
 
 @dataclass(frozen=True)
@@ -113,13 +113,13 @@ class SwarmStack(Resource):
             from bootstrap.swarm.https import create_link  # noqa: PLC0415 - not always needed
 
             document["https"] = create_link()
-        answer = self.agent.call(verbs.DEPLOY_STACK, self.name, document=document, timeout=DEPLOY_DEADLINE)
+        answer = self.agent.call(verbs.DEPLOY_STACK, self.name, document=document, timeout=DEPLOY_TIMEOUT)
         for remark in answer.get("remarks") or ():
             self.say(f"warning: stack {self.name}: {remark}")
 
     def delete(self) -> None:
         """Remove the stack's services, configs, secrets and networks."""
-        self.agent.call(verbs.REMOVE_STACK, self.name, timeout=DEPLOY_DEADLINE)
+        self.agent.call(verbs.REMOVE_STACK, self.name, timeout=DEPLOY_TIMEOUT)
 
 
 def unset_error(stack: str, names: Iterable[str], what: str = "") -> BootstrapError:
@@ -192,7 +192,7 @@ def _attached(stack: Stack) -> str:
 @lru_cache(maxsize=64)
 def _slow_hash(*parts: str) -> str:
     """Return a digest that is slow to compute. Digests are public, and may contain short passwords."""
-    return hashlib.pbkdf2_hmac("sha256", "\0".join(parts).encode(), b"bootstrap.stack", ROUNDS).hex()[:16]
+    return hashlib.pbkdf2_hmac("sha256", "\0".join(parts).encode(), b"bootstrap.stack", HASH_ROUNDS).hex()[:16]
 
 
 def existing_stacks(cluster: Cluster, view: View) -> list[SwarmStack]:

@@ -16,21 +16,21 @@ from bootstrap.agent.protocol.control import NO_CONTROL, Control
 from bootstrap.agent.protocol.report import NetworkReport, NodeReport, Report, ServiceReport, StackReport, SwarmReport
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
-from bootstrap.providers.base import Instance, Provider, Starting
-from bootstrap.remote.agent import STATUS, STATUS_DEADLINE, Agent
+from bootstrap.providers.base import Instance, Provider, StartsEarly
+from bootstrap.remote.agent import STATUS_COMMAND, STATUS_TIMEOUT, Agent
 from bootstrap.remote.runner import Runner
 
 
-class Times(NamedTuple):
+class SearchTimeouts(NamedTuple):
     """Waiting times in seconds."""
 
     patience: float = 0.8  # until the other managers are asked too, in case the first one is frozen
-    limit: float = STATUS_DEADLINE  # until the search ends
+    limit: float = STATUS_TIMEOUT  # until the search ends
     grace: float = 3.0  # until it ends once the answers show that there can be no quorum
 
 
-TIMES = Times()
-SENDING = 1.0  # seconds to wait until an early command is sent. It is late only if the network blocks it
+SEARCH_TIMEOUTS = SearchTimeouts()
+SEND_TIMEOUT = 1.0  # seconds to wait until an early command is sent. It is late only if the network blocks it
 
 
 @dataclass(frozen=True)
@@ -114,14 +114,14 @@ _Answers = queue.Queue[View | _Refusal]
 
 @contextmanager
 def asked_early(provider: Provider, control: Control | None) -> Iterator[dict[str, Runner]]:
-    """Ask a manager for its state while the block runs, if the provider is `Starting`.
+    """Ask a manager for its state while the block runs, if the provider is `StartsEarly`.
 
     Yields {instance ID: runner} for `observe`, to be read after the block. It is empty if the manager cannot be asked.
     """
     early: dict[str, Runner] = {}
     # New managers are published without their instance.
     published = {manager["instance"] for manager in (control or NO_CONTROL)["managers"]} - {"", None}
-    if not isinstance(provider, Starting) or not published:
+    if not isinstance(provider, StartsEarly) or not published:
         yield early
         return
     thread = threading.Thread(target=_start_status, args=(provider, min(published), early), daemon=True)
@@ -129,12 +129,12 @@ def asked_early(provider: Provider, control: Control | None) -> Iterator[dict[st
     try:
         yield early
     finally:
-        thread.join(SENDING)
+        thread.join(SEND_TIMEOUT)
 
 
-def _start_status(provider: Starting, manager: str, early: dict[str, Runner]) -> None:
+def _start_status(provider: StartsEarly, manager: str, early: dict[str, Runner]) -> None:
     with suppress(BootstrapError):  # then `observe` asks as usual
-        if runner := provider.start(manager, STATUS, STATUS_DEADLINE):
+        if runner := provider.start(manager, STATUS_COMMAND, STATUS_TIMEOUT):
             early[manager] = runner
 
 
@@ -168,7 +168,7 @@ def observe(
     # If a manager is off or has a fault, the others may be electing a leader and be slow, so all are asked at once.
     first = 0 if any(manager.fault is not None or manager.state == "stopped" for manager in machines) else 1
     lots = (well[:first], well[first:], ill, going)
-    times = TIMES._replace(patience=provider.patience)
+    times = SEARCH_TIMEOUTS._replace(patience=provider.patience)
     answer = first_answer(lots, swarm_id=(control or NO_CONTROL)["swarm_id"], needed=needed, times=times)
     if isinstance(answer, View):
         return answer
@@ -225,7 +225,7 @@ def managers(instances: Iterable[Instance], leaving: Collection[str] = ()) -> li
 
 
 def first_answer(
-    lots: Sequence[Sequence[Agent]], *, swarm_id: str | None, needed: int = 1, times: Times = TIMES
+    lots: Sequence[Sequence[Agent]], *, swarm_id: str | None, needed: int = 1, times: SearchTimeouts = SEARCH_TIMEOUTS
 ) -> View | Silence:
     """Return the first answer of a manager with a quorum.
 

@@ -16,7 +16,7 @@ _AGENT = Path(__file__).resolve().parent.parent / "agent"
 _DOCSTRING = re.compile(r':\n( *)"""[^"\\]*(?:(?:\\.|"(?!""))[^"\\]*)*"""\n(?=\n*\1\S)')
 _COMMENT = re.compile(r"^ *# .*$|  # [^'\"\n]*$")  # after code without quotes, as it may be in a string
 _WEB = "web.py"  # the part of the fetching program that all clouds share
-_JOINED = re.compile(r"^from (?:__future__|bootstrap\.\S+) import .*$", re.MULTILINE)  # that part has them
+_SHARED_IMPORTS = re.compile(r"^from (?:__future__|bootstrap\.\S+) import .*$", re.MULTILINE)  # that part has them
 _EPOCH = (1980, 1, 1, 0, 0, 0)  # the earliest time that a zip file supports
 _STUB = '"""The agent\'s part of the package."""\n'
 _MAIN = """import sys
@@ -91,7 +91,7 @@ def fetching_program(folder: str) -> str:
     """
     names = (_WEB, f"{folder}/fetch.py")
     shared, own = (_without_comments((_AGENT / name).read_text("utf-8")) for name in names)
-    lines = (line for line in (shared + _JOINED.sub("", own)).splitlines() if line)
+    lines = (line for line in (shared + _SHARED_IMPORTS.sub("", own)).splitlines() if line)
     return "\n".join([f"# {' and '.join(names)} in bootstrap/agent of swarm-bootstrap", *lines, ""])
 
 

@@ -29,7 +29,7 @@ DOCKER_KEYS = {
 }
 NEVER_BY_PROXY = ("localhost", "127.0.0.1", "::1", "169.254.169.254")
 
-LONGEST_NAME = 120  # for the file of a hook; file systems allow 255 bytes, and the agent appends suffixes
+MAX_HOOK_NAME_LENGTH = 120  # for the file of a hook; file systems allow 255 bytes, and the agent appends suffixes
 
 _FIX = "correct it in the inventory"
 _PACKAGE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.+_:~=-]*[A-Za-z0-9+])?")  # not "name-", with which apt removes a package
@@ -84,7 +84,7 @@ def render(
         "manager": pool.role is Role.MANAGER,
         "invited": node.store.get("kind") == "swarm",
         "keeps_routes": node.keeps_routes,
-        "download": node.download and _fetching(cluster, node.download),
+        "download": node.download and _fetch_context(cluster, node.download),
         **_agent(agent),
     }
     return render_template("node.sh.j2", context)
@@ -169,7 +169,7 @@ def _agent(zipapp: bytes | None) -> Mapping[str, Any]:
     return {"agent_sha256": hashlib.sha256(zipapp).hexdigest(), "agent_base64": agent}
 
 
-def _fetching(cluster: Cluster, download: Download) -> dict[str, Any]:
+def _fetch_context(cluster: Cluster, download: Download) -> dict[str, Any]:
     """The program that downloads the agent, its arguments, and the steps after it."""
     from bootstrap.userdata.agent_zip import fetching_program  # noqa: PLC0415 - not always needed
 
@@ -249,7 +249,7 @@ def _hook_files(moment: str, scripts: tuple[Hook, ...]) -> list[dict[str, str]]:
     """The hooks' files. Their names start with a number, because hooks run in the order of their names."""
     width = max(2, len(str(len(scripts))))
     plain = [re.sub(r"[^A-Za-z0-9._-]", "_", hook.name) for hook in scripts]
-    names = [fit(f"{number:0{width}d}-{name}", LONGEST_NAME) for number, name in enumerate(plain, 1)]
+    names = [fit(f"{number:0{width}d}-{name}", MAX_HOOK_NAME_LENGTH) for number, name in enumerate(plain, 1)]
     return [
         {"name": name, "path": f"{HOOKS_FOLDER}/{moment}/{name}", "text": hook.text}
         for name, hook in zip(names, scripts, strict=True)

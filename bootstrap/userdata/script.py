@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Protocol
 
 from bootstrap.errors import BootstrapError
 
-LIMIT = 1 << 20  # bytes of a script, if its provider has no limit
+MAX_SCRIPT_BYTES = 1 << 20  # bytes of a script, if its provider has no limit
 
 # The agent, or the program that downloads it, and the call of main are the end of every script. No text from a user can
 # follow it or match this pattern.
@@ -86,7 +86,7 @@ def sizes(script: str) -> tuple[int, int]:
     return len(raw), len(gzip.compress(raw, mtime=0))
 
 
-class Receiver(Protocol):
+class AcceptsUserData(Protocol):
     """The part of `InventoryProvider` that says how a provider accepts a script."""
 
     name: ClassVar[str]
@@ -94,10 +94,10 @@ class Receiver(Protocol):
     compresses_user_data: ClassVar[bool]
 
 
-def sent(script: str, provider: Receiver) -> bytes:
+def sent(script: str, provider: AcceptsUserData) -> bytes:
     """The script as the provider gets it. BootstrapError E075 if it is too large."""
     content = gzip.compress(script.encode(), mtime=0) if provider.compresses_user_data else script.encode()
-    if len(content) > (limit := provider.user_data_limit or LIMIT):
+    if len(content) > (limit := provider.user_data_limit or MAX_SCRIPT_BYTES):
         raw, packed = sizes(script)
         size = f"{len(content)} bytes ({raw} raw, {packed} with gzip)"
         fix = "use shorter hooks, which download what they need"

@@ -11,7 +11,7 @@ from bootstrap.agent.gcp import fetch
 from bootstrap.agent.gcp.fetch import Google
 from bootstrap.agent.gcp.metadata import GcpMetadata, mark_of
 from bootstrap.agent.metadata import Machine
-from bootstrap.agent.web import Answer, Ask
+from bootstrap.agent.web import Answer, Request
 from tests.simulators.gcp.project import FakeGcp
 from tests.simulators.gcp.timeline import Clock
 
@@ -63,7 +63,7 @@ class GcpGroup:
         (self.known[first],) = self.gcp.machines()
         self.gcp.instances.boots = boot
 
-    def _exchange(self, url: str, ask: Ask, timeout: float = 5.0) -> Answer:
+    def _exchange(self, url: str, ask: Request, timeout: float = 5.0) -> Answer:
         del url, timeout
         status, about, body = self.gcp.answer(ask.method, f"{ask.path}?{ask.query}", {}, ask.body)
         return Answer(status, body, {key.lower(): value for key, value in about.items()})

@@ -7,7 +7,7 @@ from hypothesis.stateful import initialize, precondition, rule
 
 from bootstrap.agent.leader import removal
 from bootstrap.agent.store import control as rules
-from bootstrap.agent.swarm.lease import TERM
+from bootstrap.agent.swarm.lease import LEASE_TTL
 from tests.agent.living import INFINITY
 from tests.agent.machine import CALL, HOST, Machine
 from tests.agent.removal_judge import RemovalJudge
@@ -83,7 +83,7 @@ class Guard(Machine):
         """Freeze a removal until its lease was ended, then continue it."""
         self.remove(number, leaver, calls)
         self.calm(4)
-        self.cluster.clock.sleep(TERM)
+        self.cluster.clock.sleep(LEASE_TTL)
         self.calm(4)
         self.go_on(number, killed=False)
 

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.leader.tokens import Wish, rotate
+from bootstrap.agent.leader.tokens import RotationRequest, rotate
 from bootstrap.agent.this_node import fingerprint
 from tests.agent.living import ROUND
 from tests.agent.machine import CALL, HOST, Machine
@@ -44,7 +44,7 @@ class Rotation(Machine):
     @rule(number=HOST, calls=st.one_of(st.none(), CALL), role=st.sampled_from(["worker", "manager", "both"]))
     def rotate(self, number: int, calls: int | None, role: str) -> None:
         """Rotate on a host. The verb may be frozen while another host rotates too."""
-        wish = Wish() if role == "both" else Wish(roles=(role,))
+        wish = RotationRequest() if role == "both" else RotationRequest(roles=(role,))
         host = self.host(number)
         if host.engine.up:
             host.begin(lambda context: _rotate(context, wish), calls)
@@ -78,5 +78,5 @@ class Rotation(Machine):
             host.hold(calls)
 
 
-def _rotate(context: Context, wish: Wish) -> object:
+def _rotate(context: Context, wish: RotationRequest) -> object:
     return rotate(context, wish)

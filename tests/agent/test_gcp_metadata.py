@@ -10,7 +10,7 @@ from bootstrap.agent.gcp import fetch, metadata
 from bootstrap.agent.gcp.fetch import Google
 from bootstrap.agent.gcp.metadata import GcpMetadata, silent_scopes
 from bootstrap.agent.metadata import MetadataUnavailable
-from bootstrap.agent.web import Answer, Ask
+from bootstrap.agent.web import Answer, Request
 from tests.agent.fakes import MemoryStore
 
 
@@ -79,7 +79,7 @@ def test_workers_get_the_managers_token_only_in_older_clusters(
 ) -> None:
     """They had it before, and `up` cannot allow the managers to get tokens of an existing account."""
 
-    def exchange(host: str, ask: Ask, timeout: float = 5.0) -> Answer:
+    def exchange(host: str, ask: Request, timeout: float = 5.0) -> Answer:
         del ask, timeout
         if host == metadata.CREDENTIALS:
             return Answer(status, b'{"accessToken": "workers"}', {})

@@ -23,7 +23,7 @@ from bootstrap.agent.leader import tokens
 from bootstrap.agent.reconcile import Reconciler
 from bootstrap.agent.recovery import backup
 from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
-from bootstrap.userdata.script import LIMIT
+from bootstrap.userdata.script import MAX_SCRIPT_BYTES
 from tests.agent.fakes import Cluster, formed_cluster
 from tests.userdata.cases import full, script
 
@@ -219,7 +219,7 @@ def test_python_39_can_run_it(path: Path) -> None:
 
 def test_the_zipapp_fits_where_it_is_sent() -> None:
     """On `ssh` and `local`, the boot script has it in base64, and half of the script's limit is left for hooks."""
-    assert len(script("ssh", full("manager", "docker-ce"), agent=agent_zipapp())) < LIMIT // 2
+    assert len(script("ssh", full("manager", "docker-ce"), agent=agent_zipapp())) < MAX_SCRIPT_BYTES // 2
 
 
 def test_the_packed_sources_only_lack_docstrings() -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.agent.metadata import LASTING, Absence, Machine, is_held
+from bootstrap.agent.metadata import MISSING_TIMEOUT, Absence, Machine, is_held
 from bootstrap.agent.store import control as rules
 from tests.agent.fakes import Cluster, FakeClock, Host, formed_cluster
 
@@ -30,27 +30,27 @@ def test_a_listed_machine_is_kept_for_two_minutes(clock: FakeClock, absence: Abs
     absence.fill(one("i-1"), ())
     for _ in range(2):
         assert absence.fill({}, ()) == one("i-1")
-        clock.sleep(LASTING / 2)
+        clock.sleep(MISSING_TIMEOUT / 2)
     assert absence.fill({}, ()) == {}
 
 
 def test_one_list_without_a_machine_is_not_enough(clock: FakeClock, absence: Absence) -> None:
     absence.fill(one("i-1"), ())
-    clock.sleep(10 * LASTING)
+    clock.sleep(10 * MISSING_TIMEOUT)
     assert absence.fill({}, ()) == one("i-1")
 
 
 def test_a_known_machine_is_pending_until_it_is_listed(clock: FakeClock, absence: Absence) -> None:
     found = absence.fill(one("i-1"), ["i-1", "i-2"])
     assert (found["i-2"].state, found["i-2"].address) == ("pending", "nowhere")
-    clock.sleep(LASTING)
+    clock.sleep(MISSING_TIMEOUT)
     assert absence.fill(one("i-1"), ["i-2"]) == one("i-1")
 
 
 def test_a_machine_that_is_gone_stays_gone(clock: FakeClock, absence: Absence) -> None:
     absence.fill({}, ["i-1"])
     for _ in range(100):
-        clock.sleep(LASTING)
+        clock.sleep(MISSING_TIMEOUT)
         absence.fill({}, ["i-9"])
         assert "i-1" not in absence.fill({}, ["i-1"])
 
@@ -59,7 +59,7 @@ def test_a_machine_that_returns_starts_a_new_period(clock: FakeClock, absence: A
     absence.fill(one("i-1"), ())
     for _ in range(5):
         assert absence.fill({}, ()) == one("i-1")
-        clock.sleep(LASTING * 0.9)
+        clock.sleep(MISSING_TIMEOUT * 0.9)
         absence.fill(one("i-1"), ())
 
 
@@ -72,7 +72,7 @@ def test_a_terminated_machine_is_not_kept(clock: FakeClock, absence: Absence) ->
 def test_old_machines_are_forgotten(clock: FakeClock, absence: Absence) -> None:
     for number in range(1000):
         absence.fill(one(f"i-{number}", "terminated" if number % 2 else "running"), ())
-        clock.sleep(LASTING)
+        clock.sleep(MISSING_TIMEOUT)
     assert len(absence._seen) + len(absence._missing) < 100
 
 
@@ -100,7 +100,7 @@ def _without(cluster: Cluster, host: Host, instance: str) -> Callable[..., dict[
 def test_a_worker_missing_in_the_list_is_not_removed(cluster: Cluster) -> None:
     forget(cluster, "i-05")
     cluster.hosts["i-05"].engine.up = False
-    cluster.run(LASTING - 10)
+    cluster.run(MISSING_TIMEOUT - 10)
     assert "i-05" in cluster.nodes()
     cluster.run(60)
     assert "i-05" not in cluster.nodes()
@@ -113,7 +113,7 @@ def test_the_seat_of_a_machine_missing_in_the_list_is_kept(cluster: Cluster) -> 
     rules.swap(cluster.store, lambda now: rules.take_seat(now, new.instance, new.engine.address), "test")
     cluster.run(60, skip=(new.instance,))
     assert new.instance in cluster.control["seats"]
-    cluster.run(LASTING, skip=(new.instance,))
+    cluster.run(MISSING_TIMEOUT, skip=(new.instance,))
     assert new.instance not in cluster.control["seats"]
 
 

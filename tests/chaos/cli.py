@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from bootstrap.checkpoint import FOLDER, VARIABLE
+from bootstrap.checkpoint import FOLDER_VARIABLE, VARIABLE
 
 DEADLINE = 400.0  # seconds for one command
 INVENTORY = """\
@@ -64,7 +64,12 @@ class CommandLine:
         `began` is called with the process ID. `held` is called when the command stops at the checkpoint; then it continues.
         """
         trace = Path(tempfile.mkdtemp(dir=self.folder))
-        given = {"BOOTSTRAP_LOCAL_DIR": str(self.root), FOLDER: str(trace), VARIABLE: at, "CHAOS_PATIENCE": patience}
+        given = {
+            "BOOTSTRAP_LOCAL_DIR": str(self.root),
+            FOLDER_VARIABLE: str(trace),
+            VARIABLE: at,
+            "CHAOS_PATIENCE": patience,
+        }
         environment = {**os.environ, **self.env, **{key: value for key, value in given.items() if value}}
         output, errors = trace / "stdout", trace / "stderr"
         with output.open("w") as out, errors.open("w") as err:

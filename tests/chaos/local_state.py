@@ -93,7 +93,7 @@ def leftovers(cluster: str) -> State:
     lock = paths.root() / f"{cluster}.lock"
     found = {**on_the_machine(cluster), "folder": paths.cluster_dir(cluster).exists(), "lock": lock.exists()}
     if not any(paths.NAMESPACES.glob(f"{paths.PREFIX}*.fabric")):  # it was the last cluster
-        found["settings"] = sysctl.REMEMBERED.exists()
+        found["settings"] = sysctl.ORIGINALS_FILE.exists()
     return {key: value for key, value in found.items() if value}
 
 

@@ -149,7 +149,7 @@ def rotated(play: Play) -> None:
     formed(play)
     for _ in range(2):
         leader = play.cluster.leader
-        play.do(leader, partial(tokens.rotate, leader.context, tokens.Wish()))
+        play.do(leader, partial(tokens.rotate, leader.context, tokens.RotationRequest()))
 
 
 def locked(play: Play) -> None:

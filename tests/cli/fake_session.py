@@ -16,15 +16,15 @@ from bootstrap.core.health.status import Survey
 from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.planning import diff
 from bootstrap.core.trail import Step
-from bootstrap.core.wait.ready import Patience
-from bootstrap.core.wait.repair import Recovery
+from bootstrap.core.wait.ready import WaitSettings
+from bootstrap.core.wait.repair import MachineRepair
 from bootstrap.encoding import decode_text
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.inventory import InvalidInventory, Problem
 from bootstrap.model.cluster import Cluster, Docker, Host, Packages, Pool, Role, Size
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Disruption, Outdated, Plan, Resource
-from bootstrap.providers.base import Fault, Instance, LockInfo, SshWay
+from bootstrap.providers.base import Fault, Instance, LockInfo, SshTarget
 from bootstrap.remote.runner import Result
 from tests.fakes.clock import FakeClock
 
@@ -238,8 +238,8 @@ class FakeSession:
     def runner(self, instance: Instance) -> FakeRunner:
         return FakeRunner(self.world, instance.hostname)
 
-    def way(self, instance: Instance) -> SshWay:
-        return SshWay("root", instance.address, 22, f"ssh-ed25519 {instance.hostname}", Path("/keys/id"))
+    def way(self, instance: Instance) -> SshTarget:
+        return SshTarget("root", instance.address, 22, f"ssh-ed25519 {instance.hostname}", Path("/keys/id"))
 
     def events(self, since: str = "") -> Sequence[Mapping[str, Any]]:
         return [one for one in self.world.trail if one.get("time", "") >= since]
@@ -284,12 +284,12 @@ class FakeSession:
         if not step.idle:
             self.world.trail.append({"who": "me@here", "what": what, "outcome": "done"})
 
-    def patience(self, timeout: float) -> Patience:
-        return Patience(timeout, FakeClock(), self.cluster.name)
+    def patience(self, timeout: float) -> WaitSettings:
+        return WaitSettings(timeout, FakeClock(), self.cluster.name)
 
     @property
-    def recovery(self) -> Recovery:
-        return Recovery(FakeClock(), lambda names: Plan(self.cluster.name), lambda plan: iter(()))
+    def recovery(self) -> MachineRepair:
+        return MachineRepair(FakeClock(), lambda names: Plan(self.cluster.name), lambda plan: iter(()))
 
     def _contact(self) -> None:
         self.world.touch("look")

@@ -16,10 +16,10 @@ from bootstrap.cli.docker_context import (
 )
 from bootstrap.cli.docker_context import home as find_home
 from bootstrap.errors import BootstrapError
-from bootstrap.providers.base import LockInfo, SshWay
-from bootstrap.remote.way import Keys
+from bootstrap.providers.base import LockInfo, SshTarget
+from bootstrap.remote.target import LoginKeys
 
-WAYS = {"prod-managers-a-1": SshWay("root", "10.91.0.11", 22, "ssh-ed25519 AAAA", Path("/keys/id"))}
+WAYS = {"prod-managers-a-1": SshTarget("root", "10.91.0.11", 22, "ssh-ed25519 AAAA", Path("/keys/id"))}
 
 
 @pytest.fixture
@@ -55,7 +55,9 @@ def test_an_entry_has_the_host_key_and_the_clusters_key(home: Path) -> None:
 
 def test_an_entry_without_a_cluster_key_uses_the_users_key(home: Path) -> None:
     """Without a key of the cluster, `ssh` uses its defaults."""
-    write_ssh_entries("prod", {"prod-m-1": SshWay("ops", "192.0.2.1", 2222, "ssh-ed25519 AAAA", None)}, "/root/.docker")
+    write_ssh_entries(
+        "prod", {"prod-m-1": SshTarget("ops", "192.0.2.1", 2222, "ssh-ed25519 AAAA", None)}, "/root/.docker"
+    )
     config = (home / ".ssh/bootstrap/prod/config").read_text()
 
     assert "Identit" not in config
@@ -65,8 +67,8 @@ def test_an_entry_without_a_cluster_key_uses_the_users_key(home: Path) -> None:
 
 def test_an_entry_has_keys_and_proxy_of_the_users_configuration(home: Path) -> None:
     """They are copied into the entry, because the user's configuration may not know the hostname that docker uses."""
-    keys = Keys((Path("/keys/a b"), Path("/keys/100%")), only=True, agent="/run/agent")
-    way = SshWay("CORP\\jane", "10.0.0.5", 22, "ssh-ed25519 AAAA", None, proxy="nc %1 gate", keys=keys)
+    keys = LoginKeys((Path("/keys/a b"), Path("/keys/100%")), only=True, agent="/run/agent")
+    way = SshTarget("CORP\\jane", "10.0.0.5", 22, "ssh-ed25519 AAAA", None, proxy="nc %1 gate", keys=keys)
     write_ssh_entries("prod", {"m1": way}, "/root/.docker")
     config = (home / ".ssh/bootstrap/prod/config").read_text()
 

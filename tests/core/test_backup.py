@@ -11,7 +11,7 @@ import pytest
 
 from bootstrap.agent.recovery.backup import pack
 from bootstrap.core.operations.backup import (
-    GROUP,
+    GROUP_LAUNCH_TIMEOUT,
     Backup,
     _refuse_survivors,
     check_loss,
@@ -179,7 +179,7 @@ def test_a_lost_cluster_is_recognized_by_its_workers_or_its_name(session: Sessio
     assert "of another cluster: staging" in refusal(one, "newest")
 
 
-@pytest.mark.parametrize(("count", "machines", "patience"), [(1, 1, 0), (3, 1, GROUP), (3, 2, 900)])
+@pytest.mark.parametrize(("count", "machines", "patience"), [(1, 1, 0), (3, 1, GROUP_LAUNCH_TIMEOUT), (3, 2, 900)])
 def test_a_second_manager_is_awaited_only_if_one_can_come(monkeypatch, count, machines, patience):
     """One new manager responds, and it has another address than the lost one."""
     one, engines = lost()

@@ -16,7 +16,7 @@ from bootstrap.core.doctor.checks import Nodes, Probe, bad_engine, examine, find
 from bootstrap.core.health.status import Survey
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Network
-from bootstrap.model.engines import NEWEST
+from bootstrap.model.engines import NEWEST_ENGINE
 from bootstrap.model.finding import Outcome
 from bootstrap.providers.base import Fault
 from bootstrap.remote.runner import Result, Runner
@@ -38,7 +38,7 @@ def answer(name: str, **changed: Any) -> dict[str, Any]:
     others = [one for one in NAMES if one != name]
     return {
         "start": 100.0, "end": 104.0, "hostname": name, "machine_id": f"id-{name}", "mtu": 1500, "ingress_mtu": 1500, "agent": True,
-        "disk": {"free": 50 << 30, "total": 100 << 30}, "engine": {"version": NEWEST, "error": ""},
+        "disk": {"free": 50 << 30, "total": 100 << 30}, "engine": {"version": NEWEST_ENGINE, "error": ""},
         "units": dict.fromkeys(probe.UNITS, "active"), "udp": packets(others),
         "tcp": {one: {"7946": ""} for one in others}, **changed,
     }  # fmt: skip
@@ -103,7 +103,7 @@ def test_equal_machine_ids_and_mixed_versions_are_one_finding_each() -> None:
 
     assert found["machine-id", None] == (Outcome.FAIL, "the same machine-id on prod-managers-a-1, prod-web-1")
     assert found["mtu", None][0] is Outcome.WARN
-    assert f"28.5.2, {NEWEST}" in found["engine-mix", None][1]
+    assert f"28.5.2, {NEWEST_ENGINE}" in found["engine-mix", None][1]
 
 
 def test_a_connection_that_loses_full_packets_is_a_warning() -> None:
@@ -367,7 +367,7 @@ def test_a_name_that_is_lost_in_one_of_two_shared_networks_is_missing(
 ) -> None:
     addresses = {"front": "10.0.1.2", "back": "10.0.2.2"}
     links = {name: {"NetworkID": f"id-{name}", "IPAddress": address} for name, address in addresses.items()}
-    container = {"Id": "c", "Names": ["/web.1.x"], "Labels": {probe.SERVICE: "web"}, "Created": 0}
+    container = {"Id": "c", "Names": ["/web.1.x"], "Labels": {probe.SERVICE_LABEL: "web"}, "Created": 0}
     networks = [{"Id": f"id-{name}", "Name": name} for name in addresses]
     lists = {"/networks": networks, "/containers/json": [{**container, "NetworkSettings": {"Networks": links}}]}
     (kept,) = addresses.keys() - {lost}

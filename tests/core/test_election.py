@@ -9,7 +9,7 @@ import pytest
 
 from bootstrap.cli.nodes import find_node, refuse_unknown
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import ELECTION
+from bootstrap.core.wait.ready import ELECTION_TIMEOUT
 from bootstrap.errors import BootstrapError
 from tests.core.formed import formed
 from tests.fakes.provider import World
@@ -71,7 +71,7 @@ def test_ask_fails_if_the_election_does_not_end(monkeypatch: pytest.MonkeyPatch)
 
     with pytest.raises(BootstrapError, match="no manager responds with a quorum"):
         one.ask()
-    assert ELECTION <= one.clock.now() < ELECTION + 5
+    assert ELECTION_TIMEOUT <= one.clock.now() < ELECTION_TIMEOUT + 5
 
 
 def test_ask_fails_at_once_without_a_majority(monkeypatch: pytest.MonkeyPatch) -> None:

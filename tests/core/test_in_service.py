@@ -11,8 +11,8 @@ import pytest
 
 from bootstrap import checkpoint
 from bootstrap.core.session import Session
-from bootstrap.core.wait.progress import PATIENCE
-from bootstrap.core.wait.ready import ELECTION, wait_in_service
+from bootstrap.core.wait.progress import BOOT_GRACE
+from bootstrap.core.wait.ready import ELECTION_TIMEOUT, wait_in_service
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import Fault
@@ -59,11 +59,11 @@ def test_a_new_machine_behind_a_partition_has_time_to_join(boot: float) -> None:
     def happens(now: float) -> None:
         if now >= boot:
             world.machines["prod-web-1"] = replace(world.machines["prod-web-1"], step="joining")
-        if now >= boot + ELECTION / 2:
+        if now >= boot + ELECTION_TIMEOUT / 2:
             world.nodes["prod-web-1"] = node
 
     assert service(one, 900, happens) is None
-    assert one.clock.now() == boot + ELECTION / 2
+    assert one.clock.now() == boot + ELECTION_TIMEOUT / 2
 
 
 def test_a_partition_that_lasts_longer_than_an_election_ends_the_wait() -> None:
@@ -73,7 +73,7 @@ def test_a_partition_that_lasts_longer_than_an_election_ends_the_wait() -> None:
 
     error = service(one, 900, lambda _: None)
 
-    assert one.clock.now() == ELECTION
+    assert one.clock.now() == ELECTION_TIMEOUT
     assert error is not None
     assert "bootstrap local heal FILE X" in error.fix
 
@@ -107,7 +107,7 @@ def test_only_the_awaited_machine_is_started_again() -> None:
         world.machines[name] = replace(world.machines[name], state="stopped", step="")
 
     assert service(one, 900, lambda _: None) is None
-    assert one.clock.now() <= PATIENCE
+    assert one.clock.now() <= BOOT_GRACE
     assert world.machines["prod-db-1"].state == "stopped"
 
 

@@ -5,8 +5,8 @@ import pytest
 from bootstrap import checkpoint
 from bootstrap.core.events import Event, NodeProgress, Note
 from bootstrap.core.session import Session
-from bootstrap.core.wait.progress import PATIENCE, REMIND, WaitProgress
-from bootstrap.core.wait.ready import ELECTION, healthy_timeout
+from bootstrap.core.wait.progress import BOOT_GRACE, REMIND_INTERVAL, WaitProgress
+from bootstrap.core.wait.ready import ELECTION_TIMEOUT, healthy_timeout
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import Fault
@@ -25,13 +25,13 @@ def test_wait_formed_shows_why_no_manager_responds() -> None:
     one, world = formed()
     world.quorum = False
 
-    notes, error = waited(one, 2 * PATIENCE)
+    notes, error = waited(one, 2 * BOOT_GRACE)
 
     assert len(notes) == 1
     assert "prod-managers-a-1, prod-managers-b-1, prod-managers-c-1: no quorum" in notes[0]
     assert error is not None
     assert "bootstrap status" in error.fix
-    assert waited(one, PATIENCE / 2)[0] == [], "an election takes as long, and is no news"
+    assert waited(one, BOOT_GRACE / 2)[0] == [], "an election takes as long, and is no news"
 
 
 def test_wait_formed_ends_at_once_if_all_managers_are_new() -> None:
@@ -51,7 +51,7 @@ def test_a_first_boot_has_no_message_about_a_lost_quorum() -> None:
     one, world = formed()
     world.control = None
 
-    notes, error = waited(one, 2 * PATIENCE)
+    notes, error = waited(one, 2 * BOOT_GRACE)
 
     assert notes == []
     assert error is not None
@@ -64,7 +64,7 @@ def test_a_slow_first_boot_names_the_late_machines() -> None:
     change(world, "prod-managers-b-1", step="boot")
     change(world, "prod-web-1", step="engine")
 
-    notes, _ = waited(one, 2 * REMIND)
+    notes, _ = waited(one, 2 * REMIND_INTERVAL)
 
     late = "not joined yet: prod-managers-b-1 (boot), prod-web-1 (engine)"
     assert notes == [f"waiting: {late}", f"still waiting after 75 s: {late}"]
@@ -213,7 +213,7 @@ def test_a_partition_ends_the_wait_only_after_the_time_of_an_election() -> None:
 
     _, error = waited(one, 900)
 
-    assert one.clock.now() == ELECTION
+    assert one.clock.now() == ELECTION_TIMEOUT
     assert error is not None
     assert "parted" in error.what
 
@@ -263,20 +263,20 @@ def test_the_time_of_an_election_starts_after_the_boot(monkeypatch: pytest.Monke
             change(world, name, step="joining")
 
     def elected() -> None:
-        world.quorum = one.clock.now() >= 40 + ELECTION / 2
+        world.quorum = one.clock.now() >= 40 + ELECTION_TIMEOUT / 2
 
     after(one, 40, monkeypatch, booted)
     after(one, 40, monkeypatch, elected)
 
     assert waited(one, 900)[1] is None
-    assert one.clock.now() == 40 + ELECTION / 2
+    assert one.clock.now() == 40 + ELECTION_TIMEOUT / 2
 
 
 def test_a_long_wait_repeats_its_reason_every_minute() -> None:
     one, world = formed(web=Size.of(2))
     for name in ("prod-web-1", "prod-web-2"):
         world.nodes[name]["state"] = "down"
-    notes = [event.text for event in wait_events(one, 3 * REMIND) if isinstance(event, Note)]
+    notes = [event.text for event in wait_events(one, 3 * REMIND_INTERVAL) if isinstance(event, Note)]
 
     assert len(notes) == 3
     assert notes[0].startswith("waiting: prod-web-1: its engine does not respond")

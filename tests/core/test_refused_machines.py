@@ -10,8 +10,8 @@ import pytest
 
 from bootstrap.core.events import Note
 from bootstrap.core.session import Session
-from bootstrap.core.wait.progress import PATIENCE
-from bootstrap.core.wait.ready import LASTING
+from bootstrap.core.wait.progress import BOOT_GRACE
+from bootstrap.core.wait.ready import REFUSAL_GRACE
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import Refusal
@@ -46,7 +46,7 @@ def test_the_reason_for_missing_managers_is_shown_before_the_swarm_exists() -> N
 
     assert f"pool managers has too few machines: {QUOTA}" in [each["message"] for each in one.status()["problems"]]
     with pytest.raises(BootstrapError, match=QUOTA):
-        list(one.wait_formed(PATIENCE))
+        list(one.wait_formed(BOOT_GRACE))
 
     world.lacking = {}
     assert [each["code"] for each in one.status()["problems"]] == ["forming"]
@@ -60,7 +60,7 @@ def test_a_wait_shows_the_reason_for_missing_machines_early() -> None:
     first = next(event for event in one.wait_formed(600) if isinstance(event, Note))
 
     assert QUOTA in first.text
-    assert one.clock.now() <= PATIENCE
+    assert one.clock.now() <= BOOT_GRACE
 
 
 class Strict(FakeProvider):
@@ -69,7 +69,7 @@ class Strict(FakeProvider):
     at: datetime | None = None
 
     def refused(self) -> Mapping[str, Refusal]:
-        """See Refusing."""
+        """See ReportsRefusals."""
         return {
             pool: Refusal(why, "ask for more", self.at or datetime.now(UTC)) for pool, why in self.world.lacking.items()
         }
@@ -88,7 +88,7 @@ def test_wait_healthy_ends_if_machines_are_refused_permanently() -> None:
     with pytest.raises(BootstrapError, match=f"waiting does not help: pool web: {QUOTA}") as ended:
         list(one.wait_healthy(600))
 
-    assert one.clock.now() <= LASTING + 5
+    assert one.clock.now() <= REFUSAL_GRACE + 5
     assert ended.value.fix.startswith("ask for more; then run `bootstrap up")
 
 

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from bootstrap.core.events import ChangeDone, Event, Note
-from bootstrap.core.wait.progress import MOMENT, PATIENCE
-from bootstrap.core.wait.repair import TIMES, EngineRepair, Recovery
+from bootstrap.core.wait.progress import BOOT_GRACE, SHORT_GRACE
+from bootstrap.core.wait.repair import MAX_STARTS, EngineRepair, MachineRepair
 from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun
 from bootstrap.model.cluster import Size
 from bootstrap.model.resource import Action, Change, Plan
@@ -36,9 +36,9 @@ def look_once(plan: Plan, error: BootstrapError | None = None) -> list[str]:
         yield from ()
 
     clock = FakeClock()
-    recovery = Recovery(clock, lambda names: plan, apply)
+    recovery = MachineRepair(clock, lambda names: plan, apply)
     assert list(recovery.restore([OFF])) == []
-    clock.sleep(MOMENT)
+    clock.sleep(SHORT_GRACE)
     return [event.text for event in recovery.restore([OFF]) if isinstance(event, Note)]
 
 
@@ -54,7 +54,9 @@ def test_a_machine_that_fails_to_start_does_not_end_the_wait_for_a_quorum(monkey
 
     assert error is None
     failed = [text for text in notes if text.startswith("cannot start the machines that stopped")]
-    assert failed == ["cannot start the machines that stopped: prod-managers-c-1: the machine does not start"] * TIMES
+    assert (
+        failed == ["cannot start the machines that stopped: prod-managers-c-1: the machine does not start"] * MAX_STARTS
+    )
 
 
 def test_starting_a_machine_is_announced_only_if_it_is_in_the_plan() -> None:
@@ -83,7 +85,7 @@ def test_the_documented_time_until_a_start_is_right() -> None:
     text = (Path(__file__).parents[2] / "docs/local.md").read_text()
     (row,) = [line for line in text.splitlines() if line.startswith("| `local kill ")]
 
-    assert f"an `up` that is waiting starts it after {MOMENT:g} s" in row
+    assert f"an `up` that is waiting starts it after {SHORT_GRACE:g} s" in row
 
 
 WEB = "prod-web-1"
@@ -111,7 +113,7 @@ def looks(machines: Machines, clock: FakeClock, *, step: str = "joined", down: S
     repair = EngineRepair(cluster(pool("web", 1)), machines, clock)  # type: ignore[arg-type]
     every = [replace(one, step=step if one.hostname == WEB else "joined") for one in MACHINES]
     assert list(repair.look(every, down)) == []
-    clock.sleep(PATIENCE)
+    clock.sleep(BOOT_GRACE)
     events = [*repair.look(every, down), *repair.look(every, down)]
     return [one for one in events if isinstance(one, Note)]
 
@@ -151,7 +153,7 @@ def test_a_machine_that_stops_during_a_wait_is_started() -> None:
     events = list(one.wait_healthy(60))
 
     assert one.status()["healthy"]
-    assert one.clock.now() <= PATIENCE
+    assert one.clock.now() <= BOOT_GRACE
     assert [event.change.resource.name for event in events if isinstance(event, ChangeDone)] == ["prod-web-1"]
 
 
@@ -163,7 +165,7 @@ def test_managers_that_stop_during_a_wait_for_a_quorum_are_started() -> None:
 
     list(one.wait_formed(60))
 
-    assert one.clock.now() <= PATIENCE
+    assert one.clock.now() <= BOOT_GRACE
 
 
 def test_a_rebooting_machine_is_not_started(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -191,7 +193,7 @@ def test_a_machine_that_keeps_stopping_is_started_only_twice(monkeypatch: pytest
 
     assert error.code == "unhealthy"
     assert seconds >= 120
-    assert world.created - before == TIMES
+    assert world.created - before == MAX_STARTS
 
 
 def test_wait_healthy_without_start_stopped_starts_no_machine() -> None:

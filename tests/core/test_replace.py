@@ -9,7 +9,7 @@ import pytest
 
 from bootstrap import checkpoint
 from bootstrap.cli.nodes import find_member_or_place
-from bootstrap.core.operations.replace import Replacing, end_replacement, replace
+from bootstrap.core.operations.replace import ReplaceEvents, end_replacement, replace
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
@@ -128,7 +128,7 @@ def test_a_manager_that_is_elected_meanwhile_can_stay(kind: type[FakeProvider]) 
     assert (actions(one), one.status()["healthy"]) == ([], True)
 
 
-def result_of(work: Replacing) -> bool:
+def result_of(work: ReplaceEvents) -> bool:
     """Do the work, and return its result."""
     while True:
         try:

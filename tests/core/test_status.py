@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.core.health.status import AGAIN, add_causes, find_cause
+from bootstrap.core.health.status import CAUSE_CACHE_TTL, add_causes, find_cause
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.base import Fault, Instance
@@ -113,7 +113,7 @@ def test_the_agent_of_a_machine_explains_why_its_node_is_down() -> None:
 def test_the_agent_is_asked_at_most_twice_a_minute() -> None:
     """A wait looks every second, and each request costs the machine some work."""
     machine, known = Machine(), {}
-    for now in (0.0, 1.0, AGAIN, AGAIN + 1):
+    for now in (0.0, 1.0, CAUSE_CACHE_TTL, CAUSE_CACHE_TTL + 1):
         found = add_causes([DOWN], [MACHINE], lambda _: find_cause(Agent(machine, "w1")), now, known)
         assert EXPIRED in found[0]["message"]
     assert machine.calls == 2

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from bootstrap.cli.dashboard.content import PATIENCE, Content
-from bootstrap.core.watch.follow import IDLE, Follower, Pace, Snapshot
+from bootstrap.cli.dashboard.content import OVERDUE_AFTER, Content
+from bootstrap.core.watch.follow import IDLE_TIMEOUT, Follower, Pace, Snapshot
 from bootstrap.errors import BootstrapError
 from bootstrap.model.logs import Logs
 from tests.core.formed import change
@@ -172,7 +172,7 @@ def test_an_older_agent_leaves_the_rest_of_the_page_until_it_is_updated():
 
 
 def test_demand_ends_without_a_page_and_its_return_reads_at_once(page):
-    page.clock.sleep(IDLE)
+    page.clock.sleep(IDLE_TIMEOUT)
     assert not page.follower.is_wanted
     page.follower.check_status()
     page.world.calls.clear()
@@ -221,7 +221,7 @@ def test_unknown_codes_are_shown_and_waiting_has_a_limit(page):
     found = {"problems": problems, "notes": [{"code": "new_c", "node": None, "message": "a note", "fix": ""}]}
     content = Content()
 
-    first, later = (describe(page, content, now, **found)["entries"] for now in (0.0, PATIENCE + 1))
+    first, later = (describe(page, content, now, **found)["entries"] for now in (0.0, OVERDUE_AFTER + 1))
 
     assert [(one["kind"], one["nodes"]) for one in first] == [("person", []), ("itself", ["n1", "n2"]), ("note", [])]
     assert [one["kind"] for one in later] == ["person", "person", "note"]

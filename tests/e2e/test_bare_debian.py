@@ -66,7 +66,7 @@ def install(root: Path) -> None:
     """Install a minimal Debian 12 with a user who may use sudo."""
     options = [f"--aptopt={one}" for one in (*image.apt_options(), 'Acquire::Languages "none"')]
     run(
-        *image.ALONE, "mmdebstrap", "--mode=root", "--variant=minbase", "--include=make,git,sudo", *options,
+        *image.IN_NAMESPACES, "mmdebstrap", "--mode=root", "--variant=minbase", "--include=make,git,sudo", *options,
         "--dpkgopt=force-unsafe-io", *(f"--dpkgopt=path-exclude=/usr/share/{one}/*" for one in image.SLIM),
         SUITE, str(root), *image.apt_lines(SUITE, image.apt_sources(), updates=False),
     )  # fmt: skip

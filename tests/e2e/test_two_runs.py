@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.checkpoint import FOLDER, VARIABLE
+from bootstrap.checkpoint import FOLDER_VARIABLE, VARIABLE
 from tests.e2e.face import DEADLINE, Face, by_role, eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -103,7 +103,7 @@ def test_five_parallel_runs(face: Face) -> None:
 def test_force_unlock_needs_a_dead_holder_and_its_id(cluster: Face, tmp_path: Path) -> None:
     step, changed = "apply.network.create.begin", tmp_path / "changed.yml"  # an `up` without a change leaves no event
     changed.write_text(cluster.file.read_text() + "networks: {never: {}}\n")
-    run = start(cluster, "up", str(changed), "--yes", env={VARIABLE: f"{step}=hold", FOLDER: str(tmp_path)})
+    run = start(cluster, "up", str(changed), "--yes", env={VARIABLE: f"{step}=hold", FOLDER_VARIABLE: str(tmp_path)})
     try:
         eventually("it is held", (tmp_path / f"{step}.held").exists)
         running = cluster.status()["running"]

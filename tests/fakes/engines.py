@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from bootstrap.core.operations.in_place import BOOT_ID, BUSY
+from bootstrap.core.operations.in_place import BOOT_ID, EXIT_BUSY
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
@@ -100,7 +100,7 @@ class HostRunner(FakeRunner):
             return Result(0, host.look())
         if step == "install" and host.busy:
             host.busy -= 1
-            return Result(BUSY, "", "error: another program is installing packages")
+            return Result(EXIT_BUSY, "", "error: another program is installing packages")
         if step == "install":
             self.racks.stop(self.hostname)
             host.wants_reboot = host.wants_reboot or "reboot" in options

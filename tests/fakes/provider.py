@@ -18,7 +18,7 @@ from bootstrap.lab.records import GroupRecord
 from bootstrap.model.cluster import FIXED_SETTINGS, Cluster, Role, SwarmSettings
 from bootstrap.model.finding import Finding, ok
 from bootstrap.model.resource import Outdated, Resource
-from bootstrap.providers.base import Instance, LockInfo, SshWay
+from bootstrap.providers.base import Instance, LockInfo, SshTarget
 from bootstrap.providers.local.group import Slot, all_slots, at_places, refilled, wanted_groups
 from bootstrap.remote.runner import Result
 from bootstrap.userdata.agent_zip import agent_version
@@ -418,8 +418,8 @@ class FakeProvider:
     def checks(self) -> Iterable[Finding]:
         return [ok("root", "running as root")]
 
-    def way(self, instance: Instance) -> SshWay:
-        return SshWay("root", instance.address, 22, "ssh-ed25519 AAAA", None)
+    def way(self, instance: Instance) -> SshTarget:
+        return SshTarget("root", instance.address, 22, "ssh-ed25519 AAAA", None)
 
     def shell(self, instance: Instance, argv: Sequence[str]) -> int:
         return 0

@@ -83,4 +83,4 @@ def test_similar_keys_are_not_searched_for_all_of_very_many_unknown_ones(tmp_pat
     path.write_text("version: 1\n" + "".join(f"k{number}: 1\n" for number in range(3000)), encoding="utf-8")
 
     assert len(inventory.check(path, environ={})) == 50
-    assert len(searched) <= blocks.GUESSES
+    assert len(searched) <= blocks.MAX_GUESSES

@@ -56,7 +56,7 @@ def _bomb(level: str) -> str:
     ids=["aliases", "merges", "ports", "extends", "depth"],
 )
 def test_a_small_file_cannot_cause_much_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, code: str):
-    monkeypatch.setattr(nodes, "LARGEST", 100_000)
+    monkeypatch.setattr(nodes, "MAX_STACK_SIZE", 100_000)
 
     assert [one.code for one in read(tmp_path, web_yml=text).problems] == [code]
 

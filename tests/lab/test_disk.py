@@ -18,7 +18,7 @@ from tests.lab.folders import WORKER, cluster
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The empty directory of a host, on a machine with loop devices and a simulated mkfs."""
     monkeypatch.setenv("BOOTSTRAP_LOCAL_DIR", str(tmp_path / "local"))
-    monkeypatch.setattr(disk, "CONTROL", tmp_path)
+    monkeypatch.setattr(disk, "LOOP_CONTROL", tmp_path)
     monkeypatch.setattr(command, "available", lambda program: True)
     monkeypatch.setattr(command, "run", lambda argv: Path(argv[-1]).with_name("formatted").write_text(argv[0]))
     monkeypatch.setattr(command, "attempt", lambda argv: Result(0))
@@ -73,7 +73,7 @@ def test_a_host_without_a_disk_gets_none(folder: Path) -> None:
 
     lab_host.create(record)
     assert not (folder / "disk.img").exists()
-    assert lab_host.wipe(record).disk == disk.DEFAULT
+    assert lab_host.wipe(record).disk == disk.DEFAULT_SIZE
     assert (folder / "disk.img").exists()
 
 
@@ -82,7 +82,7 @@ def test_filling_needs_a_separate_disk(folder: Path, monkeypatch: pytest.MonkeyP
         disk.fill(WORKER)
     assert (caught.value.code, "wipe" in caught.value.fix) == ("no_disk", True)
 
-    monkeypatch.setattr(disk, "CONTROL", folder / "nothing")
+    monkeypatch.setattr(disk, "LOOP_CONTROL", folder / "nothing")
     with pytest.raises(BootstrapError, match="no loop devices"):
         disk.fill(WORKER)
 
@@ -127,7 +127,7 @@ def test_a_disk_in_use_is_not_repaired(folder: Path, monkeypatch: pytest.MonkeyP
         return Result(0)
 
     monkeypatch.setattr(command, "attempt", attempt)
-    monkeypatch.setattr(disk, "LET_GO", 0.0)
+    monkeypatch.setattr(disk, "RELEASE_TIMEOUT", 0.0)
     monkeypatch.setattr(disk, "_backing", lambda: [f"{folder}/disk.img\n"])
     with pytest.raises(BootstrapError, match="still in use"):
         disk.repair(folder)

@@ -10,7 +10,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bootstrap.lab import dns
-from bootstrap.lab.dns import GLANCE, GRUDGE, MOST, PATIENCE, RETRY, Forwarder, Send, resolvers
+from bootstrap.lab.dns import (
+    MAX_PENDING,
+    NEGATIVE_CACHE_TTL,
+    PROBE_INTERVAL,
+    PROBE_TIMEOUT,
+    RESOLVER_TIMEOUT,
+    Forwarder,
+    Send,
+    resolvers,
+)
 from tests.lab.folders import FEWER
 
 NAMES = {
@@ -184,7 +193,7 @@ def silent() -> Forwarder:
     """Return a forwarder whose resolver never responds, at the time 1."""
     service = forwarder(FIRST[0])
     assert [one.address for one in service.try_out(0.0)] == [FIRST]
-    assert service.expire(PATIENCE) == []
+    assert service.expire(RESOLVER_TIMEOUT) == []
     return service
 
 
@@ -212,7 +221,7 @@ def test_an_error_is_returned_only_if_no_resolver_knows_the_answer() -> None:
     assert code_of(asked.hear(reply(sends[1]), SECOND, 0.2)) == dns.NOERROR
     sends = asked.ask(query("b.example.org"), CLIENT, 1.0)
     assert asked.hear(reply(sends[0], dns.REFUSED), FIRST, 1.1) == []
-    assert code_of(asked.expire(1.0 + PATIENCE)) == dns.REFUSED
+    assert code_of(asked.expire(1.0 + RESOLVER_TIMEOUT)) == dns.REFUSED
 
 
 def test_unexpected_packets_are_dropped() -> None:
@@ -237,45 +246,45 @@ def test_an_unanswered_name_is_refused_for_a_while() -> None:
     asked = forwarder(FIRST[0])
     asked.hear(reply(asked.ask(query("good.example.org"), CLIENT, 0.0)[0]), FIRST, 0.0)
     assert asked.ask(query("slow.example.org"), CLIENT, 1.0)[0].outside
-    assert asked.next_deadline() == 1.0 + PATIENCE
-    assert asked.expire(1.0 + PATIENCE / 2) == []
-    assert code_of(asked.expire(1.0 + PATIENCE)) == dns.SERVFAIL
+    assert asked.next_deadline() == 1.0 + RESOLVER_TIMEOUT
+    assert asked.expire(1.0 + RESOLVER_TIMEOUT / 2) == []
+    assert code_of(asked.expire(1.0 + RESOLVER_TIMEOUT)) == dns.SERVFAIL
     assert code_of(asked.ask(query("slow.example.org"), CLIENT, 3.0)) == dns.SERVFAIL
     assert asked.ask(query("good.example.org"), CLIENT, 3.0)[0].outside
-    assert asked.ask(query("slow.example.org"), CLIENT, 2.0 + GRUDGE)[0].outside
+    assert asked.ask(query("slow.example.org"), CLIENT, 2.0 + NEGATIVE_CACHE_TTL)[0].outside
 
 
 def test_silent_resolvers_are_detected_before_the_first_question() -> None:
     asked = silent()
     for number in range(50):
-        at = PATIENCE + number * 0.01
+        at = RESOLVER_TIMEOUT + number * 0.01
         assert code_of(asked.ask(query(f"{number}.example.org"), CLIENT, at)) == dns.SERVFAIL
     assert asked.next_deadline() is None
 
 
 def test_silent_resolvers_are_tested_regularly() -> None:
     asked = silent()
-    sends = asked.ask(query("a.example.org"), CLIENT, RETRY)
+    sends = asked.ask(query("a.example.org"), CLIENT, PROBE_INTERVAL)
     assert sends[0].outside
-    assert code_of(asked.ask(query("b.example.org"), CLIENT, RETRY)) == dns.SERVFAIL
-    assert code_of(asked.expire(RETRY + GLANCE)) == dns.SERVFAIL
-    assert asked.hear(reply(sends[0]), FIRST, RETRY + 0.5) == []
-    assert asked.ask(query("b.example.org"), CLIENT, RETRY + 0.6)[0].outside
+    assert code_of(asked.ask(query("b.example.org"), CLIENT, PROBE_INTERVAL)) == dns.SERVFAIL
+    assert code_of(asked.expire(PROBE_INTERVAL + PROBE_TIMEOUT)) == dns.SERVFAIL
+    assert asked.hear(reply(sends[0]), FIRST, PROBE_INTERVAL + 0.5) == []
+    assert asked.ask(query("b.example.org"), CLIENT, PROBE_INTERVAL + 0.6)[0].outside
 
 
 def test_the_answer_to_a_test_is_returned_if_it_is_quick() -> None:
     asked = silent()
-    sends = asked.ask(query("a.example.org"), CLIENT, RETRY)
-    assert code_of(asked.hear(reply(sends[0]), FIRST, RETRY + 0.05)) == dns.NOERROR
+    sends = asked.ask(query("a.example.org"), CLIENT, PROBE_INTERVAL)
+    assert code_of(asked.hear(reply(sends[0]), FIRST, PROBE_INTERVAL + 0.05)) == dns.NOERROR
 
 
 def test_resolvers_stay_silent_after_an_unanswered_test() -> None:
     asked = silent()
-    asked.ask(query("a.example.org"), CLIENT, RETRY)
-    asked.expire(RETRY + GLANCE)
-    assert asked.expire(RETRY + PATIENCE) == []
-    assert code_of(asked.ask(query("a.example.org"), CLIENT, RETRY + PATIENCE)) == dns.SERVFAIL
-    assert asked.ask(query("a.example.org"), CLIENT, 2 * RETRY)[0].outside
+    asked.ask(query("a.example.org"), CLIENT, PROBE_INTERVAL)
+    asked.expire(PROBE_INTERVAL + PROBE_TIMEOUT)
+    assert asked.expire(PROBE_INTERVAL + RESOLVER_TIMEOUT) == []
+    assert code_of(asked.ask(query("a.example.org"), CLIENT, PROBE_INTERVAL + RESOLVER_TIMEOUT)) == dns.SERVFAIL
+    assert asked.ask(query("a.example.org"), CLIENT, 2 * PROBE_INTERVAL)[0].outside
 
 
 def test_without_resolvers_all_questions_are_refused() -> None:
@@ -289,8 +298,8 @@ def test_without_resolvers_all_questions_are_refused() -> None:
 
 def test_the_number_of_pending_questions_is_limited() -> None:
     asked = Forwarder(lambda: [FIRST[0]], lambda: 7)
-    sends = [asked.ask(query(f"{number}.example.org"), CLIENT, 0.0)[0] for number in range(MOST)]
-    assert len({one.packet[:2] for one in sends}) == MOST
+    sends = [asked.ask(query(f"{number}.example.org"), CLIENT, 0.0)[0] for number in range(MAX_PENDING)]
+    assert len({one.packet[:2] for one in sends}) == MAX_PENDING
     assert code_of(asked.ask(query("more.example.org"), CLIENT, 0.0)) == dns.SERVFAIL
 
 
@@ -321,9 +330,9 @@ def test_resolvers_of_a_resolv_conf(text: str, found: list[str]) -> None:
 
 
 def test_an_unanswered_name_does_not_affect_others_after_a_quiet_time() -> None:
-    asked, late = forwarder(FIRST[0]), 2 * GRUDGE
+    asked, late = forwarder(FIRST[0]), 2 * NEGATIVE_CACHE_TTL
     asked.hear(reply(asked.ask(query("good.example.org"), CLIENT, 0.0)[0]), FIRST, 0.0)
     asked.ask(query("nas.local"), CLIENT, late)
-    refused, test = asked.expire(late + PATIENCE)
+    refused, test = asked.expire(late + RESOLVER_TIMEOUT)
     assert (code_of([refused]), test.outside) == (dns.SERVFAIL, True)
-    assert asked.ask(query("good.example.org"), CLIENT, late + PATIENCE)[0].outside
+    assert asked.ask(query("good.example.org"), CLIENT, late + RESOLVER_TIMEOUT)[0].outside

@@ -262,6 +262,6 @@ def test_a_host_without_a_disk_still_works(live: Live, faults: Faults) -> None:
 
     fresh = records.load_host(paths.cluster_dir(live.cluster), old.hostname)
     assert fresh is not None
-    assert fresh.disk == disk.DEFAULT
+    assert fresh.disk == disk.DEFAULT_SIZE
     host.destroy(fresh)
     until(lambda: not disk.is_in_use(state.folder(fresh)))  # the kernel first writes its cache

@@ -195,7 +195,7 @@ def test_a_second_process_fails_without_side_effects(fabric: Fabric) -> None:
 def test_the_services_end_with_the_fabric(fabric: Fabric) -> None:
     assert fabric.daemon is not None
     (fabric.folder / "fabric.json").unlink()
-    assert fabric.daemon.wait(timeout=12 * services.LOOK) == 0
+    assert fabric.daemon.wait(timeout=12 * services.CHECK_INTERVAL) == 0
 
 
 def test_no_large_modules_are_imported() -> None:

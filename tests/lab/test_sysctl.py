@@ -21,7 +21,7 @@ def kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (settings / "kernel/random").mkdir(parents=True)
     (settings / "kernel/random/boot_id").write_text("first\n")
     monkeypatch.setattr(sysctl, "SETTINGS", settings)
-    monkeypatch.setattr(sysctl, "REMEMBERED", tmp_path / "run/bootstrap-local.json")
+    monkeypatch.setattr(sysctl, "ORIGINALS_FILE", tmp_path / "run/bootstrap-local.json")
     monkeypatch.setattr(paths, "NAMESPACES", tmp_path / "netns")
     monkeypatch.setenv("BOOTSTRAP_LOCAL_DIR", str(tmp_path / "local"))
     return settings
@@ -55,7 +55,7 @@ def test_the_original_value_is_restored() -> None:
     sysctl.restore()
 
     assert sysctl.read(sysctl.FORWARD) == "0"
-    assert not sysctl.REMEMBERED.exists()
+    assert not sysctl.ORIGINALS_FILE.exists()
 
 
 def test_settings_are_kept_while_a_cluster_exists() -> None:
@@ -103,14 +103,14 @@ def test_settings_from_before_a_reboot_are_not_restored(kernel: Path) -> None:
     sysctl.restore()
 
     assert sysctl.read(sysctl.FORWARD) == "1"
-    assert not sysctl.REMEMBERED.exists()
+    assert not sysctl.ORIGINALS_FILE.exists()
 
 
 def test_the_original_value_is_saved_before_the_change() -> None:
     writes: list[dict[str, str]] = []
 
     def refuse(self: Path, text: str) -> int:
-        writes.append(json.loads(sysctl.REMEMBERED.read_text()))
+        writes.append(json.loads(sysctl.ORIGINALS_FILE.read_text()))
         raise OSError(30, "Read-only file system")
 
     with pytest.MonkeyPatch.context() as patch, sysctl.locked():
@@ -118,7 +118,7 @@ def test_the_original_value_is_saved_before_the_change() -> None:
         with pytest.raises(BootstrapError, match="Read-only") as caught:
             sysctl.change(sysctl.FORWARD, "1")
 
-    assert writes == [{sysctl.FORWARD: "0", sysctl.BOOT: "first"}]
+    assert writes == [{sysctl.FORWARD: "0", sysctl.BOOT_ID: "first"}]
     assert "sysctl -w net.ipv4.ip_forward=1" in caught.value.fix
 
 

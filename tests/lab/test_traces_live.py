@@ -46,7 +46,7 @@ def test_two_clusters_are_independent(root: Path) -> None:
     assert stays(traces, root, "side", "side-eu") == set()
     if others and alone():
         assert sysctl.read(sysctl.FORWARD) == forward
-        assert not sysctl.REMEMBERED.exists()
+        assert not sysctl.ORIGINALS_FILE.exists()
 
 
 def test_incomplete_hosts_are_deleted(root: Path) -> None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from bootstrap.agent.protocol.control import parse_control
-from bootstrap.model.engines import NEWEST, engine_of, flaws, split_incompatible
+from bootstrap.model.engines import NEWEST_ENGINE, engine_of, flaws, split_incompatible
 
 
 def test_a_cluster_keeps_its_engine_version():
     """Clusters of the first release have no version in their control object. They use 29.1.3."""
-    assert engine_of(None) == NEWEST
+    assert engine_of(None) == NEWEST_ENGINE
     assert engine_of(parse_control({"phase": "FORMED", "engine": "29.10.1"})) == "29.10.1"
     assert engine_of(parse_control({"phase": "FORMED"})) == "29.1.3"
 
@@ -32,7 +32,7 @@ def test_engines_with_incompatible_encrypted_networks(versions, groups):
 
 
 def test_the_newest_engine_has_no_known_bug():
-    assert flaws(NEWEST) == []
+    assert flaws(NEWEST_ENGINE) == []
     assert "a worker can obtain a manager's certificate (CVE-2026-115539)" in flaws("29.1.3")
     assert flaws("unknown") == []
 

@@ -21,7 +21,7 @@ from bootstrap.errors import BootstrapError, FailedTogether, LockedError
 from bootstrap.model.cluster import Cluster, Size
 from bootstrap.model.resource import Plan
 from bootstrap.providers.aws.provider import AwsProvider
-from bootstrap.providers.base import Enlarging, Instance, Provider, Remembering
+from bootstrap.providers.base import CachesReads, EnlargesPools, Instance, Provider
 from bootstrap.providers.gcp.provider import GcpProvider
 from bootstrap.providers.local.provider import LocalProvider
 from tests.fakes.clock import FakeClock
@@ -151,7 +151,7 @@ def subject(request: pytest.FixtureRequest, machine: Machine, monkeypatch: pytes
 
 def plan(one: Provider) -> Plan:
     """Return what `up` would do to machines."""
-    with one.one_pass() if isinstance(one, Remembering) else nullcontext():
+    with one.one_pass() if isinstance(one, CachesReads) else nullcontext():
         replacing = (one.control() or {}).get("surge")
         return diff("prod", one.desired(replacing), one.existing(), one.outdated())
 
@@ -399,7 +399,7 @@ def test_an_enlarged_pool_loses_exactly_the_old_machine_and_gets_its_settings_ba
     one = subject.open(cluster(replace(pool("web", size), autoscale=None if size.fixed else {"cpu": 60}), managers=1))
     up(one)
     old = web(one, 1)
-    assert isinstance(one, Enlarging)
+    assert isinstance(one, EnlargesPools)
 
     for _ in range(2):
         list(apply(diff("prod", one.enlarge("web", 3), [])))

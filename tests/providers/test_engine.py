@@ -12,7 +12,7 @@ import pytest
 from bootstrap.core.session import render_scripts
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Docker, Packages
-from bootstrap.model.engines import NEWEST
+from bootstrap.model.engines import NEWEST_ENGINE
 from bootstrap.providers import PROVIDERS, open_provider
 from bootstrap.providers.control import wanted_fields
 from tests.fakes.cluster import cluster, pool
@@ -53,7 +53,7 @@ def opened(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("control", "version"), [(None, NEWEST), ({"engine": "29.9.3"}, "29.9.3"), ({"phase": "FORMED"}, "29.1.3")]
+    ("control", "version"), [(None, NEWEST_ENGINE), ({"engine": "29.9.3"}, "29.9.3"), ({"phase": "FORMED"}, "29.1.3")]
 )
 def test_the_version_of_the_clusters_creation_is_used(opened, control, version):
     provider = opened(control)
@@ -75,14 +75,19 @@ def test_render_works_without_an_answer_and_prints_a_note(opened):
 
     scripts = render_scripts(provider.cluster, provider, messages.append)
 
-    assert scripts == {"managers": f"version={NEWEST}"}
+    assert scripts == {"managers": f"version={NEWEST_ENGINE}"}
     (line,) = messages
     assert line.startswith(f"cannot find out the engine version of {provider.cluster.name} (no manager responds): ")
 
 
 @pytest.mark.parametrize(
     ("managers", "workers", "recorded"),
-    [(None, None, NEWEST), ("28.5.2", "28.5.2", "28.5.2"), ("28.5.2", None, NEWEST), (None, "28.5.2", NEWEST)],
+    [
+        (None, None, NEWEST_ENGINE),
+        ("28.5.2", "28.5.2", "28.5.2"),
+        ("28.5.2", None, NEWEST_ENGINE),
+        (None, "28.5.2", NEWEST_ENGINE),
+    ],
 )
 def test_a_new_cluster_records_its_version(managers, workers, recorded):
     spec = cluster(pool("web", 1))

@@ -35,7 +35,7 @@ class Pool:
         up(self.provider)
         patch.setattr(type(self.provider), "runner", lambda _, machine: self._connect(machine))
         patch.setattr(type(self.provider), "start", lambda *_: None, raising=False)
-        patch.setattr(ready, "POLL", 600.0)
+        patch.setattr(ready, "POLL_INTERVAL", 600.0)
         self.before = ids(self.provider, "web")
         self.old = next(one for one in self.provider.instances() if one.pool == "web")
         self.world.tasks[self.old.hostname] = 2

@@ -38,7 +38,7 @@ class Site:
         patch.setattr("bootstrap.core.health.https.read_report", lambda _: {})
         patch.setattr(type(self.provider), "dns_targets", lambda _: [])
         patch.setattr(Session, "wait_healthy", lambda *_: iter(()))  # `replace` has none, so this must not matter
-        patch.setattr("bootstrap.core.operations.targets.INTERVAL", SLOW)
+        patch.setattr("bootstrap.core.operations.targets.CHECK_INTERVAL", SLOW)
         self._connect(self.provider.instances()[0], counts=False)
         subject.clock.sleep(SLOW)
         self.before = ids(self.provider, "edge")

@@ -10,7 +10,7 @@ from contextlib import closing
 from pathlib import Path
 from socket import socket
 
-from bootstrap.remote.way import SshWay
+from bootstrap.remote.target import SshTarget
 
 SSHD = "/usr/sbin/sshd"  # sshd must be started with its absolute path
 PRIVILEGES = Path("/run/sshd")  # an empty directory that sshd needs as root; with systemd, its unit creates it
@@ -76,10 +76,10 @@ class Sshd:
         """Return the number of connections with a successful login."""
         return self.log.count("Accepted publickey")
 
-    def way(self, jump: SshWay | None = None, **other: object) -> SshWay:
+    def way(self, jump: SshTarget | None = None, **other: object) -> SshTarget:
         """Return how to reach the server; `other` replaces fields."""
         known = {"host_key": self.host_key, "key": self.folder / "user", **other}
-        return SshWay(pwd.getpwuid(os.geteuid()).pw_name, "127.0.0.1", self.port, jump=jump, **known)  # type: ignore[arg-type]
+        return SshTarget(pwd.getpwuid(os.geteuid()).pw_name, "127.0.0.1", self.port, jump=jump, **known)  # type: ignore[arg-type]
 
     def _wait(self) -> None:
         for _ in range(1200):

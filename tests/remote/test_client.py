@@ -18,7 +18,7 @@ from bootstrap.remote.background import in_background
 from bootstrap.remote.connections import Connections
 from bootstrap.remote.runner import Result
 from bootstrap.remote.ssh import SshRunner
-from bootstrap.remote.way import Keys, SshWay
+from bootstrap.remote.target import LoginKeys, SshTarget
 from tests.remote.sshd import Sshd, make_key
 from tests.remote.test_ssh import ends
 
@@ -48,7 +48,7 @@ def agent(folder: Path, *keys: Path) -> Iterator[str]:
             process.terminate()
 
 
-def connects(way: SshWay) -> bool:
+def connects(way: SshTarget) -> bool:
     """Return whether a login succeeds."""
     kept = Connections()  # closes the connections at the end
     try:
@@ -63,8 +63,8 @@ def test_missing_and_refused_key_files_are_skipped(server: Sshd) -> None:
     other, right = server.folder / "other", server.folder / "user"
     make_key(other)
 
-    assert connects(server.way(key=None, keys=Keys((server.folder / "missing", other, right))))
-    assert not connects(server.way(key=None, keys=Keys((other,))))
+    assert connects(server.way(key=None, keys=LoginKeys((server.folder / "missing", other, right))))
+    assert not connects(server.way(key=None, keys=LoginKeys((other,))))
 
 
 def test_identities_only(server: Sshd) -> None:
@@ -75,11 +75,11 @@ def test_identities_only(server: Sshd) -> None:
 
     with agent(server.folder, *others, right) as socket:
         right.unlink()
-        named = Keys((right,), only=True, agent=socket)
+        named = LoginKeys((right,), only=True, agent=socket)
         assert connects(server.way(key=None, keys=named))
-        assert connects(server.way(key=None, keys=Keys((right.with_suffix(".pub"),), only=True, agent=socket)))
-        assert not connects(server.way(key=None, keys=Keys((others[0],), only=True, agent=socket)))
-        assert not connects(server.way(key=None, keys=Keys((right,), agent="none")))
+        assert connects(server.way(key=None, keys=LoginKeys((right.with_suffix(".pub"),), only=True, agent=socket)))
+        assert not connects(server.way(key=None, keys=LoginKeys((others[0],), only=True, agent=socket)))
+        assert not connects(server.way(key=None, keys=LoginKeys((right,), agent="none")))
 
 
 def test_too_many_keys_are_an_error(server: Sshd) -> None:
@@ -88,7 +88,7 @@ def test_too_many_keys_are_an_error(server: Sshd) -> None:
         make_key(one)
 
     with agent(server.folder, *others) as socket, pytest.raises(BootstrapError, match="before all keys") as caught:
-        Connections().connect(server.way(key=None, keys=Keys((server.folder / "user",), agent=socket)))
+        Connections().connect(server.way(key=None, keys=LoginKeys((server.folder / "user",), agent=socket)))
 
     assert caught.value.code == "ssh_refused"
     assert "IdentitiesOnly" in caught.value.fix
@@ -98,7 +98,7 @@ def test_identity_agent_has_priority_over_the_environment(server: Sshd, monkeypa
     monkeypatch.setenv("SSH_AUTH_SOCK", str(server.folder / "ended"))
 
     with agent(server.folder, server.folder / "user") as socket:
-        assert connects(server.way(key=None, keys=Keys(agent=socket)))
+        assert connects(server.way(key=None, keys=LoginKeys(agent=socket)))
         assert not connects(server.way(key=None))
         monkeypatch.setenv("SSH_AUTH_SOCK", socket)
         assert connects(server.way(key=None))
@@ -110,9 +110,9 @@ def test_a_key_with_a_passphrase_needs_the_agent(server: Sshd) -> None:
         subprocess.run(["ssh-keygen", "-q", "-p", "-N", "secret", "-f", str(key)], check=True)
         key.with_suffix(".pub").unlink()
 
-        assert connects(server.way(keys=Keys(agent=socket)))
+        assert connects(server.way(keys=LoginKeys(agent=socket)))
         with pytest.raises(BootstrapError, match="has a passphrase") as caught:
-            Connections().connect(server.way(keys=Keys(agent="none")))
+            Connections().connect(server.way(keys=LoginKeys(agent="none")))
         assert "ssh-add" in caught.value.fix
 
 
@@ -123,10 +123,10 @@ def test_user_certificates(tmp_path: Path, server: Sshd) -> None:
     name = server.way().user
     subprocess.run(["ssh-keygen", "-q", "-s", str(tmp_path / "ca"), "-I", "me", "-n", name, f"{key}.pub"], check=True)
 
-    assert connects(server.way(key=None, keys=Keys((key,))))
+    assert connects(server.way(key=None, keys=LoginKeys((key,))))
     moved = (server.folder / "user-cert.pub").rename(tmp_path / "mine.pub")
-    assert not connects(server.way(key=None, keys=Keys((key,))))
-    assert connects(server.way(key=None, keys=Keys((key,), (moved,))))
+    assert not connects(server.way(key=None, keys=LoginKeys((key,))))
+    assert connects(server.way(key=None, keys=LoginKeys((key,), (moved,))))
 
 
 class TwoFactorServer(paramiko.ServerInterface):
@@ -158,7 +158,7 @@ def test_the_user_is_asked_for_a_second_factor(tmp_path: Path, monkeypatch: pyte
 
     with create_server(("127.0.0.1", 0)) as listener:
         serving, connections = in_background(serve, "server"), Connections()
-        connections.connect(SshWay("ops", "127.0.0.1", listener.getsockname()[1], host_key, tmp_path / "user"))
+        connections.connect(SshTarget("ops", "127.0.0.1", listener.getsockname()[1], host_key, tmp_path / "user"))
 
     with serving.result(30) as transport:
         assert any(transport.is_authenticated() or time.sleep(0.05) for _ in range(200))
@@ -179,7 +179,7 @@ def test_a_proxy_command_carries_the_connection_and_ends_with_it(tmp_path: Path)
     pid = tmp_path / "pid"
     with Sshd(tmp_path / "server") as server:
         way = server.way(proxy=f"sh -c 'echo $$ >{pid}; exec python3 {tmp_path}/carry.py {server.port}'")
-        way = SshWay(way.user, "zone@nowhere.invalid:a", 1, way.host_key, way.key, proxy=way.proxy)
+        way = SshTarget(way.user, "zone@nowhere.invalid:a", 1, way.host_key, way.key, proxy=way.proxy)
         connections, text = Connections(), "0123456789abcde\n" * 100_000
 
         assert SshRunner(connections, lambda: way).run(["cat"], stdin=text) == Result(0, text)
@@ -192,7 +192,7 @@ def test_a_proxy_command_carries_the_connection_and_ends_with_it(tmp_path: Path)
 )
 def test_the_error_of_a_failed_proxy_command_is_shown(said: str) -> None:
     """The last line, but gcloud continues with instructions."""
-    way = SshWay("ops", "10.0.0.1", 22, "", None, proxy=f"sh -c 'exec >&2; {said}; exit 3'")
+    way = SshTarget("ops", "10.0.0.1", 22, "", None, proxy=f"sh -c 'exec >&2; {said}; exit 3'")
 
     with pytest.raises(BootstrapError, match="gate is closed") as caught:
         Connections().connect(way)

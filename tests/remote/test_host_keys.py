@@ -10,7 +10,7 @@ import pytest
 from bootstrap.errors import BootstrapError
 from bootstrap.remote.connections import Connections
 from bootstrap.remote.known_hosts import read_host_keys
-from bootstrap.remote.way import known_hosts_name
+from bootstrap.remote.target import known_hosts_name
 from tests.remote.sshd import Sshd, make_key
 
 pytestmark = pytest.mark.process

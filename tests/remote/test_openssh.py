@@ -5,23 +5,23 @@ from pathlib import Path
 import pytest
 
 from bootstrap.errors import BootstrapError
-from bootstrap.remote.openssh import entries, host_keys, terminal
-from bootstrap.remote.way import SshWay
+from bootstrap.remote.openssh import render_known_hosts, render_ssh_config, run_on_terminal
+from bootstrap.remote.target import SshTarget
 from tests.remote.sshd import Sshd, make_key
 
-GATE = SshWay("ubuntu", "192.0.2.1", 2222, "ssh-ed25519 GATE", None)
-INNER = SshWay("admin", "10.0.0.5", 22, "ssh-ed25519 INNER", None, GATE)
+GATE = SshTarget("ubuntu", "192.0.2.1", 2222, "ssh-ed25519 GATE", None)
+INNER = SshTarget("admin", "10.0.0.5", 22, "ssh-ed25519 INNER", None, GATE)
 
 
 def test_a_jump_host_has_its_own_entry() -> None:
-    first, second = entries("i-1", INNER, Path("/known")).split("\nHost ")[1:]
+    first, second = render_ssh_config("i-1", INNER, Path("/known")).split("\nHost ")[1:]
 
     assert first.startswith("i-1\n  HostName 10.0.0.5\n")
     assert second.startswith("i-1-jump\n  HostName 192.0.2.1\n  Port 2222\n  User ubuntu\n  HostKeyAlias i-1-jump\n")
     assert "  ProxyJump i-1-jump\n" in first
     assert "ProxyJump" not in second
     assert all("  StrictHostKeyChecking yes\n" in one for one in (first, second))
-    assert host_keys("i-1", INNER) == "i-1 ssh-ed25519 INNER\ni-1-jump ssh-ed25519 GATE\n"
+    assert render_known_hosts("i-1", INNER) == "i-1 ssh-ed25519 INNER\ni-1-jump ssh-ed25519 GATE\n"
 
 
 @pytest.mark.process
@@ -33,10 +33,10 @@ def test_ssh_works_with_the_written_configuration(tmp_path: Path) -> None:
         output, wrong = tmp_path / "said", make_key(tmp_path / "wrong")
         argv = ["sh", "-c", f'echo "$1" >{output}; exit 9', "sh", "it's $HOME"]
 
-        assert terminal("i-1", inner.way(jump=gate.way()), argv) == 9
+        assert run_on_terminal("i-1", inner.way(jump=gate.way()), argv) == 9
         assert output.read_text() == "it's $HOME\n"
-        assert terminal("i-1", inner.way(jump=gate.way(), host_key=wrong), argv) == 255
-        assert terminal("i-1", inner.way(jump=gate.way(host_key=wrong)), argv) == 255
+        assert run_on_terminal("i-1", inner.way(jump=gate.way(), host_key=wrong), argv) == 255
+        assert run_on_terminal("i-1", inner.way(jump=gate.way(host_key=wrong)), argv) == 255
         assert (gate.logins(), inner.logins()) == (2, 1)
 
 
@@ -45,6 +45,6 @@ def test_a_missing_ssh_program_is_an_error(monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setenv("PATH", "/nonexistent")
 
     with pytest.raises(BootstrapError) as caught:
-        terminal("i-1", GATE, [])
+        run_on_terminal("i-1", GATE, [])
 
     assert caught.value.code == "tool_missing"

@@ -30,8 +30,8 @@ from bootstrap.remote.connections import Connections
 from bootstrap.remote.runner import Result, Stoppable
 from bootstrap.remote.session import Session
 from bootstrap.remote.shell import ARGUMENTS_END, SCRIPT
-from bootstrap.remote.ssh import Held, SshRunner
-from bootstrap.remote.way import SshWay
+from bootstrap.remote.ssh import RunningScript, SshRunner
+from bootstrap.remote.target import SshTarget
 from tests.remote.sshd import Sshd, make_key
 
 pytestmark = pytest.mark.process
@@ -57,14 +57,14 @@ def server(start: Callable[[str], Sshd]) -> Sshd:
 
 
 def runner(
-    way: SshWay, connections: Connections | None = None, *, sudo: bool = False, password: str | None = None
+    way: SshTarget, connections: Connections | None = None, *, sudo: bool = False, password: str | None = None
 ) -> SshRunner:
     """Return a runner for the server."""
     secret = Secret(password) if password else None
     return SshRunner(connections or Connections(), lambda: way, sudo=sudo, password=secret)
 
 
-def refused(way: SshWay) -> BootstrapError:
+def refused(way: SshTarget) -> BootstrapError:
     """Return the error of a command."""
     with pytest.raises(BootstrapError) as caught:
         runner(way).run(["true"])
@@ -144,7 +144,7 @@ def test_all_commands_share_one_connection_per_machine(server: Sshd, start: Call
     ways = [server.way(jump=gate.way()), gate.way()] * 4
     codes: list[int] = []
 
-    def run(way: SshWay) -> None:
+    def run(way: SshTarget) -> None:
         codes.append(runner(way, connections).run(["true"]).code)
 
     threads = [threading.Thread(target=run, args=(way,)) for way in ways]
@@ -231,7 +231,7 @@ def test_the_local_user_needs_no_name(server: Sshd, monkeypatch: pytest.MonkeyPa
 def test_a_server_that_exchanges_no_keys_is_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(client, "HANDSHAKE_TIMEOUT", 0.3)
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        error = refused(SshWay("ops", "127.0.0.1", silent.getsockname()[1], "", None))
+        error = refused(SshTarget("ops", "127.0.0.1", silent.getsockname()[1], "", None))
 
     assert (error.code, error.what) == ("unreachable", "cannot connect over ssh: no answer within 0.3 s")
 
@@ -333,12 +333,12 @@ def test_default_keys_are_used_without_a_setting(server: Sshd, monkeypatch: pyte
 
 
 def test_an_unreachable_machine_is_an_error(server: Sshd) -> None:
-    nobody = SshWay("ops", "127.0.0.1", 1, server.host_key, None)
+    nobody = SshTarget("ops", "127.0.0.1", 1, server.host_key, None)
 
     assert refused(nobody).code == "unreachable"
-    behind = refused(SshWay("ops", "127.0.0.1", 1, server.host_key, None, server.way()))
+    behind = refused(SshTarget("ops", "127.0.0.1", 1, server.host_key, None, server.way()))
     assert behind.code == "unreachable"
-    unknown = refused(SshWay("ops", "nobody.invalid", 22, server.host_key, None))
+    unknown = refused(SshTarget("ops", "nobody.invalid", 22, server.host_key, None))
     assert "cannot resolve the host name" in unknown.what
     assert "Connect failed" in behind.what
 
@@ -609,7 +609,7 @@ class SilentChannel:
 def test_a_machine_that_stops_responding_blocks_only_the_thread_that_waits() -> None:
     """The heartbeat waits for a minute. The end of the run sends `release` and waits only for a moment."""
     channel = SilentChannel()
-    held = Held(Session(None, channel, None), "")
+    held = RunningScript(Session(None, channel, None), "")
     held.send("")
 
     def beat() -> None:
@@ -693,7 +693,7 @@ def test_a_host_key_can_be_given_by_its_fingerprint(server: Sshd) -> None:
 def test_an_unknown_host_key_is_refused_or_learned(server: Sshd) -> None:
     learnt: list[str] = []
 
-    def learn(way: SshWay, key: str) -> bool:
+    def learn(way: SshTarget, key: str) -> bool:
         learnt.append(key)
         return True
 

@@ -15,7 +15,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Docker, Host, Packages
 from bootstrap.model.resource import Plan
 from bootstrap.remote.agent import Agent
-from bootstrap.swarm.settings import SURE, NodeSettings, changed_settings, outdated_settings
+from bootstrap.swarm.settings import MIN_GOOD_CHECKS, NodeSettings, changed_settings, outdated_settings
 from bootstrap.swarm.view import View
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.provider import FakeProvider, World
@@ -142,7 +142,7 @@ def test_an_update_ends_when_the_node_is_ready_with_its_settings() -> None:
     )
 
     one.update(one)
-    assert len(slept) == 3 + SURE
+    assert len(slept) == 3 + MIN_GOOD_CHECKS
 
     with pytest.raises(BootstrapError, match="the node is not ready"):
         replace(one, look=lambda: [old]).update(one)

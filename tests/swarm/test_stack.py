@@ -34,7 +34,7 @@ SECRET = StackFile("secrets", "db", "V0", Secret("aHVudGVyMg=="))
 def _quick_digest(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Computes the digests of secrets with a single round."""
     stack._slow_hash.cache_clear()
-    monkeypatch.setattr(stack, "ROUNDS", 1)
+    monkeypatch.setattr(stack, "HASH_ROUNDS", 1)
     yield
     stack._slow_hash.cache_clear()
 

@@ -14,7 +14,16 @@ from bootstrap.providers.base import Fault, Instance
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import CommandFailed, Result, Runner
 from bootstrap.swarm import view
-from bootstrap.swarm.view import Silence, Times, View, asked_early, first_answer, known_managers, managers, observe
+from bootstrap.swarm.view import (
+    SearchTimeouts,
+    Silence,
+    View,
+    asked_early,
+    first_answer,
+    known_managers,
+    managers,
+    observe,
+)
 from tests.fakes.cluster import cluster
 from tests.fakes.provider import FakeProvider
 from tests.fakes.report import report
@@ -65,7 +74,7 @@ GOOD = json.dumps(report({}))
 OUTSIDE = json.dumps(report(state="inactive"))
 LOST = json.dumps({"swarm": None, "state": "error", "problems": [{"code": "engine_slow", "what": "timed out"}]})
 DOWN = json.dumps({"swarm": None, "state": "error", "problems": [{"code": "engine_down", "what": "refused"}]})
-QUICK = Times(patience=0.01, grace=0.05)
+QUICK = SearchTimeouts(patience=0.01, grace=0.05)
 
 
 def test_managers_that_fail_or_have_no_quorum_are_skipped() -> None:
@@ -170,7 +179,9 @@ def test_other_calls_are_stopped_after_an_answer() -> None:
 def test_all_calls_are_stopped_without_an_answer() -> None:
     frozen = Frozen()
 
-    silence = first_answer([[Agent(frozen, "m1")]], swarm_id="s1", times=Times(patience=0.01, limit=0.01, grace=0.01))
+    silence = first_answer(
+        [[Agent(frozen, "m1")]], swarm_id="s1", times=SearchTimeouts(patience=0.01, limit=0.01, grace=0.01)
+    )
 
     assert isinstance(silence, Silence)
     assert frozen.stopped.is_set()
@@ -189,7 +200,7 @@ def ask(
 ) -> View | Silence:
     """Return the result of `observe` for these managers, each with its runner."""
     monkeypatch.setattr(FakeProvider, "runner", lambda _, one: runners[one.hostname])
-    monkeypatch.setattr(view, "TIMES", QUICK)
+    monkeypatch.setattr(view, "SEARCH_TIMEOUTS", QUICK)
     monkeypatch.setattr(FakeProvider, "patience", QUICK.patience)
     return observe(FakeProvider(cluster()), parse_control({"swarm_id": "s1"}), machines, leaving=leaving)
 
@@ -210,7 +221,7 @@ class SlowDelivery(FakeProvider):
 
 def test_a_published_manager_is_asked_while_machines_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     """`observe` then asks it first, and uses its answer."""
-    monkeypatch.setattr(view, "SENDING", 30.0)  # on a busy machine, a thread can be late
+    monkeypatch.setattr(view, "SEND_TIMEOUT", 30.0)  # on a busy machine, a thread can be late
     provider = SlowDelivery(cluster())
     published = [{"instance": one, "node_id": one} for one in ("", "i-m3", "i-m2")]  # a new manager has no label yet
     control = parse_control({"swarm_id": "s1", "managers": published})
@@ -233,7 +244,7 @@ def test_managers_that_cannot_be_asked_early_are_asked_later(control: dict[str, 
 
 def test_a_blocked_early_command_does_not_delay_the_rest(monkeypatch: pytest.MonkeyPatch) -> None:
     """A firewall may let AWS's lists pass, but not the commands to machines."""
-    monkeypatch.setattr(view, "SENDING", 0.01)
+    monkeypatch.setattr(view, "SEND_TIMEOUT", 0.01)
     provider, blocked = SlowDelivery(cluster()), threading.Event()
     monkeypatch.setattr(provider, "start", lambda *_: blocked.wait(10) and Says(GOOD), raising=False)
 

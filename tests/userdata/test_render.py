@@ -15,7 +15,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers import provider_named
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import Docker, Hook, Hooks, OperatingSystem, Packages, Proxy
-from bootstrap.model.engines import NEWEST
+from bootstrap.model.engines import NEWEST_ENGINE
 from bootstrap.providers.aws.context import node_target
 from bootstrap.userdata import (
     agent_settings,
@@ -131,7 +131,7 @@ def test_the_cluster_s_engine_version_equals_an_explicit_one():
     """So a new default version changes no existing cluster."""
     named = pool("worker", "docker-ce")
     left = replace(named, docker=replace(named.docker, version=None))
-    new, old = (cluster("gcp", left, engine=lambda one=one: one) for one in (NEWEST, "29.1.3"))
+    new, old = (cluster("gcp", left, engine=lambda one=one: one) for one in (NEWEST_ENGINE, "29.1.3"))
 
     digests = [settings_hash(one, pool_, TARGETS["gcp"]) for one, pool_ in ((new, left), (old, left), (old, named))]
 
@@ -172,7 +172,7 @@ def test_without_a_version_the_cluster_s_version_is_used():
     group = pool("worker", "docker-ce")
     group = replace(group, docker=replace(group.docker, version=None))
 
-    assert f"\nversion={NEWEST}\n" in script("gcp", group)
+    assert f"\nversion={NEWEST_ENGINE}\n" in script("gcp", group)
     assert "\nversion=29.1.3\n" in script("gcp", group, engine=lambda: "29.1.3")
 
 

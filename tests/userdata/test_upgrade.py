@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.core.operations.in_place import BUSY
-from bootstrap.remote.agent import PUSH
+from bootstrap.core.operations.in_place import EXIT_BUSY
+from bootstrap.remote.agent import UPGRADE_SCRIPT
 from tests.userdata.cases import upgrades
 from tests.userdata.machine import AL2023, DEBIAN, FEDORA, ROCKY, Machine
 
@@ -131,7 +131,7 @@ def test_the_engine_runs_until_no_other_program_installs_packages(tmp_path: Path
     (machine.path / "calls").write_text("")
     done = machine.start(str(shutil.which("sh")), str(machine.path / "upgrade.sh"), "install")
     assert "another program is installing packages" in done.stderr
-    assert (done.returncode, machine.called("systemctl stop")) == (BUSY, [])
+    assert (done.returncode, machine.called("systemctl stop")) == (EXIT_BUSY, [])
 
 
 @pytest.mark.parametrize("starts", [True, False])
@@ -145,7 +145,7 @@ def test_an_engine_that_a_killed_run_has_stopped_does_not_wait_for_other_program
 
     done = machine.start(str(shutil.which("sh")), str(machine.path / "upgrade.sh"), "install")
 
-    assert (done.returncode, (machine.path / "active/docker.service").exists()) == (BUSY, starts)
+    assert (done.returncode, (machine.path / "active/docker.service").exists()) == (EXIT_BUSY, starts)
 
 
 def test_newer_packages_are_not_missed_while_another_program_updates_the_indexes(tmp_path: Path) -> None:
@@ -192,7 +192,7 @@ def test_systemd_starts_the_engine_if_the_installation_is_killed(tmp_path: Path)
     machine = running(tmp_path, DEBIAN, "docker-ce")
     (machine.bin / "systemd-run").write_text(SYSTEMD_RUN)
     (machine.bin / "systemd-run").chmod(0o755)
-    push = PUSH.replace("/run/bootstrap", str(machine.file("run/bootstrap")))
+    push = UPGRADE_SCRIPT.replace("/run/bootstrap", str(machine.file("run/bootstrap")))
     script = 'rm "$MACHINE/active/docker.service"\nkill -9 $PPID $$\n'
 
     done = machine.start(str(shutil.which("sh")), "-c", push, "sh", "install", stdin=script)

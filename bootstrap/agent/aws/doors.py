@@ -14,14 +14,14 @@ from urllib.parse import quote
 
 from bootstrap.agent.errors import Unavailable, explain
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
-from bootstrap.agent.web import Answer, Ask
+from bootstrap.agent.web import Answer, Request
 
 from .fetch import Aws
 
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
-PAUSES = (0.5, 1.0, 2.0, 4.0)  # seconds: a new bucket may not show its objects at once
+RETRY_DELAYS = (0.5, 1.0, 2.0, 4.0)  # seconds: a new bucket may not show its objects at once
 _CODE = re.compile(rb'<Code>([\w.]+)</Code>|"__type": *"(?:[\w.]+#)?([\w.]+)"')
 _VERSIONS = {"ec2": "2016-11-15", "autoscaling": "2011-01-01"}
 
@@ -67,7 +67,7 @@ def query(aws: Aws, service: str, action: str, params: dict[str, str], tries: in
     """Call one action of EC2 or Auto Scaling. Raises OSError, or ValueError if the answer is not XML."""
     form = {"Action": action, "Version": _VERSIONS[service], **params}
     headers = {"content-type": "application/x-www-form-urlencoded; charset=utf-8"}
-    return tree(aws.call(service, Ask("POST", headers=headers, body=encode(form).encode()), tries))
+    return tree(aws.call(service, Request("POST", headers=headers, body=encode(form).encode()), tries))
 
 
 @contextmanager
@@ -83,7 +83,7 @@ def parameter_path(cluster: str, role: str, name: str) -> str:
     return f"/bootstrap-{role}/{cluster}/{name}"
 
 
-class NodeDoors:
+class AwsStores:
     """See store.objects.CloudStores. `keys` has the KMS key of each role."""
 
     def __init__(self, aws: Aws, cluster: str, keys: Mapping[str, str]) -> None:
@@ -91,7 +91,7 @@ class NodeDoors:
 
     def get(self, key: str) -> tuple[bytes, str] | None:
         with translated(StoreUnavailable, key):
-            answer = self._s3(Ask("GET", key))
+            answer = self._s3(Request("GET", key))
             if answer.status == 404 and code(answer) == "NoSuchKey":  # the code of a missing bucket proves nothing
                 return None
             return good(answer), _tag(answer)
@@ -100,7 +100,7 @@ class NodeDoors:
         """See CloudStores. A conditional write is sent once: a second one could fail because the first has succeeded."""
         condition = {"if-match": match} if match is not None else {"if-none-match": "*"} if absent else {}
         with translated(StoreUnavailable, key):
-            answer = self._s3(Ask("PUT", key, headers=condition, body=body), tries=1 if condition else 4)
+            answer = self._s3(Request("PUT", key, headers=condition, body=body), tries=1 if condition else 4)
             if condition and (answer.status in (409, 412) or code(answer) == "NoSuchKey"):
                 raise StaleWrite(key)  # 409: another writer is writing it at the same time
             good(answer)
@@ -108,13 +108,13 @@ class NodeDoors:
 
     def delete(self, key: str) -> None:
         with translated(StoreUnavailable, key):
-            good(self._s3(Ask("DELETE", key)))
+            good(self._s3(Request("DELETE", key)))
 
     def keys(self, prefix: str) -> list[str]:
         keys, params = [], {"list-type": "2", "prefix": prefix}
         with translated(StoreUnavailable, prefix):
             while True:
-                page = tree(self._s3(Ask("GET", "", encode(params))))
+                page = tree(self._s3(Request("GET", "", encode(params))))
                 keys += [str(key.text) for key in page.iterfind("Contents/Key")]
                 if page.findtext("IsTruncated") != "true":
                     return sorted(keys)
@@ -130,19 +130,19 @@ class NodeDoors:
         path = parameter_path(self._cluster, role, name)
         return str(self._ssm("PutParameter", "Version", Name=path, Value=value, **kind))
 
-    def _s3(self, request: Ask, tries: int = 4) -> Answer:
+    def _s3(self, request: Request, tries: int = 4) -> Answer:
         return self._aws.call("s3", request._replace(path=f"/{self._aws.bucket()}/{quote(request.path)}"), tries)
 
     def _ssm(self, action: str, field: str, **params: Any) -> Any:
         headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": f"AmazonSSM.{action}"}
         with translated(StoreUnavailable, params["Name"]):
-            answer = self._aws.call("ssm", Ask("POST", headers=headers, body=json.dumps(params).encode()))
+            answer = self._aws.call("ssm", Request("POST", headers=headers, body=json.dumps(params).encode()))
             return json.loads(good(answer))[field]
 
 
-def open_doors(store: Mapping[str, Any]) -> NodeDoors:
+def open_doors(store: Mapping[str, Any]) -> AwsStores:
     """The stores for the section `store` of agent.json: {"cluster", "region", "keys"}."""
-    return NodeDoors(Aws(store["region"]), store["cluster"], store["keys"])
+    return AwsStores(Aws(store["region"]), store["cluster"], store["keys"])
 
 
 def _tag(answer: Answer) -> str:
@@ -154,8 +154,8 @@ def read_handed(store: Mapping[str, Any], name: str, sleep: Callable[[float], No
 
     `name` is such as `worker/0a1b…`, `store` is that of agent.json. Raises StoreUnavailable.
     """
-    doors, key = NodeDoors(Aws(store["region"]), store["cluster"], {}), f"{store['cluster']}/handed/{name}"
-    for pause in (*PAUSES, 0.0):
+    doors, key = AwsStores(Aws(store["region"]), store["cluster"], {}), f"{store['cluster']}/handed/{name}"
+    for pause in (*RETRY_DELAYS, 0.0):
         try:
             stored = doors.get(key)
             if stored is not None:

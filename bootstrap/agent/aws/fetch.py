@@ -11,14 +11,14 @@ import sys
 import time
 from urllib.parse import quote
 
-from bootstrap.agent.web import Answer, Ask, download, exchange
+from bootstrap.agent.web import Answer, Request, download, exchange
 
 IMDS = "http://169.254.169.254"
-PATIENCE = 8.0  # seconds after which a call is not retried
+RETRY_TIMEOUT = 8.0  # seconds after which a call is not retried
 BUSY = re.compile(rb"Throttl|RequestLimitExceeded|TooManyRequests")
 
 
-def sign(request: Ask, keys: dict[str, str], region: str, service: str, now: float) -> Ask:
+def sign(request: Request, keys: dict[str, str], region: str, service: str, now: float) -> Request:
     """Sign a request (version 4), whose headers must have the host. `keys` are as IMDS returns them."""
     stamp, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now)), hashlib.sha256(request.body).hexdigest()
     headers = {key.lower(): " ".join(value.split()) for key, value in request.headers.items()}
@@ -50,10 +50,10 @@ class Aws:
         for _ in range(2):
             if not self._token:
                 hours = {"X-aws-ec2-metadata-token-ttl-seconds": "21600"}
-                self._token = self._imds_text(Ask("PUT", "/latest/api/token", headers=hours)) or ""
+                self._token = self._imds_text(Request("PUT", "/latest/api/token", headers=hours)) or ""
             token = {"X-aws-ec2-metadata-token": self._token}
             try:
-                return self._imds_text(Ask("GET", f"/latest/meta-data/{path}", headers=token))
+                return self._imds_text(Request("GET", f"/latest/meta-data/{path}", headers=token))
             except PermissionError:
                 self._token = ""  # it has expired
         raise OSError("the metadata service refuses its own token")
@@ -65,15 +65,15 @@ class Aws:
             raise OSError("this machine has no tag bootstrap:store yet")
         return self._bucket
 
-    def _imds_text(self, request: Ask) -> str | None:
+    def _imds_text(self, request: Request) -> str | None:
         answer = exchange(self._imds, request, 2.0)
         if answer.status not in (200, 404):
             raise (PermissionError if answer.status == 401 else OSError)(f"metadata service: HTTP {answer.status}")
         return answer.body.decode() if answer.status == 200 else None
 
-    def call(self, service: str, request: Ask, tries: int = 4) -> Answer:
+    def call(self, service: str, request: Request, tries: int = 4) -> Answer:
         """Return the answer, whatever its status. Retries if the service is busy or not reachable. Raises OSError."""
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + RETRY_TIMEOUT
         while True:
             tries -= 1
             last = not tries or time.monotonic() > end
@@ -86,7 +86,7 @@ class Aws:
                     raise
             time.sleep(random.uniform(0.1, 1.5))  # noqa: S311 - jitter
 
-    def _call(self, service: str, request: Ask) -> Answer:
+    def _call(self, service: str, request: Request) -> Answer:
         url = self._endpoint.format(service)
         request = request._replace(headers={**request.headers, "host": url.partition("://")[2]})
         answer = exchange(url, sign(request, self._role(), self._region, service, time.time()))
@@ -116,7 +116,7 @@ def main(cluster: str, region: str, digest: str, target: str) -> None:
     aws = Aws(region)
 
     def read() -> bytes:
-        answer = aws.call("s3", Ask("GET", f"/{aws.bucket()}/{agent_key(cluster, digest)}"))
+        answer = aws.call("s3", Request("GET", f"/{aws.bucket()}/{agent_key(cluster, digest)}"))
         if answer.status != 200:
             raise OSError(f"HTTP {answer.status} from {aws.bucket()}")
         return answer.body

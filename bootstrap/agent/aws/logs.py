@@ -7,15 +7,15 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from bootstrap.agent.log_entry import Batch, format_time
-from bootstrap.agent.web import Answer, Ask
+from bootstrap.agent.web import Answer, Request
 
 from .doors import code, good
 from .fetch import Aws
 
-_EVENTS = 10_000  # of one call
-_BYTES = 1 << 20  # of one call's events, with an overhead for each
-_OVERHEAD = 26  # bytes
-_SPAN = 23 * 3600 * 1000  # milliseconds between the events of one call
+_MAX_EVENTS = 10_000  # of one call
+_MAX_BYTES = 1 << 20  # of one call's events, with an overhead for each
+_EVENT_OVERHEAD = 26  # bytes
+_MAX_SPAN_MS = 23 * 3600 * 1000  # milliseconds between the events of one call
 _Event = tuple[int, str]  # milliseconds since 1970, and the text
 
 
@@ -59,7 +59,7 @@ class CloudWatch:
 
     def _call(self, action: str, payload: Mapping[str, Any]) -> Answer:
         headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": f"Logs_20140328.{action}"}
-        return self._aws.call("logs", Ask("POST", headers=headers, body=json.dumps(payload).encode()), 2)
+        return self._aws.call("logs", Request("POST", headers=headers, body=json.dumps(payload).encode()), 2)
 
 
 def _split(events: list[_Event]) -> Iterator[list[_Event]]:
@@ -67,8 +67,8 @@ def _split(events: list[_Event]) -> Iterator[list[_Event]]:
     part: list[_Event] = []
     total = 0
     for event in sorted(events, key=lambda event: event[0]):
-        size = len(event[1].encode("utf-8", "replace")) + _OVERHEAD
-        if part and (len(part) == _EVENTS or total + size > _BYTES or event[0] - part[0][0] > _SPAN):
+        size = len(event[1].encode("utf-8", "replace")) + _EVENT_OVERHEAD
+        if part and (len(part) == _MAX_EVENTS or total + size > _MAX_BYTES or event[0] - part[0][0] > _MAX_SPAN_MS):
             yield part
             part, total = [], 0
         part.append(event)

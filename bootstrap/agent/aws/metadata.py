@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from bootstrap.agent.files import read_file
 from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, Metadata, MetadataUnavailable, is_held
 from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DATA_DEVICE, DRAIN_HOOK, XEN_DATA_DEVICE
-from bootstrap.agent.web import Ask
+from bootstrap.agent.web import Request
 
 from .doors import RefusedError, good, query, translated
 from .fetch import Aws
@@ -25,11 +25,11 @@ _BY_ID = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"
 _STATES = {"stopping": "stopped", "shutting-down": "terminating"}  # EC2's names that differ from ours
 _ADDRESSES = "networkInterfaceSet/item/privateIpAddressesSet/item/privateIpAddress"  # of all interfaces
 # Refusals of an attachment that pass by themselves. InvalidParameterValue: an earlier call has taken the device's name.
-_PASSING = (
+_TRANSIENT_CODES = (
     "VolumeInUse", "IncorrectState", "IncorrectInstanceState", "InvalidInstanceID.NotFound", "InvalidVolume.NotFound",
     "InvalidParameterValue", "RequestLimitExceeded", "RequestExpired", "AuthFailure",
 )  # fmt: skip
-_BATCH = 50  # instances that Auto Scaling describes at once
+_BATCH_SIZE = 50  # instances that Auto Scaling describes at once
 
 
 class AwsMetadata(Metadata):
@@ -101,7 +101,7 @@ class AwsMetadata(Metadata):
             aws = Aws(region, endpoint=f"https://api.{{}}.{region}.amazonaws.com{end}")
             target = "AmazonEC2ContainerRegistry_V20150921.GetAuthorizationToken"
             headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": target}
-            answer = json.loads(good(aws.call("ecr", Ask("POST", headers=headers, body=b"{}"))))
+            answer = json.loads(good(aws.call("ecr", Request("POST", headers=headers, body=b"{}"))))
             token = base64.b64decode(answer["authorizationData"][0]["authorizationToken"]).decode()
             username, _, password = token.partition(":")
             return username, password
@@ -118,7 +118,7 @@ class AwsMetadata(Metadata):
             try:
                 query(self._aws, "ec2", "AttachVolume", params, tries=1)  # the next round repeats it
             except RefusedError as error:
-                if error.status < 500 and error.code and error.code not in _PASSING:
+                if error.status < 500 and error.code and error.code not in _TRANSIENT_CODES:
                     return error.code
                 if error.code != "VolumeInUse":  # by the machine's predecessor, or after an earlier call
                     raise
@@ -170,7 +170,7 @@ class AwsMetadata(Metadata):
     def is_busy(self) -> bool:
         key = f"/{self._aws.bucket()}/{self.identity().cluster}/lock/operator.json"
         with translated(MetadataUnavailable, "the operator lock"):
-            answer = self._aws.call("s3", Ask("GET", key))
+            answer = self._aws.call("s3", Request("GET", key))
             if answer.status in (403, 404):  # S3 refuses to read a missing object, as managers may not list this folder
                 return False
             good(answer)
@@ -244,8 +244,8 @@ class AwsMetadata(Metadata):
     def _lifecycles(self, instances: list[str]) -> dict[str, tuple[str, str]]:
         """Instance -> (group, state), for instances that belong to a group."""
         states = {}
-        for first in range(0, len(instances), _BATCH):
-            batch = enumerate(instances[first : first + _BATCH], 1)
+        for first in range(0, len(instances), _BATCH_SIZE):
+            batch = enumerate(instances[first : first + _BATCH_SIZE], 1)
             params = {f"InstanceIds.member.{number}": instance for number, instance in batch}
             page = query(self._aws, "autoscaling", "DescribeAutoScalingInstances", params)
             for item in page.iterfind("DescribeAutoScalingInstancesResult/AutoScalingInstances/member"):

@@ -11,7 +11,7 @@ from bootstrap.agent.protocol.requests import Absence, Spread
 from bootstrap.agent.stacks import record, tasks
 from bootstrap.agent.swarm import nodes
 
-FAILING = 60.0  # seconds to wait for a service whose tasks fail: it may lack them for another reason
+FAILING_TIMEOUT = 60.0  # seconds to wait for a service whose tasks fail: it may lack them for another reason
 
 
 def list_interruptions(context: Context, steps: list[Absence]) -> dict[str, list[Interruption]]:
@@ -58,7 +58,7 @@ def _is_coming(context: Context, service: str) -> bool:
 def await_tasks(context: Context, timeout: float) -> dict[str, list[LateService]]:
     """Wait until all services run their tasks. Returns {"late": those that do not}."""
     clock = context.clock
-    end, deadline = clock.now() + timeout, clock.now() + FAILING
+    end, deadline = clock.now() + timeout, clock.now() + FAILING_TIMEOUT
     while nodes.ask_leader(clock, lambda: list_late(context, deadline)) and clock.now() < end:
         clock.sleep(1)
     return {"late": nodes.ask_leader(clock, lambda: list_late(context, float("inf")))}

@@ -19,7 +19,7 @@ TAKES = {
     **dict.fromkeys(("control", "admit"), WITH_INPUT),
     "workload": TAKEN,  # it waits for at most a minute, and reuses what earlier calls have read
 }
-_ENDS = 10.0  # seconds that a caller has to send its command
+_COMMAND_TIMEOUT = 10.0  # seconds that a caller has to send its command
 
 Answer = Callable[[list[str], str], tuple[int, str]]  # arguments and input -> exit code and output
 
@@ -44,7 +44,7 @@ def _accept(server: socket.socket, version: str, answer: Answer) -> None:
 def _take(peer: socket.socket, version: str, answer: Answer) -> None:
     """Answer one caller. If the connection is closed without an answer, the caller runs the command itself."""
     with contextlib.suppress(OSError), peer, peer.makefile("rb") as file:
-        peer.settimeout(_ENDS)
+        peer.settimeout(_COMMAND_TIMEOUT)
         theirs, *argv = file.readline().decode().rstrip("\n").split("\0")
         taken = TAKES.get(next((word for word in argv if not word.startswith("-")), ""))
         if theirs != version or taken is None:

@@ -39,18 +39,18 @@ from bootstrap.agent.this_node import Local, observe
 T = TypeVar("T")
 # Seconds per call to the engine, which may not answer for half a minute during an election. After the first answer, a
 # late one only means that the engine is busy.
-_FIRST = 2.0
-_LATER = 5.0
+_FIRST_CALL_TIMEOUT = 2.0
+_CALL_TIMEOUT = 5.0
 
 
 def report(context: Context, version: str, local_only: bool = False) -> Report:
     """The status document. With `local_only`, neither the store nor the other managers are asked."""
     problems: list[Failure] = []
-    context.engine.deadline = _FIRST
+    context.engine.deadline = _FIRST_CALL_TIMEOUT
     seen = _try(problems, lambda: observe(context))
     if any(problem["code"] == "engine_slow" for problem in problems) and context.service.fails_to_start():
         problems = [_describe_problem(EngineError("the engine does not start", kind="down"))]
-    context.engine.deadline = _LATER
+    context.engine.deadline = _CALL_TIMEOUT
     local = seen or Local("error")
     stored = None if local_only else _try(problems, context.store.read)
     control, generation = stored or (NO_CONTROL, NO_GENERATION)

@@ -15,7 +15,7 @@ from bootstrap.agent.swarm.nodes import APPLIED, Node
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 
-from .moves import FAILING, list_late
+from .moves import FAILING_TIMEOUT, list_late
 
 
 def suspend(context: Context, node_id: str, timeout: float) -> Emptied:
@@ -78,7 +78,7 @@ def _wait(context: Context, end: float, reason: Callable[[], str]) -> None:
 
 def _missing_tasks(context: Context) -> Callable[[], str]:
     """Why the next node must not be drained yet: a service lacks tasks that may run on the previous one again."""
-    deadline = context.clock.now() + FAILING
+    deadline = context.clock.now() + FAILING_TIMEOUT
 
     def reason() -> str:
         names = [service["name"] for service in list_late(context, deadline)]

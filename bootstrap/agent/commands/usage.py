@@ -6,7 +6,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.files import read_file
 from bootstrap.agent.swarm.heartbeat import room
 
-_SAMPLE = 0.5  # seconds over which the CPU is measured
+_CPU_SAMPLE_SECONDS = 0.5  # seconds over which the CPU is measured
 _GROUPS = "/sys/fs/cgroup"
 _UNLIMITED = 1 << 60  # bytes; version 1 of control groups has no word for this
 
@@ -19,7 +19,7 @@ def measure(context: Context) -> dict[str, dict[str, float]]:
     contained = _read_group_memory(context)
     read = _read_machine_seconds if contained is None else _read_group_seconds
     before, began = read(context), context.clock.now()
-    context.clock.sleep(_SAMPLE)
+    context.clock.sleep(_CPU_SAMPLE_SECONDS)
     busy = (read(context) - before) / (context.clock.now() - began)
     cpus = sum(line[:3] == "cpu" and line[3].isdigit() for line in _read(context, "/proc/stat").splitlines())
     memory, (free, total) = _read_numbers(context, "/proc/meminfo"), room(context)

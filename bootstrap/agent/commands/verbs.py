@@ -118,11 +118,11 @@ def _add_install_verbs(verb: Callable[..., None]) -> None:
 
 
 def _rotate(context: Context, args: SimpleNamespace) -> Any:
-    from bootstrap.agent.leader.tokens import Wish, rotate
+    from bootstrap.agent.leader.tokens import RotationRequest, rotate
 
     roles = ROLES if args.role == "all" else (args.role,)
     try:
-        return rotate(context, Wish(roles, args.if_older_than, args.if_due))
+        return rotate(context, RotationRequest(roles, args.if_older_than, args.if_due))
     finally:
         if args.if_due:  # the timer's run, which also makes the scheduled backups, even if no token can be stored
             from bootstrap.agent.recovery.backup import run_scheduled

@@ -24,15 +24,17 @@ from bootstrap.agent.stacks.record import Service, read_deployed
 from bootstrap.agent.stacks.summary import is_settled, summarise
 from bootstrap.agent.swarm.heartbeat import is_full, room
 
-ROUND = 1.5  # seconds between two checks for changes
-LONGEST = 60.0  # seconds of a wait. In the resident agent, it continues after its caller has ended
-_DEADLINE = 5.0  # seconds for each call to the engine
-_BATCH = 10  # services whose tasks are read in one call, which limits the memory
-_SETTLED = 300.0  # seconds until tasks are read again anyway: one that is replaced within a round changes no number
+POLL_INTERVAL = 1.5  # seconds between two checks for changes
+MAX_WAIT = 60.0  # seconds of a wait. In the resident agent, it continues after its caller has ended
+_CALL_TIMEOUT = 5.0  # seconds for each call to the engine
+_BATCH_SIZE = 10  # services whose tasks are read in one call, which limits the memory
+_SETTLED_INTERVAL = (
+    300.0  # seconds until tasks are read again anyway: one that is replaced within a round changes no number
+)
 _TASKS_PER_SECOND = 20  # read of services that are not settled, which limits the cost if there are many
-_SLOWEST = 30.0  # seconds between two reads of such a service
-_ANYWAY = 60.0  # seconds until nodes and services are listed again without a sign of a change
-_LOG = "raft/wal-v3-encrypted"  # in the swarm's folder
+_MAX_INTERVAL = 30.0  # seconds between two reads of such a service
+_RELIST_INTERVAL = 60.0  # seconds until nodes and services are listed again without a sign of a change
+_RAFT_LOG = "raft/wal-v3-encrypted"  # in the swarm's folder
 
 
 class _Entry(NamedTuple):
@@ -103,7 +105,7 @@ class Workload:
         engine, now, wall = context.engine, context.clock.now(), context.clock.wall()
         since, self._events_from = self._events_from, wall
         if now >= self._nodes_due or wall < since or _has_node_events(engine, since, wall):
-            current, self._nodes_due = _describe_nodes(engine.nodes()), now + _ANYWAY
+            current, self._nodes_due = _describe_nodes(engine.nodes()), now + _RELIST_INTERVAL
         else:
             managers = engine.request("GET", "/nodes", filters=json.dumps({"role": ["manager"]})) or []
             current = {**self._nodes, **_describe_nodes(managers)}
@@ -118,9 +120,9 @@ class Workload:
         now, before, self._log = context.clock.now(), self._log, _stat_log(context)
         if not self._log or self._log != before:
             self._written = now
-        applied = self._written + ROUND
+        applied = self._written + POLL_INTERVAL
         behind = any(entry.due <= now and entry.read < applied for entry in self._entries.values())
-        return behind or now >= self._listed + _ANYWAY or self._listed < applied
+        return behind or now >= self._listed + _RELIST_INTERVAL or self._listed < applied
 
     def _read_tasks(self, context: Context) -> bool:
         """Summarise the services that may have changed. Returns whether there were any."""
@@ -130,8 +132,8 @@ class Workload:
         removed = self._entries.keys() - listed
         self._entries = {key: entry for key, entry in self._entries.items() if key in listed}
         stale = [service for service in services if _is_stale(self._entries.get(service["ID"]), service, now)]
-        for start in range(0, len(stale), _BATCH):
-            self._summarise(context, stale[start : start + _BATCH])
+        for start in range(0, len(stale), _BATCH_SIZE):
+            self._summarise(context, stale[start : start + _BATCH_SIZE])
         return bool(stale or removed)
 
     def _summarise(self, context: Context, services: list[Service]) -> None:
@@ -154,9 +156,9 @@ class Workload:
             pause = 0.0  # swarm changes the tasks a moment after their service or node
         elif unsettled:
             shared = max(unsettled, sum(entry.unsettled for entry in self._entries.values())) / _TASKS_PER_SECOND
-            pause = min(_SLOWEST, shared, max(unsettled / _TASKS_PER_SECOND, (now - changed) / 2))
+            pause = min(_MAX_INTERVAL, shared, max(unsettled / _TASKS_PER_SECOND, (now - changed) / 2))
         else:
-            pause = _SETTLED
+            pause = _SETTLED_INTERVAL
         return _Entry(_key(service), now, now + pause, summary, _digest(summary), changed, unsettled)
 
     def _describe_pile(self, service: Service, summary: ServiceSummary) -> dict[str, bool] | None:
@@ -181,21 +183,21 @@ def report(context: Context, after: str, seconds: float, known: Workload = _KNOW
 
     With `after`, wait until its version is another one. If it is the same after `seconds`, return only {"version"}.
     """
-    context.engine.deadline = _DEADLINE
+    context.engine.deadline = _CALL_TIMEOUT
     if not after:
         return Workload().read(context)
-    end = context.clock.now() + min(seconds, LONGEST)
+    end = context.clock.now() + min(seconds, MAX_WAIT)
     while (document := known.read(context))["version"] == after:
         if context.clock.now() >= end:
             return {"version": after}
-        context.clock.sleep(ROUND)
+        context.clock.sleep(POLL_INTERVAL)
     return document
 
 
 def _stat_log(context: Context) -> dict[str, int]:
     """When each file of the raft log was written; {} if the engine keeps it elsewhere."""
     try:
-        with os.scandir(os.path.join(context.swarm_dir, _LOG)) as files:
+        with os.scandir(os.path.join(context.swarm_dir, _RAFT_LOG)) as files:
             return {file.name: file.stat().st_mtime_ns for file in files}
     except OSError:
         return {}

@@ -15,10 +15,10 @@ from bootstrap.agent.errors import AgentError
 from . import unix_http
 
 SOCKET = "/var/run/docker.sock"
-NEWEST = "1.52"  # newest version of the API that this client was tested with
-DEADLINE = 25.0  # seconds; swarm's slowest answer takes 20
-REMOVAL = 5.0  # additional seconds per container: before `leave` answers, the engine removes them one by one
-_EVENTS = 0.5  # seconds in which the engine ends a request for events after its last time
+NEWEST_API = "1.52"  # newest version of the API that this client was tested with
+CALL_TIMEOUT = 25.0  # seconds; swarm's slowest answer takes 20
+CONTAINER_TIMEOUT = 5.0  # additional seconds per container: before `leave` answers, the engine removes them one by one
+_EVENTS_GRACE = 0.5  # seconds in which the engine ends a request for events after its last time
 
 # Parts of the engine's messages, and our names for them. The first match counts.
 KINDS = (
@@ -57,7 +57,7 @@ _FIXES = {
 }
 
 # Timeouts of a connection or an answer. Before Python 3.10, socket.timeout is not a TimeoutError.
-_LATE = (TimeoutError, socket.timeout)
+_TIMEOUT_ERRORS = (TimeoutError, socket.timeout)
 
 
 class EngineError(AgentError):
@@ -80,7 +80,7 @@ def classify(message: str, status: int = 0) -> str:
 class Engine:
     """A connection to the engine. Every method raises EngineError; requests and answers are the API's own JSON."""
 
-    def __init__(self, path: str = SOCKET, deadline: float = DEADLINE) -> None:
+    def __init__(self, path: str = SOCKET, deadline: float = CALL_TIMEOUT) -> None:
         self._path = path
         self.deadline = deadline
         self._version = ""
@@ -126,7 +126,7 @@ class Engine:
         It waits until the second time, with `first` only until there is an event.
         """
         query = f"since={since:.6f}&until={until:.6f}&filters={_quoted(json.dumps({'type': list(kinds)}))}"
-        url, deadline = self._versioned(f"/events?{query}"), max(0.0, until - time.time()) + _EVENTS
+        url, deadline = self._versioned(f"/events?{query}"), max(0.0, until - time.time()) + _EVENTS_GRACE
         try:
             answer = unix_http.read_lines(self._path, url, deadline, first=first)
         except OSError as error:
@@ -148,7 +148,7 @@ class Engine:
         The engine first stops its tasks and removes their containers, so the deadline depends on their number.
         """
         usual, containers = self.deadline, self.labelled("containers/json", "com.docker.swarm.node.id")
-        self.deadline = usual + REMOVAL * len(containers)
+        self.deadline = usual + CONTAINER_TIMEOUT * len(containers)
         try:
             self.request("POST", "/swarm/leave", force="1")
         except EngineError as error:
@@ -193,7 +193,7 @@ def encode(data: str) -> str:
 
 
 def _unanswered(error: Exception, deadline: float) -> EngineError:
-    if isinstance(error, _LATE):
+    if isinstance(error, _TIMEOUT_ERRORS):
         return EngineError(f"no answer from the engine within {deadline:g} s", kind="down", code="engine_slow")
     reason = getattr(error, "strerror", None) or type(error).__name__
     return EngineError(f"no answer from the engine: {reason}", kind="down")
@@ -201,7 +201,7 @@ def _unanswered(error: Exception, deadline: float) -> EngineError:
 
 def _negotiated(theirs: str) -> str:
     """The newest version that both support. A newer engine also answers in the format of older versions."""
-    return min(theirs or "1.41", NEWEST, key=lambda version: [int(part) for part in version.split(".")])
+    return min(theirs or "1.41", NEWEST_API, key=lambda version: [int(part) for part in version.split(".")])
 
 
 def _message(raw: bytes) -> str:

@@ -30,7 +30,7 @@ LEAVING = "bootstrap.leaving"  # another one, on a spot machine that will be ter
 LOGS = "logs"  # the one setting of the inventory that is for the agent, and not for the engine
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 NOBODY = 65534
-START = 40.0  # seconds that a test engine gets to start
+START_TIMEOUT = 40.0  # seconds that a test engine gets to start
 # Settings that a test engine cannot use: they need the host's interfaces, plugins or services.
 OF_THE_HOST = (
     r"(authorization-plugins|bridge|containerd.*|data-root|exec-root|fixed-cidr.*|graph|group|host-gateway-ips?|hosts|init-path"
@@ -209,7 +209,7 @@ def _rehearsed(settings: dict[str, Any], folder: str) -> str:
                 argv, env={**os.environ, "PATH": PATH, "LC_ALL": "C"}, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
         try:
-            end = time.monotonic() + START
+            end = time.monotonic() + START_TIMEOUT
             while process.poll() is None and time.monotonic() < end and "API listen on" not in _read(output):
                 time.sleep(0.05)
             return _plain(_read(output)) if process.poll() else ""

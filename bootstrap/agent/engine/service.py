@@ -22,12 +22,12 @@ if TYPE_CHECKING:
 UNIT = dockerd.UNIT
 AGENT = "bootstrap-agent.service"
 _PID = "/run/docker.pid"
-_PING = 2.0  # seconds in which a running engine answers
-_FAILURES = 2
-_TRIES = 60  # seconds in which an agent that has started takes commands
-_DEADLINE = 180.0  # seconds: an engine with many containers needs time to stop
+_PING_TIMEOUT = 2.0  # seconds in which a running engine answers
+_MAX_RESTARTS = 2
+_AGENT_TIMEOUT = 60  # seconds in which an agent that has started takes commands
+_COMMAND_TIMEOUT = 180.0  # seconds: an engine with many containers needs time to stop
 _REMOVED = ("desc = node not found", "was removed from swarm")  # answers of the leader and of other managers
-_SEARCH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class Service(Protocol):
@@ -131,7 +131,7 @@ class SystemdService:
         # Without the last option, this would wait as long as an engine fails at each start.
         timers = [name for name in names if name.endswith(".timer")]
         done = _run("systemctl", "restart", AGENT, *timers, "--job-mode=ignore-dependencies")
-        for _ in range(_TRIES if done.returncode == 0 else 0):
+        for _ in range(_AGENT_TIMEOUT if done.returncode == 0 else 0):
             if takes_commands(version):
                 return
             time.sleep(1)
@@ -153,13 +153,13 @@ class SystemdService:
         """See Service. An engine that crashes while it runs has another exit status."""
         unit = dockerd.show("Result", "ExecMainStatus", "NRestarts")
         failed = (unit.get("Result"), unit.get("ExecMainStatus")) == ("exit-code", "1")
-        if not failed or int(unit.get("NRestarts") or 0) < _FAILURES:
+        if not failed or int(unit.get("NRestarts") or 0) < _MAX_RESTARTS:
             return ""
         return dockerd.last_start_error() or "it does not start with this configuration"
 
     def fails_to_start(self) -> bool:
         unit = dockerd.show("ActiveState", "NRestarts")
-        return unit.get("ActiveState") != "active" and int(unit.get("NRestarts") or 0) >= _FAILURES
+        return unit.get("ActiveState") != "active" and int(unit.get("NRestarts") or 0) >= _MAX_RESTARTS
 
     def is_refused(self, node_id: str) -> bool:
         """See Service. The engine asks a manager every few seconds, and only its log has the answers.
@@ -173,7 +173,7 @@ class SystemdService:
     def reaches(self, address: str, port: int) -> bool:
         import socket  # rarely needed
 
-        with contextlib.suppress(OSError), socket.create_connection((address, port), _PING):
+        with contextlib.suppress(OSError), socket.create_connection((address, port), _PING_TIMEOUT):
             return True
         return False
 
@@ -181,7 +181,7 @@ class SystemdService:
 def _has_started() -> bool:
     """Whether the engine answers. One that is still starting has a PID file, but the signal would end it."""
     try:
-        return unix_http.send(SOCKET, "GET", "/_ping", None, _PING).status == 200
+        return unix_http.send(SOCKET, "GET", "/_ping", None, _PING_TIMEOUT).status == 200
     except RETRYABLE:
         return False
 
@@ -191,8 +191,8 @@ def _run(*argv: str) -> subprocess.CompletedProcess[str]:
 
     try:
         return subprocess.run(
-            argv, env={**os.environ, "PATH": _SEARCH, "LC_ALL": "C"}, stdin=subprocess.DEVNULL, capture_output=True,
-            text=True, timeout=_DEADLINE, check=False,
+            argv, env={**os.environ, "PATH": _SEARCH_PATH, "LC_ALL": "C"}, stdin=subprocess.DEVNULL, capture_output=True,
+            text=True, timeout=_COMMAND_TIMEOUT, check=False,
         )  # fmt: skip
     except (OSError, subprocess.TimeoutExpired) as error:
         raise AgentError(f"{argv[0]}: {type(error).__name__}", where=UNIT, code="engine_down") from None

@@ -10,12 +10,12 @@ from typing import Any
 from urllib.parse import urlencode
 
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
-from bootstrap.agent.web import Ask
+from bootstrap.agent.web import Request
 
 from .fetch import STORAGE, GcpError, Google, object_path
 
 SECRETS = "https://secretmanager.googleapis.com"
-_KEPT = 2  # versions of a secret: a node may still read the previous one
+_KEPT_VERSIONS = 2  # versions of a secret: a node may still read the previous one
 _KEPT_UNLOCK_KEYS = 10  # a manager that was off during a rotation needs an earlier one
 
 
@@ -24,7 +24,7 @@ def secret_id(cluster: str, role: str, name: str) -> str:
     return f"bootstrap-{cluster}-{role}-{name}"
 
 
-class GcpDoors:
+class GcpStores:
     """See store.objects.CloudStores. `place` is the section `store` of agent.json."""
 
     def __init__(self, google: Google, place: Mapping[str, str]) -> None:
@@ -32,7 +32,7 @@ class GcpDoors:
 
     def get(self, key: str) -> tuple[bytes, str] | None:
         try:
-            answer = self._google.call(STORAGE, Ask("GET", self._object(key), "alt=media"))
+            answer = self._google.call(STORAGE, Request("GET", self._object(key), "alt=media"))
         except GcpError as error:
             if error.status == 404:
                 return None
@@ -44,7 +44,7 @@ class GcpDoors:
         condition = {"ifGenerationMatch": "0" if absent else match} if absent or match is not None else {}
         query = urlencode({"uploadType": "media", "name": key, **condition})
         headers = {"Content-Type": "application/octet-stream"}
-        request = Ask("POST", f"/upload/storage/v1/b/{self._place['bucket']}/o", query, headers, body)
+        request = Request("POST", f"/upload/storage/v1/b/{self._place['bucket']}/o", query, headers, body)
         try:
             answer = self._google.call(STORAGE, request, once=bool(condition))
         except GcpError as error:
@@ -55,7 +55,7 @@ class GcpDoors:
 
     def delete(self, key: str) -> None:
         try:
-            self._google.call(STORAGE, Ask("DELETE", self._object(key)))
+            self._google.call(STORAGE, Request("DELETE", self._object(key)))
         except GcpError as error:
             if error.status != 404:
                 raise StoreUnavailable(str(error), where=key) from None
@@ -65,7 +65,7 @@ class GcpDoors:
         page: dict[str, str] = {}
         while True:
             query = urlencode({"prefix": prefix, "fields": "items(name),nextPageToken", **page})
-            reply = self._ask(STORAGE, Ask("GET", f"/storage/v1/b/{self._place['bucket']}/o", query), prefix)
+            reply = self._ask(STORAGE, Request("GET", f"/storage/v1/b/{self._place['bucket']}/o", query), prefix)
             keys += [str(item["name"]) for item in reply.get("items", ())]
             if not reply.get("nextPageToken"):
                 return sorted(keys)
@@ -73,14 +73,14 @@ class GcpDoors:
 
     def secret(self, role: str, name: str, version: str) -> str:
         """See CloudStores. Only a version that is named by its number is consistent right after it was written."""
-        reply = self._ask(SECRETS, Ask("GET", f"{self._secret(role, name)}/versions/{version}:access"), name)
+        reply = self._ask(SECRETS, Request("GET", f"{self._secret(role, name)}/versions/{version}:access"), name)
         return base64.b64decode(reply["payload"]["data"]).decode()
 
     def set_secret(self, role: str, name: str, value: str) -> str:
         """See CloudStores. If the answer is lost, it is written again: an additional version does no harm."""
         secret = self._secret(role, name)
         body = json.dumps({"payload": {"data": base64.b64encode(value.encode()).decode()}}).encode()
-        added = self._ask(SECRETS, Ask("POST", f"{secret}:addVersion", body=body), name)
+        added = self._ask(SECRETS, Request("POST", f"{secret}:addVersion", body=body), name)
         version = str(added["name"]).rsplit("/", 1)[1]
         with suppress(StoreUnavailable):  # the new version is stored, and the next call destroys them
             self._destroy_older(secret, int(version), name)
@@ -88,14 +88,14 @@ class GcpDoors:
 
     def _destroy_older(self, secret: str, newest: int, name: str) -> None:
         """Destroy versions that no node reads any more, since Google bills each one. The newest come first."""
-        kept = _KEPT_UNLOCK_KEYS if name == "unlock-key" else _KEPT
-        listed = self._ask(SECRETS, Ask("GET", f"{secret}/versions", "pageSize=25"), name)
+        kept = _KEPT_UNLOCK_KEYS if name == "unlock-key" else _KEPT_VERSIONS
+        listed = self._ask(SECRETS, Request("GET", f"{secret}/versions", "pageSize=25"), name)
         for version in listed.get("versions", ()):
             number = int(str(version["name"]).rsplit("/", 1)[1])
             if number <= newest - kept and version.get("state") != "DESTROYED":
-                self._ask(SECRETS, Ask("POST", f"{secret}/versions/{number}:destroy", body=b"{}"), name)
+                self._ask(SECRETS, Request("POST", f"{secret}/versions/{number}:destroy", body=b"{}"), name)
 
-    def _ask(self, host: str, request: Ask, where: str) -> Any:
+    def _ask(self, host: str, request: Request, where: str) -> Any:
         if request.body:
             request = request._replace(headers={"Content-Type": "application/json"})
         try:
@@ -110,6 +110,6 @@ class GcpDoors:
         return f"/v1/projects/{self._place['project']}/secrets/{secret_id(self._place['cluster'], role, name)}"
 
 
-def open_doors(store: Mapping[str, str]) -> GcpDoors:
+def open_doors(store: Mapping[str, str]) -> GcpStores:
     """The stores for the section `store` of agent.json: {"cluster", "project", "bucket"}."""
-    return GcpDoors(Google(), store)
+    return GcpStores(Google(), store)

@@ -8,11 +8,11 @@ import sys
 import time
 from urllib.parse import quote
 
-from bootstrap.agent.web import Answer, Ask, download, exchange
+from bootstrap.agent.web import Answer, Request, download, exchange
 
 METADATA = "http://169.254.169.254"
 STORAGE = "https://storage.googleapis.com"
-PATIENCE = 8.0  # seconds after which a call is not retried
+RETRY_TIMEOUT = 8.0  # seconds after which a call is not retried
 
 
 class GcpError(OSError):
@@ -32,15 +32,15 @@ class Google:
 
     def metadata(self, path: str) -> str | None:
         """An entry of `computeMetadata/v1/instance`, or None if it is missing. Raises OSError."""
-        request = Ask("GET", f"/computeMetadata/v1/instance/{path}", headers={"Metadata-Flavor": "Google"})
+        request = Request("GET", f"/computeMetadata/v1/instance/{path}", headers={"Metadata-Flavor": "Google"})
         answer = exchange(self._metadata, request, 2.0)
         if answer.status not in (200, 404):
             raise GcpError(f"metadata server: HTTP {answer.status}", answer.status)
         return answer.body.decode() if answer.status == 200 else None
 
-    def call(self, host: str, request: Ask, *, once: bool = False) -> Answer:
+    def call(self, host: str, request: Request, *, once: bool = False) -> Answer:
         """The answer to a request. Retries if Google is busy, unless `once`. Raises GcpError, also without an answer."""
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + RETRY_TIMEOUT
         while True:
             try:
                 authorization = f"Bearer {self.token()}"
@@ -90,7 +90,7 @@ def agent_key(cluster: str, digest: str) -> str:
 
 def main(cluster: str, bucket: str, digest: str, target: str) -> None:
     """Download the agent with that SHA-256 into the file `target`."""
-    google, request = Google(), Ask("GET", object_path(bucket, agent_key(cluster, digest)), "alt=media")
+    google, request = Google(), Request("GET", object_path(bucket, agent_key(cluster, digest)), "alt=media")
     download(lambda: google.call(STORAGE, request).body, digest, target)
 
 

@@ -6,12 +6,12 @@ import json
 from collections.abc import Iterator, Mapping
 
 from bootstrap.agent.log_entry import Batch, format_time
-from bootstrap.agent.web import Ask
+from bootstrap.agent.web import Request
 
 from .fetch import GcpError, Google
 
 LOGGING = "https://logging.googleapis.com"
-_BYTES = 2 << 20  # of the entries of one call; Google accepts 10 MB
+_MAX_BYTES = 2 << 20  # of the entries of one call; Google accepts 10 MB
 
 
 def log_name(project: str, cluster: str) -> str:
@@ -33,7 +33,9 @@ class CloudLogging:
         """If Google refuses some entries as invalid, all count as rejected, although it keeps the others."""
         body = f'{self._common[:-1]}, "entries": [{",".join(entries)}]}}'.encode()
         try:
-            self._google.call(LOGGING, Ask("POST", "/v2/entries:write", "", {"Content-Type": "application/json"}, body))
+            self._google.call(
+                LOGGING, Request("POST", "/v2/entries:write", "", {"Content-Type": "application/json"}, body)
+            )
         except GcpError as error:
             if error.status != 400:
                 raise
@@ -47,7 +49,7 @@ def _split(batch: Batch) -> Iterator[list[str]]:
     size = 0
     for source, entries in batch:
         for time, key, stream, message in entries:
-            if size > _BYTES:
+            if size > _MAX_BYTES:
                 yield part
                 part, size = [], 0
             labels = {**source._asdict(), "stream": stream}

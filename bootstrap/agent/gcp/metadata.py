@@ -16,18 +16,18 @@ from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, M
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.protocol.names import DISK_ID_INFIX, DISK_MARK, LEAVING_MARK, RESERVE_MARK
 from bootstrap.agent.store import Store
-from bootstrap.agent.web import Ask
+from bootstrap.agent.web import Request
 
 from .fetch import STORAGE, GcpError, Google, object_path
 
 COMPUTE = "https://compute.googleapis.com"
 CREDENTIALS = "https://iamcredentials.googleapis.com"
 # The narrowest scope with which images can be pulled.
-_PULLING = {"scope": ["https://www.googleapis.com/auth/devstorage.read_only"]}
+_PULL_SCOPE = {"scope": ["https://www.googleapis.com/auth/devstorage.read_only"]}
 GROUP = "the instance group"
 GROUPS = "instanceGroupManagers"
 # Docker asks this chain first about every packet of a container that leaves the machine.
-CONTAINERS = ("DOCKER-USER", "-d", "169.254.169.254", "-p", "tcp", "--dport", "80", "-j", "DROP")
+METADATA_DROP_RULE = ("DOCKER-USER", "-d", "169.254.169.254", "-p", "tcp", "--dport", "80", "-j", "DROP")
 _ENDING = ("PENDING_STOP", "STOPPING")  # "UNSPECIFIED" or no value if nothing happens
 _STATES = {  # Google's names -> ours
     "PROVISIONING": "pending", "STAGING": "pending", "RUNNING": "running", "REPAIRING": "running",
@@ -115,7 +115,7 @@ class GcpMetadata(Metadata):
         path = f"{self._regional(GROUPS)}/{me.cluster}-pool-{pool}/listManagedInstances"
         query = urlencode({"fields": "managedInstances(name,instanceStatus,targetStatus)"})
         try:
-            page = json.loads(self._google.call(COMPUTE, Ask("POST", path, query)).body)
+            page = json.loads(self._google.call(COMPUTE, Request("POST", path, query)).body)
         except GcpError as error:
             if error.status != 404:  # the pool was deleted
                 raise
@@ -144,7 +144,9 @@ class GcpMetadata(Metadata):
         path = f"/v1/projects/-/serviceAccounts/{account}:generateAccessToken"
         headers = {"Content-Type": "application/json"}
         try:
-            answer = self._google.call(CREDENTIALS, Ask("POST", path, "", headers, json.dumps(_PULLING).encode()))
+            answer = self._google.call(
+                CREDENTIALS, Request("POST", path, "", headers, json.dumps(_PULL_SCOPE).encode())
+            )
         except GcpError as error:
             if error.status != 403 or not fallback:
                 raise
@@ -158,8 +160,8 @@ class GcpMetadata(Metadata):
     def protect(self) -> None:
         """See Metadata. AWS limits the hops of its answers for this. Names are resolved at the same address, port 53."""
         if (
-            run(["iptables", "-w", "-C", *CONTAINERS]).returncode
-            and run(["iptables", "-w", "-I", *CONTAINERS]).returncode
+            run(["iptables", "-w", "-C", *METADATA_DROP_RULE]).returncode
+            and run(["iptables", "-w", "-I", *METADATA_DROP_RULE]).returncode
         ):
             raise MetadataUnavailable("containers can use this machine's service account", where="iptables")
 
@@ -204,7 +206,7 @@ class GcpMetadata(Metadata):
         path = object_path(self._bucket, f"{self.identity().cluster}/lock/operator.json")
         with _translated("the operator lock"):
             try:
-                answer = self._google.call(STORAGE, Ask("GET", path, "fields=updated"))
+                answer = self._google.call(STORAGE, Request("GET", path, "fields=updated"))
             except GcpError as error:
                 if error.status == 404:
                     return False
@@ -216,7 +218,7 @@ class GcpMetadata(Metadata):
         with _translated(f"pool {pool}"):
             path = f"{self._regional(GROUPS)}/{self.identity().cluster}-pool-{pool}/{verb}"
             try:
-                self._google.call(COMPUTE, Ask("POST", path, query, headers, body))
+                self._google.call(COMPUTE, Request("POST", path, query, headers, body))
             except GcpError as error:
                 if error.status != 403:
                     raise
@@ -230,7 +232,7 @@ class GcpMetadata(Metadata):
         me = self.identity()
         query, start = {"fields": f"items(name,description,{fields}),nextPageToken"}, f"{me.cluster}-pool-"
         while True:
-            page = json.loads(self._google.call(COMPUTE, Ask("GET", self._regional(kind), urlencode(query))).body)
+            page = json.loads(self._google.call(COMPUTE, Request("GET", self._regional(kind), urlencode(query))).body)
             for item in page.get("items", ()):
                 if item["name"].startswith(start) and item.get("description") == mark_of(me.cluster, me.uid):
                     yield item["name"][len(start) :], item
@@ -267,7 +269,7 @@ class GcpMetadata(Metadata):
         region = self._region()
         while True:
             path = f"/compute/v1/projects/{self._project}/aggregated/instances"
-            page = json.loads(self._google.call(COMPUTE, Ask("GET", path, urlencode(query))).body)
+            page = json.loads(self._google.call(COMPUTE, Request("GET", path, urlencode(query))).body)
             if silent := silent_scopes(page, region):
                 raise LookupError(f"no list of {', '.join(silent)}")
             for zone in page.get("items", {}).values():

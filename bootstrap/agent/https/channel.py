@@ -19,7 +19,7 @@ PROXY = "https_entry-proxy"
 CERTS = "https_certs"
 SITE = "managers.bootstrap.invalid"
 PORT = 443
-_LONGEST = 1 << 20  # bytes of an answer
+_MAX_ANSWER_BYTES = 1 << 20  # bytes of an answer
 
 
 class Entry(NamedTuple):
@@ -50,7 +50,7 @@ class Channel:
             try:
                 line.request("GET", path, headers={"Authorization": f"Bearer {self._token}"})
                 answer = line.getresponse()
-                return answer.status, answer.read(_LONGEST)
+                return answer.status, answer.read(_MAX_ANSWER_BYTES)
             except http.client.HTTPException as error:
                 raise OSError(type(error).__name__) from None
             finally:

@@ -17,8 +17,8 @@ from bootstrap.agent.protocol.answers import HttpsState, SiteState
 from . import secrets
 from .channel import CERTS, Channel, Entry, find_entries
 
-_PARALLEL = 32
-_REASON = 400  # characters
+_MAX_THREADS = 32
+_MAX_REASON_CHARS = 400  # characters
 # The validity in a certificate's DER: a sequence of two times, each with a year of two or four digits.
 _VALIDITY = re.compile(rb"\x30[\x1e\x20\x22][\x17\x18][\x0d\x0f](\d{12,14})Z[\x17\x18][\x0d\x0f](\d{12,14})Z")
 
@@ -29,7 +29,7 @@ def describe_https(engine: Engine) -> HttpsState:
     if channel is None:
         return {"entries": {}}
     entries = find_entries(engine)
-    with ThreadPoolExecutor(_PARALLEL) as pool:
+    with ThreadPoolExecutor(_MAX_THREADS) as pool:
         versions = dict(zip(entries, pool.map(partial(_ask_version, channel), entries)))
         serving = [entry for entry in entries if not versions[entry][1]]
         report = _ask_report(channel, serving)
@@ -91,7 +91,9 @@ def _describe_site(site: dict[str, Any]) -> SiteState:
     begins, expires = read_validity(site["leaf"])
     failure = site.get("failure") or {}
     reason = str(failure.get("error") or "") if failure.get("ts", 0) > site.get("stored", 0) else ""
-    text = "".join(char if char.isprintable() else " " for char in reason[:_REASON])  # it can quote any server's answer
+    text = "".join(
+        char if char.isprintable() else " " for char in reason[:_MAX_REASON_CHARS]
+    )  # it can quote any server's answer
     return {"tls": site["tls"], "begins": begins, "expires": expires, "failure": text}
 
 

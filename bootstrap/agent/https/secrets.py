@@ -27,8 +27,10 @@ OURS = "bootstrap.https"
 DIGEST = "bootstrap.digest"
 _CERTIFICATE = "bootstrap.certificate"
 _TOKEN = "bootstrap.token"  # noqa: S105 - the name of a label
-_QUIET = 10.0  # seconds without a new certificate: a new copy restarts the service, which may be obtaining others
-_KEPT = 3  # copies; a rollback, or a deployment on another manager, may need an older one
+_MIN_COPY_AGE = (
+    10.0  # seconds without a new certificate: a new copy restarts the service, which may be obtaining others
+)
+_KEPT_COPIES = 3  # copies; a rollback, or a deployment on another manager, may need an older one
 Labels = dict[str, dict[str, str]]  # of the secrets, by name
 
 
@@ -104,11 +106,11 @@ def update_copy(engine: Engine, turn: int) -> None:
         return
     with suppress(OSError):  # `status` reports it
         copy = channel.ask_certs(entries[turn % len(entries)], _copy_path(labels))
-        if copy.get("age", 0) >= _QUIET:
+        if copy.get("age", 0) >= _MIN_COPY_AGE:
             _store_copy(engine, labels, copy)
     copies = list_copies(read_labels(engine))
     _mount(engine, copies[-1])
-    for name in copies[:-_KEPT]:
+    for name in copies[:-_KEPT_COPIES]:
         with suppress(EngineError):  # it is still in use
             engine.delete("secrets", name)
 

@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 from .workload import CPU, MEMORY, Need, Room, State, plain_arch
 
-SHOWN = 3  # services in one explanation
-TOLERATED = 3  # machines of a pool that do not join, until no more are started
-TRIED = 3  # nodes whose tasks are placed elsewhere in one evaluation
+MAX_REASONS = 3  # services in one explanation
+MAX_LATE_MACHINES = 3  # machines of a pool that do not join, until no more are started
+MAX_TRIED_NODES = 3  # nodes whose tasks are placed elsewhere in one evaluation
 
 
 class Pool(NamedTuple):
@@ -43,7 +43,7 @@ class Pool(NamedTuple):
     @property
     def fails(self) -> bool:
         """Whether most machines do not work, for example because of their image. Then more of them would not help."""
-        return self.late >= TOLERATED and 2 * self.late > self.size
+        return self.late >= MAX_LATE_MACHINES and 2 * self.late > self.size
 
 
 class Growth(NamedTuple):
@@ -190,8 +190,8 @@ def _describe_amount(name: str, amount: int) -> str:
 
 
 def _join_reasons(reasons: Sequence[str]) -> str:
-    more = [f"and {len(reasons) - SHOWN} more"] if len(reasons) > SHOWN else []
-    return ", ".join([*reasons[:SHOWN], *more])
+    more = [f"and {len(reasons) - MAX_REASONS} more"] if len(reasons) > MAX_REASONS else []
+    return ", ".join([*reasons[:MAX_REASONS], *more])
 
 
 def find_spare(state: State, nodes: Iterable[str], before: Container[str] = ()) -> dict[str, int]:
@@ -203,7 +203,7 @@ def find_spare(state: State, nodes: Iterable[str], before: Container[str] = ()) 
     wanted = [node for node in nodes if node in state.rooms and node not in state.occupied]
     spare = {node: 0 for node in wanted if not state.movable.get(node)}
     loads = {node: sum(state.movable[node].values()) for node in wanted if node not in spare}
-    for node in sorted(loads, key=lambda key: (key not in before, loads[key], key))[:TRIED]:
+    for node in sorted(loads, key=lambda key: (key not in before, loads[key], key))[:MAX_TRIED_NODES]:
         others = [room for other, room in state.rooms.items() if other != node and other not in spare]
         if _fit_elsewhere(state.movable[node], others):
             spare[node] = loads[node]

@@ -14,9 +14,9 @@ if TYPE_CHECKING:
 
 NODE = "node"
 SERVICE = "service"
-_REQUEST = 2.0  # seconds of one request: an engine that is stopped waits for open requests
-_TICKS = 5  # that events cause at most in _WINDOW, because a tick calls the cloud
-_WINDOW = 5.0  # seconds
+_REQUEST_SECONDS = 2.0  # seconds of one request: an engine that is stopped waits for open requests
+_MAX_TICKS = 5  # that events cause at most in _TICK_WINDOW, because a tick calls the cloud
+_TICK_WINDOW = 5.0  # seconds
 
 
 class Changes:
@@ -25,7 +25,7 @@ class Changes:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._since = 0.0
-        self._caused = deque([float("-inf")], _TICKS)  # when events have ended a pause
+        self._caused = deque([float("-inf")], _MAX_TICKS)  # when events have ended a pause
 
     def begin_tick(self) -> None:
         """Ignore earlier events, because this tick reads the present state."""
@@ -37,9 +37,9 @@ class Changes:
         end = clock.now() + seconds
         try:
             while (left := end - clock.now()) > 0 and not wake.is_set():
-                asked, length = clock.now(), min(left, _REQUEST)
+                asked, length = clock.now(), min(left, _REQUEST_SECONDS)
                 if changed := self._read(kinds, length):
-                    clock.sleep(max(0.0, min(end, self._caused[0] + _WINDOW) - clock.now()))
+                    clock.sleep(max(0.0, min(end, self._caused[0] + _TICK_WINDOW) - clock.now()))
                     self._caused.append(clock.now())
                     return changed | self._read(kinds, 0.0)
                 wake.wait(max(0.0, asked + length - clock.now()))  # the engine may have ended the request early

@@ -23,14 +23,14 @@ from .removal import demote_and_remove
 if TYPE_CHECKING:
     import threading
 
-_DRAIN = 900.0  # seconds for the tasks of a pool that sets no `timeouts.drain`
-_LONGEST = 3600.0  # seconds for which the group is asked to wait; then it terminates the machine in any case
-_AGAIN = 60.0  # seconds between two such requests
+_DRAIN_TIMEOUT = 900.0  # seconds for the tasks of a pool that sets no `timeouts.drain`
+_MAX_KEEP_TIME = 3600.0  # seconds for which the group is asked to wait; then it terminates the machine in any case
+_KEEP_INTERVAL = 60.0  # seconds between two such requests
 _TASK_NAME = "com.docker.swarm.task.name"  # label of containers
-ROUND = 10.0  # seconds after which a round handles no further machine
+ROUND_TIMEOUT = 10.0  # seconds after which a round handles no further machine
 # Seconds for the hooks of a spot worker, and for the moves of its tasks. It has two minutes, and notices that up to 15 s late.
-_SPOT_HOOKS = 60.0
-SPOT_MOVES = 75.0
+_SPOT_HOOK_TIMEOUT = 60.0
+SPOT_MOVE_TIMEOUT = 75.0
 
 
 class Departures:
@@ -56,7 +56,7 @@ class Departures:
         self, control: Control, all_nodes: list[Node], own_id: str, watch: Watch | None, machines: Machines
     ) -> Iterator[Callable[[], object]]:
         """The actions of this round. `watch` is None while the leader is new: then nothing in the swarm is changed."""
-        departing, end = self.current(machines), self._context.clock.now() + ROUND
+        departing, end = self.current(machines), self._context.clock.now() + ROUND_TIMEOUT
         for machine in sorted(departing, key=lambda machine: self._handled.get(machine.instance, 0.0)):
             if self._context.clock.now() >= end:  # hundreds may leave at once, and the other duties must not wait
                 break
@@ -70,15 +70,17 @@ class Departures:
                 )
         for node in all_nodes:
             if node.leaving and node.state == "ready":
-                yield partial(self._placement.empty, node, 2 * SPOT_MOVES, "the cloud takes this spot machine back")
+                yield partial(
+                    self._placement.empty, node, 2 * SPOT_MOVE_TIMEOUT, "the cloud takes this spot machine back"
+                )
         if watch:
             yield partial(self._demote, control, all_nodes, own_id, watch, departing)
 
     def _keep(self, control: Control, machine: Machine) -> None:
         """Ask the group to wait, so that a timeout does not cost the quorum."""
         now, key = self._context.clock.now(), machine.instance
-        longest = max(_LONGEST, time_to_drain(control, machine.pool))
-        if now - self._since[key] < longest and now - self._requested.get(key, -_AGAIN) >= _AGAIN:
+        longest = max(_MAX_KEEP_TIME, time_to_drain(control, machine.pool))
+        if now - self._since[key] < longest and now - self._requested.get(key, -_KEEP_INTERVAL) >= _KEEP_INTERVAL:
             self._context.metadata.keep(machine)
             self._requested[key] = now
 
@@ -125,7 +127,7 @@ class Departures:
 
 def time_to_drain(control: Control, pool: str) -> float:
     """Seconds that the tasks on a node of this pool have to move and to end."""
-    return float(control["pools"].get(pool, {}).get("drain", _DRAIN))
+    return float(control["pools"].get(pool, {}).get("drain", _DRAIN_TIMEOUT))
 
 
 def _nodes_of(machine: Machine, all_nodes: list[Node]) -> list[Node]:
@@ -157,7 +159,7 @@ class OwnDeparture:
         if me.taken_by == SPOT and me.role == "worker":
             self._await_moves(me)
             if self._scripts:
-                self._scripts.join(max(0.0, self._noticed + _SPOT_HOOKS - self._context.clock.now()))
+                self._scripts.join(max(0.0, self._noticed + _SPOT_HOOK_TIMEOUT - self._context.clock.now()))
             log("this spot instance will be terminated: it leaves the swarm")
             with membership_lock(self._context):
                 self._context.engine.leave()
@@ -168,7 +170,7 @@ class OwnDeparture:
         if _has_replicas(context):
             with membership_lock(context):
                 daemon.announce_leaving(context, me.instance)
-        while _has_replicas(context) and context.clock.now() < self._noticed + SPOT_MOVES:
+        while _has_replicas(context) and context.clock.now() < self._noticed + SPOT_MOVE_TIMEOUT:
             context.clock.sleep(1)
 
     def _begin(self, me: Machine) -> None:

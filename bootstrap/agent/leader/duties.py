@@ -16,7 +16,9 @@ from bootstrap.agent.swarm.nodes import APPLIED, POOL_KEYS, Machines, Node, hold
 from bootstrap.agent.swarm.watch import History
 from bootstrap.agent.this_node import fingerprint, root_digest
 
-_TOO_MANY = 0.4  # of all machines: if swarm and provider disagree about more, one of them has wrong information
+_MAX_DOUBTFUL_SHARE = (
+    0.4  # of all machines: if swarm and provider disagree about more, one of them has wrong information
+)
 
 
 class LabelChange(NamedTuple):
@@ -244,7 +246,7 @@ def too_many_doubtful(control: Control, nodes: list[Node], machines: Machines) -
     out = gone | off | _find_seatless(control, nodes)
     missing = {_name_of(node) for node in nodes if node.state == "down" and node.id not in out} - up
     unlisted = {_name_of(node) for node in nodes if node.state != "down" and node.id in gone}
-    return len(missing | unlisted) > max(1, _TOO_MANY * len(names))
+    return len(missing | unlisted) > max(1, _MAX_DOUBTFUL_SHARE * len(names))
 
 
 def _name_of(node: Node) -> str:

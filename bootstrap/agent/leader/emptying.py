@@ -25,13 +25,13 @@ from bootstrap.agent.swarm.nodes import EMPTYING, Node
 from . import moves
 from .layout import describe_update, read_layout
 
-ABANDONED = 45.0  # seconds without a renewal of a node's label, after which the leader returns the node to service
-_RENEWAL = 10.0
-_UPDATE = 60.0  # seconds to wait for the end of an update, or for a task that starts, before a service is moved
-_STOP = 60.0  # seconds of a drain's time that are kept for the tasks that were not moved; at most a quarter
-_RETURN = 45.0  # seconds to wait for the moves off a node that returns to service
-_RETRY = 30.0  # seconds until the leader repeats a move that has failed
-_RECHECK = 5.0  # seconds until a service that lacks tasks is looked at again
+LABEL_TTL = 45.0  # seconds without a renewal of a node's label, after which the leader returns the node to service
+_RENEW_INTERVAL = 10.0
+_UPDATE_TIMEOUT = 60.0  # seconds to wait for the end of an update, or for a task that starts, before a service is moved
+_STOP_SECONDS = 60.0  # seconds of a drain's time that are kept for the tasks that were not moved; at most a quarter
+_RETURN_TIMEOUT = 45.0  # seconds to wait for the moves off a node that returns to service
+_RETRY_INTERVAL = 30.0  # seconds until the leader repeats a move that has failed
+_RECHECK_INTERVAL = 5.0  # seconds until a service that lacks tasks is looked at again
 
 
 class Emptying:
@@ -53,7 +53,10 @@ class Emptying:
     ) -> None:
         self._context, self._id, self._reason, self._restart, self._retries = context, node_id, reason, restart, retries
         now = context.clock.now()
-        self._end, self._patience = now + timeout - min(_STOP, timeout / 4), now + min(_UPDATE, timeout / 2)
+        self._end, self._patience = (
+            now + timeout - min(_STOP_SECONDS, timeout / 4),
+            now + min(_UPDATE_TIMEOUT, timeout / 2),
+        )
         self._renewed = float("-inf")
         self._moved: set[str] = set()  # IDs of the services whose move has not been judged yet
         self._after: dict[str, float] = {}  # service ID -> when it is moved again; infinite if it stays
@@ -70,12 +73,12 @@ class Emptying:
         self._moved |= own
         self._judge(self._moved - moving.keys())
         left = {key for key in _list_services(engine, self._id) if self._after.get(key, 0.0) < math.inf}
-        if now >= self._end + 2 * moves.POLL:
+        if now >= self._end + 2 * moves.POLL_INTERVAL:
             self.interrupted.update({raw["Spec"]["Name"]: moves.OUTCOMES[moves.LATE] for raw in self._read(left)})
             return True
         if not self._moved and (not left or self.failed):
             return True
-        if not node.emptying or now >= self._renewed + _RENEWAL:
+        if not node.emptying or now >= self._renewed + _RENEW_INTERVAL:
             self._pause()
         due = {key for key in left - moving.keys() if self._after.get(key, 0.0) <= now}
         # Only after a pause, so that nodes which leave together do not get each other's tasks.
@@ -94,7 +97,7 @@ class Emptying:
             if last is None or not last.outcome:
                 continue
             fails = last.outcome == moves.FAILED and last.working
-            self._after[key] = self._context.clock.now() + _RETRY if fails and self._retries else math.inf
+            self._after[key] = self._context.clock.now() + _RETRY_INTERVAL if fails and self._retries else math.inf
             if fails:
                 self.failed.update({} if self._retries else {name: last.error})
             else:
@@ -150,7 +153,7 @@ class Emptying:
         error = late["error"] or moves.read_last_failure(service)
         if not waits and not (error and moves.is_working(service, tasks, paused, clock.wall())):
             return False
-        self._after[service["ID"]] = clock.now() + _RECHECK
+        self._after[service["ID"]] = clock.now() + _RECHECK_INTERVAL
         self.failed.update({} if waits or self._retries else {spec["Name"]: error})
         return True
 
@@ -170,7 +173,7 @@ def empty(context: Context, node_id: str, timeout: float, reason: str, *, restar
     emptying = Emptying(context, node_id, timeout, reason, restart=restart)
     try:
         while not nodes.ask_leader(context.clock, lambda: emptying.step(moves.advance(context))):
-            context.clock.sleep(moves.POLL)
+            context.clock.sleep(moves.POLL_INTERVAL)
     except EngineError as error:
         if error.kind != "not_found":  # else the leader has removed the node meanwhile
             raise
@@ -192,11 +195,11 @@ def restore(context: Context, node_id: str) -> None:
 
 def await_moves(context: Context, node_id: str) -> None:
     """Wait until a paused node may be active again: no move excludes it. Raises AgentError if that takes too long."""
-    end = context.clock.now() + _RETURN
+    end = context.clock.now() + _RETURN_TIMEOUT
     while any(node_id in move.nodes for move in moves.advance(context).values()):
         if nodes.parse(context.engine.request("GET", f"/nodes/{node_id}")).availability == "drain":
             return  # it has no tasks to lose
         if context.clock.now() >= end:
             fix = "see `bootstrap status`; when the move has ended, run the same command again"
             raise AgentError("tasks are still being moved off this node", where=node_id, fix=fix, code="moving")
-        context.clock.sleep(moves.POLL)
+        context.clock.sleep(moves.POLL_INTERVAL)

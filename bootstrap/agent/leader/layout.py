@@ -35,7 +35,7 @@ _UPDATES = {"updating": "it is being updated", "rollback_started": "it is being 
 _ROOMLESS = "no other node has room for its tasks"
 _DATA = "it has data on this node"
 _TOGETHER = "an update could also stop its tasks on all other nodes"
-_TARGETS = 10  # nodes that count as the possible places of a new task
+_MAX_TARGETS = 10  # nodes that count as the possible places of a new task
 Branch = tuple[str, ...]  # a node's values of the labels that a service prefers to spread over
 
 
@@ -281,7 +281,7 @@ def _kind_of(need: Need) -> tuple[Any, ...]:
 def _find_emptiest(nodes: list[str], counts: Mapping[str, int]) -> list[str]:
     """The first of these nodes that have the fewest tasks of a service."""
     least = 0 if any(not counts.get(node) for node in nodes) else min(counts[node] for node in nodes)
-    return list(islice((node for node in nodes if counts.get(node, 0) == least), _TARGETS))
+    return list(islice((node for node in nodes if counts.get(node, 0) == least), _MAX_TARGETS))
 
 
 def _choose_branches(branches: Iterable[Branch], sums: Mapping[Branch, int], depth: int = 0) -> set[Branch]:

@@ -27,16 +27,16 @@ from bootstrap.agent.stacks.summary import is_looping
 from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, Task, error_of, find_newest_failure, state_of
 from bootstrap.agent.swarm import nodes
 
-POLL = 1.0  # seconds between two steps
+POLL_INTERVAL = 1.0  # seconds between two steps
 # Outcomes of a move that has not done all its work.
 FAILED = "failed"
 NO_ROOM = "no room"
 LATE = "late"
 OUTCOMES = {NO_ROOM: "swarm found no room for its tasks", LATE: "its move took too long"}
-_FAILURES = 3  # failed tasks after which a move does not wait for a better moment to end
-_FAILING = 120.0  # the same in seconds
-_LOGIN = 1200.0  # seconds for which a new login to a cloud's registry is used
-_SCHEDULING = 10.0  # seconds after which a task without a node counts as one for which there is no room
+_MAX_FAILURES = 3  # failed tasks after which a move does not wait for a better moment to end
+_FAILING_TIMEOUT = 120.0  # the same in seconds
+_LOGIN_TTL = 1200.0  # seconds for which a new login to a cloud's registry is used
+_SCHEDULING_TIMEOUT = 10.0  # seconds after which a task without a node counts as one for which there is no room
 _CONFLICTS = ("out_of_sequence", "not_found")
 
 
@@ -65,7 +65,7 @@ def read_progress(tasks: Iterable[Task], states: Mapping[str, str], after: int, 
         elif state == "running":
             progress.running.append(task)
         else:
-            waits = not node and not electing and task["Status"].get("Err") and _age(task, now) >= _SCHEDULING
+            waits = not node and not electing and task["Status"].get("Err") and _age(task, now) >= _SCHEDULING_TIMEOUT
             (progress.stuck if waits else progress.starting).append(task)
     return progress
 
@@ -95,7 +95,7 @@ def next_step(service: Service, move: Move, progress: Progress, now: float) -> M
         )
     if state in UNFINISHED:
         return _end_early(move, progress, state, now)
-    if now < move.began + POLL:  # swarm has not looked at the first write yet
+    if now < move.began + POLL_INTERVAL:  # swarm has not looked at the first write yet
         return None
     return _end(move) if move.kind == SPREAD and state else move._replace(applied=True)  # else its tasks are elsewhere
 
@@ -116,7 +116,7 @@ def _end_early(move: Move, progress: Progress, state: str, now: float) -> Move |
         task.get("Slot") in slots and task.get("NodeID") and task["DesiredState"] == "running"
         for task in progress.starting
     )
-    if failed and (not beside or len(progress.failed) >= _FAILURES or now >= move.until):
+    if failed and (not beside or len(progress.failed) >= _MAX_FAILURES or now >= move.until):
         return _end(move, FAILED, _describe_failure(progress) or "it ended soon after its start")
     if now >= move.until:
         return _end(move, LATE)
@@ -134,7 +134,11 @@ def _continue_spreading(spec: moved.Spec, move: Move, progress: Progress, now: f
     error = _describe_failure(progress)
     if len(progress.running) >= move.replicas + move.extra:
         return _end(move, FAILED if error else "", error)
-    if progress.stuck or now >= move.until or (len(progress.failed) >= _FAILURES and now >= move.began + _FAILING):
+    if (
+        progress.stuck
+        or now >= move.until
+        or (len(progress.failed) >= _MAX_FAILURES and now >= move.began + _FAILING_TIMEOUT)
+    ):
         return _end(move, FAILED if error else NO_ROOM if progress.stuck else LATE, error)
     # With fewer replicas, swarm would keep a task that fails on an empty node, and stop one that runs.
     used = {task["NodeID"] for task in progress.running}
@@ -165,11 +169,11 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     spec, tasks, now = service["Spec"], read_tasks(context.engine, service), context.clock.wall()
     last, working = read_move(service.get("PreviousSpec")), is_working(service, tasks, move.nodes, now)
     renewed = last.login if last else 0.0
-    renews = pulls and now >= renewed + _LOGIN and _may_renew(spec, _list_running(tasks), move)
+    renews = pulls and now >= renewed + _LOGIN_TTL and _may_renew(spec, _list_running(tasks), move)
     login = _find_login(context, service) if renews else ""
     action = (spec.get("UpdateConfig") or {}).get("FailureAction", "")
     complete = move._replace(
-        kept=_keep(moved.as_deployed(service)), began=now, until=move.until if working else min(move.until, now + _FAILING),
+        kept=_keep(moved.as_deployed(service)), began=now, until=move.until if working else min(move.until, now + _FAILING_TIMEOUT),
         replicas=moved.replicas_of(spec), placed="Placement" in spec["TaskTemplate"], working=working,
         action=action if action != "pause" else "",
         after=max(map(version_of, tasks), default=0), login=now if login else renewed,
@@ -191,7 +195,7 @@ def is_working(service: Service, tasks: list[Task], node_ids: Collection[str], n
     """
     running = _list_running(tasks)
     complete = len(running) >= moved.replicas_of(service["Spec"]) and not is_looping(tasks, now)
-    proven = (task for task in running if _age(task, now) >= _FAILING or read_last_failure(service))
+    proven = (task for task in running if _age(task, now) >= _FAILING_TIMEOUT or read_last_failure(service))
     return complete or any(task["NodeID"] in node_ids for task in proven)
 
 

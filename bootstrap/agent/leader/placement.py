@@ -12,7 +12,7 @@ from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Machines, Node
 
 from . import moves
-from .emptying import ABANDONED, Emptying
+from .emptying import LABEL_TTL, Emptying
 from .spreading import Balancing
 
 
@@ -46,10 +46,10 @@ class Placement:
             node.id: before[node.id] if before.get(node.id, ("",))[0] == node.emptying else (node.emptying, now)
             for node in paused
         }
-        self._emptying = {key: entry for key, entry in self._emptying.items() if now - entry[1] < ABANDONED}
+        self._emptying = {key: entry for key, entry in self._emptying.items() if now - entry[1] < LABEL_TTL}
         excluded = {key for move in self._moving.values() for key in move.nodes}
         for node in paused:
-            if now - self._labels[node.id][1] >= ABANDONED and node.id not in excluded:
+            if now - self._labels[node.id][1] >= LABEL_TTL and node.id not in excluded:
                 log(f"{node.hostname} returns to service: the run that moved its tasks has ended")
                 nodes.change(self._context.engine, node.id, nodes.end_emptying, version=node.version)
 

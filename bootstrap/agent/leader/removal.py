@@ -23,9 +23,9 @@ from bootstrap.agent.this_node import observe
 
 from . import emptying, workload
 
-_TRIES = 5
-_RETURN = 30.0  # seconds in which a node that lost its connection returns
-_ROLE_DEADLINE = 30.0  # seconds that a demotion may take
+_MAX_TRIES = 5
+_RECONNECT_TIMEOUT = 30.0  # seconds in which a node that lost its connection returns
+_DEMOTION_TIMEOUT = 30.0  # seconds that a demotion may take
 Gate = Callable[[], Optional[str]]
 
 
@@ -58,7 +58,7 @@ def _count_tasks(context: Context, node_id: str) -> int:
         node = nodes.parse(context.engine.request("GET", f"/nodes/{node_id}"))
         return node.state == "down", nodes.running_tasks(context.engine, node_id)
 
-    end = context.clock.now() + _RETURN
+    end = context.clock.now() + _RECONNECT_TIMEOUT
     while True:
         try:
             down, left = nodes.ask_leader(context.clock, look)
@@ -116,7 +116,7 @@ def _is_demoted_by_leader(context: Context, node_id: str, error: AgentError) -> 
     """Whether a refusal only means that the leader was faster: it removes a dead manager at the same moment."""
     if not isinstance(error, Refused):
         return False
-    end = context.clock.now() + _ROLE_DEADLINE
+    end = context.clock.now() + _DEMOTION_TIMEOUT
     with contextlib.suppress(*RETRYABLE):
         while (
             (lease := context.store.read()[0]["change"]) and lease["node_id"] == node_id and context.clock.now() < end
@@ -173,7 +173,7 @@ def demote_and_remove(
 
 def _demote(context: Context, node: Node, lease: Lease, gate: Gate) -> None:
     """Read the node's version, then check the lease, then ask the gate: swarm/lease.py explains why this order is safe."""
-    for _ in range(_TRIES):
+    for _ in range(_MAX_TRIES):
         version = nodes.version_of(context.engine, node.id)
         lease.check()
         why = gate()
@@ -204,7 +204,7 @@ def _delete(context: Context, node: Node, own_id: str, force: bool, duty: str) -
 
 
 def _wait_demoted(context: Context, node: Node) -> None:
-    end = context.clock.now() + _ROLE_DEADLINE
+    end = context.clock.now() + _DEMOTION_TIMEOUT
     while not _is_demoted(context, node.id):
         if context.clock.now() >= end:
             what = "the demotion takes too long"
@@ -225,7 +225,7 @@ def demote_self(context: Context) -> None:
     except EngineError as error:
         log(f"this node leaves without being demoted: {error.what}")
         return
-    end = context.clock.now() + _ROLE_DEADLINE
+    end = context.clock.now() + _DEMOTION_TIMEOUT
     while observe(context).control_available and context.clock.now() < end:
         context.clock.sleep(0.2)
 
@@ -247,7 +247,7 @@ def _wait_for_guard(context: Context, watch: Watch, control: Control, node_id: s
     watch.load_leader()
     settle = timer(control, "settle") - watch.history.leader_age(context.clock.now())
     end = context.clock.now() + max(settle, watch.history.pause * 7) + watch.history.pause * 7
-    latest = end + timer(control, "dead") + _RETURN  # swarm needs that time to notice a failure
+    latest = end + timer(control, "dead") + _RECONNECT_TIMEOUT  # swarm needs that time to notice a failure
     while why := watch.refusal(control, node_id, proven):
         if watch.is_failing(node_id) and end <= context.clock.now() < latest:
             why = watch.refusal_once_dead(control, node_id)

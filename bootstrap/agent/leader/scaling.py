@@ -26,13 +26,13 @@ from bootstrap.agent.swarm.nodes import Machines, Node
 
 from . import capacity, duties, workload
 from .capacity import Pool
-from .unjoined import GAP, Unjoined
+from .unjoined import MAX_ROUND_GAP, Unjoined
 from .workload import State
 
-AGAIN = 300.0  # seconds in which an equal decision is the same one
-REBOOT = 120.0  # seconds after which a node that is down is not expected back
-AT_ONCE = 10  # machines of a pool that one round removes at most
-LONGEST = 86400.0  # seconds that a node must be idle at most, however often its pool grows again
+DECISION_TTL = 300.0  # seconds in which an equal decision is the same one
+REBOOT_TIMEOUT = 120.0  # seconds after which a node that is down is not expected back
+MAX_REMOVALS = 10  # machines of a pool that one round removes at most
+MAX_IDLE_TIME = 86400.0  # seconds that a node must be idle at most, however often its pool grows again
 _CERTAIN = {"node.role": "worker", "node.platform.os": "linux"}  # of the first machine of a pool
 _OWN = ("node.id", "node.hostname", "node.ip", "node.labels.", "engine.labels.bootstrap.")  # not those of a new one
 
@@ -110,7 +110,7 @@ class Scaling:
     def _begin_round(self, all_nodes: Iterable[Node]) -> None:
         """Forget the past if no round was completed lately: a node may have been used in the meantime."""
         self._now, self._decided = self._context.clock.now(), set()
-        if self._now - self._last > GAP:
+        if self._now - self._last > MAX_ROUND_GAP:
             self._awaited, self._spare, self._grown, self._waits, self._removed = {}, {}, {}, {}, {}
             self._down = {}
         self._down = {node.id: self._down.get(node.id, self._now) for node in all_nodes if node.state == "down"}
@@ -126,7 +126,7 @@ class Scaling:
         leaving = {machine.instance for machine in machines.values() if machine.state in GONE}
         ours = [node for node in all_nodes if node.labels.get(LABEL_POOL) == pool and node.instance not in leaving]
         ready = {node.instance or node.id for node in ours if node.state in workload.PRESENT}
-        down = {node.instance for node in ours if self._now - self._down.get(node.id, self._now) >= REBOOT}
+        down = {node.instance for node in ours if self._now - self._down.get(node.id, self._now) >= REBOOT_TIMEOUT}
         late = self._unjoined.count_late(pool, limits["boot"], machines)
         return len(ready), len((down & set(machines)) - ready) + late
 
@@ -162,7 +162,7 @@ class Scaling:
         wait, removed = self._waits.get(name, idle), self._removed.pop(name, None)
         if removed is not None:
             early = self._context.clock.now() - removed < 2 * wait
-            self._waits[name] = min(LONGEST, 2 * wait) if early else idle
+            self._waits[name] = min(MAX_IDLE_TIME, 2 * wait) if early else idle
 
     def _replace_failed(self, view: Round, pool: Pool) -> bool:
         """Remove a machine that did not join. At the pool's minimum, another one is started first, one round earlier."""
@@ -208,7 +208,7 @@ class Scaling:
         if not self._may_remove(view):
             return
         ordered = _sort_by_zone([view.candidates[key] for key in due], view.candidates.values())
-        leaving = ordered[: min(most, AT_ONCE)]
+        leaving = ordered[: min(most, MAX_REMOVALS)]
         names = ", ".join(chosen.node.hostname for chosen in leaving)
         self._decide(pool, pool.size - len(leaving), why.format(names), view.own_id)
         self._removed[pool.name] = self._context.clock.now()
@@ -223,7 +223,7 @@ class Scaling:
         """
         failure = ""
         for machine in leaving:
-            if self._context.clock.now() - self._read > GAP:
+            if self._context.clock.now() - self._read > MAX_ROUND_GAP:
                 break
             try:
                 self._context.metadata.terminate(machine)
@@ -283,7 +283,7 @@ class Scaling:
         wall, known = self._context.clock.wall(), self._context.store.read()[0]["scaled"]
         before = known.get(pool.name) or {}
         same = (before.get("from"), before.get("size")) == (pool.size, size)
-        if same and (before.get("failure") or before["at"] > rules.stamp(wall - AGAIN)):
+        if same and (before.get("failure") or before["at"] > rules.stamp(wall - DECISION_TTL)):
             return  # the same decision as a moment ago: its call failed, or its leader died
         log(f"pool {pool.name}: {pool.size} -> {size} machines: {why}")
         new: ScalingDecision = {

@@ -20,15 +20,15 @@ from . import moves, workload
 from .duties import wanted_availability
 from .layout import Allows, Layout, Shift, read_layout
 
-AT_ONCE = 10  # services whose tasks move at the same time
-TRIES = 3  # moves of a service that leave it as uneven as it was, until it is left alone
-_LONGEST = 900.0  # seconds for one move
-_CALM = 20.0  # seconds for which the nodes must not have changed, at least
-_BOOT = 300.0  # seconds to wait for machines that have not joined, so that no task moves twice
-_AGAIN = 300.0  # seconds until tasks are read again although nodes and services look the same
-_PAUSE = 600.0  # seconds after moves without progress; they double each time
-_LONGEST_PAUSE = 86400.0
-_FORGOTTEN = 2 * _LONGEST_PAUSE
+MAX_MOVES = 10  # services whose tasks move at the same time
+MAX_TRIES = 3  # moves of a service that leave it as uneven as it was, until it is left alone
+_MOVE_TIMEOUT = 900.0  # seconds for one move
+_MIN_CALM_TIME = 20.0  # seconds for which the nodes must not have changed, at least
+_JOIN_TIMEOUT = 300.0  # seconds to wait for machines that have not joined, so that no task moves twice
+_REREAD_INTERVAL = 300.0  # seconds until tasks are read again although nodes and services look the same
+_FIRST_BACKOFF = 600.0  # seconds after moves without progress; they double each time
+_MAX_BACKOFF = 86400.0
+_ATTEMPT_TTL = 2 * _MAX_BACKOFF
 
 
 class Attempt(NamedTuple):
@@ -55,12 +55,12 @@ class Spreading:
         before = {key: dict(layout.counts[key]) for key in layout.list_crowded()}
         now, raws = context.clock.now(), {service["ID"]: service for service in services}
         self.attempts = {
-            key: last for key, last in self.attempts.items() if key in raws and now < last.time + _FORGOTTEN
+            key: last for key, last in self.attempts.items() if key in raws and now < last.time + _ATTEMPT_TTL
         }
         shifts = layout.choose_shifts((key for key in before if self._may_try(key, before[key])), allows, most)
         for shift in shifts:
             key, counts, source, target = shift.service, before[shift.service], shift.sources[0], shift.targets[0]
-            move = Move(SPREAD, {}, context.clock.wall() + _LONGEST, extra=1 if layout.adds_first(key) else -1)
+            move = Move(SPREAD, {}, context.clock.wall() + _MOVE_TIMEOUT, extra=1 if layout.adds_first(key) else -1)
             if moves.begin(context, raws[key], move, pulls=not counts.get(target)):
                 self.attempts[key] = Attempt(sum(counts.values()), _measure(counts), self._count(key, counts), now)
                 gap = f"{counts[source]} of its tasks, {layout.name_of(target)} has {counts.get(target, 0)}"
@@ -77,9 +77,9 @@ class Spreading:
 
     def _may_try(self, key: str, counts: Mapping[str, int]) -> bool:
         count = self._count(key, counts)
-        if count < TRIES or count == self.attempts[key].number:
+        if count < MAX_TRIES or count == self.attempts[key].number:
             return True
-        pause = min(_LONGEST_PAUSE, _PAUSE * 2.0 ** min(count - TRIES, 10))
+        pause = min(_MAX_BACKOFF, _FIRST_BACKOFF * 2.0 ** min(count - MAX_TRIES, 10))
         return self._context.clock.now() >= self.attempts[key].time + pause
 
 
@@ -120,10 +120,10 @@ class Balancing:
         services = self._context.engine.request("GET", "/services", status="true") or []
         versions = [(service["Version"], service.get("ServiceStatus")) for service in services]
         state = self._nodes, settings, set(spare), versions
-        known = self._even[0] == state and now < self._even[1] + _AGAIN
+        known = self._even[0] == state and now < self._even[1] + _REREAD_INTERVAL
         if known or all(replicas_of(service["Spec"]) < 2 for service in services) or self._context.metadata.is_busy():
             return False
-        most = AT_ONCE - sum(read_move(service["Spec"]) is not None for service in services)
+        most = MAX_MOVES - sum(read_move(service["Spec"]) is not None for service in services)
         begun = self._spreading.step(services, partial(allow_by_pools, control, spare), most, "to spread its tasks")
         self._even = (None, 0.0) if begun else (state, now)
         return begun
@@ -139,7 +139,7 @@ class Balancing:
         leaving = any(machine.taken_by and key in joined for key, machine in (machines or {}).items())
         if leaving or control["change"]:
             return False
-        return now - self._nodes[1] >= (_BOOT if coming else max(_CALM, timer(control, "stable") / 2))
+        return now - self._nodes[1] >= (_JOIN_TIMEOUT if coming else max(_MIN_CALM_TIME, timer(control, "stable") / 2))
 
 
 class Selection(NamedTuple):
@@ -167,7 +167,7 @@ def spread(
         raise AgentError(what, fix="`bootstrap status --services` lists the services", code="no_service")
     before = {key: _name_counts(layout, key) for key in _list_uneven(layout, selection)}
     if dry_run:
-        while layout.choose_shifts(list(layout.list_crowded()), selection.allows, AT_ONCE):
+        while layout.choose_shifts(list(layout.list_crowded()), selection.allows, MAX_MOVES):
             pass  # each move makes a service more even
     elif before:
         _move_all(context, selection.allows, timeout, reason)
@@ -204,9 +204,9 @@ def _move_all(context: Context, allows: Allows, timeout: float, reason: str) -> 
     def step() -> bool:
         moving = sum(move.until > context.clock.wall() for move in moves.advance(context).values())
         services = context.engine.request("GET", "/services") or []
-        return bool(spreading.step(services, allows, AT_ONCE - moving, reason) or moving)
+        return bool(spreading.step(services, allows, MAX_MOVES - moving, reason) or moving)
 
     # After the last write of a move, swarm needs a moment to remove the additional task.
     while idle < 2 and context.clock.now() < end:
         idle = 0 if nodes.ask_leader(context.clock, step) else idle + 1
-        context.clock.sleep(moves.POLL)
+        context.clock.sleep(moves.POLL_INTERVAL)

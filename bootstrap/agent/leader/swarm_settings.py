@@ -18,7 +18,7 @@ from bootstrap.agent.this_node import observe
 
 from .tokens import ROLES, publish
 
-_TRIES = 5
+_MAX_TRIES = 5
 
 
 def options(swarm: dict[str, Any]) -> SwarmOptions:
@@ -87,7 +87,7 @@ def _begin_rotation(context: Context, swarm: dict[str, Any]) -> dict[str, Any]:
     """Start a rotation. Returns the new answer of GET /swarm. If an answer is lost, the swarm itself shows the outcome."""
     before = _count_rotations(swarm)
     last: AgentError = AgentError("the swarm does not rotate its root CA")
-    for _ in range(_TRIES):
+    for _ in range(_MAX_TRIES):
         ca = {**(swarm["Spec"].get("CAConfig") or {}), "ForceRotate": before + 1}
         reach("ca.begin")
         try:

@@ -30,15 +30,15 @@ from bootstrap.agent.this_node import Local, observe
 
 from . import duties
 
-_TRIES = 5
+_MAX_TRIES = 5
 _TOKENS = {"worker", "manager"}
 ROLES = ("worker", "manager")
 UNLOCK = "unlock"  # the unlock key, which is rotated in the same way
 _FLAGS = {"worker": "rotateWorkerToken", "manager": "rotateManagerToken", UNLOCK: "rotateManagerUnlockKey"}
-PATIENCE = 10.0  # seconds after which another holder's unchanged lease is taken over: a rotation takes one or two
-_SKEW = 300.0  # seconds by which two clocks may differ
-_KEY_CHECK = 3600.0  # seconds between two checks of the stored unlock key
-_TOKEN_CHECK = 60.0  # the same for a join token
+LEASE_TIMEOUT = 10.0  # seconds after which another holder's unchanged lease is taken over: a rotation takes one or two
+_MAX_CLOCK_SKEW = 300.0  # seconds by which two clocks may differ
+_KEY_CHECK_INTERVAL = 3600.0  # seconds between two checks of the stored unlock key
+_TOKEN_CHECK_INTERVAL = 60.0  # the same for a join token
 
 
 class _Moved(AgentError):  # noqa: N818 - reads as what it is
@@ -51,7 +51,7 @@ def publish(context: Context, own_id: str, machines: Machines, again: str = "") 
     The tokens are always read from the swarm after a committed write. A pointer that another manager has changed in the
     meantime is never changed back. The secret `again` is stored even if it is already published.
     """
-    for _ in range(_TRIES):
+    for _ in range(_MAX_TRIES):
         try:
             return _publish(context, own_id, machines, again)
         except _Moved as error:  # noqa: PERF203 - read again: there may be nothing left to publish
@@ -117,12 +117,12 @@ class StoredSecrets:
         """The key of a lost secret, or "". `late` are the roles of machines that have not joined."""
         now = self._context.clock.now()
         for key in [key for key in live if key == UNLOCK or key in late]:
-            pause = _KEY_CHECK if key == UNLOCK else _TOKEN_CHECK
+            pause = _KEY_CHECK_INTERVAL if key == UNLOCK else _TOKEN_CHECK_INTERVAL
             if now - self._checked.get(key, float("-inf")) < pause:
                 continue
             self._checked[key] = now  # also if the check fails: it must not end or delay every round
             if not self._is_stored(control, key, live[key]):
-                self._checked[key] += _TOKEN_CHECK - pause  # check again soon whether it is stored
+                self._checked[key] += _TOKEN_CHECK_INTERVAL - pause  # check again soon whether it is stored
                 return key
         return ""
 
@@ -138,7 +138,7 @@ class StoredSecrets:
             return False  # it may be deleted, and storing it again does no harm
 
 
-class Wish(NamedTuple):
+class RotationRequest(NamedTuple):
     """What to rotate: the tokens of `roles`, or the UNLOCK key, if they are older than `older_than` seconds.
 
     `scheduled`: the timer runs this. Then only the leader rotates, after the inventory's period, unless upkeep is
@@ -150,7 +150,7 @@ class Wish(NamedTuple):
     scheduled: bool = False
 
 
-def rotate(context: Context, request: Wish) -> Rotated:
+def rotate(context: Context, request: RotationRequest) -> Rotated:
     """Rotate on any manager.
 
     Raises Refused without a published swarm, AgentError if there is no quorum or no store. The result has no token.
@@ -171,7 +171,7 @@ def rotate(context: Context, request: Wish) -> Rotated:
     return _report(context.store.read()[0], request.roles, rotated)
 
 
-def _by_schedule(context: Context, request: Wish, control: Control, local: Local) -> Wish:
+def _by_schedule(context: Context, request: RotationRequest, control: Control, local: Local) -> RotationRequest:
     period = float(control["rotate_every"] or 0)
     due = period and control["reconcile"] and control["phase"] == FORMED
     if not due or not local.control_available or local.swarm_id != control["swarm_id"]:
@@ -180,14 +180,14 @@ def _by_schedule(context: Context, request: Wish, control: Control, local: Local
     return request._replace(older_than=period) if own and own.leader else request._replace(roles=())
 
 
-def _find_old(context: Context, request: Wish, control: Control) -> list[str]:
+def _find_old(context: Context, request: RotationRequest, control: Control) -> list[str]:
     if not request.older_than:
         return list(request.roles)
     swarm, now = context.engine.swarm(), context.clock.wall()
     return [role for role in request.roles if age(control, role, swarm, now) >= request.older_than]
 
 
-def _rotate_with_lease(context: Context, request: Wish, own_id: str) -> list[str]:
+def _rotate_with_lease(context: Context, request: RotationRequest, own_id: str) -> list[str]:
     lease: RotationLease = {"id": os.urandom(8).hex(), "instance": context.metadata.identity().instance}
     _take(context, lease)
     reach("rotate.leased")
@@ -220,7 +220,7 @@ def _take(context: Context, lease: RotationLease) -> None:
         held = present["id"] if (present := context.store.read()[0]["rotation"]) else ""
         if held != seen:
             seen, since = held, context.clock.now()
-        if not held or context.clock.now() - since >= PATIENCE:
+        if not held or context.clock.now() - since >= LEASE_TIMEOUT:
             try:
                 rules.swap(
                     context.store, partial(rules.begin_rotation, lease=lease, instead_of=seen), lease["instance"]
@@ -254,7 +254,7 @@ def _rotate_in_swarm(context: Context, roles: list[str]) -> None:
     """Rotate until the secrets differ from before. The engine's answers may be lost, so they are ignored."""
     before = _read_fingerprints(context, context.engine.swarm())
     last: AgentError = AgentError("the swarm does not rotate its tokens")
-    for _ in range(_TRIES):
+    for _ in range(_MAX_TRIES):
         swarm = context.engine.swarm()
         current = _read_fingerprints(context, swarm)
         left = [role for role in roles if current[role] == before[role]]
@@ -274,7 +274,7 @@ def _rotate_in_swarm(context: Context, roles: list[str]) -> None:
 def _publish_rotated(context: Context, own_id: str, control: Control) -> None:
     """Publish, then check against the swarm: a CA rotation that ends now changes both tokens once more."""
     machines = list_machines(context.metadata, named_instances(control))
-    for _ in range(_TRIES):
+    for _ in range(_MAX_TRIES):
         publish(context, own_id, machines)
         reach("rotate.published")
         published = context.store.read()[0]["secrets"]
@@ -309,7 +309,7 @@ def age(control: Control, role: str, swarm: dict[str, Any], now: float) -> float
 def seconds_since(stamp: Any, now: float) -> float:
     """The seconds from a time stamp until `now`; infinite if it is unknown or in the future."""
     since = parse_stamp(stamp)
-    return now - since if since is not None and since <= now + _SKEW else float("inf")
+    return now - since if since is not None and since <= now + _MAX_CLOCK_SKEW else float("inf")
 
 
 def parse_stamp(stamp: Any) -> float | None:

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 from bootstrap.agent.metadata import GONE, Machine
 from bootstrap.agent.swarm.nodes import Node
 
-PATIENCE = 1800.0  # seconds that each machine gets at least
-GAP = 60.0  # seconds without a round after which the past is not known: another manager may have led
+MIN_JOIN_TIMEOUT = 1800.0  # seconds that each machine gets at least
+MAX_ROUND_GAP = 60.0  # seconds without a round after which the past is not known: another manager may have led
 
 
 class Unjoined:
@@ -30,7 +30,7 @@ class Unjoined:
             for machine in machines.values()
             if machine.state == "running" and machine.instance not in joined and not any(map(machine.has, unknown))
         ]
-        before = self._since if now - self._last <= GAP else {}
+        before = self._since if now - self._last <= MAX_ROUND_GAP else {}
         self._since, self._last = {key: before.get(key, now) for key in without}, now
 
     def count_late(self, pool: str, boot: float, machines: Mapping[str, Machine]) -> int:
@@ -41,7 +41,7 @@ class Unjoined:
     def find_failed(self, pool: str, boot: float, machines: Mapping[str, Machine]) -> Machine | None:
         """The machine to replace: one at a time, and none if most of the pool's machines fail. `boot` is its timeout."""
         in_pool = [machine for machine in machines.values() if machine.pool == pool and machine.state != "terminated"]
-        timeout = max(PATIENCE, 2 * boot)
+        timeout = max(MIN_JOIN_TIMEOUT, 2 * boot)
         failed = [
             machine for machine in in_pool if self._last - self._since.get(machine.instance, self._last) >= timeout
         ]

@@ -28,7 +28,7 @@ from bootstrap.agent.swarm.watch import Watch
 
 from . import duties, moves, removal
 from .changes import NODE, SERVICE, Changes
-from .departures import ROUND, Departures, time_to_drain
+from .departures import ROUND_TIMEOUT, Departures, time_to_drain
 from .duties import LabelChange
 from .placement import Placement
 from .tokens import StoredSecrets, publish
@@ -38,11 +38,11 @@ if TYPE_CHECKING:
 
     from .scaling import Scaling
 
-_SCHEDULING = 0.3  # seconds after the change of a service in which swarm finds out that its tasks have to wait
-_AGAIN = 900.0  # seconds for which the attempts to change a node are remembered
-_PATIENCE = 30.0  # seconds with a wrong description: usually the engine opens a new session before that
-_LASTING = 120.0  # seconds after which a refused attachment is reported: new permissions and tags need time
-_RESENT = 300.0  # seconds between two attempts to correct it; the engine looks for changes every 20 s
+_SCHEDULING_DELAY = 0.3  # seconds after the change of a service in which swarm finds out that its tasks have to wait
+_ATTEMPT_TTL = 900.0  # seconds for which the attempts to change a node are remembered
+_DESCRIPTION_GRACE = 30.0  # seconds with a wrong description: usually the engine opens a new session before that
+_ATTACH_GRACE = 120.0  # seconds after which a refused attachment is reported: new permissions and tags need time
+_RESEND_INTERVAL = 300.0  # seconds between two attempts to correct it; the engine looks for changes every 20 s
 
 
 class Upkeep:
@@ -112,7 +112,7 @@ class Upkeep:
         self._as_leader(control, all_nodes, own_id, period)
         if control["reconcile"]:
             self._awaited = (NODE, SERVICE) if _scales(control) else (NODE,)
-        pause = min(self._watch.history.pause, moves.POLL if self._placement.is_busy else period)
+        pause = min(self._watch.history.pause, moves.POLL_INTERVAL if self._placement.is_busy else period)
         return max(0.0, min(pause, self._early_round(period) - self._context.clock.now()))
 
     def _advance_moves(self, all_nodes: list[Node]) -> None:
@@ -124,7 +124,7 @@ class Upkeep:
         if not self._awaited:
             wake.wait(seconds)
         elif SERVICE in self._changes.wait(seconds, self._awaited, wake):
-            self._tasks_known = self._context.clock.now() + _SCHEDULING
+            self._tasks_known = self._context.clock.now() + _SCHEDULING_DELAY
 
     def _early_round(self, period: float) -> float:
         """When the round for a changed service is due. There are at most three per period, since they call the cloud."""
@@ -209,7 +209,7 @@ class Upkeep:
         now, published = self._context.clock.now(), control["unattached"]
         self._refused = {key: self._refused.get(key, now) for key in refused}
         lasting = {
-            key: code for key, code in refused.items() if key in published or now - self._refused[key] >= _LASTING
+            key: code for key, code in refused.items() if key in published or now - self._refused[key] >= _ATTACH_GRACE
         }
         if machines is not None and lasting != published:
             rules.swap(self._context.store, lambda stored: {**stored, "unattached": lasting}, own_id)
@@ -267,7 +267,7 @@ class Upkeep:
             return
         now = self._context.clock.now()
         orphans = duties.orphans(control, all_nodes, machines, watch.history, now)
-        while orphans and self._context.clock.now() < now + ROUND:
+        while orphans and self._context.clock.now() < now + ROUND_TIMEOUT:
             node, *orphans = self._oldest_attempt_first(orphans)
             self._attempts.run(
                 partial(removal.demote_and_remove, self._context, node, own_id, lambda: None, duty="reap")
@@ -276,7 +276,7 @@ class Upkeep:
     def _oldest_attempt_first(self, all_nodes: list[Node]) -> list[Node]:
         """Sort by time of the last attempt, oldest first. So a node that cannot be changed does not block others."""
         now, turn = self._context.clock.now(), sorted(all_nodes, key=lambda node: self._tried.get(node.id, 0.0))
-        self._tried = {key: when for key, when in self._tried.items() if now - when < _AGAIN}
+        self._tried = {key: when for key, when in self._tried.items() if now - when < _ATTEMPT_TTL}
         self._tried.update({node.id: now for node in turn[:1]})
         return turn
 
@@ -431,7 +431,7 @@ class Description:
             self._wrong_since = None
             return
         self._wrong_since = now if self._wrong_since is None else self._wrong_since
-        if now - self._wrong_since < _PATIENCE or now - self._tried < _RESENT:
+        if now - self._wrong_since < _DESCRIPTION_GRACE or now - self._tried < _RESEND_INTERVAL:
             return
         self._tried = now
         log(f"the swarm shows this node with the description of {own.claim}: the engine sends its own again")

@@ -14,7 +14,7 @@ from bootstrap.agent.log_entry import Entry, Source
 
 from . import messages
 
-CHUNK = 1 << 20  # bytes that are read at a time
+CHUNK_BYTES = 1 << 20  # bytes that are read at a time
 Position = tuple[int, int]  # the number of a file, and an offset in it
 
 
@@ -84,22 +84,24 @@ class Backlog:
         A message is held back while another line can continue it, so that it is the same if it is sent again.
         """
         number, offset = self.position
-        data = self._read(CHUNK)
+        data = self._read(CHUNK_BYTES)
         prefix = f"{os.path.basename(self.folder)[:12]}-{number:06x}-"
         parsed = messages.parse(data, offset, prefix, multiline=multiline)
-        full, complete = len(data) == CHUNK, self.removed or number < max(self._sizes)
-        if parsed and (len(parsed) > 1 if full else not complete and abs(now - parsed[-1].last) < messages.GAP):
+        full, complete = len(data) == CHUNK_BYTES, self.removed or number < max(self._sizes)
+        if parsed and (
+            len(parsed) > 1 if full else not complete and abs(now - parsed[-1].last) < messages.MAX_GAP_MICROS
+        ):
             parsed.pop()
             end = parsed[-1].end if parsed else offset
         elif complete and not full:
             end = offset + len(data)
         else:
-            end = offset + (data.rfind(b"\n") + 1 or (CHUNK if full else 0))
+            end = offset + (data.rfind(b"\n") + 1 or (CHUNK_BYTES if full else 0))
         return [message.entry for message in parsed], (number, end)
 
     def drop(self, size: int) -> int:
-        """Skip the oldest lines, about `size` bytes of them and at most CHUNK. Returns their number."""
-        data, (number, offset) = self._read(CHUNK), self.position
+        """Skip the oldest lines, about `size` bytes of them and at most CHUNK_BYTES. Returns their number."""
+        data, (number, offset) = self._read(CHUNK_BYTES), self.position
         end = data.find(b"\n", size - 1) + 1 or data.rfind(b"\n") + 1 or len(data)
         self.advance((number, offset + end))
         return data.count(b"\n", 0, end)

@@ -17,7 +17,7 @@ from bootstrap.agent.log_entry import Batch, Source, format_time
 
 from .backlog import Backlog, Position
 
-_BATCH = 4 << 20  # bytes of records after which a batch gets no further container
+_BATCH_BYTES = 4 << 20  # bytes of records after which a batch gets no further container
 _LABELS = ("com.docker.stack.namespace", "com.docker.swarm.service.name", "com.docker.swarm.task.name")
 Positions = dict[str, Position]  # by container
 
@@ -104,7 +104,7 @@ class Buffer:
                 if end != backlog.position:
                     positions[name] = end
                 size += end[1] - backlog.position[1]
-                if size >= _BATCH:
+                if size >= _BATCH_BYTES:
                     break
         return batch, positions
 
@@ -117,7 +117,9 @@ class Buffer:
     def trim(self) -> None:
         """Drop the oldest lines of the largest backlogs until the rest fits the limit, and half of the free disk space."""
         waiting = self.waiting
-        limit = min(self._limit, max(_BATCH, (shutil.disk_usage(self._folder).free + waiting) // 2)) if waiting else 0
+        limit = (
+            min(self._limit, max(_BATCH_BYTES, (shutil.disk_usage(self._folder).free + waiting) // 2)) if waiting else 0
+        )
         while (excess := self.waiting - limit) > 0 and waiting:
             with self._lock:
                 self.count_loss(max(self._backlogs.values(), key=lambda log: log.waiting).drop(excess))

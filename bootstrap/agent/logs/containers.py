@@ -13,7 +13,7 @@ from bootstrap.agent.log_entry import format_time, parse_time
 from bootstrap.agent.protocol.answers import LogPage
 from bootstrap.agent.protocol.requests import LogQuery
 
-MOST = 20_000  # the last lines of each container: the answer must fit into memory
+MAX_LINES = 20_000  # the last lines of each container: the answer must fit into memory
 _STREAMS = {1: "stdout", 2: "stderr"}
 
 
@@ -24,13 +24,13 @@ def read(context: Context, query: LogQuery) -> LogPage:
     for container in context.engine.labelled("containers/json", label, all=1):
         try:
             path = f"/containers/{container['Id']}/logs"
-            data = context.engine.read(path, stdout=1, stderr=1, timestamps=1, since=since, tail=MOST)
+            data = context.engine.read(path, stdout=1, stderr=1, timestamps=1, since=since, tail=MAX_LINES)
         except EngineError as error:
             if error.status not in (404, 409, 501):  # removed, being removed, or its driver keeps nothing
                 raise
             continue
         own_lines = list(_describe_lines(context, container, data))
-        cut = cut or len(own_lines) >= MOST
+        cut = cut or len(own_lines) >= MAX_LINES
         lines += [line for line in own_lines if re.search(query["grep"], line["message"])]
     return {"lines": lines, "cut": cut, "since": max(query["since"], format_time(begun - 2_000_000))}
 

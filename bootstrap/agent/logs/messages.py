@@ -8,8 +8,10 @@ from typing import NamedTuple
 
 from bootstrap.agent.log_entry import Entry, parse_time
 
-GAP = 100_000  # microseconds: a line that is written later than this does not continue a message
-LONGEST = 64 << 10  # bytes of records after which a message ends; with one more record, every store accepts it
+MAX_GAP_MICROS = 100_000  # microseconds: a line that is written later than this does not continue a message
+MAX_MESSAGE_BYTES = (
+    64 << 10
+)  # bytes of records after which a message ends; with one more record, every store accepts it
 _CONTINUED = (" ", "\t", "Caused by: ")
 _TRACEBACK = "Traceback (most recent call last):"
 
@@ -36,7 +38,7 @@ def parse(data: bytes, offset: int, prefix: str, *, multiline: bool) -> list[Mes
             messages.append(Message(entry, end, last))
 
     for start, stop, when, kind, text in _read_records(data, offset):
-        near = bool(texts) and kind == stream and end - begin < LONGEST and when - last < GAP
+        near = bool(texts) and kind == stream and end - begin < MAX_MESSAGE_BYTES and when - last < MAX_GAP_MICROS
         # The engine splits a line after 16 KiB, and only its last part has a line break.
         if near and (texts[-1][-1] != "\n" or (multiline and _continues(texts, text))):
             texts.append(text)

@@ -20,8 +20,8 @@ from typing import Any
 from bootstrap.agent.files import read_file
 from bootstrap.agent.log_entry import Batch, format_time
 
-APP_NAME = 48  # characters: the limit of syslog
-_PATIENCE = 10.0  # seconds for each step of a connection
+MAX_APP_NAME = 48  # characters: the limit of syslog
+_SOCKET_TIMEOUT = 10.0  # seconds for each step of a connection
 _CLOSE_WAIT = 8  # the state of a TCP connection that only the other side has closed
 _PRIORITY = {"stdout": 6, "stderr": 3}  # info and error, as with the engine's own drivers
 _DAEMON = 3 * 8  # syslog's facility
@@ -31,7 +31,7 @@ def encode_syslog(batch: Batch) -> Iterator[bytes]:
     """The frames of RFC 5425. The names are structured data, under the number that RFC 5612 reserves for examples."""
     for source, entries in batch:
         names = " ".join(f'{key}="{value}"' for key, value in source._asdict().items())
-        head = f"{source.node} {source.service[:APP_NAME]} {source.task or '-'}"
+        head = f"{source.node} {source.service[:MAX_APP_NAME]} {source.task or '-'}"
         for time, key, stream, message in entries:
             data = f'[swarm@32473 {names} stream="{stream}" id="{key}"]'
             text = f"<{_DAEMON + _PRIORITY[stream]}>1 {format_time(time)} {head} {stream} {data} {message}"
@@ -64,7 +64,7 @@ class Server:
 
     def send(self, batch: Batch) -> int:
         trust, data = self._load_trust(), b"".join(self._encode(batch))
-        with socket.create_connection(self._address, _PATIENCE) as plain, plain.dup() as raw:
+        with socket.create_connection(self._address, _SOCKET_TIMEOUT) as plain, plain.dup() as raw:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             with trust.wrap_socket(plain, server_hostname=self._address[0]) as peer:
                 for start in range(0, len(data), 1 << 16):  # the timeout applies to a whole call

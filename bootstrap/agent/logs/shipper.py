@@ -18,15 +18,15 @@ from bootstrap.agent.protocol.answers import LogsState
 from bootstrap.agent.protocol.names import AGENT_PROGRAM
 
 from . import volume
-from .backlog import CHUNK
+from .backlog import CHUNK_BYTES
 from .buffer import Buffer, find_folder, mark_start
 
 UNIT = "bootstrap-logs.service"
-PERIOD = 0.2  # seconds between two checks for new lines
-_CLOUD = 1.0  # seconds between two batches for a cloud, which limits the calls of an account
-_RETRY = 2.0  # seconds after a failure
-_LAST = 10.0  # seconds for the remaining lines when the machine shuts down
-_SILENT = 30.0  # seconds after which a report is too old
+POLL_INTERVAL = 0.2  # seconds between two checks for new lines
+_CLOUD_INTERVAL = 1.0  # seconds between two batches for a cloud, which limits the calls of an account
+_RETRY_INTERVAL = 2.0  # seconds after a failure
+_SHUTDOWN_TIMEOUT = 10.0  # seconds for the remaining lines when the machine shuts down
+_REPORT_TTL = 30.0  # seconds after which a report is too old
 # It stops after the engine and before the network, so that it can send the last lines of the tasks.
 _PROPERTIES = (
     "Description=Swarm node: send the logs of its tasks", "Before=docker.service", "After=network-online.target",
@@ -54,7 +54,7 @@ def report(context: Context) -> LogsState:
     state, now = read_json(_report_file(context)), context.clock.now()
     lost = state.get("lost")
     return {
-        "running": bool(state) and now - state["at"] < _SILENT,
+        "running": bool(state) and now - state["at"] < _REPORT_TTL,
         "error": state.get("error", ""),
         "failing_s": round(now - state["since"]) if state.get("error") else 0,
         "waiting_bytes": state.get("waiting", 0),
@@ -86,12 +86,12 @@ class Shipper:
         except RETRYABLE as error:
             self._failure = explain(error), self._failure[1] or self._context.clock.now()
             self._attempts.log_once(f"cannot send logs, will be retried: {explain(error)}")
-            return _RETRY
+            return _RETRY_INTERVAL
         finally:
             self.buffer.save()
         self._failure = ("", 0.0)
-        pause = PERIOD if self._settings.get("to") else _CLOUD
-        return 0.0 if positions and self.buffer.waiting > CHUNK else pause
+        pause = POLL_INTERVAL if self._settings.get("to") else _CLOUD_INTERVAL
+        return 0.0 if positions and self.buffer.waiting > CHUNK_BYTES else pause
 
     def publish(self) -> None:
         error, since = self._failure
@@ -101,7 +101,7 @@ class Shipper:
     def keep_sending(self, stop: threading.Event) -> None:
         while not stop.wait(self.send()):
             pass
-        while self.buffer.waiting and self.send() < _RETRY:
+        while self.buffer.waiting and self.send() < _RETRY_INTERVAL:
             self._context.clock.sleep(0.05)
 
 
@@ -131,12 +131,12 @@ def _ship(context: Context, settings: dict[str, Any]) -> None:
         if rounds % 3000 == 0 and settings.get("volume"):
             attempts.run(lambda: volume.expire(context, settings["volume"], settings["keep"]))
         rounds += 1
-        context.clock.sleep(PERIOD)
+        context.clock.sleep(POLL_INTERVAL)
     if not signals and read_settings(context):
         raise AgentError("restarting with the current agent and settings", code="restart")
     attempts.run(shipper.buffer.collect)
     stop.set()
-    sender.join(_LAST)
+    sender.join(_SHUTDOWN_TIMEOUT)
 
 
 def _describe_setup(context: Context) -> tuple[Any, ...]:

@@ -17,9 +17,9 @@ from bootstrap.agent.log_entry import format_time
 from bootstrap.agent.protocol.answers import LogPage
 from bootstrap.agent.protocol.requests import LogQuery
 
-from .server import APP_NAME
+from .server import MAX_APP_NAME
 
-PAGE = 8 << 20  # bytes that one call reads
+PAGE_BYTES = 8 << 20  # bytes that one call reads
 _FILE = re.compile(r"\d{4}-\d\d-\d\dT\d\d\.log")
 _LINE = re.compile(r'\0*(\S+) \[swarm@32473((?: \w+="[^"]*"){7})\] (".*")')
 _NAME = re.compile(r'(\w+)="([^"]*)"')
@@ -29,7 +29,7 @@ _KEYS = {"cluster", "stack", "service", "task", "node", "stream", "id"}
 def read(context: Context, query: LogQuery) -> LogPage:
     """The next page of a service's lines, all of one hour."""
     root = _find_root(context, query["volume"] or "")
-    folder = os.path.join(root, query["service"][:APP_NAME])
+    folder = os.path.join(root, query["service"][:MAX_APP_NAME])
     for name in _list_hours(folder):
         offset, due = query["offsets"].get(name, 0), name[:13] >= query["since"][:13] and name > query["after"]
         data, size = _read_lines(os.path.join(folder, name), offset) if due else (b"", 0)
@@ -62,8 +62,8 @@ def _read_lines(path: str, offset: int) -> tuple[bytes, int]:
     with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:  # it may have expired just now
         size = os.fstat(file.fileno()).st_size
         file.seek(offset)
-        data = file.read(PAGE)
-        return data[: data.rfind(b"\n") + 1 or (PAGE if len(data) == PAGE else 0)], size
+        data = file.read(PAGE_BYTES)
+        return data[: data.rfind(b"\n") + 1 or (PAGE_BYTES if len(data) == PAGE_BYTES else 0)], size
     return b"", 0
 
 

@@ -12,9 +12,9 @@ from bootstrap.agent.metadata import Machine
 from . import hooks
 
 PREPARED = "/var/lib/bootstrap/prepared"  # written by the boot script at its end
-_LONGEST = 7200.0  # seconds for which a group waits for a new machine at most
-_FIRST = 2.0  # seconds between the first two answers to a group that does not wait
-_RARELY = 600.0  # the longest such pause
+_MAX_GROUP_WAIT = 7200.0  # seconds for which a group waits for a new machine at most
+_FIRST_BACKOFF = 2.0  # seconds between the first two answers to a group that does not wait
+_MAX_BACKOFF = 600.0  # the longest such pause
 
 
 class Arrival:
@@ -27,8 +27,8 @@ class Arrival:
     """
 
     def __init__(self, context: Context) -> None:
-        self._context, self._end = context, context.clock.now() + _LONGEST
-        self._due, self._pause = float("-inf"), _FIRST
+        self._context, self._end = context, context.clock.now() + _MAX_GROUP_WAIT
+        self._due, self._pause = float("-inf"), _FIRST_BACKOFF
 
     def prepare(self, me: Machine) -> None:
         """For a machine that may be in reserve. Its pre-join hooks run now too, because they can download images."""
@@ -47,6 +47,6 @@ class Arrival:
         note, now = os.path.join(self._context.paths.run, "arrived"), self._context.clock.now()
         if read_file(note) == me.state or not self._due <= now < self._end:
             return
-        self._due, self._pause = now + self._pause, min(_RARELY, 2 * self._pause)
+        self._due, self._pause = now + self._pause, min(_MAX_BACKOFF, 2 * self._pause)
         if self._context.metadata.arrive():
             replace_file(note, me.state, lasting=False)

@@ -20,7 +20,9 @@ from . import daemon, mtu
 
 NOTE = "bootstrap.json"  # in swarm data that was set aside: the node that it belongs to
 FORMER = "former"  # suffix of data from before this machine was identified
-_WORKER_PATIENCE = 60.0  # seconds that a worker waits for the store: its swarm directory holds no data of the cluster
+_WORKER_STORE_TIMEOUT = (
+    60.0  # seconds that a worker waits for the store: its swarm directory holds no data of the cluster
+)
 
 
 def run(context: Context) -> None:
@@ -147,7 +149,7 @@ def _control(context: Context) -> Control | None:
     if "epoch" not in this_node.recall(context):
         return None
     waits_forever = context.role == "manager" and os.path.isdir(context.swarm_dir)
-    end = context.clock.now() + _WORKER_PATIENCE
+    end = context.clock.now() + _WORKER_STORE_TIMEOUT
     while waits_forever or (os.path.isdir(context.swarm_dir) and context.clock.now() < end):
         try:
             return context.store.read()[0]

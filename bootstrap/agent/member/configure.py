@@ -31,7 +31,7 @@ from .daemon import (
     write,
 )
 
-_START = 120.0  # seconds until a restarted engine must be a member of its swarm again
+_REJOIN_TIMEOUT = 120.0  # seconds until a restarted engine must be a member of its swarm again
 _Renew = Callable[[], None]
 
 
@@ -41,7 +41,7 @@ def configure(context: Context, document: Any, timeout: float) -> Done:
     A manager is only restarted while all others are stable. `timeout` is the time in seconds to wait for that.
     """
     settings = _check_settings(context, document)
-    wait_for_engine(context, min(timeout, _START))
+    wait_for_engine(context, min(timeout, _REJOIN_TIMEOUT))
     if inventory_settings(context) == settings and _read_settings(context) == canonical(settings):
         return {"restarted": False}
     with _turn(context, timeout) as renew, membership_lock(context):
@@ -102,7 +102,7 @@ def _restart(context: Context) -> None:
 
 def _wait_for_member(context: Context, wanted: str | None, renew: _Renew) -> None:
     """Wait until the engine runs with the settings, if any are given, and is in its swarm again, if it was in one."""
-    end = context.clock.now() + _START
+    end = context.clock.now() + _REJOIN_TIMEOUT
     while True:
         with contextlib.suppress(*RETRYABLE):  # the engine was already restarted, so there is no reason to stop waiting
             renew()

@@ -23,7 +23,7 @@ from . import mtu
 DESCRIPTION_COUNTER = "bootstrap.told"
 METRICS = "metrics-addr"
 PRIVATE = "private-address"  # is replaced by the address of each node
-_START = 120.0  # seconds that an engine has to start
+_START_TIMEOUT = 120.0  # seconds that an engine has to start
 
 
 def inventory_settings(context: Context) -> dict[str, Any]:
@@ -260,7 +260,7 @@ def load(context: Context) -> None:
     """
     config = dockerd.parsed(read_file(context.paths.daemon)) or {}
     labels = {label for label in config.get("labels", []) if label.startswith(f"{mtu.LABEL}=")}
-    if labels and _should_restart(wait_for_engine(context, _START), labels):
+    if labels and _should_restart(wait_for_engine(context, _START_TIMEOUT), labels):
         log("restarting the engine, so that overlay networks get the right MTU")
         context.service.restart()
     else:

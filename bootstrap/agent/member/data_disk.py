@@ -21,15 +21,15 @@ MOUNT = "/var/lib/bootstrap-data"  # not in the agent's own folder, which is del
 WAITING = "disk_waiting"  # the disk may still be attached
 UNUSABLE = "disk_unusable"  # a person has to act
 NOT_GROWN = "disk_not_grown"  # the disk is larger than its file system can become now
-_HEAD = 1 << 20  # bytes at the start of the disk that must be readable
-_EDGE = 4 << 20  # bytes at each end of a disk in which signatures are
+_HEAD_BYTES = 1 << 20  # bytes at the start of the disk that must be readable
+_EDGE_BYTES = 4 << 20  # bytes at each end of a disk in which signatures are
 _ZEROS = bytes(6)  # the random data at both ends has these on one of 30 million disks
-_SLACK = 1 << 29  # bytes by which a file system can be smaller than its disk; sizes are whole GiB
+_SLACK_BYTES = 1 << 29  # bytes by which a file system can be smaller than its disk; sizes are whole GiB
 _UNREPAIRED = 4  # e2fsck(8): from this exit code on, errors remain
 _NOTHING_FOUND = 2  # blkid(8)
 _SYS_RESOURCE = 24  # the capability that the kernel requires to enlarge a mounted file system
-_PAUSE = 0.5  # seconds between attempts while waiting
-_LONG_PAUSE = 5.0  # the same after an error
+_POLL_INTERVAL = 0.5  # seconds between attempts while waiting
+_RETRY_INTERVAL = 5.0  # the same after an error
 
 
 def wait_until_mounted(context: Context) -> None:
@@ -42,7 +42,7 @@ def wait_until_mounted(context: Context) -> None:
         except RETRYABLE as error:  # noqa: PERF203 - without its disk the engine must not start
             attempts.log_once(f"the engine waits for its data disk: {explain(error)}")
             _note(context, error)
-            context.clock.sleep(_LONG_PAUSE if getattr(error, "code", "") == UNUSABLE else _PAUSE)
+            context.clock.sleep(_RETRY_INTERVAL if getattr(error, "code", "") == UNUSABLE else _POLL_INTERVAL)
         else:
             _note(context, None)
             return grow(context)
@@ -106,9 +106,9 @@ def _has_signature(device: str) -> bool:
     if _run("blkid", "-p", device).returncode == _NOTHING_FOUND:
         return False
     with open(device, "rb") as file:
-        head = file.read(_EDGE)
+        head = file.read(_EDGE_BYTES)
         file.seek(-len(head), os.SEEK_END)
-        return _ZEROS in head or _ZEROS in file.read(_EDGE)
+        return _ZEROS in head or _ZEROS in file.read(_EDGE_BYTES)
 
 
 def _check(device: str, *, grow_now: bool) -> None:
@@ -177,7 +177,7 @@ def _file_system_size(device: str) -> int:
     """Bytes, from ext4's superblock; 0 if there is none. Raises AgentError if the disk cannot be read."""
     try:
         with open(device, "rb") as file:
-            block = file.read(_HEAD)[1024:2048]
+            block = file.read(_HEAD_BYTES)[1024:2048]
     except OSError as error:
         raise AgentError(f"it cannot be read: {error.strerror}", code=WAITING) from None
     if len(block) < 1024:
@@ -196,7 +196,7 @@ def _is_busy(device: str) -> bool:
 
 def _is_too_small(device: str) -> bool:
     with open(device, "rb") as file:
-        return file.seek(0, os.SEEK_END) - _file_system_size(device) >= _SLACK
+        return file.seek(0, os.SEEK_END) - _file_system_size(device) >= _SLACK_BYTES
 
 
 def _may_grow_mounted(context: Context) -> bool:

@@ -20,12 +20,12 @@ from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, fingerprint, root_digest
 
 PORT = 2377
-_TRIES = 5
+_MAX_TRIES = 5
 _TOKEN = re.compile(r"SWMTKN-[12]-[0-9a-z]{30,60}-[0-9a-z]{20,40}")
-PENDING_LIMIT = 60.0  # seconds that the engine may continue a join after its own timeout
+PENDING_TIMEOUT = 60.0  # seconds that the engine may continue a join after its own timeout
 # Errors that every other manager would answer too.
-_FINAL = ("stale_token", "wrong_ca", "bad_token", "in_swarm", "dial_back", "disk", "locked", "down")
-_FLOORS = {"dial_back": 60.0, "no_quorum": 30.0, "bad_token": 10.0, "disk": 30.0}
+_FINAL_ERRORS = ("stale_token", "wrong_ca", "bad_token", "in_swarm", "dial_back", "disk", "locked", "down")
+_MIN_RETRY_DELAYS = {"dial_back": 60.0, "no_quorum": 30.0, "bad_token": 10.0, "disk": 30.0}
 
 
 def init(context: Context, control: Control, me: Machine) -> None:
@@ -104,7 +104,7 @@ def apply_spec(context: Context, wanted: SwarmOptions) -> None:
     The spec is written even if it is already right, because only a write makes the engine check that it has its CA key.
     """
     written = False
-    for _ in range(_TRIES):
+    for _ in range(_MAX_TRIES):
         swarm = context.engine.swarm()
         spec = _with_settings(swarm["Spec"], wanted)
         if written and spec == swarm["Spec"]:
@@ -175,7 +175,7 @@ class Refusal(AgentError):  # noqa: N818 - reads as what it is
     def __init__(self, error: AgentError, kind: str) -> None:
         super().__init__(error.what, where=error.where, fix=error.fix, code=error.code)
         self.kind = kind
-        self.floor = _FLOORS.get(kind, 0.0)
+        self.floor = _MIN_RETRY_DELAYS.get(kind, 0.0)
         self.fresh = kind in ("stale_token", "wrong_ca")
 
 
@@ -207,7 +207,7 @@ def join_swarm(context: Context, control: Control, me: Machine) -> None:
         except EngineError as error:  # noqa: PERF203 - one more manager is tried for each
             log(f"join by {address}: {error.what}")
             last = Refusal(error, error.kind)
-            if error.kind in _FINAL:
+            if error.kind in _FINAL_ERRORS:
                 break
     raise last
 
@@ -240,7 +240,7 @@ def _join(attempt: _Attempt, address: str) -> None:
 
 def wait_for_pending(context: Context) -> bool:
     """Wait for a join that continues after the engine's timeout. If it fails, leave, so that the next one can start."""
-    end, state = context.clock.now() + PENDING_LIMIT, "pending"
+    end, state = context.clock.now() + PENDING_TIMEOUT, "pending"
     while state == "pending" and context.clock.now() < end:
         state = this_node.observe(context).state
         if state == "active":

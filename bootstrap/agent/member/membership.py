@@ -21,13 +21,13 @@ from .watchdog import Watchdog, longest_unchecked
 if TYPE_CHECKING:
     from .recent_state import RecentState
 
-_POLL = 1.0  # seconds between two turns of a node that waits
-_GLANCE = 0.2  # seconds between two reads of a store on this machine; a change ends the wait
-_ALARM = 900.0  # seconds without membership between two alarms in the log
-_FIRST = 2.0  # seconds of the random pause after a refused join, at least
-_CAP = 60.0  # and at most
-_SEARCH = 300.0  # seconds in which an engine finds a manager of its swarm, if there is one
-_LOOK = 10.0  # seconds between two looks into the engine's log
+_POLL_INTERVAL = 1.0  # seconds between two turns of a node that waits
+_STORE_POLL_INTERVAL = 0.2  # seconds between two reads of a store on this machine; a change ends the wait
+_ALARM_INTERVAL = 900.0  # seconds without membership between two alarms in the log
+_MIN_BACKOFF = 2.0  # seconds of the random pause after a refused join, at least
+_MAX_BACKOFF = 60.0  # and at most
+_SEARCH_TIMEOUT = 300.0  # seconds in which an engine finds a manager of its swarm, if there is one
+_JOURNAL_INTERVAL = 10.0  # seconds between two looks into the engine's log
 
 
 class Observation(NamedTuple):
@@ -88,7 +88,7 @@ class Membership:
             return
         end = clock.now() + turn.pause
         while clock.now() < end:
-            clock.sleep(min(_GLANCE, end - clock.now()))
+            clock.sleep(min(_STORE_POLL_INTERVAL, end - clock.now()))
             with contextlib.suppress(*RETRYABLE):
                 if store.read()[0] != turn.observed.control:
                     return
@@ -117,13 +117,13 @@ class Membership:
             self._logged = self._logged[-1:]  # log a success again if there was trouble before
         self._log_once(": ".join(filter(None, (step.action, step.why, step.fix))))
         if skips(step):
-            return Turn(step, _POLL, observed)
+            return Turn(step, _POLL_INTERVAL, observed)
         if handler := self._handlers().get(step.action):
             handler(observed)
         if step.action in (steps.DONE, steps.IDLE):
             self._refused, self._waiting_since = 0, self._context.clock.now()
         waits = handler is None or step.action in (steps.PENDING, steps.SEARCH, steps.UNLOCK, steps.WIPE)
-        return Turn(step, _POLL if waits else 0.0, observed)
+        return Turn(step, _POLL_INTERVAL if waits else 0.0, observed)
 
     def _observe(self) -> Observation:
         me = self._context.metadata.identity()
@@ -151,7 +151,7 @@ class Membership:
         On ssh, only the managers' answers to its engine say so: workers cannot read the control object.
         """
         now = self._context.clock.now()
-        if now - self._refusal[0] >= _LOOK:
+        if now - self._refusal[0] >= _JOURNAL_INTERVAL:
             self._refusal = (now, self._context.service.is_refused(node_id))
         return self._refusal[1]
 
@@ -165,8 +165,8 @@ class Membership:
             steps.LOSE_SEAT: self._lose_seat,
             steps.JOIN: self._join,
             steps.WIPE: lambda _: self._context.engine.leave(),
-            steps.PENDING: lambda _: self._leave_after(enter.PENDING_LIMIT),
-            steps.SEARCH: lambda _: self._leave_after(_SEARCH),
+            steps.PENDING: lambda _: self._leave_after(enter.PENDING_TIMEOUT),
+            steps.SEARCH: lambda _: self._leave_after(_SEARCH_TIMEOUT),
             steps.UNLOCK: self._unlock,
             steps.DONE: self._done,
         }
@@ -283,14 +283,14 @@ class Membership:
         self._refused += 1
         if error.fresh and self._refused == 1:
             return 0.0  # the token may have been rotated: read it again at once
-        ceiling = min(_CAP, _FIRST * 2 ** min(self._refused, 10))  # the limit of 10 avoids an overflow
-        return max(error.floor, self._context.random.uniform(_FIRST, ceiling))
+        ceiling = min(_MAX_BACKOFF, _MIN_BACKOFF * 2 ** min(self._refused, 10))  # the limit of 10 avoids an overflow
+        return max(error.floor, self._context.random.uniform(_MIN_BACKOFF, ceiling))
 
     def _log_once(self, text: str) -> None:
         """Log each new text once, and an alarm after every 15 minutes without membership."""
         if text not in self._logged:
             log(text)
             self._logged = (*self._logged[-3:], text)
-        if self._context.clock.now() - self._waiting_since >= _ALARM:
+        if self._context.clock.now() - self._waiting_since >= _ALARM_INTERVAL:
             self._waiting_since = self._context.clock.now()
-            log(f"ALARM: still not a member of the swarm after {int(_ALARM / 60)} more minutes: {text}")
+            log(f"ALARM: still not a member of the swarm after {int(_ALARM_INTERVAL / 60)} more minutes: {text}")

@@ -24,7 +24,7 @@ DEFAULTS = "default-network-opts"
 DRIVER = "overlay"
 OPTION = "com.docker.network.driver.mtu"  # of the network below: the engine subtracts the size of its own headers
 GATEWAY = "docker_gwbridge"
-_ASSUMED = 1500
+_ENGINE_MTU = 1500
 _SIOCGIFADDR = 0x8915  # linux/sockios.h
 _Config = dict[str, Any]
 
@@ -36,7 +36,7 @@ def measure(context: Context, me: Machine) -> None:
 def find(context: Context, me: Machine) -> int:
     """The MTU of this node's interface, or 0 if the engine's own default is right for it."""
     size = _read_interface_mtu(context, me.data_path or me.address)
-    return size if size < _ASSUMED else 0
+    return size if size < _ENGINE_MTU else 0
 
 
 def measure_once(context: Context, me: Machine) -> None:
@@ -78,7 +78,7 @@ def create_gateway(context: Context) -> None:
     The engine would create it with 1500 bytes. An existing bridge is kept.
     """
     size = _find_mtu(context)
-    if not 0 < size < _ASSUMED:
+    if not 0 < size < _ENGINE_MTU:
         return
     bridge = {"name": GATEWAY, "enable_icc": "false", "enable_ip_masquerade": "true"}  # as the engine creates it
     options = {f"com.docker.network.bridge.{key}": value for key, value in bridge.items()}

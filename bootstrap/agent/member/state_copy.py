@@ -18,7 +18,7 @@ def copy_state(context: Context) -> None:
     """Copy the swarm's state for `backup.make`. Called while the engine is off, which any error would keep off."""
     copy, pid = copy_path(context), read_file(context.paths.at("/run/docker.pid"))
     try:
-        os.unlink(wish_path(context))
+        os.unlink(request_path(context))
         if pid and read_file(context.paths.at(f"/proc/{pid}/comm")) == "dockerd\n":
             log("no backup: the engine still runs")
             return
@@ -38,7 +38,7 @@ def _archive(folder: str, path: str) -> None:
             archive.add(source, name, filter=lambda entry: None if _UNNEEDED.fullmatch(entry.name) else entry)
 
 
-def wish_path(context: Context) -> str:
+def request_path(context: Context) -> str:
     return os.path.join(context.paths.run, "backup")
 
 

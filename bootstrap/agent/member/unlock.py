@@ -22,10 +22,10 @@ from bootstrap.agent.this_node import observe
 
 from . import enter
 
-_AHEAD = 2  # versions that are tried after the published one; each rotation writes two
-_BACK = 9  # and before it
-_KEPT = ".kept"  # the copy of the node key
-_ASIDE = ".aside"  # the node key that the copy replaced
+_VERSIONS_AHEAD = 2  # versions that are tried after the published one; each rotation writes two
+_VERSIONS_BACK = 9  # and before it
+_KEPT_SUFFIX = ".kept"  # the copy of the node key
+_ASIDE_SUFFIX = ".aside"  # the node key that the copy replaced
 
 
 def unlock(context: Context, control: Control, entered: str = "") -> None:
@@ -33,11 +33,11 @@ def unlock(context: Context, control: Control, entered: str = "") -> None:
     if _try_keys(context, control, entered):
         return
     path = node_key_path(context)
-    present, kept = read_file(path), read_file(path + _KEPT)
+    present, kept = read_file(path), read_file(path + _KEPT_SUFFIX)
     if kept:
         # After a crash in these lines, the copy is in place, and the newest node key is in the other file.
-        newest = (read_file(path + _ASIDE) if present == kept else "") or present
-        replace_file(path + _ASIDE, newest)
+        newest = (read_file(path + _ASIDE_SUFFIX) if present == kept else "") or present
+        replace_file(path + _ASIDE_SUFFIX, newest)
         for text in (kept, newest):
             replace_file(path, text)
             if text != present and _try_keys(context, control, entered):
@@ -50,18 +50,18 @@ def unlock(context: Context, control: Control, entered: str = "") -> None:
 def keep_node_key(context: Context, control: Control) -> None:
     """Copy the node key if it has changed and the store has its unlock key. Runs on managers that are members."""
     path = node_key_path(context)
-    present, kept = read_file(path), read_file(path + _KEPT)
+    present, kept = read_file(path), read_file(path + _KEPT_SUFFIX)
     if present == kept:
         return
     if "ENCRYPTED" not in present:
         if kept:  # autolock was turned off
-            _forget(path + _KEPT, path + _ASIDE)
+            _forget(path + _KEPT_SUFFIX, path + _ASIDE_SUFFIX)
         return
     live = enter.live_secrets(context, context.engine.swarm()).get("unlock")
     published = control["secrets"].get("unlock") or {}
     if live and published.get("fp") == live.fp and read_file(path) == present:
-        replace_file(path + _KEPT, present)
-        _forget(path + _ASIDE)
+        replace_file(path + _KEPT_SUFFIX, present)
+        _forget(path + _ASIDE_SUFFIX)
 
 
 def is_stored(context: Context, control: Control, key: str) -> bool:
@@ -101,7 +101,10 @@ def stored_keys(context: Context, control: Control) -> Iterator[str]:
     published = int((control["secrets"].get("unlock") or {}).get("version") or 0)
     if published:
         yield context.store.read_secret("manager", UNLOCK_KEY, str(published))
-    after, before = range(published + 1, published + _AHEAD + 1), range(published - 1, published - _BACK - 1, -1)
+    after, before = (
+        range(published + 1, published + _VERSIONS_AHEAD + 1),
+        range(published - 1, published - _VERSIONS_BACK - 1, -1),
+    )
     for version in (*after, *before):
         if version > 0:
             with contextlib.suppress(StoreUnavailable):  # no such version

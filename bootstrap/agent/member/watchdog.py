@@ -13,20 +13,24 @@ from bootstrap.agent.protocol.control import FORMED, Control, timer
 
 from . import enter
 
-_PATIENCE = 60.0  # minimum number of seconds without a response before the engine is restarted
-_VOID = 10.0  # the same for a node that was removed from the swarm: it has nothing to lose
-_SELDOM = 1800.0  # seconds between two restarts of the engine: if one restart does not help, more do not either
-_TURN = 300.0  # seconds of each manager's turn on ssh, in which no other one restarts its engine
-_START = 120.0  # seconds after the beginning of its turn in which it may restart: that takes up to three minutes
+_MIN_SILENCE = 60.0  # minimum number of seconds without a response before the engine is restarted
+_REMOVED_SILENCE = 10.0  # the same for a node that was removed from the swarm: it has nothing to lose
+_RESTART_INTERVAL = (
+    1800.0  # seconds between two restarts of the engine: if one restart does not help, more do not either
+)
+_TURN_SECONDS = 300.0  # seconds of each manager's turn on ssh, in which no other one restarts its engine
+_RESTART_WINDOW = (
+    120.0  # seconds after the beginning of its turn in which it may restart: that takes up to three minutes
+)
 
 
 def longest_unchecked(control: Control) -> float:
     """Seconds for which an engine may get only pings: half of the time until a restart, and at most a minute."""
-    return min(_PATIENCE, _patience(control) / 2)
+    return min(_MIN_SILENCE, _silence_limit(control) / 2)
 
 
-def _patience(control: Control) -> float:
-    return max(_PATIENCE, timer(control, "dead"))
+def _silence_limit(control: Control) -> float:
+    return max(_MIN_SILENCE, timer(control, "dead"))
 
 
 class Watchdog:
@@ -50,7 +54,7 @@ class Watchdog:
         """
         now = self._context.clock.now()
         self._silent_since = now - unchecked if self._silent_since is None else self._silent_since
-        if now - self._silent_since < _VOID:
+        if now - self._silent_since < _REMOVED_SILENCE:
             return
         try:
             self._restart_if_due(self._context.store.read_without_engine(), now - self._silent_since)
@@ -59,7 +63,7 @@ class Watchdog:
 
     def _restart_if_due(self, control: Control, silence: float) -> None:
         void = this_node.recall(self._context).get("node_id") in control["removed"]
-        pause, limit = (_PATIENCE, _VOID) if void else (_SELDOM, _patience(control))
+        pause, limit = (_MIN_SILENCE, _REMOVED_SILENCE) if void else (_RESTART_INTERVAL, _silence_limit(control))
         if silence < limit or self._last() < pause or self._context.service.state() == "inactive":
             return  # inactive: an operator stopped it on purpose
         if not void and not self._has_turn(control):
@@ -81,7 +85,7 @@ class Watchdog:
 
         me, now = self._context.metadata.identity().instance, self._context.clock.wall()
         managers = sorted({me, *(peer["instance"] for peer in control["managers"])})
-        if managers[int(now // _TURN) % len(managers)] != me or now % _TURN >= _START:
+        if managers[int(now // _TURN_SECONDS) % len(managers)] != me or now % _TURN_SECONDS >= _RESTART_WINDOW:
             return False
         others = [peer["address"] for peer in control["managers"] if peer["instance"] != me]
         working = 1 + sum(self._context.service.reaches(address, enter.PORT) for address in others)

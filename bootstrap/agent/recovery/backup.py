@@ -29,7 +29,7 @@ from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.files import replace_file
 from bootstrap.agent.leader.tokens import parse_stamp, seconds_since
 from bootstrap.agent.member.configure import restart_engine
-from bootstrap.agent.member.state_copy import copy_path, wish_path
+from bootstrap.agent.member.state_copy import copy_path, request_path
 from bootstrap.agent.protocol.answers import Backup
 from bootstrap.agent.protocol.control import (
     DEFAULT_BACKUP,
@@ -50,9 +50,11 @@ from bootstrap.agent.this_node import Local, observe
 FORMAT = 1
 DESCRIPTION = "backup.json"
 ARCHIVE = "swarm.tar.gz"
-_PATIENCE = 1800.0  # seconds after which another manager gets a scheduled backup that was not made
-_AGAIN = 6 * 3600.0  # the same after an attempt that may have restarted an engine, since the next one could fail too
-_STABLE = 120.0  # seconds to wait until the other managers are stable
+_APPOINTMENT_TTL = 1800.0  # seconds after which another manager gets a scheduled backup that was not made
+_RETRY_INTERVAL = (
+    6 * 3600.0
+)  # the same after an attempt that may have restarted an engine, since the next one could fail too
+_STABLE_TIMEOUT = 120.0  # seconds to wait until the other managers are stable
 
 
 class Place(NamedTuple):
@@ -80,7 +82,7 @@ def choose(context: Context, besides: str = "") -> Place:
     return Place(best, tasks[best.id], downtime=not guard.survives_stop(len(managers)))
 
 
-def make(context: Context, *, downtime: bool = False, timeout: float = _STABLE) -> tuple[Backup, bytes]:
+def make(context: Context, *, downtime: bool = False, timeout: float = _STABLE_TIMEOUT) -> tuple[Backup, bytes]:
     """Back up this manager's state. Returns the description, with `name`, and the content of the backup.
 
     `downtime` allows it if the other managers have no quorum while this engine is off. Raises Refused if the managers
@@ -106,7 +108,7 @@ def make(context: Context, *, downtime: bool = False, timeout: float = _STABLE) 
 
 def _copy_state(context: Context, timeout: float) -> bytes:
     """Restart the engine, and return the copy that `agent boot` made meanwhile."""
-    request, copy = wish_path(context), copy_path(context)
+    request, copy = request_path(context), copy_path(context)
     if os.path.exists(copy):
         os.unlink(copy)
     replace_file(request, "", lasting=False)
@@ -170,7 +172,7 @@ def read_state(archive: bytes, name: str) -> str:
         return file.read().decode("utf-8", "replace") if file else ""
 
 
-def back_up(context: Context, *, downtime: bool = False, timeout: float = _STABLE) -> Backup:
+def back_up(context: Context, *, downtime: bool = False, timeout: float = _STABLE_TIMEOUT) -> Backup:
     """Make a backup and store it. Returns its description. The arguments and errors are those of `make`.
 
     Raises Refused before the engine restarts if backups cannot be stored.
@@ -241,7 +243,7 @@ def _appoint(context: Context, control: Control, settings: BackupSettings) -> Co
     now, run = context.clock.wall(), control["backup_run"] or {}
     last = last_backup_time(control) or context.engine.swarm().get("CreatedAt")
     period = settings["every"] or 0
-    pause = max(_PATIENCE, min(_AGAIN, period)) if run.get("begun") else _PATIENCE
+    pause = max(_APPOINTMENT_TTL, min(_RETRY_INTERVAL, period)) if run.get("begun") else _APPOINTMENT_TTL
     # Two clocks may differ, and a time in the future must not cause one backup after the other.
     if abs(now - (parse_stamp(last) or 0.0)) < period or (run and seconds_since(run.get("at"), now) < pause):
         return control

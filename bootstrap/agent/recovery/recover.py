@@ -43,10 +43,10 @@ from bootstrap.agent.store.swarm import SwarmStore
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.this_node import Local, observe
 
-_FORCE = 120.0  # seconds for `swarm init`, which first stops the containers of this node's tasks
-_START = 60.0  # seconds in which a restarted engine answers
+_INIT_TIMEOUT = 120.0  # seconds for `swarm init`, which first stops the containers of this node's tasks
+_START_TIMEOUT = 60.0  # seconds in which a restarted engine answers
 _STATE = "docker-state.json"  # in the swarm directory: how the engine starts its swarm node
-_LINES = "5000"  # of the engine's journal: without a leader, it writes some hundred in an hour
+_JOURNAL_LINES = "5000"  # of the engine's journal: without a leader, it writes some hundred in an hour
 _LOG_END = re.compile(
     r"\[logterm: (?P<term>\d+), index: (?P<index>\d+)|lastindex: (?P<last>\d+), lastterm: (?P<in>\d+)"
 )
@@ -78,7 +78,7 @@ def _read_journal() -> dict[str, Any]:
 
     The end is only known after the first election without a majority, some seconds later.
     """
-    query = ["journalctl", "--unit", dockerd.UNIT, "--lines", _LINES, "--output", "short-iso", "--no-pager"]
+    query = ["journalctl", "--unit", dockerd.UNIT, "--lines", _JOURNAL_LINES, "--output", "short-iso", "--no-pager"]
     log_end: dict[str, Any] = {"term": 0, "index": 0, "led": ""}
     for line in dockerd.run(query).stdout.splitlines():
         if " elected leader " in line:
@@ -200,7 +200,7 @@ def create_cluster(context: Context, me: Machine, key: str = "") -> None:
     }  # fmt: skip
     log(f"swarm init --force-new-cluster on {me.address}")
     reach("recover.force")
-    usual, context.engine.deadline = context.engine.deadline, _FORCE
+    usual, context.engine.deadline = context.engine.deadline, _INIT_TIMEOUT
     try:
         context.engine.request("POST", "/swarm/init", body)
     finally:
@@ -260,7 +260,7 @@ def _saved_state(context: Context) -> str:
 
 def _observe_patiently(context: Context) -> Local:
     """The engine's state. If it does not run, it is started."""
-    end = context.clock.now() + _START
+    end = context.clock.now() + _START_TIMEOUT
     if context.service.state() in ("inactive", "failed"):  # failed: systemd had to kill it
         context.service.restart()
     while True:

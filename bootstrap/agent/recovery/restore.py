@@ -42,7 +42,7 @@ from . import recover
 from .backup import unpack
 
 _OF_INVENTORY = ("machines", "managers_target", "pools", "timers", "rotate_every", "backup")
-_JOIN = 240.0  # seconds to join, and to take over the lead
+_JOIN_TIMEOUT = 240.0  # seconds to join, and to take over the lead
 
 
 def restore(context: Context, content: bytes, key: str = "") -> Restored:
@@ -201,7 +201,7 @@ def _list_members(context: Context) -> list[str]:
 
 def _repeat(context: Context, why: str, step: Callable[[], bool]) -> None:
     """Repeat a step until it returns true. Errors are expected while there is no leader."""
-    end, last = context.clock.now() + _JOIN, ""
+    end, last = context.clock.now() + _JOIN_TIMEOUT, ""
     while True:
         try:
             if step():

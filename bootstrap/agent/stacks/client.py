@@ -13,7 +13,7 @@ from bootstrap.agent.protocol.requests import Deployment
 
 from . import registries
 
-_DEADLINE = 300
+_DEPLOY_TIMEOUT = 300
 # Remarks that say nothing about a stack. `restart` does have an effect, and missing digests are read from the services.
 _NOISE = re.compile(
     r"^.*--detach=false.*$|^Ignoring unsupported options: restart$"
@@ -21,7 +21,7 @@ _NOISE = re.compile(
     re.MULTILINE,
 )
 _TOO_OLD = re.compile(r"unsupported Compose file version|Unknown mode: \S+-job")
-PASSING = "stack_conflict"  # the code of an error that another attempt may not have
+TRANSIENT_CODE = "stack_conflict"  # the code of an error that another attempt may not have
 
 
 def run_client(context: Context, name: str, wanted: Deployment, resolve: str) -> list[str]:
@@ -45,11 +45,11 @@ def run_client(context: Context, name: str, wanted: Deployment, resolve: str) ->
             _write(os.path.join(config, "config.json"), registries.client_config(context, wanted["logins"]))
         environment = {**wanted["env"], **_client_environment(config)}
         done = subprocess.run(
-            [*argv, name], env=environment, capture_output=True, text=True, timeout=_DEADLINE, check=False,
+            [*argv, name], env=environment, capture_output=True, text=True, timeout=_DEPLOY_TIMEOUT, check=False,
             stdin=subprocess.DEVNULL,
         )  # fmt: skip
     except subprocess.TimeoutExpired:
-        what = f"docker stack deploy did not end within {_DEADLINE} s"
+        what = f"docker stack deploy did not end within {_DEPLOY_TIMEOUT} s"
         fix = "check that the managers reach the registries of its images, then run the same command again"
         raise AgentError(what, where=name, fix=fix, code="stack_failed") from None
     except OSError as error:
@@ -79,7 +79,7 @@ def _explain_failure(name: str, lines: list[str]) -> AgentError:
     tail = "\n".join([line for line in lines if "level=warning" not in line][-5:])
     fix, code = "correct the compose file", "stack_failed"
     if classify(tail) in ("out_of_sequence", "no_quorum"):
-        fix, code = "run the same command again", PASSING
+        fix, code = "run the same command again", TRANSIENT_CODE
     elif _TOO_OLD.search(tail):
         fix = "the file uses a key that needs a newer Docker: remove it, or upgrade the managers with `bootstrap roll`"
     return AgentError(f"docker stack deploy failed: {tail}", where=name, fix=fix, code=code)

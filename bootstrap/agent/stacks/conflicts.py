@@ -15,8 +15,8 @@ from . import record
 from .record import Service
 
 Claims = Mapping[str, Sequence[Sequence[Any]]]  # the ports of services, by name
-_RELEASE = 30.0  # seconds until swarm has freed a port
-_REMOVAL = 90.0  # seconds for the containers of a removed stack to stop
+_RELEASE_TIMEOUT = 30.0  # seconds until swarm has freed a port
+_REMOVAL_TIMEOUT = 90.0  # seconds for the containers of a removed stack to stop
 
 
 def collide(port: Sequence[Any], other: Sequence[Any]) -> bool:
@@ -47,7 +47,7 @@ def free_ports(context: Context, wanted: Claims) -> None:
     The command line has checked that the inventory gives each port to one service. Without this step, the order of
     the deployments would matter, and two services could never exchange their ports.
     """
-    end = context.clock.now() + _RELEASE
+    end = context.clock.now() + _RELEASE_TIMEOUT
     while wanted and context.clock.now() < end:
         ours = record.read_all(context.engine)
         services = context.engine.request("GET", "/services") or []
@@ -87,7 +87,7 @@ def await_old_networks(context: Context, stack: str) -> set[str]:
     After `docker stack rm`, the engine lists a removed network until its containers have stopped. Docker's client then
     does not create it, and swarm refuses the services.
     """
-    end = context.clock.now() + _REMOVAL
+    end = context.clock.now() + _REMOVAL_TIMEOUT
     while (left := list_networks(context.engine, stack)) and context.clock.now() < end:
         if not any(_has_tasks(context.engine, network) for network in left):
             break

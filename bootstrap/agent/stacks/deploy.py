@@ -16,9 +16,9 @@ from .record import Record, Service
 from .report import find_rollbacks
 
 _KINDS = ("services", "secrets", "configs", "networks")
-_UPDATE = 30  # seconds
-_MOVES = 60  # seconds
-_PAUSES = (2.0, 5.0, 10.0)  # seconds before each further attempt
+_UPDATE_TIMEOUT = 30  # seconds
+_MOVE_TIMEOUT = 60  # seconds
+_RETRY_DELAYS = (2.0, 5.0, 10.0)  # seconds before each further attempt
 
 
 def deploy(context: Context, name: str, wanted: Deployment) -> Deployed:
@@ -54,7 +54,7 @@ def _claim(engine: Engine, name: str) -> Record:
 
 def _await_moves(context: Context, name: str) -> None:
     """A deployment ends a move. If its new task is still starting, swarm may keep that one and stop one that runs."""
-    end = context.clock.now() + _MOVES
+    end = context.clock.now() + _MOVE_TIMEOUT
     while any(raw.get("Moving") for raw in record.read_services(context.engine, name)) and context.clock.now() < end:
         context.clock.sleep(1)
 
@@ -106,17 +106,17 @@ def _run(context: Context, name: str, wanted: Deployment, resolve: str, former: 
 
     It runs again only after a conflict that has passed: each attempt replaces the version to which swarm rolls back.
     """
-    pauses = list(_PAUSES)
+    pauses = list(_RETRY_DELAYS)
     while True:
         services = record.read_services(context.engine, name)
         networks = set() if services else conflicts.await_old_networks(context, name)
         try:
             return client.run_client(context, name, _keep_replicas(wanted, former, services), resolve)
         except AgentError as error:
-            if not pauses or not (networks or error.code == client.PASSING):
+            if not pauses or not (networks or error.code == client.TRANSIENT_CODE):
                 raise
             context.clock.sleep(pauses.pop(0))
-            if error.code != client.PASSING and networks <= conflicts.list_networks(context.engine, name):
+            if error.code != client.TRANSIENT_CODE and networks <= conflicts.list_networks(context.engine, name):
                 raise
             log(f"stack {name} is deployed again: {explain(error)}")
 
@@ -137,7 +137,7 @@ def _write_with_rollbacks(engine: Engine, name: str, done: Record, services: lis
 
 def _await_update(context: Context, name: str, done: Record) -> None:
     """Wait up to 30 seconds for the services' new tasks, and record the services that swarm rolls back meanwhile."""
-    end = context.clock.now() + _UPDATE
+    end = context.clock.now() + _UPDATE_TIMEOUT
     while True:
         services = record.read_services(context.engine, name)
         states = {update_state(service) for service in services}

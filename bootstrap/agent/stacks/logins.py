@@ -14,7 +14,7 @@ from .mounts import keeps_data
 from .moved import read_move, stops_together, update_state
 from .tasks import UPDATING, WANTED, read_tasks, state_of, waiting
 
-_RENEWED = 600.0  # seconds until a service whose tasks are still rejected gets another login
+_RENEW_INTERVAL = 600.0  # seconds until a service whose tasks are still rejected gets another login
 
 
 def deployed_logins(engine: Engine) -> dict[str, set[str]]:
@@ -39,7 +39,7 @@ def renew_logins(context: Context, renewed: dict[str, float], logins: Mapping[st
     late = {service["name"] for service in waiting(engine, services) if service["rejected"]}
     for service in services:
         spec = service["Spec"]
-        if spec["Name"] not in late or now - renewed.get(spec["Name"], -_RENEWED) < _RENEWED:
+        if spec["Name"] not in late or now - renewed.get(spec["Name"], -_RENEW_INTERVAL) < _RENEW_INTERVAL:
             continue
         if (registry := _find_renewable(context, service, logins)) and _is_settled(engine, service):
             renewed[spec["Name"]] = now

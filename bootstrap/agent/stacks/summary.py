@@ -20,9 +20,9 @@ from .tasks import ENDED, WANTED, Task, describe_late, error_of, state_of
 
 _MODES = {"Replicated": "replicated", "Global": "global", "ReplicatedJob": "job", "GlobalJob": "job"}
 _FAILED = ("failed", "rejected")
-_HOUR = 3600.0
-_FAILURES = 5  # the newest ones that are reported
-_LOOP = 3  # failures in one place that count as a crash loop
+_FAILURE_WINDOW = 3600.0
+_MAX_FAILURES = 5  # the newest ones that are reported
+_LOOP_FAILURES = 3  # failures in one place that count as a crash loop
 _LOOP_SECONDS = 180.0  # within this time
 
 
@@ -146,14 +146,14 @@ def _find_failed(tasks: list[Task], since: float) -> list[Task]:
 
 
 def _list_failures(tasks: list[Task], now: float) -> list[dict[str, Any]]:
-    newest = sorted(_find_failed(tasks, now - _HOUR), key=_ended_at)[-_FAILURES:]
+    newest = sorted(_find_failed(tasks, now - _FAILURE_WINDOW), key=_ended_at)[-_MAX_FAILURES:]
     return [{"time": _ended_at(task), "node": task.get("NodeID"), "error": error_of(task)} for task in newest]
 
 
 def is_looping(tasks: list[Task], now: float) -> bool:
     """Whether tasks have failed again and again in the last minutes. `now` is in seconds since 1970."""
     places = Counter(task.get("Slot") or task.get("NodeID") for task in _find_failed(tasks, now - _LOOP_SECONDS))
-    return max(places.values(), default=0) >= _LOOP
+    return max(places.values(), default=0) >= _LOOP_FAILURES
 
 
 def _ended_at(task: Task) -> str:

@@ -20,9 +20,9 @@ UPDATING = ("updating", "rollback_started")
 _PAUSED = ("paused", "rollback_paused")
 _BAD = ("failed", "rejected", "orphaned")
 _NOT_RESTARTED = "its task has ended without an error, and its restart policy does not start it again"
-_LONGEST = 200  # characters of an error
-_START = 60  # those of them that are from its start
-_SOON = 600  # seconds within which a second failure in the same place shows that the service is the cause
+_MAX_CHARS = 200  # characters of an error
+_HEAD_CHARS = 60  # those of them that are from its start
+_REPEAT_WINDOW = 600  # seconds within which a second failure in the same place shows that the service is the cause
 
 
 def waiting(engine: Engine, services: list[Service]) -> list[LateService]:
@@ -92,7 +92,7 @@ def _fails_again(ended: list[Task]) -> bool:
         return state_of(last) == "rejected"
     if _restart_condition(last.get("Spec")) == "none":
         return True
-    return len(ended) > 1 and state_of(ended[-2]) in _BAD and _seconds_between(ended[-2], last) < _SOON
+    return len(ended) > 1 and state_of(ended[-2]) in _BAD and _seconds_between(ended[-2], last) < _REPEAT_WINDOW
 
 
 def _seconds_between(first: Task, second: Task) -> float:
@@ -115,7 +115,7 @@ def error_of(task: Task) -> str:
     """The error of a task in one short line, without secrets. Docker puts the cause last, so a long one loses its middle."""
     status = task.get("Status") or {}
     text = redact(" ".join(str(status.get("Err") or status.get("Message") or state_of(task)).split()))
-    return text if len(text) <= _LONGEST else f"{text[:_START]} ... {text[_START + 5 - _LONGEST :]}"
+    return text if len(text) <= _MAX_CHARS else f"{text[:_HEAD_CHARS]} ... {text[_HEAD_CHARS + 5 - _MAX_CHARS :]}"
 
 
 def _find_complete(tasks: list[Task]) -> list[str]:

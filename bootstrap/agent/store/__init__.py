@@ -12,7 +12,7 @@ from bootstrap.agent.protocol.report import Beat, Generation
 
 Event = dict[str, Any]  # see `new_event`
 NO_GENERATION: Generation = 0  # there is no control object
-_LONGEST = 300  # characters of a detail
+_MAX_DETAIL_CHARS = 300  # characters of a detail
 
 
 def new_event(
@@ -28,7 +28,7 @@ def new_event(
     stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(now)) + f".{int(now % 1 * 1e6):06d}Z"
     return {
         "time": stamp, "who": redact(who), "what": redact(what), "node": node, "epoch": int(epoch),
-        "outcome": outcome, "detail": redact(detail)[:_LONGEST], "id": os.urandom(8).hex(),
+        "outcome": outcome, "detail": redact(detail)[:_MAX_DETAIL_CHARS], "id": os.urandom(8).hex(),
     }  # fmt: skip
 
 

@@ -38,8 +38,8 @@ from bootstrap.agent.protocol.report import Generation
 
 from . import ControlStore, StaleWrite, StoreUnavailable
 
-_LONGEST_PAUSE = 0.4  # seconds between two attempts to write the object
-_REMEMBERED = 200  # number of removed node IDs that are kept
+_MAX_BACKOFF = 0.4  # seconds between two attempts to write the object
+_MAX_REMOVED = 200  # number of removed node IDs that are kept
 _NEXT: dict[Phase, set[Phase]] = {
     ABSENT: set(),
     EMPTY: {EMPTY, CLAIMED, DESTROYED},
@@ -157,7 +157,7 @@ def forget(control: Control, node_id: str, held: Mapping[str, Held] | None = Non
     """
     seats = {key: seat for key, seat in control["seats"].items() if seat["node_id"] != node_id}
     removed = [key for key in control["removed"] if key != node_id] + [node_id]
-    return keep_availability({**control, "seats": seats, "removed": removed[-_REMEMBERED:]}, held or {})
+    return keep_availability({**control, "seats": seats, "removed": removed[-_MAX_REMOVED:]}, held or {})
 
 
 def keep_availability(control: Control, held: Mapping[str, Held]) -> Control:
@@ -279,7 +279,7 @@ def _list_manager_ids(control: Control) -> set[str]:
 def _without(control: Control, node_id: str, more: Set[str]) -> list[str]:
     """The IDs of removed nodes with those in `more`, without `node_id`."""
     before = control["removed"]
-    return [key for key in (*before, *sorted(more - set(before))) if key != node_id][-_REMEMBERED:]
+    return [key for key in (*before, *sorted(more - set(before))) if key != node_id][-_MAX_REMOVED:]
 
 
 def begin_rotation(control: Control, lease: RotationLease, instead_of: str = "") -> Control:
@@ -306,7 +306,7 @@ def swap(
     why = ""
     for attempt in range(attempts):
         if attempt > 1:
-            sleep(random.uniform(0, min(_LONGEST_PAUSE, 0.05 * 2**attempt)))  # noqa: S311 - jitter
+            sleep(random.uniform(0, min(_MAX_BACKOFF, 0.05 * 2**attempt)))  # noqa: S311 - jitter
         control, generation = store.read()
         wanted = change(copy.deepcopy(control))
         if wanted == control:

@@ -19,9 +19,9 @@ from . import NO_GENERATION, Event, StaleWrite, Store, StoreUnavailable
 # Workers have only worker/ mounted, read-only. The modes protect the other folders a second time.
 _FOLDERS = {"control": 0o755, "worker": 0o750, "manager": 0o700, "audit": 0o700, "health": 0o700}
 _FILES = {"control": 0o644, "worker": 0o644, "manager": 0o600, "audit": 0o600, "health": 0o600}
-_DEAD = 5.0  # seconds after which a temporary file is deleted if its process is gone
-_OLD = 600.0  # and in any case
-KEPT = 5000  # number of events that are kept: about a month of a busy cluster, at most 20 MB
+_ORPHAN_TTL = 5.0  # seconds after which a temporary file is deleted if its process is gone
+_TEMPORARY_TTL = 600.0  # and in any case
+MAX_EVENTS = 5000  # number of events that are kept: about a month of a busy cluster, at most 20 MB
 _STAGED = re.compile(r"\.(\d+)\.[0-9a-f]{12}")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 
@@ -30,7 +30,7 @@ class DirectoryStore(Store):
     """`control/control.N.json`, of which the highest N counts; `ROLE/NAME.VERSION` for secrets; `audit/TIME-ID.json`.
 
     Files are never overwritten, except `health/INSTANCE.json`. Old control objects are kept: if one were deleted,
-    a writer that was frozen in the meantime could create it again. Of the events, the newest `KEPT` are kept.
+    a writer that was frozen in the meantime could create it again. Of the events, the newest `MAX_EVENTS` are kept.
     """
 
     reads_are_cheap = True
@@ -78,7 +78,7 @@ class DirectoryStore(Store):
         text = json.dumps(event, sort_keys=True) + "\n"
         if not self._create("audit", name, text):
             raise StoreUnavailable(f"the event {name} already exists", where=self._path)
-        for old in sorted(self._names("audit"))[:-KEPT]:
+        for old in sorted(self._names("audit"))[:-MAX_EVENTS]:
             self._forget("audit", old)
 
     def events(self) -> list[Event]:
@@ -266,7 +266,7 @@ def _is_left_over(entry: os.DirEntry[str], now: float) -> bool:
     if not staged:
         return False
     age = now - entry.stat().st_mtime
-    return age >= _OLD or (age >= _DEAD and not os.path.exists(f"/proc/{staged[1]}"))
+    return age >= _TEMPORARY_TTL or (age >= _ORPHAN_TTL and not os.path.exists(f"/proc/{staged[1]}"))
 
 
 def _make_folder(path: str, mode: int) -> None:

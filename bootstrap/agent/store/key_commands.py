@@ -19,10 +19,10 @@ from . import StoreUnavailable
 if TYPE_CHECKING:
     import subprocess
 
-DEADLINE = 30.0  # seconds for one command
-_PAUSE = 0.05
-_LONGEST = 1 << 16  # bytes of output that are read
-_KEPT = 5  # keys: a manager that was off while the key was rotated needs an earlier one
+COMMAND_TIMEOUT = 30.0  # seconds for one command
+_POLL_INTERVAL = 0.05
+_MAX_OUTPUT_BYTES = 1 << 16  # bytes of output that are read
+_KEPT_KEYS = 5  # keys: a manager that was off while the key was rotated needs an earlier one
 _KEY = re.compile(r"SWMKEY-\d+-[0-9A-Za-z+/=]+")
 _ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
 
@@ -59,7 +59,7 @@ class KeyCommands:
             earlier = [other for other in self.load() if other != key]
         except CommandFailed:  # nothing is stored yet
             earlier = []
-        self._run("save", "".join(f"{other}\n" for other in [key, *earlier][:_KEPT]))
+        self._run("save", "".join(f"{other}\n" for other in [key, *earlier][:_KEPT_KEYS]))
         if key not in self.load():
             raise CommandFailed("load", "it does not print the key that `save` has just stored")
 
@@ -74,10 +74,10 @@ class KeyCommands:
         except OSError as error:
             raise CommandFailed(name, f"it does not start: {error.strerror}") from None
         with process:
-            output = _output_of(process, text, time.monotonic() + DEADLINE)
+            output = _output_of(process, text, time.monotonic() + COMMAND_TIMEOUT)
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)
-                raise CommandFailed(name, f"it did not end within {DEADLINE:g} s, or printed too much")
+                raise CommandFailed(name, f"it did not end within {COMMAND_TIMEOUT:g} s, or printed too much")
         if process.returncode:
             last = (output.strip().splitlines() or ["it printed nothing"])[-1]
             raise CommandFailed(name, f"it failed with exit code {process.returncode}: {last}")
@@ -91,12 +91,12 @@ def _output_of(process: subprocess.Popen[bytes], text: str, until: float) -> str
         stdin.write(text.encode())
     stdin.close()
     output, closed = b"", False
-    while time.monotonic() < until and len(output) <= _LONGEST:
-        if not closed and select.select([stdout], [], [], _PAUSE)[0]:
-            part = os.read(stdout.fileno(), _LONGEST)
+    while time.monotonic() < until and len(output) <= _MAX_OUTPUT_BYTES:
+        if not closed and select.select([stdout], [], [], _POLL_INTERVAL)[0]:
+            part = os.read(stdout.fileno(), _MAX_OUTPUT_BYTES)
             output, closed = output + part, not part
         elif process.poll() is not None:
             break
         elif closed:
-            time.sleep(_PAUSE)
+            time.sleep(_POLL_INTERVAL)
     return output.decode("utf-8", "replace")

@@ -17,7 +17,7 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _VERSION = re.compile(r"[0-9]{1,9}")
 
 
-class Doors(Protocol):
+class CloudStores(Protocol):
     """The calls to one cloud. A node makes them with its own identity, the command line with the cloud's SDK.
 
     Each raises StoreUnavailable if there is no usable answer. After a write, the outcome is then unknown. A tag
@@ -52,7 +52,7 @@ class Doors(Protocol):
 class ObjectStore(Store):
     """Keeps `CLUSTER/control/cluster.json`, `CLUSTER/audit/…`, `CLUSTER/health/…` and `CLUSTER/backup/…`."""
 
-    def __init__(self, doors: Doors, cluster: str) -> None:
+    def __init__(self, doors: CloudStores, cluster: str) -> None:
         self._doors, self._cluster = doors, cluster
 
     def read(self) -> tuple[Control, Generation]:

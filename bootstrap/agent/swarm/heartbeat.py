@@ -18,12 +18,16 @@ from bootstrap.agent.files import read_file, replace_file
 from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.this_node import Local
 
-_MEMORY = 10  # health windows for which a stop of the raft node counts: ten minutes in production
-_PATIENCE = 4.5  # pauses between samples until a report is too old: 45 seconds in production, less than a window
-_RESTARTS = 2  # a single restart may be a crash that healed, and then a whole window without another one follows
-_ROOM = 2 << 30  # bytes
+_STOP_WINDOWS = 10  # health windows for which a stop of the raft node counts: ten minutes in production
+_MAX_SILENT_SAMPLES = (
+    4.5  # pauses between samples until a report is too old: 45 seconds in production, less than a window
+)
+_UNHEALTHY_RESTARTS = (
+    2  # a single restart may be a crash that healed, and then a whole window without another one follows
+)
+_MIN_FREE_BYTES = 2 << 30  # bytes
 _CONTAINERD = "/var/lib/containerd"
-_BREATH = 1.0  # minimum number of seconds between two reports
+_MIN_BEAT_INTERVAL = 1.0  # minimum number of seconds between two reports
 
 
 def disk(path: str) -> tuple[int, int]:
@@ -55,7 +59,7 @@ def is_full(free: int, total: int) -> bool:
 
 
 def _needed_room(total: int) -> int:
-    return min(_ROOM, total // 10)
+    return min(_MIN_FREE_BYTES, total // 10)
 
 
 def note_restart(context: Context) -> None:
@@ -89,7 +93,7 @@ class Heartbeat:
 
     def observe(self, instance: str, local: Local, stable: float) -> None:
         """Take over the engine's current state; `stable` is the length of the health window in seconds."""
-        self._instance, self._memory, self._version = instance, _MEMORY * stable, local.engine or self._version
+        self._instance, self._memory, self._version = instance, _STOP_WINDOWS * stable, local.engine or self._version
         serves = local.state == "active" and local.control_available
         engine = _read_engine_pid(self._context)
         meant = engine != self._engine and engine == read_file(_restart_note(self._context))
@@ -111,7 +115,7 @@ class Heartbeat:
     def beat(self) -> None:
         """Send a report, at most once per second. If that fails, the other managers see that this one is silent."""
         now = self._context.clock.now()
-        if not self._instance or now - self._last_beat < _BREATH:
+        if not self._instance or now - self._last_beat < _MIN_BEAT_INTERVAL:
             return
         while self._stops and self._stops[0] < now - self._memory:
             self._stops.popleft()
@@ -132,7 +136,7 @@ class Heartbeats:
     """The managers' reports. Their age is measured with this machine's own clock, since others may be wrong."""
 
     def __init__(self, pause: float) -> None:
-        self._patience = _PATIENCE * pause
+        self._patience = _MAX_SILENT_SAMPLES * pause
         self._heard: dict[str, tuple[Mapping[str, Any], float]] = {}
 
     def update(self, now: float, beats: Mapping[str, Mapping[str, Any]]) -> None:
@@ -160,7 +164,7 @@ class Heartbeats:
             return "its agent sends reports of an unknown form"
         if is_full(free, total):
             return f"its disk is full: {free >> 20} of {total >> 20} MiB are free"
-        return f"its raft node stopped {stops} times recently" if stops >= _RESTARTS else ""
+        return f"its raft node stopped {stops} times recently" if stops >= _UNHEALTHY_RESTARTS else ""
 
     def has_only_full_disk(self, instance: str, now: float) -> bool:
         """True if the manager's only problem is a full disk: it recovers by itself when there is room again."""

@@ -28,7 +28,7 @@ from bootstrap.agent.store import control as rules
 
 from . import nodes
 
-TERM = 120.0  # seconds without a renewal after which the holder counts as dead
+LEASE_TTL = 120.0  # seconds without a renewal after which the holder counts as dead
 # After these errors the change was certainly not made. After any other error it may still be made later.
 _CERTAIN = ("out_of_sequence", "quorum_guard", "not_found", "not_manager", "not_in_swarm")
 
@@ -58,7 +58,7 @@ class Lease:
     def renew(self) -> None:
         """Renew the lease if a quarter of its term has passed. Raises Refused if it was ended."""
         stored = self._context.clock.now()
-        if stored - self._renewed < TERM / 4:
+        if stored - self._renewed < LEASE_TTL / 4:
             self.check()
             return
         self._swap(lambda stored: rules.renew_change(stored, self._id))
@@ -109,7 +109,7 @@ class LeaseBreaker:
         lease, stored = control["change"], self._context.clock.now()
         if lease != self._seen[0]:
             self._seen = (lease, stored)
-        if lease and (lease.get("broken") or stored - self._seen[1] >= TERM):
+        if lease and (lease.get("broken") or stored - self._seen[1] >= LEASE_TTL):
             self._end(lease, own_id)
 
     def _end(self, lease: ChangeLease, own_id: str) -> None:

@@ -32,9 +32,9 @@ APPLIED = "bootstrap.availability"  # the availability that the leader set last:
 # While tasks are moved off a paused node: its earlier availability and a time, such as `active:1767225600`.
 EMPTYING = "bootstrap.emptying"
 POOL_KEYS = "bootstrap.pool-labels"  # the labels that came from the pool, to remove them if the pool drops them
-_ELECTION = 60.0  # seconds in which the managers elect a leader
-_VERSIONS = 10  # of the agent that the label of a node lists at most
-_TRIES = 50  # each conflict means that another writer succeeded, and as many may remove nodes in parallel
+_ELECTION_TIMEOUT = 60.0  # seconds in which the managers elect a leader
+_MAX_VERSIONS = 10  # of the agent that the label of a node lists at most
+_MAX_TRIES = 50  # each conflict means that another writer succeeded, and as many may remove nodes in parallel
 _RUNNING = ("new", "allocated", "pending", "assigned", "accepted", "preparing", "ready", "starting", "running")
 Machines = Optional[dict[str, Machine]]  # None: the provider gave no answer
 
@@ -128,14 +128,14 @@ def change(engine: Engine, node_id: str, edit: Callable[[dict[str, Any]], object
 
     With `version`, the change is only made if the node still has that version; else EngineError is raised.
     """
-    for attempt in range(_TRIES):
+    for attempt in range(_MAX_TRIES):
         raw = engine.request("GET", f"/nodes/{node_id}")
         spec = json.loads(json.dumps(raw["Spec"]))
         edit(spec)
         try:
             update(engine, node_id, version or raw["Version"]["Index"], spec)
         except EngineError as error:
-            if error.kind != "out_of_sequence" or version or attempt == _TRIES - 1:
+            if error.kind != "out_of_sequence" or version or attempt == _MAX_TRIES - 1:
                 raise
         else:
             return
@@ -143,7 +143,7 @@ def change(engine: Engine, node_id: str, edit: Callable[[dict[str, Any]], object
 
 def ask_leader(clock: Clock, ask: Callable[[], T]) -> T:
     """What `ask` returns. It is repeated while the managers elect a leader."""
-    end = clock.now() + _ELECTION
+    end = clock.now() + _ELECTION_TIMEOUT
     while True:
         try:
             return ask()
@@ -190,7 +190,7 @@ def record_agent(engine: Engine, node_id: str, version: str) -> None:
     earlier = agent_versions(parse(engine.request("GET", f"/nodes/{node_id}")))
 
     def edit(spec: dict[str, Any]) -> None:
-        versions = list(dict.fromkeys([version, *earlier]))[:_VERSIONS]
+        versions = list(dict.fromkeys([version, *earlier]))[:_MAX_VERSIONS]
         spec["Labels"] = {**(spec.get("Labels") or {}), LABEL_AGENT: ",".join(versions)}
 
     change(engine, node_id, edit)

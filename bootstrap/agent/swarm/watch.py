@@ -19,7 +19,7 @@ from . import nodes
 from .heartbeat import Heartbeat, Heartbeats
 from .nodes import Machines, Node, identify
 
-SAMPLES = 6  # minimum number of samples in a window
+MIN_SAMPLES = 6  # minimum number of samples in a window
 
 
 class History:
@@ -37,7 +37,7 @@ class History:
     @property
     def pause(self) -> float:
         """Seconds between two samples, so that a window has enough of them."""
-        return self.window / SAMPLES
+        return self.window / MIN_SAMPLES
 
     def is_due(self, now: float) -> bool:
         return now - self._looked >= self.pause
@@ -85,7 +85,7 @@ class History:
     def stable(self, now: float) -> frozenset[str]:
         """Managers that were reachable, ready and not ailing in every sample; none until the window is full."""
         recent = [sample for sample in self._samples if sample[0] >= now - self.window - self.pause / 2]
-        if len(recent) < SAMPLES or now - recent[0][0] < self.window - self.pause:
+        if len(recent) < MIN_SAMPLES or now - recent[0][0] < self.window - self.pause:
             return frozenset()
         return frozenset.intersection(*(healthy for _, healthy in recent))
 

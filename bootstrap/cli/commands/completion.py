@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 from click.shell_completion import get_completion_class
 
-from bootstrap.cli.options import COMPLETE, verb
+from bootstrap.cli.options import COMPLETE_VARIABLE, verb
 from bootstrap.cli.run import Run
 
 
@@ -18,6 +18,6 @@ def command(context: click.Context, shell: str) -> None:
     kind = get_completion_class(shell)
     if kind is None:
         raise click.UsageError(f"no completion for {shell}")
-    completion = kind(context.find_root().command, {}, "bootstrap", COMPLETE)
+    completion = kind(context.find_root().command, {}, "bootstrap", COMPLETE_VARIABLE)
     script = completion.source_template % completion.source_vars()  # source() would first run bash to get its version
     run.emit({"shell": shell, "script": script}, script)

@@ -26,9 +26,9 @@ from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.model.status import NodeStatus, Status
-from bootstrap.providers.base import Instance, SshWay
+from bootstrap.providers.base import Instance, SshTarget
 
-PATIENCE = 3.0  # seconds for a manager's sshd to accept a connection
+CONNECT_TIMEOUT = 3.0  # seconds for a manager's sshd to accept a connection
 
 
 @verb(examples=["bootstrap context prod.yml", "docker --context prod node ls"])
@@ -77,7 +77,7 @@ def _make(session: Session) -> dict[str, Any]:
     }
 
 
-def _ways(session: Session, instances: Sequence[Instance]) -> dict[str, SshWay]:
+def _ways(session: Session, instances: Sequence[Instance]) -> dict[str, SshTarget]:
     """How to reach each running manager. A manager without a host key has only started to boot and is left out."""
     ways, failure = {}, None
     for instance in instances:
@@ -91,7 +91,7 @@ def _ways(session: Session, instances: Sequence[Instance]) -> dict[str, SshWay]:
     return ways
 
 
-def _chosen(document: Status, ways: dict[str, SshWay], file: str) -> NodeStatus:
+def _chosen(document: Status, ways: dict[str, SshTarget], file: str) -> NodeStatus:
     """The leader, or another manager that accepts connections from this machine."""
     for node in _candidates(document, ways):
         if answers(ways[node["hostname"]]):
@@ -102,13 +102,13 @@ def _chosen(document: Status, ways: dict[str, SshWay], file: str) -> NodeStatus:
     raise BootstrapError(f"no manager can be reached: {reason}", where=document["cluster"], fix=fix, code="no_manager")
 
 
-def _candidates(document: Status, ways: dict[str, SshWay]) -> Iterator[NodeStatus]:
+def _candidates(document: Status, ways: dict[str, SshTarget]) -> Iterator[NodeStatus]:
     for node in sorted(document["nodes"], key=lambda node: (not node["leader"], node["hostname"])):
         if node["reachability"] == "reachable" and node["state"] == "ready" and node["hostname"] in ways:
             yield node
 
 
-def answers(way: SshWay) -> bool:
+def answers(way: SshTarget) -> bool:
     """Whether the machine, or the first jump host on the way to it, accepts connections.
 
     A proxy program is assumed to work.
@@ -118,7 +118,7 @@ def answers(way: SshWay) -> bool:
     if way.proxy:
         return True
     try:
-        socket.create_connection((way.address, way.port), timeout=PATIENCE).close()
+        socket.create_connection((way.address, way.port), timeout=CONNECT_TIMEOUT).close()
     except OSError:
         return False
     return True

@@ -16,8 +16,8 @@ from bootstrap.errors import EXIT_DIFFERENT
 from bootstrap.model.finding import Finding, Outcome
 
 _COLOURS = {Outcome.OK: "green", Outcome.WARN: "yellow", Outcome.FAIL: "red"}
-MANY = 6  # hints of one group
-_LABEL = 20  # characters before the sentence
+MAX_HINTS = 6  # hints of one group
+_LABEL_WIDTH = 20  # characters before the sentence
 
 
 @verb(examples=["bootstrap doctor prod.yml"])
@@ -55,13 +55,13 @@ def _groups(findings: Sequence[Finding]) -> Iterator[list[Finding]]:
 
 def _shown(group: Sequence[Finding], room: int) -> Iterator[str]:
     first = group[0]
-    head = click.style(f"{first.result:<5}", fg=_COLOURS[first.result]) + f"{first.id:<{_LABEL - 5}}"
+    head = click.style(f"{first.result:<5}", fg=_COLOURS[first.result]) + f"{first.id:<{_LABEL_WIDTH - 5}}"
     yield from _indented(_sentence(group), room, head)
     fixes = list(dict.fromkeys(finding.fix for finding in group if finding.fix))
-    for fix in fixes[:MANY]:  # similar problems have different hints, because each command names its node
-        yield from _indented(fix, room, " " * (_LABEL + 2))
-    if len(fixes) > MANY:
-        yield " " * (_LABEL + 2) + f"and {len(fixes) - MANY} more of these"
+    for fix in fixes[:MAX_HINTS]:  # similar problems have different hints, because each command names its node
+        yield from _indented(fix, room, " " * (_LABEL_WIDTH + 2))
+    if len(fixes) > MAX_HINTS:
+        yield " " * (_LABEL_WIDTH + 2) + f"and {len(fixes) - MAX_HINTS} more of these"
 
 
 def _sentence(group: Sequence[Finding]) -> str:

@@ -21,7 +21,7 @@ from ruamel.yaml.error import YAMLError
 
 from bootstrap import __version__
 from bootstrap.agent.protocol.names import AGENT_CONFIG
-from bootstrap.cli.commands.logs import BOOTING, JOINING
+from bootstrap.cli.commands.logs import BOOT_LOGS, JOIN_LOGS
 from bootstrap.cli.new_file import new_file
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
@@ -35,15 +35,15 @@ from bootstrap.inventory.redaction import SECRET
 from bootstrap.inventory.source import Unreadable, read_inventory
 from bootstrap.model.cluster import Cluster, Stack
 from bootstrap.providers.base import Instance
-from bootstrap.remote.agent import COMMAND
+from bootstrap.remote.agent import AGENT_COMMAND
 from bootstrap.remote.background import ask_all
 
-LARGEST = 256 * 1024  # characters of one text; the end of a log matters most
-DEADLINE = 20.0  # seconds for one command on a node
+MAX_PART_LENGTH = 256 * 1024  # characters of one text; the end of a log matters most
+COMMAND_TIMEOUT = 20.0  # seconds for one command on a node
 SOURCES = {
-    **JOINING,
-    **BOOTING,
-    "agent-status": (*COMMAND, "status", "--local", "--json"),
+    **JOIN_LOGS,
+    **BOOT_LOGS,
+    "agent-status": (*AGENT_COMMAND, "status", "--local", "--json"),
     "agent-config": ("cat", AGENT_CONFIG),
     "docker-info": ("docker", "info"),
     "docker-version": ("docker", "version"),
@@ -55,9 +55,9 @@ SOURCES = {
     "kernel": ("dmesg", "--level=err,crit,alert,emerg"),
 }
 # Inventory keys whose values are secret.
-PRIVATE = frozenset({"env", "password", "secret", "token", "unlock_key", "registries", "proxy"})
-PRIVATE_ENDS = ("password", "secret", "token")  # such as `splunk-token`, an option of a log driver
-SHORTEST = 5  # characters: a shorter value would also match parts of ordinary words
+PRIVATE_KEYS = frozenset({"env", "password", "secret", "token", "unlock_key", "registries", "proxy"})
+PRIVATE_SUFFIXES = ("password", "secret", "token")  # such as `splunk-token`, an option of a log driver
+MIN_SECRET_LENGTH = 5  # characters: a shorter value would also match parts of ordinary words
 
 
 @verb(examples=["bootstrap dump prod.yml --to report.tar.gz"])
@@ -118,7 +118,9 @@ class Archive:
     def add(self, name: str, text: str) -> None:
         """Add a part. It is redacted before it is shortened, so the cut cannot leave half of a secret."""
         clean = self.redact(text)
-        self.parts[name] = clean if len(clean) <= LARGEST else f"[the beginning is omitted]\n{clean[-LARGEST:]}"
+        self.parts[name] = (
+            clean if len(clean) <= MAX_PART_LENGTH else f"[the beginning is omitted]\n{clean[-MAX_PART_LENGTH:]}"
+        )
 
     def write(self, target: Path, folder: str) -> None:
         """Write a tar.gz that only its owner can read. BootstrapError if the file exists or cannot be written."""
@@ -159,10 +161,10 @@ def read_sources(session: Session, instance: Instance) -> Iterator[tuple[str, st
     A source that fails contains its error. BootstrapError if the machine does not run commands.
     """
     runner = session.runner(instance)
-    runner.run(["true"], timeout=DEADLINE)
+    runner.run(["true"], timeout=COMMAND_TIMEOUT)
     for title, argv in SOURCES.items():
         try:
-            result = runner.run(argv, timeout=DEADLINE)
+            result = runner.run(argv, timeout=COMMAND_TIMEOUT)
         except BootstrapError as error:
             yield title, f"{error}\n"
             continue
@@ -214,7 +216,7 @@ class Redactor:
     """Removes the given values, and everything that looks like a secret."""
 
     def __init__(self, values: Iterable[str]) -> None:
-        self._values = sorted({value for value in values if len(value) >= SHORTEST}, key=len, reverse=True)
+        self._values = sorted({value for value in values if len(value) >= MIN_SECRET_LENGTH}, key=len, reverse=True)
 
     def __call__(self, text: str) -> str:
         """The text with secrets replaced by REDACTED."""
@@ -260,7 +262,7 @@ def private_values(raw: Any) -> Iterator[str]:
 
 
 def _is_private(key: object) -> bool:
-    return key in PRIVATE or str(key).lower().endswith(PRIVATE_ENDS)
+    return key in PRIVATE_KEYS or str(key).lower().endswith(PRIVATE_SUFFIXES)
 
 
 def _hidden(raw: Any, *, private: bool = False) -> Any:

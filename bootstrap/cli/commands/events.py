@@ -15,7 +15,7 @@ from bootstrap.cli.show.plan import plain
 from bootstrap.cli.show.tables import Column, table, width
 from bootstrap.core.session import Session
 
-POLL = 1.0  # seconds between two requests with --follow
+POLL_INTERVAL = 1.0  # seconds between two requests with --follow
 COLUMNS = (
     Column("TIME"),
     Column("WHO"),
@@ -60,7 +60,7 @@ def _follow(run: Run, session: Session, oldest: str, shown: set[Any]) -> None:
             if _key(event) not in shown:
                 run.put(as_line(event))
                 shown.add(_key(event))
-        run.sleep(POLL)
+        run.sleep(POLL_INTERVAL)
 
 
 def _key(event: Mapping[str, Any]) -> tuple[Any, Any]:

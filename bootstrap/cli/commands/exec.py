@@ -21,8 +21,8 @@ from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Instance
 from bootstrap.remote.runner import Result, Runner, Stoppable
 
-UNREACHED = 255  # the same exit code as ssh
-WAKE = 0.1  # seconds between two checks for a signal
+EXIT_UNREACHABLE = 255  # the same exit code as ssh
+SIGNAL_INTERVAL = 0.1  # seconds between two checks for a signal
 
 
 @verb(passes=True, options_metavar="[OPTIONS]", examples=["bootstrap exec prod.yml --role worker -- uptime"])
@@ -155,7 +155,7 @@ class ParallelCommand:
                 self._stop()
                 raise KeyboardInterrupt
             try:
-                instance, result = self._ended.get(timeout=WAKE)
+                instance, result = self._ended.get(timeout=SIGNAL_INTERVAL)
             except Empty:
                 continue
             if isinstance(result, BaseException):
@@ -186,9 +186,9 @@ class ParallelCommand:
         try:
             runner = self._running[instance.id] = self._session.runner(instance)
             if self._stopped.is_set():  # checked after the runner is registered, so `_stop` misses none
-                return Result(UNREACHED)
+                return Result(EXIT_UNREACHABLE)
             return runner.run(self._argv, timeout=pool.timeouts.command)
         except BootstrapError as error:
-            return Result(UNREACHED, "", f"{error}\n")
+            return Result(EXIT_UNREACHABLE, "", f"{error}\n")
         finally:
             self._running.pop(instance.id, None)

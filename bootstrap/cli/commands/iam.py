@@ -10,9 +10,9 @@ import click
 from bootstrap.cli.options import file_argument, verb
 from bootstrap.cli.run import Run
 from bootstrap.errors import UsageError
-from bootstrap.providers.base import Permitting
+from bootstrap.providers.base import HasPolicies
 
-WHOSE = {
+POLICY_PURPOSES = {
     "operator": "for you, the user of `bootstrap`",
     "disks": "also for you, because the cluster has data disks",
     "logs": "also for you, because the cluster keeps logs",
@@ -36,7 +36,7 @@ def command(run: Run, file: Path) -> None:
     """
     session = run.open(file)
     cluster = session.cluster
-    if not isinstance(session.provider, Permitting):
+    if not isinstance(session.provider, HasPolicies):
         raise UsageError(
             f"provider '{cluster.provider}' has no IAM policies",
             where=cluster.name,
@@ -46,7 +46,7 @@ def command(run: Run, file: Path) -> None:
     if run.json:
         run.emit({"cluster": cluster.name, "account": account, **documents}, "")
         return
-    for name, whose in WHOSE.items():
+    for name, whose in POLICY_PURPOSES.items():
         if name in documents:
             run.say(f"{name}: {whose}")
             run.put(json.dumps(documents[name], indent=2))

@@ -18,7 +18,7 @@ _LINES = "--lines=300"
 _JOURNAL = ("journalctl", "--no-pager", "--output=short-iso", "--boot", _LINES)
 
 # The most useful section is the last one, because it remains visible after the others have scrolled away.
-JOINING = {
+JOIN_LOGS = {
     "first boot": ("cat", "/run/bootstrap/progress"),
     "engine": (*_JOURNAL, "--unit=docker.service"),
     "joining": (
@@ -28,7 +28,7 @@ JOINING = {
         "--unit=bootstrap-agent.service",
     ),
 }
-BOOTING = {
+BOOT_LOGS = {
     "cloud-init": ("cloud-init", "status", "--long"),
     "user-data": ("tail", _LINES, "/var/log/cloud-init-output.log"),
     "journal": (*_JOURNAL, "--unit=cloud-init*", "--unit=cloud-config.service", "--unit=cloud-final.service",
@@ -88,7 +88,7 @@ def command(
 def _show_machine(run: Run, file: Path, node: str, *, boot: bool) -> None:
     session = run.open(file)
     instance = find_machine(session, node)
-    sections = _read(session.runner(instance), BOOTING if boot else JOINING)
+    sections = _read(session.runner(instance), BOOT_LOGS if boot else JOIN_LOGS)
     if not sections:
         fix = f"run `bootstrap ssh {session.cluster.file} {instance.hostname}` to look for the cause"
         raise BootstrapError("the machine has no logs of bootstrap", where=instance.hostname, fix=fix, code="no_logs")

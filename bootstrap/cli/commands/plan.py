@@ -11,7 +11,7 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
 from bootstrap.cli.stages import require_possible
 from bootstrap.errors import EXIT_DIFFERENT
-from bootstrap.swarm.refusals import OF_THE_SHELL
+from bootstrap.swarm.refusals import SHELL_REFUSALS
 
 
 @verb(examples=["bootstrap plan prod.yml", "bootstrap plan prod.yml --detailed-exitcode"])
@@ -31,7 +31,7 @@ def command(
     session = run.open(file, foreign, disks=choose_disks(use_disks, new_disks))
     run.warn(file)
     plan = session.plan_up()
-    require_possible([refusal for refusal in plan.refusals if refusal.code not in OF_THE_SHELL])
+    require_possible([refusal for refusal in plan.refusals if refusal.code not in SHELL_REFUSALS])
     for error in plan.refusals:
         run.say(f"warning: `up` refuses this plan in this shell: {error}", level="warning")
     run.emit(plans.document(plan), lambda: plans.text(plan, every=bool(run.verbose)))

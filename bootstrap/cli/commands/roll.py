@@ -14,7 +14,15 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import apply_stages, confirm_plan, make_plan, wait_until_healthy
 from bootstrap.core.operations.in_place import InPlace
-from bootstrap.core.operations.roll import NEW_MACHINES, Step, Way, find_successors, plan_roll, require_cluster, roll
+from bootstrap.core.operations.roll import (
+    NEW_MACHINES,
+    Renewer,
+    Step,
+    find_successors,
+    plan_roll,
+    require_cluster,
+    roll,
+)
 from bootstrap.core.operations.successors import describe_absence
 from bootstrap.core.operations.tasks import list_interruptions, spread_after
 from bootstrap.core.session import Session
@@ -67,7 +75,7 @@ def command(run: Run, file: Path, *, pool: str | None, in_place: bool, reboot: b
         roll_cluster(run, session, file, pool, way)
 
 
-def choose_way(cluster: Cluster, *, in_place: bool = False, reboot: bool = False) -> Way:
+def choose_way(cluster: Cluster, *, in_place: bool = False, reboot: bool = False) -> Renewer:
     """In place if the user wants it, and always for hosts that the inventory lists, because they cannot be replaced."""
     if in_place or cluster.by_hosts:
         return InPlace(explicit=in_place, reboot=reboot)
@@ -76,7 +84,7 @@ def choose_way(cluster: Cluster, *, in_place: bool = False, reboot: bool = False
     return NEW_MACHINES
 
 
-def roll_cluster(run: Run, session: Session, file: Path, pool: str | None, way: Way) -> None:
+def roll_cluster(run: Run, session: Session, file: Path, pool: str | None, way: Renewer) -> None:
     """The sequence of `roll`. After a failure or an interruption, a new run renews the other machines."""
     run.need_consent()
     run.warn(file)
@@ -104,14 +112,14 @@ def _versions(upgraded: dict[str, str]) -> str:
     return f"with engine {new}" if old == new else f"from engine {old} to {new}"
 
 
-def complete_upgrades(run: Run, session: Session, progress: Progress, way: Way) -> None:
+def complete_upgrades(run: Run, session: Session, progress: Progress, way: Renewer) -> None:
     """Complete the upgrades that an interrupted run has begun. The user has confirmed them then."""
     if isinstance(way, InPlace):
         with progress:
             progress.follow(way.complete(session, run.parallel), finish=True)
 
 
-def name_kept_engines(run: Run, way: Way) -> None:
+def name_kept_engines(run: Run, way: Renewer) -> None:
     """Say which engines stay as they are, because bootstrap did not install them."""
     if isinstance(way, InPlace) and way.kept:
         fix = "add --in-place or set `docker.version` to upgrade them"
@@ -119,7 +127,7 @@ def name_kept_engines(run: Run, way: Way) -> None:
 
 
 def renew_outdated(
-    run: Run, session: Session, progress: Progress, pool: str | None, way: Way
+    run: Run, session: Session, progress: Progress, pool: str | None, way: Renewer
 ) -> tuple[list[Step], Sequence[Instance]]:
     """Show the steps, ask for confirmation, and renew the machines. Returns the steps and the machines before them."""
     steps, before = plan_roll(session, pool, way), session.instances()
@@ -139,7 +147,7 @@ def renew_outdated(
     return steps, before
 
 
-def _consequences(session: Session, steps: Sequence[Step], way: Way) -> list[str]:
+def _consequences(session: Session, steps: Sequence[Step], way: Renewer) -> list[str]:
     """What happens to the data on the machines of the steps, and which services are interrupted."""
     names = {member.name for step in steps for member in step}
     nodes = [node for node in session.nodes() if node["hostname"] in names] if names else []
@@ -150,7 +158,9 @@ def _consequences(session: Session, steps: Sequence[Step], way: Way) -> list[str
     return [*volumes, *list_interruptions(session, absences)]
 
 
-def document(session: Session, steps: Sequence[Step], replaced: Sequence[dict[str, Any]], way: Way) -> dict[str, Any]:
+def document(
+    session: Session, steps: Sequence[Step], replaced: Sequence[dict[str, Any]], way: Renewer
+) -> dict[str, Any]:
     names = [[{"name": member.name, "why": member.why} for member in step] for step in steps]
     upgraded = way.upgraded if isinstance(way, InPlace) else []
     return {"cluster": session.cluster.name, "steps": names, "replaced": list(replaced), "upgraded": upgraded}

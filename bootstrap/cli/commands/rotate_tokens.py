@@ -12,7 +12,7 @@ from bootstrap.agent.protocol import verbs
 from bootstrap.cli.options import Duration, file_argument, option, verb
 from bootstrap.cli.run import Run
 
-ANSWER = 150.0  # seconds: another rotation may be running, and an engine without a quorum responds slowly
+ROTATE_TIMEOUT = 150.0  # seconds: another rotation may be running, and an engine without a quorum responds slowly
 
 
 @verb(examples=["bootstrap rotate-tokens prod.yml", "bootstrap -q rotate-tokens prod.yml --if-older-than 20h"])
@@ -38,7 +38,9 @@ def command(run: Run, file: Path, role: str, if_older_than: float) -> None:
     with session.managers_only():
         agent = session.ask().agent
         with session.noted("rotate-tokens" if role == "all" else f"rotate-tokens --role {role}") as step:
-            answer = agent.call(verbs.ROTATE, "--role", role, "--if-older-than", f"{if_older_than:g}", timeout=ANSWER)
+            answer = agent.call(
+                verbs.ROTATE, "--role", role, "--if-older-than", f"{if_older_than:g}", timeout=ROTATE_TIMEOUT
+            )
             step.idle = not answer["rotated"]  # frequent runs by cron must not fill the audit trail
     document = {"rotated": list(answer["rotated"]), "published_version": answer["published_version"]}
     if run.json or not run.quiet:

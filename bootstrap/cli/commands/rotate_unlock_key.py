@@ -10,7 +10,7 @@ from bootstrap.agent.protocol import verbs
 from bootstrap.cli.options import Duration, file_argument, option, verb
 from bootstrap.cli.run import Run
 
-ANSWER = 300.0  # seconds: over SSH, commands of the user store the key
+ROTATE_TIMEOUT = 300.0  # seconds: over SSH, commands of the user store the key
 
 
 @verb(examples=["bootstrap rotate-unlock-key prod.yml", "bootstrap -q rotate-unlock-key prod.yml --if-older-than 30d"])
@@ -28,7 +28,9 @@ def command(run: Run, file: Path, if_older_than: float) -> None:
     session = run.open(file)
     agent = session.ask_leader()
     with session.noted("rotate-unlock-key") as step:
-        answer = agent.call(verbs.ROTATE, "--role", "unlock", "--if-older-than", f"{if_older_than:g}", timeout=ANSWER)
+        answer = agent.call(
+            verbs.ROTATE, "--role", "unlock", "--if-older-than", f"{if_older_than:g}", timeout=ROTATE_TIMEOUT
+        )
         step.idle = not answer["rotated"]  # frequent runs by cron must not fill the audit trail
     version = answer["published_version"]
     document = {"rotated": ["unlock-key"] if answer["rotated"] else [], "published_version": version}

@@ -21,9 +21,9 @@ from bootstrap.core.health.status import Survey
 from bootstrap.errors import EXIT_DIFFERENT, BootstrapError
 from bootstrap.model.status import Status
 
-POLL = 1.0  # seconds between two checks with --wait
-WATCH = 2.0  # seconds between two refreshes with --watch
-CLEAR = "\x1b[H\x1b[J"
+POLL_INTERVAL = 1.0  # seconds between two checks with --wait
+WATCH_INTERVAL = 2.0  # seconds between two refreshes with --watch
+CLEAR_SCREEN = "\x1b[H\x1b[J"
 
 
 @verb(
@@ -80,7 +80,7 @@ def _wait(run: Run, look: Callable[[], Survey], seconds: float) -> Survey:
             if str(error) != reported:
                 reported = str(error)
                 run.say(f"waiting: {reported}")
-            run.sleep(POLL)
+            run.sleep(POLL_INTERVAL)
             continue
         left = deadline - run.clock()
         if survey.document["healthy"] or left <= 0:
@@ -89,7 +89,7 @@ def _wait(run: Run, look: Callable[[], Survey], seconds: float) -> Survey:
         if (cause := re.sub(r"\d+ s old", "", first)) != reported:
             run.say(f"waiting: {first}")
             reported = cause
-        run.sleep(min(POLL, left))
+        run.sleep(min(POLL_INTERVAL, left))
 
 
 def _first(document: Status) -> str:
@@ -115,9 +115,9 @@ def _watch(run: Run, look: Callable[[], str]) -> None:
             text = "\n".join(errors.lines(error))
         text = run.complete_commands(text)
         if moving:
-            sys.stdout.write(CLEAR)  # `put` would remove it with NO_COLOR
+            sys.stdout.write(CLEAR_SCREEN)  # `put` would remove it with NO_COLOR
             run.put(text)
         elif text != shown:
             run.put(text)
         shown = text
-        run.sleep(WATCH)
+        run.sleep(WATCH_INTERVAL)

@@ -23,9 +23,9 @@ from bootstrap.model.secret import Secret
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
 
-ANSWER = 300.0  # seconds: several keys may be tried, and over SSH a command of the user loads them
+UNLOCK_TIMEOUT = 300.0  # seconds: several keys may be tried, and over SSH a command of the user loads them
 UNLOCKED = "unlocked"
-OPEN = "was not locked"
+NOT_LOCKED = "was not locked"
 
 
 @verb(examples=["bootstrap unlock prod.yml", "pass swarm/prod | bootstrap unlock prod.yml"])
@@ -93,10 +93,10 @@ def _without_key(machines: Sequence[Instance], results: dict[str, str | Bootstra
 def _unlock_one(key: Secret | None, agent: Agent) -> str | BootstrapError:
     document = Unlock(key=key.reveal() if key else "")
     try:
-        answer = agent.call_or_send(verbs.UNLOCK, document=document, timeout=ANSWER)
+        answer = agent.call_or_send(verbs.UNLOCK, document=document, timeout=UNLOCK_TIMEOUT)
     except BootstrapError as error:
         return error
-    return UNLOCKED if answer["unlocked"] else OPEN
+    return UNLOCKED if answer["unlocked"] else NOT_LOCKED
 
 
 def _find_key(session: Session, locked: Sequence[Instance]) -> Secret | None:

@@ -12,11 +12,11 @@ from bootstrap.cli.dashboard import page
 from bootstrap.cli.dashboard.content import Content
 from bootstrap.core.health.status import Survey
 from bootstrap.core.session import Session
-from bootstrap.core.watch.follow import LATE, Follower, Snapshot, take_snapshot
+from bootstrap.core.watch.follow import MAX_ANSWER_DELAY, Follower, Snapshot, take_snapshot
 from bootstrap.core.watch.history import format_time
 from bootstrap.errors import BootstrapError
 
-HOLD = 10.0  # seconds for which a request waits for a change
+LONG_POLL_TIMEOUT = 10.0  # seconds for which a request waits for a change
 
 
 class Board:
@@ -35,7 +35,7 @@ class Board:
         for follower in self.followers:
             follower.want()
         with self._changed:
-            self._changed.wait_for(lambda: str(self._version) != after, HOLD)
+            self._changed.wait_for(lambda: str(self._version) != after, LONG_POLL_TIMEOUT)
             now = time.time()
             clusters = [
                 {**self._described[at], "live": _is_live(follower, now), "usage_every": follower.pace.usage}
@@ -66,4 +66,4 @@ def render_once(session: Session, survey: Survey) -> str:
 
 def _is_live(follower: Follower, now: float) -> bool:
     snapshot = follower.snapshot
-    return snapshot.error is None and now - snapshot.read_at < follower.pace.wait + LATE
+    return snapshot.error is None and now - snapshot.read_at < follower.pace.wait + MAX_ANSWER_DELAY

@@ -14,8 +14,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-_KEPT = ("PATH", "DISPLAY", "WAYLAND_DISPLAY", "XAUTHORITY", "XDG_CURRENT_DESKTOP", "LANG", "BROWSER")
-_FAILS_WITHIN = 1.0  # seconds; an opener that runs longer has become the browser
+_KEPT_VARIABLES = ("PATH", "DISPLAY", "WAYLAND_DISPLAY", "XAUTHORITY", "XDG_CURRENT_DESKTOP", "LANG", "BROWSER")
+_OPENER_TIMEOUT = 1.0  # seconds; an opener that runs longer has become the browser
 
 
 def open_browser(url: str) -> bool:
@@ -34,7 +34,7 @@ def open_browser(url: str) -> bool:
         return False
     try:
         # The browser outlives the shell, and Ctrl-C does not reach its session.
-        script = f'"$@" & pid=$!; sleep {_FAILS_WITHIN:g}; kill -0 $pid 2>/dev/null || wait $pid'
+        script = f'"$@" & pid=$!; sleep {_OPENER_TIMEOUT:g}; kill -0 $pid 2>/dev/null || wait $pid'
         done = subprocess.run(
             ["/bin/sh", "-c", script, "sh", *opener, url], env=environment, cwd="/", start_new_session=True, check=False,
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **identity,
@@ -55,7 +55,7 @@ def find_sudo_user() -> pwd.struct_passwd | None:
 
 def _describe_session(user: pwd.struct_passwd) -> dict[str, str]:
     """The variables of the user's desktop. `sudo` removes most, so they are derived from systemd's folder of the user."""
-    variables = {name: os.environ[name] for name in _KEPT if name in os.environ}
+    variables = {name: os.environ[name] for name in _KEPT_VARIABLES if name in os.environ}
     variables |= {"HOME": user.pw_dir, "USER": user.pw_name, "LOGNAME": user.pw_name}
     runtime = Path(f"/run/user/{user.pw_uid}")
     if runtime.is_dir():

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from bootstrap.cli.run import complete_commands
-from bootstrap.cli.show.plan import ROLL
+from bootstrap.cli.show.plan import ROLL_HINT
 from bootstrap.cli.show.services import format_ports, without_repeats
 from bootstrap.core.health.services import NEEDS_PERSON, describe_reservation, service_command
 from bootstrap.core.health.status import describe_machine
@@ -23,8 +23,8 @@ from bootstrap.providers.base import Instance
 PERSON = "person"
 ITSELF = "itself"
 NOTE = "note"
-PATIENCE = 300.0  # seconds after which a problem that should end by itself needs a person
-_SLOW = {"updating", "waiting"}  # states of services that may take longer
+OVERDUE_AFTER = 300.0  # seconds after which a problem that should end by itself needs a person
+_SLOW_STATES = {"updating", "waiting"}  # states of services that may take longer
 # Text in backticks. In a command, a backtick between quotes belongs to a name.
 _MARKED = re.compile(r"""`((?:bootstrap|docker) (?:'[^']*'|"[^"]*"|[^`'"])*)`|`([^`]*)`""")
 _WORD = r"""(?:'[^']*'|"[^"]*"|[^\s;`'"])+"""
@@ -95,7 +95,7 @@ class Content:
             subject = problem.get("service") or re.sub(r"\d+|:.*", "", problem["message"])
             key = (problem.get("code"), problem.get("node"), subject)
             seen[key] = since = self._first_seen.get(key, now)
-            overdue = kind == ITSELF and problem.get("code") not in _SLOW and now - since > PATIENCE
+            overdue = kind == ITSELF and problem.get("code") not in _SLOW_STATES and now - since > OVERDUE_AFTER
             entry = {
                 "kind": PERSON if overdue else kind, "message": problem["message"], "fix": self.split(problem["fix"] or ""),
                 "since": format_time(since) if self._began is not None and since > self._began else None,
@@ -162,7 +162,7 @@ def _list_entries(snapshot: Snapshot, document: Status) -> Iterator[tuple[str, _
 
 def _describe_outdated(outdated: Sequence[_Document]) -> Iterator[_Document]:
     for machine in outdated:
-        fix = "" if "`bootstrap up`" in machine["why"] else ROLL
+        fix = "" if "`bootstrap up`" in machine["why"] else ROLL_HINT
         yield {"node": machine["name"], "message": f"outdated: {machine['why']}", "fix": fix}
 
 

@@ -21,7 +21,7 @@ from bootstrap.cli.dashboard.board import Board
 from bootstrap.errors import BootstrapError
 
 ADDRESS = "127.0.0.1"
-TICKET = 120.0  # seconds in which a browser has to start
+TICKET_TTL = 120.0  # seconds in which a browser has to start
 # Any other name belongs to a site that resolves to loopback. The port differs behind `ssh -L`.
 _OWN_HOST = re.compile(r"(?:127\.0\.0\.1|localhost)(?::\d{1,5})?")
 _HEADERS = {
@@ -57,7 +57,7 @@ class Server(ThreadingTCPServer):
     def issue_ticket(self) -> str:
         """Return an address that leads to the page once. All users can read the arguments with which a browser starts."""
         ticket = secrets.token_urlsafe(24)
-        self._tickets[ticket] = time.monotonic() + TICKET
+        self._tickets[ticket] = time.monotonic() + TICKET_TTL
         return f"{self._origin}/{ticket}/"
 
     def redeem(self, ticket: str) -> bool:

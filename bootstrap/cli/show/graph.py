@@ -18,10 +18,10 @@ from bootstrap.providers.base import Instance
 
 STEPS = {"boot": "boots", "engine": "starts engine", "joining": "joins"}  # of a machine that has not joined yet
 TROUBLES = {"manager_ailing": "ailing", "manager_demoted": "no manager", "availability": "active"}
-NOWHERE = ""  # the column of machines that are in no zone of the inventory
+NO_ZONE = ""  # the column of machines that are in no zone of the inventory
 _Document = Mapping[str, Any]
-NARROWEST = 24  # characters of a box
-WIDEST = 38
+MIN_BOX_WIDTH = 24  # characters of a box
+MAX_BOX_WIDTH = 38
 
 
 class Level(StrEnum):
@@ -107,7 +107,7 @@ def picture(document: Status, instances: Iterable[Instance], sizes: Mapping[str,
     cards = [*_nodes(document, machines), *_machines(document, machines)]
     zones = [zone for zone in document["zones"] if zone]
     if any(card.zone not in zones for card in cards):
-        zones.append(NOWHERE)
+        zones.append(NO_ZONE)
     pools = list(dict.fromkeys([MANAGERS, *sizes, *sorted(card.pool for card in cards)]))
     return Picture(
         cluster=cluster,
@@ -136,7 +136,7 @@ def _describe_disk(disk: _Document) -> str:
 def _row(pool: str, cards: Sequence[Card], zones: Sequence[str], wanted: int | None) -> Row:
     ours = sorted((card for card in cards if card.pool == pool), key=lambda card: _natural(card.name))
     known = [zone for zone in zones if zone]
-    cells = {zone: [card for card in ours if (card.zone if card.zone in known else NOWHERE) == zone] for zone in zones}
+    cells = {zone: [card for card in ours if (card.zone if card.zone in known else NO_ZONE) == zone] for zone in zones}
     return Row(pool, sum(card.level in {Level.OK, Level.REST} for card in ours), wanted, cells)
 
 
@@ -158,7 +158,7 @@ def _nodes(document: Status, machines: Iterable[Instance]) -> Iterator[Card]:
             word=word,
             level=level,
             pool=node["pool"] or "no pool",
-            zone=node["zone"] or NOWHERE,
+            zone=node["zone"] or NO_ZONE,
             leader=node["leader"],
             address=node["address"],
         )
@@ -260,8 +260,8 @@ def text(drawn: Picture, room: int, glyphs: Glyphs = PRETTY) -> str:
 
 def _boxes(drawn: Picture, room: int, glyphs: Glyphs) -> Iterator[list[str]]:
     """The boxes side by side, as many as fit into a line."""
-    fit = max(1, min(len(drawn.zones), (room + 1) // (NARROWEST + 1)))
-    wide = min(WIDEST, (room + 1) // fit - 1)
+    fit = max(1, min(len(drawn.zones), (room + 1) // (MIN_BOX_WIDTH + 1)))
+    wide = min(MAX_BOX_WIDTH, (room + 1) // fit - 1)
     for first in range(0, len(drawn.zones), fit):
         zones = drawn.zones[first : first + fit]
         heights = [max(len(row.cells[zone]) for zone in zones) for row in drawn.rows]

@@ -15,13 +15,13 @@ from bootstrap.cli.show.tables import cut
 EDGE = 24  # pixels, like the following sizes
 GAP = 10
 GUTTER = 112  # the column of pool names
-CARD_WIDE = 208
-CARD_HIGH = 44
-TOP = 122  # where the grid begins
-HEAD = 34  # the height of a zone's heading
-TALLEST = 6  # a cell with more cards gets more columns of them
+CARD_WIDTH = 208
+CARD_HEIGHT = 44
+GRID_TOP = 122  # where the grid begins
+HEADING_HEIGHT = 34  # the height of a zone's heading
+MAX_CELL_ROWS = 6  # a cell with more cards gets more columns of them
 MAX_PROBLEMS = 8  # problems that are listed; the others are counted
-LETTER = 6.7  # pixels of one letter of the text at 12 pixels, on average
+LETTER_WIDTH = 6.7  # pixels of one letter of the text at 12 pixels, on average
 FONT = "system-ui, -apple-system, 'Segoe UI', Roboto, 'DejaVu Sans', Arial, sans-serif"
 STYLE = f"""
 text {{ font-family: {FONT}; fill: #1f2328; font-size: 12px }}
@@ -59,7 +59,7 @@ class Grid:
     @property
     def column(self) -> int:
         """The width of a zone, without the space beside it."""
-        return self.side * (CARD_WIDE + GAP) + GAP
+        return self.side * (CARD_WIDTH + GAP) + GAP
 
 
 def svg(drawn: Picture) -> str:
@@ -84,12 +84,12 @@ def svg(drawn: Picture) -> str:
 
 def _grid(drawn: Picture) -> Grid:
     most = max((len(cell) for row in drawn.rows for cell in row.cells.values()), default=0)
-    side = min(3, max(1, -(-most // TALLEST)))
-    tops, y = [], TOP + HEAD
+    side = min(3, max(1, -(-most // MAX_CELL_ROWS)))
+    tops, y = [], GRID_TOP + HEADING_HEIGHT
     for row in drawn.rows:
         tops.append(y)
         tallest = max((-(-len(cell) // side) for cell in row.cells.values()), default=0)
-        y += max(1, tallest) * (CARD_HIGH + GAP) + GAP
+        y += max(1, tallest) * (CARD_HEIGHT + GAP) + GAP
     return Grid(side, tuple(tops), y)
 
 
@@ -122,8 +122,8 @@ def _seats(drawn: Picture) -> Iterator[str]:
 def _zones(drawn: Picture, grid: Grid) -> Iterator[str]:
     for number, zone in enumerate(drawn.zones):
         x = EDGE + GUTTER + number * (grid.column + GAP)
-        yield f'<rect class="panel" x="{x}" y="{TOP}" width="{grid.column}" height="{grid.bottom - TOP}" rx="8"/>'
-        yield _text(x + GAP, TOP + 22, cut(f"zone {zone}" if zone else "no zone", 24), "zone")
+        yield f'<rect class="panel" x="{x}" y="{GRID_TOP}" width="{grid.column}" height="{grid.bottom - GRID_TOP}" rx="8"/>'
+        yield _text(x + GAP, GRID_TOP + 22, cut(f"zone {zone}" if zone else "no zone", 24), "zone")
 
 
 def _rows(drawn: Picture, grid: Grid) -> Iterator[str]:
@@ -132,8 +132,8 @@ def _rows(drawn: Picture, grid: Grid) -> Iterator[str]:
         for number, zone in enumerate(drawn.zones):
             left = EDGE + GUTTER + number * (grid.column + GAP) + GAP
             for at, card in enumerate(row.cells[zone]):
-                x = left + at % grid.side * (CARD_WIDE + GAP)
-                yield from _card(card, x, top + at // grid.side * (CARD_HIGH + GAP))
+                x = left + at % grid.side * (CARD_WIDTH + GAP)
+                yield from _card(card, x, top + at // grid.side * (CARD_HEIGHT + GAP))
 
 
 def _pool(row: Row, top: int, *, seen: bool) -> Iterator[str]:
@@ -147,20 +147,20 @@ def _pool(row: Row, top: int, *, seen: bool) -> Iterator[str]:
 def _card(card: Card, x: int, y: int) -> Iterator[str]:
     yield f'<g transform="translate({x} {y})"><title>{_safe(card.name)} {_safe(card.address)} {_safe(card.word)}</title>'
     mark = " leader" if card.leader else ""
-    yield f'<rect class="card{mark}" width="{CARD_WIDE}" height="{CARD_HIGH}" rx="6"/>'
+    yield f'<rect class="card{mark}" width="{CARD_WIDTH}" height="{CARD_HEIGHT}" rx="6"/>'
     yield f'<g transform="translate(10 15)">{SHAPES[card.level]}</g>'
     yield _text(34, 18, cut(card.name, 19 if card.leader else 22), "name")
     word = "leader" if card.leader and card.level in {Level.OK, Level.REST} else card.word
     yield f'<text x="34" y="34" class="small {card.level}" font-weight="600">{_safe(word)}</text>'
-    yield f'<text x="{CARD_WIDE - 10}" y="34" class="small" text-anchor="end">{_safe(card.address)}</text>'
+    yield f'<text x="{CARD_WIDTH - 10}" y="34" class="small" text-anchor="end">{_safe(card.address)}</text>'
     if card.leader:
-        yield f'<path transform="translate({CARD_WIDE - 26} 5)" d="{STAR}" fill="#bf8700"/>'
+        yield f'<path transform="translate({CARD_WIDTH - 26} 5)" d="{STAR}" fill="#bf8700"/>'
     yield "</g>"
 
 
 def _notes(drawn: Picture, wide: int) -> Iterator[str]:
     """The problems, and why pools have changed, wrapped. Each line is a template with a placeholder for its `y`."""
-    room = int((wide - 2 * EDGE - 22) / LETTER)
+    room = int((wide - 2 * EDGE - 22) / LETTER_WIDTH)
     shown = list(drawn.problems[:MAX_PROBLEMS])
     more = len(drawn.problems) - len(shown)
     entries = [("bad", "!", message) for message in [*shown, *([f"and {more} more problems"] if more else [])]]
@@ -175,7 +175,7 @@ def _legend(y: int) -> Iterator[str]:
     for level, words in LEGEND.items():
         yield f'<g transform="translate({x} {y - 11}) scale(0.8)">{SHAPES[level]}</g>'
         yield _text(x + 18, y, words, "small")
-        x += 40 + int(len(words) * LETTER * 0.92)
+        x += 40 + int(len(words) * LETTER_WIDTH * 0.92)
 
 
 def _text(x: int, y: int, words: str, kind: str = "") -> str:

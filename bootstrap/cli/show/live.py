@@ -21,8 +21,8 @@ from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, Chang
 from bootstrap.model.resource import Change
 
 STEPS = ("boot", "engine", "joining", "joined")
-LAST = frozenset({"active", "pause", "drain"})  # availability of a node that is in service
-ROWS = 16  # rows of each part; the others are counted
+IN_SERVICE = frozenset({"active", "pause", "drain"})  # availability of a node that is in service
+MAX_ROWS = 16  # rows of each part; the others are counted
 REFRESH_INTERVAL = 0.125  # seconds
 MARKS = {ChangeDone: ("  ok ", "green"), ChangeFailed: ("  !! ", "red"), ChangeSkipped: ("  -- ", "yellow")}
 
@@ -35,7 +35,7 @@ class Machine:
 
     @property
     def in_service(self) -> bool:
-        return bool(LAST & self.steps.keys())
+        return bool(IN_SERVICE & self.steps.keys())
 
 
 class _Screen:
@@ -151,20 +151,20 @@ class Live:
 
     def _changes(self) -> Iterator[Text]:
         running = list(self._running.values())
-        for change, since in running[:ROWS]:
+        for change, since in running[:MAX_ROWS]:
             yield Text(f"  {resource_name(change)}: {change.action.value} ({self._clock() - since:.1f} s)")
-        if len(running) > ROWS:
-            yield Text(f"  and {len(running) - ROWS} more")
+        if len(running) > MAX_ROWS:
+            yield Text(f"  and {len(running) - MAX_ROWS} more")
 
     def _nodes(self) -> Table:
         """One row for each machine; those that are not in service come first."""
         machines = sorted(dict(self._machines).items(), key=lambda item: (item[1].in_service, item[0]))
-        hidden = len(machines) - ROWS
+        hidden = len(machines) - MAX_ROWS
         table = Table(box=None, padding=(0, 1), header_style="bold")
         for title in ("NODE", *(step.upper() for step in STEPS), "IN SERVICE"):
             table.add_column(title, justify="left" if title == "NODE" else "right", no_wrap=True)
-        for hostname, machine in machines[:ROWS]:
-            table.add_row(hostname, *(_time(machine, {step}) for step in STEPS), _time(machine, LAST))
+        for hostname, machine in machines[:MAX_ROWS]:
+            table.add_row(hostname, *(_time(machine, {step}) for step in STEPS), _time(machine, IN_SERVICE))
         if hidden > 0:
             table.add_row(f"and {hidden} more")
         return table

@@ -20,10 +20,10 @@ SIGNS = {
     Action.REPLACE: ("-/+", "red"),
     Action.DELETE: ("-", "red"),
 }
-NAMES = 12  # names shown for equal changes, unless -v asks for all
+MAX_NAMES = 12  # names shown for equal changes, unless -v asks for all
 _Group = tuple[Action, str, Disruption, str]
-ROLL = "run `bootstrap roll` to replace or upgrade outdated machines"
-SHORT = 48  # characters of a value in a line of a plan
+ROLL_HINT = "run `bootstrap roll` to replace or upgrade outdated machines"
+MAX_VALUE_LENGTH = 48  # characters of a value in a line of a plan
 
 
 def document(plan: Plan) -> dict[str, Any]:
@@ -70,7 +70,7 @@ def _lines(plan: Plan, *, every: bool) -> Iterator[str]:
     for machine in plan.outdated:
         yield f"  ! {machine.name} is outdated and keeps running: {machine.why}"
     if plan.outdated:
-        yield f"      {ROLL}"
+        yield f"      {ROLL_HINT}"
     if blind and plan:
         yield f"  ? unknown until a manager responds: {blind}"
     for note in plan.notes:
@@ -112,7 +112,7 @@ def _block(group: _Group, changes: list[Change], *, every: bool) -> Iterator[str
         yield from (f"{head} {name}{warning}" for name in names)
     else:
         yield f"{head} ({len(names)}){warning}"
-        shown = names if every else names[:NAMES]
+        shown = names if every else names[:MAX_NAMES]
         yield from (f"      {name}" for name in shown)
         if len(names) > len(shown):
             yield f"      and {len(names) - len(shown)} more (-v shows them)"
@@ -180,11 +180,11 @@ def plain(value: Any) -> Any:
 
 
 def short(value: Any) -> str:
-    """The value as one line of at most SHORT characters."""
+    """The value as one line of at most MAX_VALUE_LENGTH characters."""
     value = plain(value)
     if value is None:
         return "(unset)"
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     if "\n" in text:
         return f"<{len(text.splitlines())} lines>"
-    return cut(text, SHORT) if text else '""'
+    return cut(text, MAX_VALUE_LENGTH) if text else '""'

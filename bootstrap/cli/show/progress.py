@@ -13,8 +13,8 @@ from bootstrap.cli.show.lines import Lines
 from bootstrap.core.events import Event, NodeProgress, Note, Shown, Waiting
 from bootstrap.model.status import NodeStatus
 
-AGAIN = 60.0  # seconds until the same note is shown again: two alternating notes would flood the output
-WAKE = 0.1  # seconds between two checks for a signal
+NOTE_INTERVAL = 60.0  # seconds until the same note is shown again: two alternating notes would flood the output
+SIGNAL_INTERVAL = 0.1  # seconds between two checks for a signal
 
 
 class Display(Protocol):
@@ -95,9 +95,9 @@ class Progress:
         self._view.show(event)
 
     def _is_new(self, note: Note) -> bool:
-        """Whether the note was not shown within the last AGAIN seconds."""
+        """Whether the note was not shown within the last NOTE_INTERVAL seconds."""
         now = self._run.clock()
-        if now - self._noted.get(note.text, -AGAIN) < AGAIN:
+        if now - self._noted.get(note.text, -NOTE_INTERVAL) < NOTE_INTERVAL:
             return False
         self._noted[note.text] = now
         return True
@@ -126,10 +126,10 @@ class Stream:
         threading.Thread(target=self._read, name="events", daemon=True).start()
 
     def __iter__(self) -> Iterator[Shown | None]:
-        """Every event, and None at least every WAKE seconds. At the end, the stream's error is raised."""
+        """Every event, and None at least every SIGNAL_INTERVAL seconds. At the end, the stream's error is raised."""
         while True:
             try:
-                event = self._queue.get(timeout=WAKE)
+                event = self._queue.get(timeout=SIGNAL_INTERVAL)
             except Empty:
                 yield None
                 continue

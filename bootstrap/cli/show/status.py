@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from bootstrap.agent.protocol.names import LABEL_INSTANCE
-from bootstrap.cli.show.plan import ROLL
+from bootstrap.cli.show.plan import ROLL_HINT
 from bootstrap.cli.show.tables import Column, table
 from bootstrap.model.status import NodeStatus, ProblemEntry, Status
 
@@ -28,9 +28,9 @@ COLUMNS = (
 DISKS = (Column("DISK"), Column("ZONE", 3), Column("SIZE"), Column("FREE", 2), Column("MACHINE"), Column("LAST SNAPSHOT", 1),
          Column("ID", 4, fold=False))  # fmt: skip
 SITES = (Column("SITE"), Column("SERVICES", 1), Column("TLS", 3), Column("CERTIFICATE"), Column("EXPIRES", 2))
-MANY = 6  # names in one line
+MAX_NAMES = 6  # names in one line
 _COLOURS = {"ready": "green", "unknown": "yellow", "leader": "", "reachable": ""}  # else red
-_WELL = {"running", "pending", "terminating"}  # machine states that add nothing to the node's state
+_NORMAL_STATES = {"running", "pending", "terminating"}  # machine states that add nothing to the node's state
 
 
 def text(document: Status, room: int) -> str:
@@ -112,7 +112,7 @@ def _state_of(node: NodeStatus) -> tuple[str, str]:
     """
     state, manager = node["state"], "leader" if node["leader"] else node["reachability"] or ""
     machine = "gone" if node["machine"] is None and LABEL_INSTANCE in node["labels"] else node["machine"]
-    if machine is None or machine in _WELL:
+    if machine is None or machine in _NORMAL_STATES:
         return state, manager
     return machine if state == "ready" else f"{state} ({machine})", manager if manager != "reachable" else ""
 
@@ -158,7 +158,9 @@ def _outdated(document: Status) -> Iterator[str]:
     for machine in document["outdated"]:
         names.setdefault(machine["why"], []).append(machine["name"])
     for why, machines in names.items():
-        first = ", ".join(machines[:MANY]) + (f" and {len(machines) - MANY} more" if len(machines) > MANY else "")
+        first = ", ".join(machines[:MAX_NAMES]) + (
+            f" and {len(machines) - MAX_NAMES} more" if len(machines) > MAX_NAMES else ""
+        )
         yield f"  ~ {first} {'is' if len(machines) == 1 else 'are'} outdated: {why}"
     if any("`bootstrap up`" not in why for why in names):  # `up` changes the settings of running engines
-        yield f"      {ROLL}"
+        yield f"      {ROLL_HINT}"

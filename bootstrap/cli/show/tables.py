@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-WIDEST = 120
+MAX_WIDTH = 120
 _GAP = 2
 _Style = Callable[[str, str], str]
 
@@ -36,10 +36,10 @@ def cut(text: str, width: int) -> str:
 
 
 def width() -> int:
-    """Characters in a line: the terminal's width, at most WIDEST. WIDEST if stdout is not a terminal."""
+    """Characters in a line: the terminal's width, at most MAX_WIDTH. MAX_WIDTH if stdout is not a terminal."""
     if sys.stdout.isatty() or os.environ.get("COLUMNS", "").isdigit():
-        return max(40, min(WIDEST, shutil.get_terminal_size((WIDEST, 24)).columns))
-    return WIDEST
+        return max(40, min(MAX_WIDTH, shutil.get_terminal_size((MAX_WIDTH, 24)).columns))
+    return MAX_WIDTH
 
 
 def table(columns: Sequence[Column], rows: Sequence[Sequence[str]], room: int, style: _Style | None = None) -> str:

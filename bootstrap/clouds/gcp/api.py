@@ -22,16 +22,16 @@ from typing import Any
 
 from bootstrap.agent.gcp.metadata import silent_scopes
 from bootstrap.clouds import install_command
-from bootstrap.clouds.gcp.errors import AGAIN, LOGIN, GcpError, explain_error
+from bootstrap.clouds.gcp.errors import LOGIN_HINT, RERUN_HINT, GcpError, explain_error
 from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
 
 SDK = "google-cloud-compute>=1.51"  # the same version as in pyproject.toml
-TRIES = 8  # attempts per call if Google is busy: about a minute
-SLOWEST = 16.0  # seconds between two attempts
-TIMEOUT = 60.0  # seconds for one answer
-WAIT = 150.0  # the same for `wait`, which Google answers after two minutes at the latest
-LONGEST = 1800.0  # seconds for an operation, such as deleting a group whose machines shut down slowly
+MAX_ATTEMPTS = 8  # attempts per call if Google is busy: about a minute
+MAX_RETRY_INTERVAL = 16.0  # seconds between two attempts
+REQUEST_TIMEOUT = 60.0  # seconds for one answer
+WAIT_TIMEOUT = 150.0  # the same for `wait`, which Google answers after two minutes at the latest
+OPERATION_TIMEOUT = 1800.0  # seconds for an operation, such as deleting a group whose machines shut down slowly
 SCOPE = "https://www.googleapis.com/auth/cloud-platform"
 ENDPOINTS = {
     "compute": "https://compute.googleapis.com/compute/v1/",
@@ -126,7 +126,7 @@ class Gcp:
             if not silent or self._may_lack(silent, last=not pause):
                 break
             if not pause:
-                fix = f"see https://status.cloud.google.com, and when it answers again, {AGAIN}"
+                fix = f"see https://status.cloud.google.com, and when it answers again, {RERUN_HINT}"
                 what = f"Google does not list what is in {', '.join(silent)} at the moment"
                 raise GcpError(what, where=path, fix=fix, code="gcp_unreachable", status=503)
             self._sleep(pause)
@@ -161,7 +161,7 @@ class Gcp:
 
         def start(request: Mapping[str, Any]) -> Any:
             with _translate_call_errors(where, self.project):
-                return call.method(client, request=request, timeout=TIMEOUT, retry=None)
+                return call.method(client, request=request, timeout=REQUEST_TIMEOUT, retry=None)
 
         def send() -> dict[str, Any]:
             self.before_change()
@@ -203,7 +203,9 @@ class Gcp:
         session, url, waits = self._authorized(), endpoint(service) + path, path.endswith("/wait")
 
         def send() -> Reply:
-            answer = session.request(method, url, params=query, timeout=WAIT if waits else TIMEOUT, **payload)
+            answer = session.request(
+                method, url, params=query, timeout=WAIT_TIMEOUT if waits else REQUEST_TIMEOUT, **payload
+            )
             if answer.status_code >= 400:
                 raise _rest_error(answer.status_code, answer.content, where, self.project)
             return Reply({name.lower(): value for name, value in answer.headers.items()}, answer.content)
@@ -243,10 +245,13 @@ class Gcp:
             return done
 
     def _wait_for(self, operation: dict[str, Any], where: str) -> dict[str, Any]:
-        until, path = time.monotonic() + LONGEST, f"projects/{operation['selfLink'].split('/projects/', 1)[1]}/wait"
+        until, path = (
+            time.monotonic() + OPERATION_TIMEOUT,
+            f"projects/{operation['selfLink'].split('/projects/', 1)[1]}/wait",
+        )
         while operation.get("status") != "DONE":
             if time.monotonic() > until:
-                raise GcpError("the operation takes too long", where=where, fix=AGAIN, code="gcp_late")
+                raise GcpError("the operation takes too long", where=where, fix=RERUN_HINT, code="gcp_late")
             operation = self.rest("compute", "POST", path, changes=False).data
         if errors := (operation.get("error") or {}).get("errors"):
             reason, status = str(errors[0].get("code", "")), int(operation.get("httpErrorStatusCode") or 400)
@@ -263,7 +268,7 @@ class Gcp:
     ) -> Any:
         """The result of `send`, repeated while Google is `busy`. Most changes carry an ID, so they happen once."""
         pause = 1.0
-        for left in reversed(range(TRIES)):
+        for left in reversed(range(MAX_ATTEMPTS)):
             try:
                 with translate_errors(where):
                     return send()
@@ -271,7 +276,7 @@ class Gcp:
                 if not left or not busy(error) or error.code == "E120":
                     raise
             self._sleep(pause * random.uniform(0.5, 1.0))  # noqa: S311 - jitter
-            pause = min(2 * pause, SLOWEST)
+            pause = min(2 * pause, MAX_RETRY_INTERVAL)
         raise AssertionError(where)
 
     def _client(self, client_class: Any) -> Any:
@@ -330,10 +335,10 @@ def translate_errors(where: str) -> Iterator[None]:
     try:
         yield
     except (TransportError, RequestException) as error:
-        fix = f"check your network connection, then {AGAIN}"
+        fix = f"check your network connection, then {RERUN_HINT}"
         raise GcpError(_first_line(error), where=where, fix=fix, code="gcp_unreachable") from error
     except GoogleAuthError as error:
-        raise GcpError(_first_line(error), where=where, fix=LOGIN, code="E120", status=401) from error
+        raise GcpError(_first_line(error), where=where, fix=LOGIN_HINT, code="E120", status=401) from error
 
 
 @contextmanager
@@ -388,7 +393,7 @@ def _as_message(kind: Any, body: Mapping[str, Any]) -> Any:
 
 
 def _sdk_error(what: str) -> BootstrapError:
-    fix = f"run `{install_command(SDK)}`, then {AGAIN}"
+    fix = f"run `{install_command(SDK)}`, then {RERUN_HINT}"
     return BootstrapError(what, where="provider gcp", fix=fix, code="tool_missing")
 
 

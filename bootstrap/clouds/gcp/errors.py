@@ -6,14 +6,14 @@ import re
 
 from bootstrap.clouds import CloudError
 
-AGAIN = "run the same command again to continue"
-LOGIN = "run `gcloud auth application-default login`, then run the same command again"
+RERUN_HINT = "run the same command again to continue"
+LOGIN_HINT = "run `gcloud auth application-default login`, then run the same command again"
 # What a project needs. Each is disabled in a new one.
 APIS = tuple(
     f"{api}.googleapis.com" for api in ("compute", "secretmanager", "storage", "iam", "cloudresourcemanager", "iap")
 )
 _BUSY = re.compile(r"ateLimitExceeded|RATE_LIMIT_EXCEEDED|resourceNotReady|operationInProgress|backendError")
-_LATER = re.compile(r"RESOURCE_NOT_READY|OPERATION_RATE_EXCEEDED|CONCURRENT_OPERATIONS_QUOTA_EXCEEDED")
+_BUSY_OPERATION = re.compile(r"RESOURCE_NOT_READY|OPERATION_RATE_EXCEEDED|CONCURRENT_OPERATIONS_QUOTA_EXCEEDED")
 _EXISTS = {"alreadyExists", "ALREADY_EXISTS", "RESOURCE_ALREADY_EXISTS", "conflict"}
 _NEW_ACCOUNT = re.compile(r"unknown service account|service ?account\b.*(does not exist|not found)", re.IGNORECASE)
 _QUOTA = re.compile(r"quota", re.IGNORECASE)
@@ -22,7 +22,7 @@ _BILLING = re.compile(r"BILLING|accountDisabled")
 _NO_BILLING = re.compile(r"\bbilling (account|must|to be)", re.IGNORECASE)  # some services have no code for this
 _POLICY = re.compile(r"POLICY_VIOLATED|ORG_POLICY|orgPolicy|vpcServiceControls")
 _SCOPES = {"ACCESS_TOKEN_SCOPE_INSUFFICIENT", "insufficientPermissions"}
-LASTING = (
+PERMANENT_HINT = (
     "Google refuses this each time: change the inventory's setting that its message names; "
     "if there is none, report the message as a bug of bootstrap"
 )
@@ -61,7 +61,7 @@ class GcpError(CloudError):
     @property
     def failed_busy(self) -> bool:
         """Whether Google accepted a change, but was too busy for it."""
-        return bool(_LATER.search(self.reason))
+        return bool(_BUSY_OPERATION.search(self.reason))
 
     @property
     def stale(self) -> bool:
@@ -88,33 +88,39 @@ def _advise_on_project(error: GcpError, project: str) -> tuple[str, str] | None:
         named = re.search(r"[a-z]+\.googleapis\.com", what)
         service = named[0] if named else f"{where.partition(':')[0] if ':' in where else 'compute'}.googleapis.com"
         needed = " ".join(dict.fromkeys([service, *APIS]))  # all at once, since each takes a minute
-        return f"run `gcloud services enable {needed} --project {project}`, wait a minute, then {AGAIN}", "gcp_disabled"
+        return (
+            f"run `gcloud services enable {needed} --project {project}`, wait a minute, then {RERUN_HINT}",
+            "gcp_disabled",
+        )
     if _BILLING.search(reason) or _NO_BILLING.search(what):
-        return f"enable billing for project {project} in the Google Cloud console, then {AGAIN}", "gcp_billing"
+        return f"enable billing for project {project} in the Google Cloud console, then {RERUN_HINT}", "gcp_billing"
     if _POLICY.search(reason) or "constraints/" in what:  # its code is only `conditionNotMet`
         fix = "ask the administrators of your organisation to allow it, or name existing resources in the inventory"
-        return f"{fix}, then {AGAIN}", "gcp_policy"
+        return f"{fix}, then {RERUN_HINT}", "gcp_policy"
     return None
 
 
 def _advise_on_limit(error: GcpError) -> tuple[str, str] | None:
     """(fix, code of ours) if a capacity, a rate or a quota is exhausted."""
     if "RESOURCE_POOL_EXHAUSTED" in error.reason or "stockout" in error.reason.lower():
-        return f"choose another machine type or zone, or try later; {AGAIN}", "gcp_stockout"
+        return f"choose another machine type or zone, or try later; {RERUN_HINT}", "gcp_stockout"
     if error.status == 429 or _BUSY.search(error.reason) or error.failed_busy:
-        return f"Google limits the rate of calls; wait a minute, then {AGAIN}", "gcp_throttled"
+        return f"Google limits the rate of calls; wait a minute, then {RERUN_HINT}", "gcp_throttled"
     if _QUOTA.search(error.reason):
-        return f"request a higher quota in the Google Cloud console (IAM & Admin, Quotas), then {AGAIN}", "gcp_quota"
+        return (
+            f"request a higher quota in the Google Cloud console (IAM & Admin, Quotas), then {RERUN_HINT}",
+            "gcp_quota",
+        )
     return None
 
 
 def _advise_on_call(error: GcpError) -> tuple[str, str]:
     """(fix, code of ours) for all other errors."""
     if error.status == 401:
-        return LOGIN, "E120"
+        return LOGIN_HINT, "E120"
     if error.status == 403:
-        grant = f"grant the roles that `bootstrap iam FILE` prints, then {AGAIN}"
-        return LOGIN if error.reason in _SCOPES else grant, "gcp_denied"
+        grant = f"grant the roles that `bootstrap iam FILE` prints, then {RERUN_HINT}"
+        return LOGIN_HINT if error.reason in _SCOPES else grant, "gcp_denied"
     cures = {
         "delete or detach the resource that uses it": error.in_use,
         "delete or rename the existing resource": error.exists,
@@ -122,6 +128,6 @@ def _advise_on_call(error: GcpError) -> tuple[str, str]:
         "check that the resources which the inventory names exist": error.gone,
     }
     if cure := next((cure for cure, applies in cures.items() if applies), ""):
-        return f"{cure}, then {AGAIN}", "gcp_refused"
+        return f"{cure}, then {RERUN_HINT}", "gcp_refused"
     passes = error.busy or error.stale or error.status in {408, 499} or error.reason in {"ABORTED", "aborted"}
-    return AGAIN if passes else LASTING, "gcp_refused"
+    return RERUN_HINT if passes else PERMANENT_HINT, "gcp_refused"

@@ -15,35 +15,35 @@ from functools import cached_property, partial
 from typing import Any
 
 from bootstrap.agent.guard import may_stop
-from bootstrap.core.doctor.name_check import Ask, check_names
+from bootstrap.core.doctor.name_check import AskNodes, check_names
 from bootstrap.core.health import may_respond
 from bootstrap.core.health.notes import incompatible_engines
 from bootstrap.core.health.status import Survey
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
-from bootstrap.model.engines import NEWEST, flaws
+from bootstrap.model.engines import NEWEST_ENGINE, flaws
 from bootstrap.model.finding import Finding, Outcome, fail, find_duplicates, ok, warn
 from bootstrap.model.status import Status
-from bootstrap.providers.base import Expecting, Instance, Provider
+from bootstrap.providers.base import HasPendingHosts, Instance, Provider
 from bootstrap.remote.agent import ask_dockerd, parse_answer, run_script
 from bootstrap.remote.background import ask_all
 from bootstrap.remote.runner import Result, Runner
 from bootstrap.swarm.network import TRY_IPSEC
 
-LISTEN = 12.0  # seconds for packets between the nodes; healthy nodes need less than two
-DEADLINE = 60.0  # seconds for a probe, which starts on all nodes at once
-BUSY = 30.0  # seconds for an engine that was too slow for the first probe
-AT_ONCE = 8  # nodes that are asked again at once
-RAFT = 2377  # TCP, on managers
-GOSSIP = 7946  # on every node
+LISTEN_TIMEOUT = 12.0  # seconds for packets between the nodes; healthy nodes need less than two
+PROBE_TIMEOUT = 60.0  # seconds for a probe, which starts on all nodes at once
+SLOW_ENGINE_TIMEOUT = 30.0  # seconds for an engine that was too slow for the first probe
+MAX_PARALLEL = 8  # nodes that are asked again at once
+RAFT_PORT = 2377  # TCP, on managers
+GOSSIP_PORT = 7946  # on every node
 SKEW_WARN = 5.0  # seconds
 SKEW_FAIL = 30.0  # seconds; certificates are back-dated by an hour, logs are not
 DISK_WARN = 0.15  # free share of the file system
 DISK_FAIL = 0.05
-OLDEST = (20, 10, 24)
+OLDEST_ENGINE = (20, 10, 24)
 # CVE-2023-28840, -28841, -28842: encrypted overlay networks accept unencrypted packets.
-PATCHED = {23: (23, 0, 3)}
-_SETTLED = {
+PATCHED_ENGINES = {23: (23, 0, 3)}
+_GOOD_UNIT_STATES = {
     "docker.service": {"active"},
     "bootstrap-agent.service": {"active"},
     "docker-swarm-join.service": {"active", "inactive"},  # it ends when the node has joined
@@ -60,9 +60,9 @@ def examine(cluster: Cluster, provider: Provider, survey: Callable[[], Survey]) 
         yield fail("cluster", f"cannot determine the state of the cluster: {error}", error.fix)
         document, instances = None, []
     else:
-        yield from _cluster(cluster, document, instances)
+        yield from _check_cluster(cluster, document, instances)
     running = [machine for machine in instances if may_respond(machine)]
-    coming = provider.expected() if isinstance(provider, Expecting) else {}
+    coming = provider.expected() if isinstance(provider, HasPendingHosts) else {}
 
     def runner(machine: Instance) -> Runner:
         return coming.get(machine) or provider.runner(machine)
@@ -88,16 +88,16 @@ def ask_again(
             return None
 
     asked, answers = [machine for machine in instances if machine.hostname in inputs], {}
-    for batch in (asked[at : at + AT_ONCE] for at in range(0, len(asked), AT_ONCE)):
+    for batch in (asked[at : at + MAX_PARALLEL] for at in range(0, len(asked), MAX_PARALLEL)):
         replies = zip(batch, ask_all(ask, batch), strict=True)
         answers.update({machine.hostname: answer for machine, answer in replies if answer})
     return answers
 
 
-def _with_slow_engines(probes: Sequence[Probe], ask: Ask) -> list[Probe]:
+def _with_slow_engines(probes: Sequence[Probe], ask: AskNodes) -> list[Probe]:
     """The probes with a second answer of slow engines. The first probe itself is a load, since it runs everywhere."""
     slow = [probe.instance.hostname for probe in probes if probe.answer and probe.answer["engine"].get("slow")]
-    later = ask({name: {"engine": BUSY} for name in slow})
+    later = ask({name: {"engine": SLOW_ENGINE_TIMEOUT} for name in slow})
     return [
         replace(probe, answer={**probe.answer, **later.get(probe.instance.hostname, {})}) if probe.answer else probe
         for probe in probes
@@ -105,7 +105,7 @@ def _with_slow_engines(probes: Sequence[Probe], ask: Ask) -> list[Probe]:
 
 
 def _run_probe(runner: Runner, request: Mapping[str, Any]) -> Result:
-    return run_script(runner, "core/doctor/probe.py", json.dumps(request), timeout=DEADLINE)
+    return run_script(runner, "core/doctor/probe.py", json.dumps(request), timeout=PROBE_TIMEOUT)
 
 
 def _refusals(probes: Sequence[Probe], runner: Callable[[Instance], Runner]) -> dict[str, str]:
@@ -125,7 +125,7 @@ def _refusals(probes: Sequence[Probe], runner: Callable[[Instance], Runner]) -> 
     return {machine.hostname: reason for machine, reason in zip(silent, ask_all(why, silent), strict=True) if reason}
 
 
-def _cluster(cluster: Cluster, document: Status, instances: Sequence[Instance]) -> Iterator[Finding]:
+def _check_cluster(cluster: Cluster, document: Status, instances: Sequence[Instance]) -> Iterator[Finding]:
     up = f"bootstrap up {cluster.file}"
     if not instances and document["swarm_id"] is None:
         yield ok("cluster", "the cluster does not exist yet")
@@ -140,7 +140,7 @@ def _cluster(cluster: Cluster, document: Status, instances: Sequence[Instance]) 
         yield ok("cluster", "the cluster is healthy")
     else:
         yield _unhealthy(document, faulty, f"bootstrap status {cluster.file}")
-    yield from _token(document, up)
+    yield from _check_token(document, up)
 
 
 def _unhealthy(document: Status, machines: set[str], look: str) -> Finding:
@@ -156,7 +156,7 @@ def _unhealthy(document: Status, machines: set[str], look: str) -> Finding:
     )
 
 
-def _token(document: Status, up: str) -> Iterator[Finding]:
+def _check_token(document: Status, up: str) -> Iterator[Finding]:
     """Whether the join token is valid. This is not reported if the quorum is lost, which is the cause."""
     live = document["tokens"]["published_is_live"]
     if live is False:
@@ -195,10 +195,10 @@ def gather(
     threads = [threading.Thread(target=ask, args=(machine,), daemon=True) for machine in instances]
     for thread in threads:
         thread.start()
-    end = time.monotonic() + DEADLINE + 5
+    end = time.monotonic() + PROBE_TIMEOUT + 5
     for thread in threads:
         thread.join(max(0.0, end - time.monotonic()))
-    silent = f"no response within {DEADLINE:.0f} s"
+    silent = f"no response within {PROBE_TIMEOUT:.0f} s"
     return [probes.get(machine.id) or Probe(machine, None, silent) for machine in instances]
 
 
@@ -206,20 +206,20 @@ def probe_input(machine: Instance, instances: Sequence[Instance], port: int) -> 
     peers = {
         peer.hostname: {
             "address": peer.address,
-            "tcp": [RAFT, GOSSIP] if peer.role is Role.MANAGER else [GOSSIP],
+            "tcp": [RAFT_PORT, GOSSIP_PORT] if peer.role is Role.MANAGER else [GOSSIP_PORT],
             "udp": udp_ports(peer, port),
         }
         for peer in instances
         if peer.id != machine.id
     }
-    listen = [RAFT, GOSSIP] if machine.state == "pending" else []
+    listen = [RAFT_PORT, GOSSIP_PORT] if machine.state == "pending" else []
     named = {"me": machine.hostname, "address": machine.address, "udp": udp_ports(machine, port)}
-    return {**named, "listen": listen, "peers": peers, "seconds": LISTEN, "ipsec": TRY_IPSEC}
+    return {**named, "listen": listen, "peers": peers, "seconds": LISTEN_TIMEOUT, "ipsec": TRY_IPSEC}
 
 
 def udp_ports(peer: Instance, port: int) -> list[int]:
     """The UDP ports to test. Swarm tests the gossip port of members itself, and their engines would log our packets."""
-    return [port, GOSSIP] if peer.state == "pending" else [port]
+    return [port, GOSSIP_PORT] if peer.state == "pending" else [port]
 
 
 def _parsed(machine: Instance, output: str, errors: str, began: float, ended: float) -> Probe:
@@ -280,7 +280,7 @@ def findings(nodes: Nodes) -> Iterator[Finding]:
                 yield finding
 
 
-def _reach(nodes: Nodes) -> Iterator[Finding]:
+def _check_reach(nodes: Nodes) -> Iterator[Finding]:
     for probe in nodes.probes:
         name = probe.instance.hostname
         if probe.answer is None and probe.instance.state == "pending":
@@ -295,10 +295,10 @@ def _reach(nodes: Nodes) -> Iterator[Finding]:
             yield ok("reach", "it runs commands", name)
 
 
-def _agent(nodes: Nodes) -> Iterator[Finding]:
+def _check_agent(nodes: Nodes) -> Iterator[Finding]:
     for name, answer in nodes.members:
         look = f"bootstrap logs {nodes.cluster.file} {name}"
-        bad = {unit: state for unit, state in answer["units"].items() if state not in _SETTLED[unit]}
+        bad = {unit: state for unit, state in answer["units"].items() if state not in _GOOD_UNIT_STATES[unit]}
         if not answer["units"]:
             yield fail("agent", "systemd does not report the states of the units", f"run `{look}`", name)
         elif not answer["agent"]:
@@ -311,7 +311,7 @@ def _agent(nodes: Nodes) -> Iterator[Finding]:
             yield ok("agent", "the agent is installed and its units are active", name)
 
 
-def _engine(nodes: Nodes) -> Iterator[Finding]:
+def _check_engines(nodes: Nodes) -> Iterator[Finding]:
     """Each engine responds and has no version with known flaws."""
     encrypted = any(network.encrypted for network in nodes.cluster.networks)
     for name, answer in nodes.members:
@@ -324,7 +324,7 @@ def _engine(nodes: Nodes) -> Iterator[Finding]:
             fix = wait + nodes.advise_restart(name)
             yield fail("engine", f"the engine does not respond: {answer['engine']['error']}", fix, name)
         elif flaw := bad_engine(version, encrypted=encrypted):
-            fix = f"choose {NEWEST} with `docker.version` or a newer image, then run `bootstrap roll`"
+            fix = f"choose {NEWEST_ENGINE} with `docker.version` or a newer image, then run `bootstrap roll`"
             yield warn("engine", f"engine {version}: {flaw}", fix, name)
         else:
             yield ok("engine", f"engine {version}", name)
@@ -344,14 +344,14 @@ def bad_engine(version: str, *, encrypted: bool) -> str:
     numbers = tuple(int(part) for part in re.findall(r"\d+", version)[:3])
     if len(numbers) < 3:
         return "cannot read its version"
-    if numbers < OLDEST:
+    if numbers < OLDEST_ENGINE:
         return "older than 20.10.24, the oldest tested version"
-    if encrypted and numbers < PATCHED.get(numbers[0], (0, 0, 0)):
+    if encrypted and numbers < PATCHED_ENGINES.get(numbers[0], (0, 0, 0)):
         return "its encrypted networks accept unencrypted packets (CVE-2023-28840)"
     return "; ".join(flaws(version))
 
 
-def _clock(nodes: Nodes) -> Iterator[Finding]:
+def _check_clocks(nodes: Nodes) -> Iterator[Finding]:
     fix = "start chrony or systemd-timesyncd on it; `os.ntp` in the inventory sets the servers"
     for probe in nodes.probes:
         name = probe.instance.hostname
@@ -366,7 +366,7 @@ def _clock(nodes: Nodes) -> Iterator[Finding]:
             yield ok("clock", "its clock is correct", name)
 
 
-def _ports(nodes: Nodes) -> Iterator[Finding]:
+def _check_ports(nodes: Nodes) -> Iterator[Finding]:
     """Every node reaches every other one: 2377 on managers, 7946, and the data path over UDP."""
     port = nodes.cluster.swarm.data_path_port
     answers = {name: answer for name, answer in nodes.responses if name not in nodes.with_fault}
@@ -388,7 +388,7 @@ def _ports(nodes: Nodes) -> Iterator[Finding]:
             yield ok("ports", f"it reaches {len(peers)} others on 2377, 7946 and {port}/udp", name)
 
 
-def _ipsec(nodes: Nodes) -> Iterator[Finding]:
+def _check_ipsec(nodes: Nodes) -> Iterator[Finding]:
     """If the cluster has encrypted networks, each kernel has IPsec. Without it, their tasks run but reach no other node."""
     used = any(answer["engine"].get("encrypts") for _, answer in nodes.responses)
     wanted = len(nodes.probes) > 1 and (used or any(network.encrypted for network in nodes.cluster.networks))
@@ -402,7 +402,7 @@ def _ipsec(nodes: Nodes) -> Iterator[Finding]:
             yield ok("ipsec", "its kernel has IPsec for encrypted networks", name)
 
 
-def _mtu(nodes: Nodes) -> Iterator[Finding]:
+def _check_mtu(nodes: Nodes) -> Iterator[Finding]:
     """All machines have the same MTU, and the network between them carries the packets of machines and containers."""
     sizes = {name: answer["mtu"] for name, answer in nodes.responses if answer["mtu"]}
     if len(set(sizes.values())) > 1:
@@ -431,13 +431,13 @@ def _narrow(nodes: Nodes, sizes: Mapping[str, int]) -> Iterator[str]:
                 yield f"{peer} to {name}"
 
 
-def _duplicates(nodes: Nodes) -> Iterator[Finding]:
+def _check_duplicates(nodes: Nodes) -> Iterator[Finding]:
     """No machine ID or hostname occurs twice. Swarm would take clones of an image for one node."""
     if nodes.members:  # the provider has already checked hosts that are not in a swarm yet
         yield from find_duplicates((name, answer["machine_id"], answer["hostname"]) for name, answer in nodes.responses)
 
 
-def _disk(nodes: Nodes) -> Iterator[Finding]:
+def _check_disk_space(nodes: Nodes) -> Iterator[Finding]:
     for name, answer in nodes.members:
         free, total = answer["disk"]["free"], answer["disk"]["total"]
         share, message = free / max(total, 1), f"{free >> 20} of {total >> 20} MiB are free"
@@ -451,13 +451,13 @@ def _disk(nodes: Nodes) -> Iterator[Finding]:
 
 
 CHECKS: tuple[Callable[[Nodes], Iterator[Finding]], ...] = (
-    _reach,
-    _agent,
-    _engine,
-    _clock,
-    _ports,
-    _ipsec,
-    _mtu,
-    _duplicates,
-    _disk,
+    _check_reach,
+    _check_agent,
+    _check_engines,
+    _check_clocks,
+    _check_ports,
+    _check_ipsec,
+    _check_mtu,
+    _check_duplicates,
+    _check_disk_space,
 )

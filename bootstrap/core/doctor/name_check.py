@@ -11,13 +11,13 @@ from typing import Any
 from bootstrap.core.health import shorten_list
 from bootstrap.model.finding import Finding, fail, ok
 
-MOST = 40  # tasks that one node looks up
+MAX_LOOKUPS = 40  # tasks that one node looks up
 Task = Mapping[str, str]  # see `tasks` in probe.py
 # Inputs and answers by hostname.
-Ask = Callable[[Mapping[str, Mapping[str, Any]]], Mapping[str, Mapping[str, Any]]]
+AskNodes = Callable[[Mapping[str, Mapping[str, Any]]], Mapping[str, Mapping[str, Any]]]
 
 
-def check_names(tasks: Mapping[str, Sequence[Task]], ask: Ask, restart: Callable[[str], str]) -> Iterator[Finding]:
+def check_names(tasks: Mapping[str, Sequence[Task]], ask: AskNodes, restart: Callable[[str], str]) -> Iterator[Finding]:
     """One finding for each node that shares a network with others. `tasks` are those of each node, by hostname."""
     inputs = {name: {"look_up": lookups} for name in tasks if (lookups := _choose(name, tasks))}
     answers = {name: answer["missing"] for name, answer in ask(inputs).items() if answer.get("missing") is not None}
@@ -47,4 +47,4 @@ def _choose(name: str, tasks: Mapping[str, Sequence[Task]]) -> list[dict[str, st
         if other != name
         for turn, task in enumerate(task for task in theirs if task["network"] in inside)
     ]
-    return [task for _, task in sorted(shared, key=lambda pair: pair[0])][:MOST]
+    return [task for _, task in sorted(shared, key=lambda pair: pair[0])][:MAX_LOOKUPS]

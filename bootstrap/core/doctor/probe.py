@@ -27,22 +27,22 @@ from urllib.parse import quote
 
 UNITS = ("docker.service", "docker-swarm-join.service", "bootstrap-agent.service")
 MAGIC = b"\0" * 8 + b"bootstrap-doctor "
-HEADERS = 28  # bytes of IP and UDP
+HEADER_BYTES = 28  # bytes of IP and UDP
 IP_MTU_DISCOVER = 10  # linux/in.h
 IP_PMTUDISC_PROBE = 3  # never fragment a packet, and ignore the known path MTU
-CONNECT = 2.0  # seconds
-ROUND = 0.25  # between two packets to the same node
+CONNECT_TIMEOUT = 2.0  # seconds
+SEND_INTERVAL = 0.25  # between two packets to the same node
 LAST_ROUNDS = 3  # so that the others learn that this node needs nothing more, even if a packet is lost
-ENGINE = 5.0
-SETTLED = 30  # seconds after which all nodes know the name of a new task
-TASKS = 30  # that a node reports
+ENGINE_TIMEOUT = 5.0
+MIN_TASK_AGE = 30  # seconds after which all nodes know the name of a new task
+MAX_TASKS = 30  # that a node reports
 DNS = ("127.0.0.11", 53)  # the engine's resolver in each container
 CLONE_NEWNET = 0x40000000  # linux/sched.h
 AGENT = "/usr/local/lib/bootstrap/agent.pyz"
-ROOT = "/var/lib/bootstrap/agent/engine-root.json"  # written by the agent: see agent/context.py
+ENGINE_ROOT_FILE = "/var/lib/bootstrap/agent/engine-root.json"  # written by the agent: see agent/context.py
 SOCKET = "/var/run/docker.sock"
-MTU = "com.docker.network.driver.mtu"
-SERVICE = "com.docker.swarm.service.name"
+MTU_OPTION = "com.docker.network.driver.mtu"
+SERVICE_LABEL = "com.docker.swarm.service.name"
 NO_ANSWER = (OSError, ValueError, http.client.HTTPException)
 
 
@@ -141,11 +141,11 @@ class Packets:
                         # No route, or an earlier packet was refused. The peer reports that nothing arrived.
                         with suppress(OSError):
                             sender.sendto(text, (peer["address"], port))
-            time.sleep(ROUND)
+            time.sleep(SEND_INTERVAL)
 
     def _texts(self, peer: str, size: int) -> tuple[bytes, bytes]:
         head, content = MAGIC + self._me.encode(), b"1" if self._needs_nothing(peer) else b"0"
-        return head + b"\x000" + content, (head + b"\x001" + content).ljust(size - HEADERS, b"\0")
+        return head + b"\x000" + content, (head + b"\x001" + content).ljust(size - HEADER_BYTES, b"\0")
 
     def _needs_nothing(self, peer: str) -> bool:
         heard = self.sizes is None or all((peer, port) in self._full for port in self._ports)
@@ -188,7 +188,7 @@ def connect(address: str, port: int, end: float) -> str:
     """
     while True:
         try:
-            socket.create_connection((address, port), timeout=CONNECT).close()
+            socket.create_connection((address, port), timeout=CONNECT_TIMEOUT).close()
         except ConnectionRefusedError as error:
             if time.monotonic() > end:
                 return str(error.strerror).lower()
@@ -213,7 +213,7 @@ def mtu(address: str) -> int:
 def folders() -> list[Path]:
     """The folders in which the engine keeps its data and, since version 29, its images."""
     try:
-        root = json.loads(read(ROOT)).get("root")
+        root = json.loads(read(ENGINE_ROOT_FILE)).get("root")
     except (ValueError, AttributeError):
         root = None
     return [Path(root or "/var/lib/docker"), Path("/var/lib/containerd")]
@@ -227,7 +227,7 @@ def disk(path: Path) -> dict[str, int]:
     return {"free": space.f_bavail * space.f_frsize, "total": space.f_blocks * space.f_frsize}
 
 
-def engine(seconds: float = ENGINE) -> dict[str, Any]:
+def engine(seconds: float = ENGINE_TIMEOUT) -> dict[str, Any]:
     """{"version", "error", "slow", "encrypts"}. Either the version or the error is empty.
 
     `slow`: the engine has accepted the connection, but not answered in time. `encrypts`: it has an encrypted network.
@@ -253,15 +253,15 @@ def tasks() -> list[dict[str, str]]:
     `network` is the ID of the network, and `domain` its name.
     """
     networks, by_service = {network["Id"]: network["Name"] for network in overlays()}, {}
-    for container in listed("/containers/json", label=[SERVICE], health=["healthy", "none"], status=["running"]):
-        name, service = container["Names"][0].lstrip("/"), container["Labels"][SERVICE]
+    for container in listed("/containers/json", label=[SERVICE_LABEL], health=["healthy", "none"], status=["running"]):
+        name, service = container["Names"][0].lstrip("/"), container["Labels"][SERVICE_LABEL]
         named = {"id": container["Id"], "name": name, "service": service}
-        settled = time.time() - container["Created"] >= SETTLED
+        settled = time.time() - container["Created"] >= MIN_TASK_AGE
         links = container["NetworkSettings"]["Networks"].values() if settled else ()
         for link in (link for link in links if link["NetworkID"] in networks and link["IPAddress"]):
             place = {"network": link["NetworkID"], "domain": networks[link["NetworkID"]], "address": link["IPAddress"]}
             by_service[named["service"], link["NetworkID"]] = {**named, **place}
-    return [by_service[key] for key in sorted(by_service)][:TASKS]
+    return [by_service[key] for key in sorted(by_service)][:MAX_TASKS]
 
 
 def find_missing(wanted: list[dict[str, str]]) -> list[dict[str, str]] | None:
@@ -290,7 +290,7 @@ def look_up(name: str, address: bytes) -> bool:
     labels = b"".join(bytes([len(label)]) + label for label in name.encode().split(b"."))
     question = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!BHH", 0, 1, 1)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as peer:
-        peer.settimeout(CONNECT)
+        peer.settimeout(CONNECT_TIMEOUT)
         for _ in range(3):
             with suppress(socket.timeout):
                 peer.sendto(question, DNS)
@@ -312,7 +312,7 @@ def ingress_mtu() -> int:
     """The MTU for which this node's engine has created `ingress`; 0 if it has not. Other overlay networks have the same."""
     try:
         network = ask("/networks/ingress")
-        return int((network.get("Options") or {}).get(MTU, 1500)) if "Id" in network else 0
+        return int((network.get("Options") or {}).get(MTU_OPTION, 1500)) if "Id" in network else 0
     except NO_ANSWER:
         return 0
 
@@ -326,7 +326,7 @@ def listed(path: str, **filters: list[str]) -> list[dict[str, Any]]:
     return objects if isinstance(objects, list) else []
 
 
-def ask(path: str, seconds: float = ENGINE) -> Any:
+def ask(path: str, seconds: float = ENGINE_TIMEOUT) -> Any:
     connection = http.client.HTTPConnection("docker", timeout=seconds)
     connection.sock = socket.socket(socket.AF_UNIX)
     connection.sock.settimeout(seconds)

@@ -15,15 +15,15 @@ from bootstrap.model.status import NodeStatus, ProblemEntry, Status
 from bootstrap.providers.base import Instance
 from bootstrap.swarm.view import Silence, View
 
-MANY = 3  # items in one sentence
-_DOES = {"boot": "boots", "engine": "starts its engine", "joining": "joins the swarm", "joined": "joined"}
+MAX_LISTED = 3  # items in one sentence
+_STEP_PHRASES = {"boot": "boots", "engine": "starts its engine", "joining": "joins the swarm", "joined": "joined"}
 
 
 def shorten_list(items: Iterable[str], between: str = ", ") -> str:
     """The first items and the number of the others: `a, b, c, and 4 more`."""
     texts = list(items)
-    more = [f"and {len(texts) - MANY} more"] if len(texts) > MANY else []
-    return between.join([*texts[:MANY], *more])
+    more = [f"and {len(texts) - MAX_LISTED} more"] if len(texts) > MAX_LISTED else []
+    return between.join([*texts[:MAX_LISTED], *more])
 
 
 def may_respond(machine: Instance) -> bool:
@@ -32,7 +32,7 @@ def may_respond(machine: Instance) -> bool:
 
 def doing(machine: Instance) -> str:
     """The step of the machine's first boot in words, or its state if the step is unknown."""
-    return _DOES.get(machine.step) or machine.state
+    return _STEP_PHRASES.get(machine.step) or machine.state
 
 
 @dataclass(frozen=True)

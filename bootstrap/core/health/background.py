@@ -9,7 +9,7 @@ from bootstrap.core.health import Facts, FeatureHealth, Note, Problem
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.status import NodeStatus
-from bootstrap.providers.background import Setback, Target, Watching
+from bootstrap.providers.background import ReportsBackground, Setback, Target
 from bootstrap.providers.base import Provider
 from bootstrap.providers.entry import balanced_pool
 from bootstrap.swarm.view import View
@@ -69,7 +69,7 @@ def _unseen(what: str, error: BootstrapError) -> Note:
 def survey_targets(provider: Provider) -> TargetSurvey:
     """Ask the provider. A policy from an earlier release may not allow this, so an error does not end a command."""
     try:
-        return TargetSurvey(provider.targets() if isinstance(provider, Watching) else ())
+        return TargetSurvey(provider.targets() if isinstance(provider, ReportsBackground) else ())
     except BootstrapError as error:
         return TargetSurvey(error=error)
 
@@ -83,7 +83,7 @@ def check_targets(facts: Facts, provider: Provider) -> FeatureHealth | None:
 
 def check_setbacks(facts: Facts, provider: Provider) -> FeatureHealth | None:
     """What the cloud has given up or is late with."""
-    if not facts.control or not isinstance(provider, Watching):
+    if not facts.control or not isinstance(provider, ReportsBackground):
         return None
     try:
         return FeatureHealth(map(_as_problem, provider.setbacks()))

@@ -14,14 +14,14 @@ from bootstrap.core.health import Facts, FeatureHealth, Note, Problem, may_respo
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance, Provider
-from bootstrap.providers.disks import Disk, Storing, current_disks
+from bootstrap.providers.disks import Disk, HasDataDisks, current_disks
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 
 UNUSABLE = "disk_unusable"  # the code of a problem that only a person can solve
 _NOT_GROWN = "disk_not_grown"
-_ANSWER = 20.0  # seconds
-_LITTLE = 1 << 30  # bytes of free space, or a twentieth of a small disk
+_ANSWER_TIMEOUT = 20.0  # seconds
+_MIN_FREE_BYTES = 1 << 30  # bytes of free space, or a twentieth of a small disk
 
 
 @dataclass(frozen=True)
@@ -84,7 +84,7 @@ class DiskSurvey:
             yield Problem("disk_failed", name, f"disk {disk} is read-only after an error", fix)
         elif not problem and report.get("growing"):
             yield Problem("disk_growing", name, f"the file system of disk {disk} is being enlarged", logs)
-        elif "free" in report and report["free"] < min(_LITTLE, report["total"] // 20):
+        elif "free" in report and report["free"] < min(_MIN_FREE_BYTES, report["total"] // 20):
             fix = f"increase `data` of pool {machine.pool}, then run `bootstrap up {self.cluster.file}`"
             what = f"disk {disk} is nearly full ({report['free'] >> 20} MiB free)"
             yield Problem("disk_full", name, what, problem["fix"] if problem else fix)
@@ -102,12 +102,12 @@ class DiskSurvey:
 def check_disks(facts: Facts, provider: Provider) -> FeatureHealth | None:
     """Ask the provider and the machines with a disk. A cluster that never had one causes no call."""
     cluster, control, instances = facts.cluster, facts.control or NO_CONTROL, facts.instances
-    if not isinstance(provider, Storing) or not (control["disks"] or any(pool.data for pool in cluster.pools)):
+    if not isinstance(provider, HasDataDisks) or not (control["disks"] or any(pool.data for pool in cluster.pools)):
         return None
 
     def ask(machine: Instance) -> DataDiskState:
         with suppress(BootstrapError):  # other checks report a machine that does not respond
-            return Agent(provider.runner(machine), machine.hostname).call(verbs.DATA_DISK, timeout=_ANSWER)
+            return Agent(provider.runner(machine), machine.hostname).call(verbs.DATA_DISK, timeout=_ANSWER_TIMEOUT)
         return {}
 
     on = [machine for machine in instances if machine.disk and may_respond(machine)]

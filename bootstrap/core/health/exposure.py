@@ -8,7 +8,7 @@ from bootstrap.core.health import Note
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.https import ENTRY_PORTS
 from bootstrap.model.resource import Action, Change, Plan
-from bootstrap.providers.entry import Balancing, Opening
+from bootstrap.providers.entry import HasBalancerCost, OpensPorts
 
 
 def exposure_notes(cluster: Cluster, plan: Plan) -> Iterator[Note]:
@@ -19,7 +19,7 @@ def exposure_notes(cluster: Cluster, plan: Plan) -> Iterator[Note]:
         what = f"pool {pool} is opened to the internet on {', '.join(ports)}"
         yield Note("ports_opened", None, what, "the sites of `https` need this; UDP is for HTTP/3")
     for change in plan.changes:
-        if not isinstance(change.resource, Balancing):
+        if not isinstance(change.resource, HasBalancerCost):
             continue
         if change.action is Action.CREATE:
             what = f"load balancer: {change.resource.describe_balancer_cost()}"
@@ -36,4 +36,4 @@ def _opened_ports(change: Change, pool: str) -> set[str]:
 
 
 def _public_ports(resource: object, pool: str) -> set[str]:
-    return set(resource.public_ports(pool)) if isinstance(resource, Opening) else set()
+    return set(resource.public_ports(pool)) if isinstance(resource, OpensPorts) else set()

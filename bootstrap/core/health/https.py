@@ -15,19 +15,19 @@ from bootstrap.agent.protocol.report import StackReport
 from bootstrap.core.health import Facts, FeatureHealth, Note, Problem, shorten_list
 from bootstrap.model.https import ACME, CERTS, OWN, PROXY, STACK, Https
 from bootstrap.providers.base import Provider
-from bootstrap.providers.entry import Exposing
+from bootstrap.providers.entry import HasDnsTargets
 from bootstrap.swarm.https import read_report
 from bootstrap.swarm.view import View
 
-SOON = 21 * 86400  # a certificate expires soon within these seconds
-SHARE = 0.2  # and within this share of its lifetime
+EXPIRY_WARNING_TIME = 21 * 86400  # a certificate expires soon within these seconds
+EXPIRY_WARNING_SHARE = 0.2  # and within this share of its lifetime
 
 
 def check_https(facts: Facts, provider: Provider) -> FeatureHealth | None:
     cluster, view, machines = facts.cluster, facts.view, facts.instances
     if cluster.https is None or not facts.control:
         return None
-    if isinstance(provider, Exposing):
+    if isinstance(provider, HasDnsTargets):
         addresses = list(provider.dns_targets())
     elif cluster.by_hosts:  # a host's address in the swarm can be a private one
         addresses = [host.address for pool in cluster.groups if pool.name == cluster.https.pool for host in pool.hosts]
@@ -75,7 +75,7 @@ class HttpsSurvey:
         if site["expires"] is None or site["begins"] is None:
             return "failed" if site["failure"] else "pending"
         left = site["expires"] - self.report["now"]
-        soon = min(SOON, SHARE * (site["expires"] - site["begins"]))
+        soon = min(EXPIRY_WARNING_TIME, EXPIRY_WARNING_SHARE * (site["expires"] - site["begins"]))
         return "expired" if left <= 0 else "expiring" if left < soon else "valid"
 
     def problems(self, facts: Facts) -> Iterator[Problem]:

@@ -17,10 +17,10 @@ from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 from bootstrap.remote.runner import Runner
 
-MOST = 64  # nodes that are asked
-_ANSWER = 10.0  # seconds
-_BRIEF = 10  # seconds: shorter failures are not reported
-_DAY = 86400
+MAX_ASKED = 64  # nodes that are asked
+_ANSWER_TIMEOUT = 10.0  # seconds
+_MIN_OUTAGE = 10  # seconds: shorter failures are not reported
+_LOSS_NOTE_TTL = 86400
 Reports = Mapping[str, LogsState]  # by hostname
 
 
@@ -37,11 +37,11 @@ def _ask_nodes(machines: Sequence[Instance], runner: Callable[[Instance], Runner
 
     def ask(machine: Instance) -> LogsState | None:
         with suppress(BootstrapError):  # other checks report a machine that does not respond
-            return Agent(runner(machine), machine.hostname).call(verbs.LOGS_STATE, timeout=_ANSWER)
+            return Agent(runner(machine), machine.hostname).call(verbs.LOGS_STATE, timeout=_ANSWER_TIMEOUT)
         return None
 
     on = [machine for machine in machines if may_respond(machine)]
-    on = on[:: -(-len(on) // MOST) or 1]
+    on = on[:: -(-len(on) // MAX_ASKED) or 1]
     return {machine.hostname: report for machine, report in zip(on, ask_all(ask, on, 16), strict=True) if report}
 
 
@@ -52,7 +52,9 @@ def log_notes(cluster: Cluster, reports: Reports) -> Iterator[Note]:
         cause = "see `journalctl -u bootstrap-logs` on the node; the unit starts again with the engine"
         fix = f"run `bootstrap up {cluster.file}` if `logs` is new; otherwise {cause}"
         yield Note("logs_stopped", None, f"no logs are collected on {shorten_list(stopped)}", fix)
-    failing = {name: report for name, report in reports.items() if report["running"] and report["failing_s"] >= _BRIEF}
+    failing = {
+        name: report for name, report in reports.items() if report["running"] and report["failing_s"] >= _MIN_OUTAGE
+    }
     if failing:
         worst = max(failing.values(), key=lambda report: report["waiting_bytes"])
         state = f"up to {worst['waiting_bytes'] / (1 << 20):.1f} MiB wait on a node"
@@ -60,7 +62,7 @@ def log_notes(cluster: Cluster, reports: Reports) -> Iterator[Note]:
         fix = "check the log store; services keep running, and the oldest lines are dropped when `logs.buffer` is full"
         yield Note("logs_waiting", None, what, fix)
     for name, lost in ((name, report["lost"]) for name, report in reports.items()):
-        if lost and lost["ago_s"] < _DAY:
+        if lost and lost["ago_s"] < _LOSS_NOTE_TTL:
             lines = f"{lost['lines']} log lines" if lost["lines"] else "log lines"
             what = f"{lines} were dropped, the last ones {lost['ago_s'] // 60} min ago"
             yield Note("logs_dropped", name, what, "check the log store, or increase `logs.buffer`")

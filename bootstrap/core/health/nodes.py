@@ -12,10 +12,10 @@ from bootstrap.model.cluster import Pool, Role
 from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 
-_BOOTING = {"boot", "engine", "joining"}
+_BOOT_STEPS = {"boot", "engine", "joining"}
 # The engine is in no swarm; the managers notice some seconds later that it has left.
-_OUTSIDE = {"boot", "engine"}
-_LITTLE = 2 << 30  # bytes of free disk space, or a tenth of a small disk; the agent uses the same limit
+_STEPS_BEFORE_JOIN = {"boot", "engine"}
+_MIN_FREE_BYTES = 2 << 30  # bytes of free disk space, or a tenth of a small disk; the agent uses the same limit
 
 
 def unlisted(facts: Facts) -> Iterator[Problem]:
@@ -51,7 +51,7 @@ def readiness(facts: Facts) -> Iterator[Problem]:
             continue  # `machines` reports the cause
         elif node["state"] == "unknown" and not _boots(machine):
             unknown.append(str(node["hostname"]))
-        elif node["state"] != "ready" or machine.step in _OUTSIDE:
+        elif node["state"] != "ready" or machine.step in _STEPS_BEFORE_JOIN:
             yield _not_ready(facts, node, machine)
         elif node["role"] == "manager" and node["reachability"] != "reachable":
             fix = f"run `{facts.command('doctor')}` to check its ports, and `{facts.command('logs', node['hostname'])}`"
@@ -91,7 +91,7 @@ def _not_ready(facts: Facts, node: NodeStatus, machine: Instance) -> Problem:
 
 
 def _boots(machine: Instance) -> bool:
-    return machine.state == "pending" or machine.step in _BOOTING
+    return machine.state == "pending" or machine.step in _BOOT_STEPS
 
 
 def _unknown_state(facts: Facts, names: list[str]) -> Problem:
@@ -148,7 +148,7 @@ def _is_otherwise_healthy(facts: Facts, instance: str) -> bool:
 
 
 def _is_full(free: int | None, total: int | None) -> bool:
-    return bool(total) and free is not None and free < min(_LITTLE, (total or 0) // 10)
+    return bool(total) and free is not None and free < min(_MIN_FREE_BYTES, (total or 0) // 10)
 
 
 def _full(facts: Facts, hostname: str | None, free: int) -> Problem:

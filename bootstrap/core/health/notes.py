@@ -14,22 +14,22 @@ from bootstrap.core.health.exposure import exposure_notes
 from bootstrap.core.health.spread import move_notes, pool_notes
 from bootstrap.core.health.stacks import missing_ipsec, stack_notes
 from bootstrap.model.cluster import Cluster, Packages
-from bootstrap.model.engines import NEWEST, engine_of, flaws, oldest_api, split_incompatible
+from bootstrap.model.engines import NEWEST_ENGINE, engine_of, flaws, oldest_api, split_incompatible
 from bootstrap.model.resource import Action, Billed, Plan, Resource
 from bootstrap.model.status import NodeStatus, ProblemEntry
 from bootstrap.swarm.agents import is_superseded
 from bootstrap.swarm.view import Silence, View
 
-_RECENT = timedelta(hours=1)  # how long a status explains a changed size
-_LATE = 1200.0  # seconds after which a scheduled backup should be complete
-_SETTLED = 60.0  # seconds after which a new manager should have booted, joined and reported its health
+_SCALING_NOTE_TTL = timedelta(hours=1)  # how long a status explains a changed size
+_BACKUP_GRACE = 1200.0  # seconds after which a scheduled backup should be complete
+_NEW_MANAGER_GRACE = 60.0  # seconds after which a new manager should have booted, joined and reported its health
 
 
 def notes(facts: Facts) -> Iterator[Note]:
     yield from configuration_notes(facts)
     yield from _unknown(facts)
     yield from _misdescribed(facts)
-    yield from _upgrading(facts)
+    yield from _upgrade_notes(facts)
     yield from _late_rotation(facts)
     yield from _missing_backup(facts)
     yield from _idle(facts)
@@ -106,7 +106,7 @@ def _scaled(facts: Facts) -> Iterator[Note]:
         if pool.follows_tasks and pool.name in pools and pool.name not in following:
             message = f"pool {pool.name} does not follow its tasks: the cluster does not have this rule yet, or an older version of bootstrap has removed it"
             yield Note("scaling_off", None, message, facts.up)
-    oldest = (datetime.now(UTC) - _RECENT).strftime("%Y-%m-%dT%H:%M:%SZ")
+    oldest = (datetime.now(UTC) - _SCALING_NOTE_TTL).strftime("%Y-%m-%dT%H:%M:%SZ")
     for name, decision in control["scaled"].items():
         if decision.get("failure") and name in following:
             fix = "correct the cause, such as a missing permission of the managers; the leader tries again every 15 seconds"
@@ -141,7 +141,7 @@ def scaling_rules(cluster: Cluster) -> Iterator[Note]:
 
 def _is_settled(facts: Facts, node: NodeStatus) -> bool:
     machine = facts.machine(node["instance"])
-    return machine is not None and machine.age >= _SETTLED
+    return machine is not None and machine.age >= _NEW_MANAGER_GRACE
 
 
 def _misdescribed(facts: Facts) -> Iterator[Note]:
@@ -154,7 +154,7 @@ def _misdescribed(facts: Facts) -> Iterator[Note]:
             yield Note("misdescribed", names.get(raw["id"], raw["hostname"]), message, fix)
 
 
-def _upgrading(facts: Facts) -> Iterator[Note]:
+def _upgrade_notes(facts: Facts) -> Iterator[Note]:
     for node in facts.nodes:
         if is_suspended(node["labels"]):
             fix = f"if that run was interrupted, continue it with `{facts.command('roll', '--in-place')}`"
@@ -183,7 +183,7 @@ def _missing_backup(facts: Facts) -> Iterator[Note]:
     interval = backup.every if backup.folder or not facts.cluster.by_hosts else None
     run, last = control["backup_run"] or {}, last_backup_time(control)
     why = run.get("why")
-    if not why and _age(run.get("at")) > _LATE:
+    if not why and _age(run.get("at")) > _BACKUP_GRACE:
         why = f"a manager was chosen for it at {run['at']}, and has not finished"
     elif not why and interval and _age(last) > 2 * interval:
         why = f"the last one is of {last}"
@@ -242,7 +242,7 @@ def incompatible_engines(engines: Mapping[str, str]) -> Iterator[Note]:
     if all(groups):
         first, second = (_describe(engines, versions) for versions in groups)
         message = f"encrypted overlay networks do not work between {first} and {second}"
-        fix = f"install the same engine version on all nodes; {NEWEST} is the newest tested one"
+        fix = f"install the same engine version on all nodes; {NEWEST_ENGINE} is the newest tested one"
         yield Note("engine_mix", None, message, fix)
 
 
@@ -265,11 +265,11 @@ def default_with_flaws(cluster: Cluster, control: Control | None) -> Iterator[No
     uses = any(pool.docker.packages is Packages.DOCKER_CE and pool.docker.version is None for pool in cluster.groups)
     if uses and (known := flaws(version)):
         message = f"new machines get engine {version}, because the cluster was created with it: {known[0]}"
-        fix = f'set `docker: {{version: "{NEWEST}"}}` in the inventory, then run `bootstrap roll`'
+        fix = f'set `docker: {{version: "{NEWEST_ENGINE}"}}` in the inventory, then run `bootstrap roll`'
         yield Note("engine_old", None, message, fix)
 
 
-HOURS = 730  # hours per month, as cloud providers calculate
+HOURS_PER_MONTH = 730  # hours per month, as cloud providers calculate
 
 
 @dataclass(frozen=True)
@@ -295,5 +295,5 @@ def monthly_cost(cluster: Cluster) -> Mapping[str, Cost]:
         hourly = [prices[machine] for machine in pool.machines if machine in prices]
         if hourly and len(hourly) == len(pool.machines):
             least, most = pool.size.minimum * min(hourly), pool.size.maximum * max(hourly)
-            costs[pool.name] = Cost(least * HOURS, most * HOURS, currency)
+            costs[pool.name] = Cost(least * HOURS_PER_MONTH, most * HOURS_PER_MONTH, currency)
     return costs

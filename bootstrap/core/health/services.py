@@ -18,7 +18,7 @@ from bootstrap.core.health.status import Survey
 from bootstrap.errors import EXIT_USAGE, BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.status import NodeStatus, ProblemEntry, ServiceStatus, Status
-from bootstrap.remote.agent import STATUS_DEADLINE, Agent
+from bootstrap.remote.agent import STATUS_TIMEOUT, Agent
 from bootstrap.remote.runner import CommandFailed
 from bootstrap.swarm.moves import has_services
 from bootstrap.swarm.view import View
@@ -44,7 +44,7 @@ def call_if_known(
 
 def ask_workload(agent: Agent, file: str, after: str = "", wait: float = 0.0) -> Workload:
     waiting = ("--after", after, "--timeout", f"{wait:g}") if after else ()
-    return call_if_known(agent, file, "services", verbs.WORKLOAD, *waiting, timeout=wait + STATUS_DEADLINE)
+    return call_if_known(agent, file, "services", verbs.WORKLOAD, *waiting, timeout=wait + STATUS_TIMEOUT)
 
 
 def read_workload(cluster: Cluster, survey: Survey) -> Workload | BootstrapError:

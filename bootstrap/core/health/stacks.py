@@ -9,8 +9,8 @@ from bootstrap.core.health import Facts, Note, Problem
 from bootstrap.model.resource import Change
 from bootstrap.swarm.view import View
 
-STUCK = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired"})  # need a person
-OF_SERVICES = STUCK | {"stack_starting", "stack_failing", "https_starting", "entry_down", "site_down"}
+STUCK_CODES = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired"})  # need a person
+SERVICE_CODES = STUCK_CODES | {"stack_starting", "stack_failing", "https_starting", "entry_down", "site_down"}
 UPDATING = "service_updating"
 
 

@@ -20,11 +20,11 @@ from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 from bootstrap.swarm.view import Silence, View, known_managers
 
-BOOT = 60.0  # seconds in which a machine that has just started can still join
-AGAIN = 30.0  # seconds for which an answer is reused, because a wait asks every second
-MANY = 8  # machines that are asked; if more are down, they have a common cause
+JOIN_GRACE = 60.0  # seconds in which a machine that has just started can still join
+CAUSE_CACHE_TTL = 30.0  # seconds for which an answer is reused, because a wait asks every second
+MAX_ASKED = 8  # machines that are asked; if more are down, they have a common cause
 Cause = tuple[str, str]  # the reason that the agent gives, and what to do
-Answers = dict[str, tuple[float, Cause | None]]  # hostname -> when, and what was answered
+CauseCache = dict[str, tuple[float, Cause | None]]  # hostname -> when, and what was answered
 
 
 class Survey(NamedTuple):
@@ -223,7 +223,7 @@ def _tokens(control: Control | None, view: View | None) -> dict[str, Any]:
 def problems(facts: Facts) -> list[Problem]:
     """Every problem. If the cluster or its control object does not exist, this is the only problem."""
     if facts.control is None:
-        return list(swarm.missing(facts))
+        return list(swarm.missing_control(facts))
     if isinstance(facts.view, Silence) or facts.control["phase"] != FORMED:
         machines = [*nodes.unlisted(facts), *nodes.machines(facts)]
         return [*swarm.unresponsive(facts), *machines, *swarm.refused_machines(facts)]
@@ -269,12 +269,12 @@ def add_causes(
     machines: Iterable[Instance],
     ask: Callable[[Instance], Cause | None],
     now: float,
-    known: Answers,
+    known: CauseCache,
 ) -> list[ProblemEntry]:
     """The problems, with the cause that the machine itself reports for nodes that are down. `known` caches answers."""
     down = {problem["node"] for problem in problems if problem["code"] == "node_not_ready"}
-    out = [machine for machine in machines if machine.hostname in down and _should_be_in(machine)][:MANY]
-    fresh = {name for name, (at, _) in known.items() if now - at < AGAIN}
+    out = [machine for machine in machines if machine.hostname in down and _should_be_in(machine)][:MAX_ASKED]
+    fresh = {name for name, (at, _) in known.items() if now - at < CAUSE_CACHE_TTL}
     due = [machine for machine in out if machine.hostname not in fresh]
     if due:
         known.update({machine.hostname: (now, cause) for machine, cause in zip(due, ask_all(ask, due), strict=True)})
@@ -286,7 +286,9 @@ def add_causes(
 
 
 def _should_be_in(machine: Instance) -> bool:
-    return machine.state == "running" and machine.fault is None and machine.step != "joined" and machine.age >= BOOT
+    return (
+        machine.state == "running" and machine.fault is None and machine.step != "joined" and machine.age >= JOIN_GRACE
+    )
 
 
 def _with(problem: ProblemEntry, cause: Cause | None) -> ProblemEntry:

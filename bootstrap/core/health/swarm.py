@@ -21,7 +21,7 @@ PHASES = {
 }  # of the control object, in words
 
 
-def missing(facts: Facts) -> Iterator[Problem]:
+def missing_control(facts: Facts) -> Iterator[Problem]:
     if facts.instances:
         fix = f"run `{facts.command('down')}`, then `{facts.up}`"
         yield Problem(
@@ -47,7 +47,7 @@ def unresponsive(facts: Facts) -> Iterator[Problem]:
     elif phase == DESTROYED:
         yield Problem("going", None, "a `down` has started and not finished yet", facts.command("down"))
     else:
-        yield _forming(facts, str(phase))
+        yield _forming_problem(facts, str(phase))
 
 
 def lost_quorum(facts: Facts) -> Iterator[Problem]:
@@ -124,7 +124,7 @@ def _down(facts: Facts) -> frozenset[str]:
     return facts.view.down if isinstance(facts.view, Silence) else frozenset()
 
 
-def _forming(facts: Facts, phase: str) -> Problem:
+def _forming_problem(facts: Facts, phase: str) -> Problem:
     slow = [machine for machine in _managers(facts) if machine.state in {"pending", "running"}]
     steps = ", ".join(f"{machine.hostname} {doing(machine)}" for machine in slow)
     message = f"the swarm does not exist yet: {PHASES.get(phase, phase)}" + (f"; {steps}" if steps else "")

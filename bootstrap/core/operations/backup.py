@@ -16,29 +16,29 @@ from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.lost_quorum import find_loss, restore_quorum
 from bootstrap.core.plan.planning import diff
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import POLL
+from bootstrap.core.wait.ready import POLL_INTERVAL
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.model.resource import Action, Plan
 from bootstrap.model.secret import Secret
-from bootstrap.providers.base import Instance, Restoring
+from bootstrap.providers.base import Instance, RestoresControl
 from bootstrap.providers.control import describe_backup, read_node_key
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import CommandFailed
 from bootstrap.swarm.moves import report_interrupted, vacate
 from bootstrap.swarm.node import is_manager
 
-STABLE = 300.0  # seconds to wait until the other managers are stable
-UNKNOWN = 2  # exit code of an agent that does not know the command
-NEWEST = "newest"  # instead of the name of a backup
-INSTRUCTIONS = "https://docs.docker.com/engine/swarm/admin_guide/#restore-from-a-backup"
-GROUP = 180.0  # seconds in which a cloud's group creates a missing machine
-RESTORE = 600.0  # seconds for a step of a restoration on a busy machine
-RESTART = 360.0  # seconds that an engine with many containers may need to stop, start and rejoin
+STABLE_TIMEOUT = 300.0  # seconds to wait until the other managers are stable
+EXIT_UNKNOWN_VERB = 2  # exit code of an agent that does not know the command
+NEWEST_BACKUP = "newest"  # instead of the name of a backup
+RESTORE_GUIDE = "https://docs.docker.com/engine/swarm/admin_guide/#restore-from-a-backup"
+GROUP_LAUNCH_TIMEOUT = 180.0  # seconds in which a cloud's group creates a missing machine
+RESTORE_TIMEOUT = 600.0  # seconds for a step of a restoration on a busy machine
+RESTART_TIMEOUT = 360.0  # seconds that an engine with many containers may need to stop, start and rejoin
 
 
 @dataclass(frozen=True)
-class Place:
+class BackupSource:
     """The manager that makes a backup. Its `tasks` are moved first; with `downtime`, the swarm has no quorum meanwhile."""
 
     manager: Instance
@@ -55,12 +55,12 @@ class Place:
         return f"{self.manager.hostname}: the engine restarts to copy the swarm's state{tasks}{quorum}"
 
 
-def choose_manager(session: Session) -> Place:
+def choose_manager(session: Session) -> BackupSource:
     """The manager on which a backup interrupts the least."""
     try:
         answer = session.ask().agent.call(verbs.CHOOSE_BACKUP)
     except CommandFailed as error:
-        if error.result.code != UNKNOWN:
+        if error.result.code != EXIT_UNKNOWN_VERB:
             raise
         what, fix = "the agents are too old to make a backup", f"run `bootstrap up {session.cluster.file}`"
         raise BootstrapError(what, where=session.cluster.name, fix=fix, code="old_agent") from error
@@ -69,10 +69,10 @@ def choose_manager(session: Session) -> Place:
     if manager is None:
         what = f"the machine of manager {answer['hostname']} is unknown"
         raise BootstrapError(what, where=session.cluster.name, fix="see `bootstrap status`", code="no_node")
-    return Place(manager, int(answer["tasks"]), bool(answer["downtime"]), str(answer["node"]))
+    return BackupSource(manager, int(answer["tasks"]), bool(answer["downtime"]), str(answer["node"]))
 
 
-def back_up(session: Session, place: Place, *, read: bool) -> tuple[answers.Backup, bytes]:
+def back_up(session: Session, place: BackupSource, *, read: bool) -> tuple[answers.Backup, bytes]:
     """Make a backup and store it. Returns its description, and with `read` also its content.
 
     Hosts of an inventory that names no folder for backups store nothing, so the content is passed on directly.
@@ -83,7 +83,9 @@ def back_up(session: Session, place: Place, *, read: bool) -> tuple[answers.Back
         report_interrupted(moved, agent.where, session.say)
     stored = not session.cluster.by_hosts or bool(session.cluster.backup.folder)
     options = (*(("--downtime",) if place.downtime else ()), *(() if stored else ("--give",)))
-    backup = agent.call(verbs.BACKUP, *options, "--timeout", f"{STABLE:g}", timeout=STABLE + RESTART)
+    backup = agent.call(
+        verbs.BACKUP, *options, "--timeout", f"{STABLE_TIMEOUT:g}", timeout=STABLE_TIMEOUT + RESTART_TIMEOUT
+    )
     content = b64decode(backup.pop("content", ""))
     return backup, session.provider.read_backup(str(backup["name"])) if read and stored else content
 
@@ -94,7 +96,7 @@ def record_kept(session: Session, backup: answers.Backup, size: int) -> None:
     try:
         session.ask().agent.call(verbs.RECORD_BACKUP, document=kept)
     except CommandFailed as error:
-        if error.result.code != UNKNOWN:  # an older agent has already published it
+        if error.result.code != EXIT_UNKNOWN_VERB:  # an older agent has already published it
             raise
 
 
@@ -119,7 +121,7 @@ def read_backup(session: Session, source: str, *, older: bool = False) -> Backup
     control = session.control() or _lost_control(session)
     file, stored = Path(source), session.provider.backups()
     known = [name for name in stored if _is_ours(session, name, control["uid"])]
-    if source == NEWEST and known:
+    if source == NEWEST_BACKUP and known:
         source, file = known[-1], Path()
     if not file.is_file() and source not in stored:
         last = ", ".join(reversed(known[-5:])) or "none"
@@ -141,12 +143,14 @@ def read_backup(session: Session, source: str, *, older: bool = False) -> Backup
 
 def _lost_control(session: Session) -> Control:
     """What is known of a cluster whose control object is lost with its managers."""
-    return parse_control({"uid": session.provider.former_uid()} if isinstance(session.provider, Restoring) else {})
+    return parse_control(
+        {"uid": session.provider.former_uid()} if isinstance(session.provider, RestoresControl) else {}
+    )
 
 
 def _identity(session: Session, control: Control) -> dict[str, Any]:
     """The fields that a backup of this cluster has. Hosts of the inventory may have lost all but its name."""
-    if isinstance(session.provider, Restoring):
+    if isinstance(session.provider, RestoresControl):
         known = {key: control[key] for key in ("uid", "swarm_id") if control.get(key)}
         return {"cluster": session.cluster.name, **known}
     return {key: control.get(key) for key in ("uid", "swarm_id")}
@@ -160,14 +164,14 @@ def _foreign_error(session: Session, described: answers.Backup, source: str, *, 
         what = f"the backup is of an earlier cluster of this name, which was deleted (swarm {described['swarm_id']})"
         fix = (
             f"`bootstrap up {session.cluster.file}` creates the networks and stacks of the inventory; to get "
-            f"other services, configs and secrets back, restore `swarm.tar.gz` of the backup on a separate host: {INSTRUCTIONS}"
+            f"other services, configs and secrets back, restore `swarm.tar.gz` of the backup on a separate host: {RESTORE_GUIDE}"
         )
     return BootstrapError(what, where=source, fix=fix, code="bad_backup")
 
 
 def _is_ours(session: Session, name: str, uid: str) -> bool:
     """Whether the name ends with the cluster's UID, which may be lost on hosts of the inventory."""
-    return name.endswith(f"-{uid[:8]}") or (not uid and isinstance(session.provider, Restoring))
+    return name.endswith(f"-{uid[:8]}") or (not uid and isinstance(session.provider, RestoresControl))
 
 
 @dataclass(frozen=True)
@@ -190,13 +194,13 @@ def check_loss(session: Session, backup: Backup) -> None:
     control = session.control() or NO_CONTROL
     begun = control["phase"] == RECOVERING and control["restoring"]  # then this was already checked
     # On hosts of the inventory, only the control object from before the swarm's creation may be left.
-    if not begun and (control["swarm_id"] or not isinstance(session.provider, Restoring)):
+    if not begun and (control["swarm_id"] or not isinstance(session.provider, RestoresControl)):
         _refuse_survivors(session, backup.described["created"])
 
 
 def prepare_hosts(session: Session, backup: Backup, *, parallel: int) -> Iterator[Event]:
     """Install Docker and the agent on the new managers, if they are hosts of the inventory. Otherwise they boot with it."""
-    if not isinstance(session.provider, Restoring):
+    if not isinstance(session.provider, RestoresControl):
         return
     session.provider.begin_restoration(backup.described)
     able = {machine.hostname for machine in session.instances() if machine.fault is None}
@@ -219,9 +223,9 @@ def find_new_managers(session: Session, backup: Backup) -> NewManagers:
         if len(ready) > 1 or (ready and ready[0].address == lost):
             agents = [Agent(session.runner(machine), machine.hostname, sends=True) for machine in ready[:2]]
             return NewManagers(agents[0], None if ready[0].address == lost else agents[1])
-        if session.clock.now() >= start + _patience(session, ready):
+        if session.clock.now() >= start + _managers_timeout(session, ready):
             break
-        session.clock.sleep(POLL)
+        session.clock.sleep(POLL_INTERVAL)
     file = session.cluster.file
     what = f"two new managers must respond, because none has the old address {lost}, but only {len(ready)} did"
     fix = f"run `bootstrap up {file}` to create new managers, then run the same command again"
@@ -232,7 +236,7 @@ def find_new_managers(session: Session, backup: Backup) -> NewManagers:
     raise BootstrapError(what, where=session.cluster.name, fix=fix, code="unreachable")
 
 
-def _patience(session: Session, ready: Sequence[Instance]) -> float:
+def _managers_timeout(session: Session, ready: Sequence[Instance]) -> float:
     """For how many seconds it is worth waiting for more managers than the `ready` ones."""
     if session.cluster.by_hosts:
         return 0.0
@@ -243,7 +247,7 @@ def _patience(session: Session, ready: Sequence[Instance]) -> float:
         return 0.0
     if waiting - {machine.id for machine in ready}:
         return managers.timeouts.boot
-    return GROUP if managers.size.desired > 1 else 0.0
+    return GROUP_LAUNCH_TIMEOUT if managers.size.desired > 1 else 0.0
 
 
 def _ready_managers(session: Session, lost: str) -> list[Instance]:
@@ -282,11 +286,11 @@ def restore(
     yield Note(f"{first.where}: creates the swarm from the backup {backup.described['name']}")
     content = b64encode(backup.content).decode()
     document = Restore(backup=content, key=key.reveal() if key else "")
-    restored = first.call(verbs.RESTORE, document=document, timeout=RESTORE)
+    restored = first.call(verbs.RESTORE, document=document, timeout=RESTORE_TIMEOUT)
     if successor is not None:
         yield Note(f"{successor.where}: continues the swarm, because its managers must have new addresses")
         if session.cluster.by_hosts:  # they have no store from which the successor could read the join token
             restored = {**restored, "invitation": first.call(verbs.INVITE, "manager")}
-        successor.call(verbs.INHERIT, document=restored, timeout=RESTORE)
+        successor.call(verbs.INHERIT, document=restored, timeout=RESTORE_TIMEOUT)
     loss = find_loss(session)  # this manager is now like one that survived
     yield from restore_quorum(session, loss, loss.survivors[0], parallel=parallel)

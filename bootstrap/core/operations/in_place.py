@@ -26,7 +26,7 @@ from bootstrap.core.operations.targets import wait_for_targets
 from bootstrap.core.plan.engine_versions import Engine, refuse_version
 from bootstrap.core.session import Session
 from bootstrap.core.wait.progress import Clock
-from bootstrap.core.wait.ready import POLL, responds
+from bootstrap.core.wait.ready import POLL_INTERVAL, responds
 from bootstrap.errors import BootstrapError, FailedTogether, LockedError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.engines import engine_of, parsed
@@ -38,11 +38,11 @@ from bootstrap.remote.runner import CommandFailed, Result, Runner
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.userdata import render_upgrade
 
-LOOK = 600.0  # seconds for the package sources of a busy host
-ANSWER = 60.0  # seconds for an agent's answer
-PARALLEL = 8
-BUSY = 75  # exit code of `install` while another program installs packages
-ENGINES = ("docker.io", "docker-ce", "docker", "moby-engine")  # the packages that contain dockerd
+LOOK_TIMEOUT = 600.0  # seconds for the package sources of a busy host
+AGENT_TIMEOUT = 60.0  # seconds for an agent's answer
+MAX_PARALLEL = 8
+EXIT_BUSY = 75  # exit code of `install` while another program installs packages
+ENGINE_PACKAGES = ("docker.io", "docker-ce", "docker", "moby-engine")  # the packages that contain dockerd
 BOOT_ID = ("cat", "/proc/sys/kernel/random/boot_id")
 
 
@@ -64,7 +64,7 @@ def read_engine(printed: str, version: str | None, *, reboot: bool) -> HostEngin
     lines = printed.splitlines()
     match = re.search(r"^Docker version (\d[\d.]*)", printed, re.MULTILINE)
     have, changes = match[1].rstrip(".") if match else "", dict(_changes(lines))
-    wanted = version or next((plain for name in ENGINES if (plain := _plain(changes.get(name, "")))), have)
+    wanted = version or next((plain for name in ENGINE_PACKAGES if (plain := _plain(changes.get(name, "")))), have)
     reasons = [
         "an installation of packages was interrupted" if "interrupted" in lines else "",
         "it has no working engine" if not have else "",
@@ -170,7 +170,7 @@ class InPlace:
         def ask(machine: Instance) -> None:
             try:
                 host = HostPackages(session, machine)
-                result = host.run("look", LOOK)
+                result = host.run("look", LOOK_TIMEOUT)
                 if failing := result.stderr.strip():  # without them, newer packages may be missed
                     session.say(f"{host.name}: these package sources fail: {failing}")
                 printed = result.stdout
@@ -182,7 +182,7 @@ class InPlace:
             except BootstrapError as error:
                 errors.append(error)
 
-        with ThreadPoolExecutor(PARALLEL, "look") as threads:
+        with ThreadPoolExecutor(MAX_PARALLEL, "look") as threads:
             list(threads.map(ask, machines))
         if errors:
             raise FailedTogether(tuple(errors))
@@ -275,9 +275,9 @@ class HostPackages:
             try:
                 self.run("install", self.timeout, *arguments)
             except CommandFailed as error:
-                if error.result.code != BUSY or clock.now() >= until:
+                if error.result.code != EXIT_BUSY or clock.now() >= until:
                     raise
-                clock.sleep(POLL)
+                clock.sleep(POLL_INTERVAL)
                 again()
             else:
                 return
@@ -349,10 +349,12 @@ class EngineUpgrade(Resource):
 
     def _suspend(self) -> None:
         """Drain the node. A manager also waits until all others are stable, for several of their time windows."""
-        timeout = self.host.pool.timeouts.drain + ANSWER + 4 * timer(self.session.control() or NO_CONTROL, "stable")
-        self._ask(verbs.DRAIN, "--timeout", f"{timeout:g}", timeout=timeout + ANSWER)
+        timeout = (
+            self.host.pool.timeouts.drain + AGENT_TIMEOUT + 4 * timer(self.session.control() or NO_CONTROL, "stable")
+        )
+        self._ask(verbs.DRAIN, "--timeout", f"{timeout:g}", timeout=timeout + AGENT_TIMEOUT)
 
-    def _ask(self, verb: Verb[None, Any], *options: str, timeout: float = ANSWER) -> None:
+    def _ask(self, verb: Verb[None, Any], *options: str, timeout: float = AGENT_TIMEOUT) -> None:
         try:
             answer = self.session.ask().agent.call(verb, self.id, "--upgrade", *options, timeout=timeout)
             report_interrupted(answer, self.name, self.session.say)
@@ -379,7 +381,7 @@ class EngineUpgrade(Resource):
         while unfinished():
             if clock.now() >= until:
                 raise BootstrapError(f"{what} within {timeout:g} s", where=self.name, fix=self._look, code="not_ready")
-            clock.sleep(POLL)
+            clock.sleep(POLL_INTERVAL)
 
     @property
     def _look(self) -> str:
@@ -388,7 +390,7 @@ class EngineUpgrade(Resource):
     def _is_ready(self) -> bool:
         """Whether the engine is in the swarm, by its own answer, and the managers see it."""
         try:
-            own = Agent(self.host.find(), self.name).status("--local", timeout=ANSWER)
+            own = Agent(self.host.find(), self.name).status("--local", timeout=AGENT_TIMEOUT)
             nodes = self.session.ask().nodes
         except LockedError:  # waiting does not restore a lost lock
             raise

@@ -24,25 +24,25 @@ from bootstrap.core.events import Event, Note
 from bootstrap.core.health import may_respond
 from bootstrap.core.operations.replace import manager_changes
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import ELECTION, POLL, grouped, wait_in_service
+from bootstrap.core.wait.ready import ELECTION_TIMEOUT, POLL_INTERVAL, grouped, wait_in_service
 from bootstrap.errors import BootstrapError, InterruptedRun, LockedError
 from bootstrap.model.cluster import MANAGERS, Role
 from bootstrap.model.resource import Action, Plan
 from bootstrap.model.secret import Secret
-from bootstrap.providers.base import Instance, Restoring
+from bootstrap.providers.base import Instance, RestoresControl
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 from bootstrap.swarm.node import is_manager
 
 T = TypeVar("T")
-LOOK = 90.0  # seconds, like the next two: an engine without a leader responds slowly
-STOP = 200.0
-FORCE = 400.0
+LOOK_TIMEOUT = 90.0  # seconds, like the next two: an engine without a leader responds slowly
+STOP_TIMEOUT = 200.0
+FORCE_TIMEOUT = 400.0
 NO_KEY = frozenset({"no_key", "unavailable", "unlock_key"})  # codes of errors that a key from a person solves
-ROTATE = 150.0  # seconds
-LEADERLESS = 180.0  # seconds for which a step is repeated during an election
-WATCHED = 5.0  # minimum number of seconds between two looks: a machine that reboots is off for a moment
-SETTLING = 60.0  # seconds for the effects of the new managers, such as tasks that move
+ROTATE_TIMEOUT = 150.0  # seconds
+LEADERLESS_TIMEOUT = 180.0  # seconds for which a step is repeated during an election
+LOOK_INTERVAL = 5.0  # minimum number of seconds between two looks: a machine that reboots is off for a moment
+SETTLE_TIMEOUT = 60.0  # seconds for the effects of the new managers, such as tasks that move
 
 
 @dataclass(frozen=True)
@@ -144,7 +144,7 @@ def find_loss(session: Session, given_up: Collection[str] = ()) -> Loss:
     if unknown := set(given_up) - {machine.hostname for machine in first.machines}:
         raise _error(session, f"there is no manager {', '.join(sorted(unknown))}", "see `bootstrap status`", "no_node")
     # Longer than between two health reports, and than a machine is off while it reboots.
-    session.clock.sleep(max(WATCHED, timer(control, "stable") / 4))
+    session.clock.sleep(max(LOOK_INTERVAL, timer(control, "stable") / 4))
     second = _look(session, first.agents)
     loss = _describe_loss(session, control, second, given_up)
     if any(seen["quorum"] for seen in second.answers.values()):
@@ -154,13 +154,13 @@ def find_loss(session: Session, given_up: Collection[str] = ()) -> Loss:
     _refuse_distant_quorum(session, first.answers, second.answers)
     _refuse_possible_quorum(session, loss, begun=control["phase"] == RECOVERING)
     _require_survivor(session, loss)
-    until = session.clock.now() + ELECTION
+    until = session.clock.now() + ELECTION_TIMEOUT
     while (
         len(loss.survivors) > 1
         and not all(member.position[1] for member in loss.survivors)
         and session.clock.now() < until
     ):
-        session.clock.sleep(WATCHED)
+        session.clock.sleep(LOOK_INTERVAL)
         again = _describe_loss(session, control, _look(session, second.agents), given_up)
         if len(again.survivors) >= len(loss.survivors):  # otherwise a missing answer would choose the survivor
             loss = again
@@ -178,14 +178,14 @@ class _Look(NamedTuple):
 def _look(session: Session, known: Mapping[str, Agent]) -> _Look:
     machines = [machine for machine in session.instances() if machine.role is Role.MANAGER]
     agents = {**known, **_connect(session, [machine for machine in machines if machine.hostname not in known])}
-    answers = _ask(agents, LOOK)
+    answers = _ask(agents, LOOK_TIMEOUT)
     return _Look(machines, {name: agents[name] for name in answers}, answers)
 
 
 def _describe_loss(session: Session, control: Control, look: _Look, given_up: Collection[str]) -> Loss:
     machines = {machine.id: machine for machine in look.machines}
     members = [
-        _describe(session, node_id, machines.get(instance), look.answers, given_up)
+        _describe_member(session, node_id, machines.get(instance), look.answers, given_up)
         for node_id, instance in _members(control).items()
     ]
     begun = str(control["managers"][0]["node_id"]) if control["phase"] == RECOVERING else ""
@@ -246,7 +246,7 @@ def _ask(agents: Mapping[str, Agent], timeout: float) -> Answers:
     return {name: answer for name, answer in answers.items() if answer is not None}
 
 
-def _describe(
+def _describe_member(
     session: Session, node_id: str, machine: Instance | None, answers: Answers, given_up: Collection[str]
 ) -> FormerMember:
     if machine is None:
@@ -344,7 +344,7 @@ def check_unlock_key(agent: Agent, key: Secret | None, data: Recover) -> None:
     `data` is {"node_key"} of a backup or {"aside"} of a survivor. BootstrapError with a code of NO_KEY if no key is right.
     """
     document: Recover = {**data, "key": key.reveal() if key else ""}
-    agent.call(verbs.RECOVER_CHECK_KEY, document=document, timeout=LOOK)
+    agent.call(verbs.RECOVER_CHECK_KEY, document=document, timeout=LOOK_TIMEOUT)
 
 
 def restore_quorum(
@@ -360,26 +360,26 @@ def restore_quorum(
     others = {name: other for name, other in loss.agents.items() if name != chosen.name}
     if not loss.resumes:
         yield Note(f"{chosen.name}: continues the swarm; the other managers are kept out of it")
-        agent.call(verbs.RECOVER_BEGIN, document=Recover(aside=chosen.aside), timeout=STOP)
+        agent.call(verbs.RECOVER_BEGIN, document=Recover(aside=chosen.aside), timeout=STOP_TIMEOUT)
         reach("quorum.begun")
         _stop_engines(loss, others)
         _delete_given_up(session, loss)
         reach("quorum.fenced")
     control = session.control() or NO_CONTROL
     fenced: Recover = {"epoch": control["epoch"], "removed": control["removed"]}
-    if control["phase"] == RECOVERING or not loss.resumes or _is_alone(session):
+    if control["phase"] == RECOVERING or not loss.resumes or _is_only_manager(session):
         request: Recover = {"gone": _gone(session, loss, chosen), "key": key.reveal() if key else ""}
         answer = _force(agent, others, request)
         reach("quorum.forced")
         yield Note(f"{chosen.name}: the swarm has a quorum again; it has {answer['services']} services")
         fenced = {"epoch": answer["epoch"], "removed": answer["removed"]}
     for other in others.values():
-        _repeat(session, partial(other.call, verbs.RECOVER_RELEASE, document=fenced, timeout=FORCE))
+        _repeat(session, partial(other.call, verbs.RECOVER_RELEASE, document=fenced, timeout=FORCE_TIMEOUT))
     reach("quorum.released")
-    if isinstance(session.provider, Restoring) and (loss.begun or loss.resumes):
+    if isinstance(session.provider, RestoresControl) and (loss.begun or loss.resumes):
         _repeat(session, session.provider.admit_workers)  # after a backup, also if `recover` completes its restoration
     yield from _add_managers(session, loss, parallel)
-    _repeat(session, lambda: session.ask().agent.call(verbs.ROTATE, "--role", "all", timeout=ROTATE))
+    _repeat(session, lambda: session.ask().agent.call(verbs.ROTATE, "--role", "all", timeout=ROTATE_TIMEOUT))
     reach("quorum.rotated")
     yield from _settle(session, agent)
     agent.call(verbs.RECOVER_END, document=Recover())
@@ -387,7 +387,7 @@ def restore_quorum(
 
 def _repeat(session: Session, step: Callable[[], T]) -> T:
     """Repeat a step that fails while the new cluster, or a manager that joins it, elects a leader."""
-    until = session.clock.now() + LEADERLESS
+    until = session.clock.now() + LEADERLESS_TIMEOUT
     while True:
         try:
             return step()
@@ -396,21 +396,21 @@ def _repeat(session: Session, step: Callable[[], T]) -> T:
         except BootstrapError:
             if session.clock.now() >= until:
                 raise
-            session.clock.sleep(POLL)
+            session.clock.sleep(POLL_INTERVAL)
 
 
 def _force(agent: Agent, others: Mapping[str, Agent], request: Recover) -> Recovered:
     """Create the new cluster. If the managers have a quorum again, start the others that were stopped for it."""
     try:
-        return agent.call(verbs.RECOVER_FORCE, document=request, timeout=FORCE)
+        return agent.call(verbs.RECOVER_FORCE, document=request, timeout=FORCE_TIMEOUT)
     except BootstrapError as error:
         if error.code == "quorum":
             for other in others.values():
-                other.call(verbs.RECOVER_RELEASE, document=Recover(epoch=0, removed=[]), timeout=FORCE)
+                other.call(verbs.RECOVER_RELEASE, document=Recover(epoch=0, removed=[]), timeout=FORCE_TIMEOUT)
         raise
 
 
-def _is_alone(session: Session) -> bool:
+def _is_only_manager(session: Session) -> bool:
     return sum(node["reachability"] is not None for node in session.ask().nodes) == 1
 
 
@@ -419,7 +419,7 @@ def _stop_engines(loss: Loss, others: Mapping[str, Agent]) -> None:
     members = {member.name for member in loss.members if member.seen.get("has_log")}
     with ThreadPoolExecutor(max(1, len(others)), "stop") as threads:
         stops = [
-            threads.submit(partial(agent.call, verbs.RECOVER_STOP, document=Recover(), timeout=STOP))
+            threads.submit(partial(agent.call, verbs.RECOVER_STOP, document=Recover(), timeout=STOP_TIMEOUT))
             for name, agent in others.items()
             if name in members
         ]
@@ -481,14 +481,14 @@ def _unmark_successors(session: Session, loss: Loss) -> Sequence[Instance]:
 def _settle(session: Session, agent: Agent) -> Iterator[Event]:
     """Wait for a moment until the cluster is healthy and all services have their tasks. Report those that do not."""
     try:
-        yield from session.wait_healthy(SETTLING, start_stopped=False)
+        yield from session.wait_healthy(SETTLE_TIMEOUT, start_stopped=False)
     except InterruptedRun:
         raise
     except BootstrapError as error:
         yield Note(str(error))
-    until = session.clock.now() + SETTLING
+    until = session.clock.now() + SETTLE_TIMEOUT
     ask = partial(agent.call, verbs.RECOVER_SERVICES, document=Recover())
     while (short := _repeat(session, ask)["services"]) and session.clock.now() < until:
-        session.clock.sleep(POLL)
+        session.clock.sleep(POLL_INTERVAL)
     for name, (running, wanted) in short.items():
         yield Note(f"service {name}: {running} of {wanted} tasks run")

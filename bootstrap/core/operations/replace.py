@@ -31,17 +31,17 @@ from bootstrap.core.operations.successors import (
 )
 from bootstrap.core.plan.disks import plan_disks
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import ELECTION, POLL, Wanted, grouped
+from bootstrap.core.wait.ready import ELECTION_TIMEOUT, POLL_INTERVAL, WantedHosts, grouped
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
 from bootstrap.model.resource import Action, Plan
-from bootstrap.providers.base import Instance, Templating
+from bootstrap.providers.base import HasTemplates, Instance
 from bootstrap.swarm.node import Node, describe_replacement, is_manager
 
-Replacing = Generator[Event, None, bool]  # returns whether the machines were replaced
+ReplaceEvents = Generator[Event, None, bool]  # returns whether the machines were replaced
 
 
-def replace(session: Session, member: Member, *, parallel: int, leader_stays: bool = False) -> Replacing:
+def replace(session: Session, member: Member, *, parallel: int, leader_stays: bool = False) -> ReplaceEvents:
     """Remove the node, delete its machine, create a new one and wait for it. The next run completes an interrupted one.
 
     With `leader_stays`, a manager that is elected as the leader while the additional one boots is not replaced. Raises
@@ -75,13 +75,13 @@ def refuse_pair(cluster: Cluster, where: str) -> None:
         raise BootstrapError(what, where=where, fix=fix, code="guard")
 
 
-def replace_workers(session: Session, members: Sequence[Member], *, parallel: int) -> Replacing:
+def replace_workers(session: Session, members: Sequence[Member], *, parallel: int) -> ReplaceEvents:
     """Replace several workers of one pool at the same time. Otherwise like `replace`."""
     _check_allowed(session, members[0], session.provider.control() or NO_CONTROL)
     return _replace_workers(session, members, parallel)
 
 
-def _replace_workers(session: Session, members: Sequence[Member], parallel: int) -> Replacing:
+def _replace_workers(session: Session, members: Sequence[Member], parallel: int) -> ReplaceEvents:
     machines, enlarged = [member.instance for member in members if member.instance], needs_successors(session, members)
     if enlarged:
         yield from enlarge(session, machines, parallel)
@@ -140,7 +140,7 @@ def _check_disk(session: Session, member: Member, control: Control) -> None:
 
 def _replace_manager(
     session: Session, member: Member, replacing: Replacement, parallel: int, *, leader_stays: bool
-) -> Replacing:
+) -> ReplaceEvents:
     """Add a manager, replace the old one, then remove the additional one: there is a majority at every moment."""
     yield from _add_manager(session, member, replacing, parallel)
     others = [name for name in _wanted_managers(session, replacing) if name != member.name]
@@ -157,7 +157,7 @@ def _replace_manager(
     return True
 
 
-def _postpone(session: Session, member: Member, parallel: int) -> Replacing:
+def _postpone(session: Session, member: Member, parallel: int) -> ReplaceEvents:
     yield Note(f"{member.name} was elected as the leader meanwhile, so the other managers are replaced first")
     yield from _remove_additional(session, parallel)
     return False
@@ -182,7 +182,7 @@ def _replace_in_group(
     parallel: int,
     *,
     leader_stays: bool = False,
-) -> Replacing:
+) -> ReplaceEvents:
     """Replace machines that a group creates and names.
 
     The group of a working manager first grows by one, and shrinks when the old manager is removed. Otherwise the group
@@ -196,7 +196,7 @@ def _replace_in_group(
         return True
     before = {machine.id for machine in session.instances()}
     if replacing is not None:
-        if isinstance(session.provider, Templating):
+        if isinstance(session.provider, HasTemplates):
             session.provider.update_template(MANAGERS)
         yield from _add_manager(session, members[0], replacing, parallel)
         yield from wait_for_machines(session, grouped(MANAGERS, session.provider.sizes()[MANAGERS], {machines[0].id}))
@@ -211,7 +211,7 @@ def _replace_in_group(
     return True
 
 
-def _successors(session: Session, replaced: Sequence[Instance], before: Collection[str]) -> Wanted:
+def _successors(session: Session, replaced: Sequence[Instance], before: Collection[str]) -> WantedHosts:
     """Wait for the new machines of a pool. There are fewer if an autoscaler has reduced its size in the meantime.
 
     `before` are the IDs of all machines before the replacement. A successor can have the ID of the replaced machine,
@@ -231,7 +231,7 @@ def _successors(session: Session, replaced: Sequence[Instance], before: Collecti
 
 def _replace_machines(
     session: Session, members: Sequence[Member], replacing: Replacement | None, parallel: int
-) -> Replacing:
+) -> ReplaceEvents:
     """Remove the nodes, delete their machines and create new ones with the same names."""
     names = [member.name for member in members]
 
@@ -260,13 +260,13 @@ def _plan_end(session: Session, plan: Callable[[], Plan]) -> Plan:
 
     No node removes itself, and right after the replacement the new manager can be slower to respond.
     """
-    until = session.clock.now() + ELECTION
+    until = session.clock.now() + ELECTION_TIMEOUT
     while True:
         planned = manager_changes(plan())
         alone = any(isinstance(change.resource, Node) and change.resource.asks_itself for change in planned.changes)
         if not alone or session.clock.now() >= until:
             return planned
-        session.clock.sleep(POLL)
+        session.clock.sleep(POLL_INTERVAL)
 
 
 def manager_changes(plan: Plan) -> Plan:

@@ -25,7 +25,7 @@ from bootstrap.model.cluster import MANAGERS
 from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 
-RECOVERY = 60.0  # seconds for outdated machines that seem not to work; then they are replaced
+BROKEN_MACHINE_GRACE = 60.0  # seconds for outdated machines that seem not to work; then they are replaced
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,7 @@ class OutdatedMember(Member):
 Step = list[OutdatedMember]  # the machines that are renewed at the same time
 
 
-class Way(Protocol):
+class Renewer(Protocol):
     """How `roll` renews outdated machines."""
 
     command: str  # with its options, except for the pool
@@ -133,7 +133,7 @@ class NewMachines:
 NEW_MACHINES = NewMachines()
 
 
-def plan_roll(session: Session, pool: str | None, way: Way = NEW_MACHINES) -> list[Step]:
+def plan_roll(session: Session, pool: str | None, way: Renewer = NEW_MACHINES) -> list[Step]:
     """The steps that `roll` would take now, for all pools or only one."""
     left = way.find(session, pool)
     if not left:
@@ -166,7 +166,7 @@ def find_outdated(session: Session, pool: str | None) -> list[OutdatedMember]:
     return [OutdatedMember(nodes.get(machine.id), machine, why=why[machine.hostname]) for machine in machines]
 
 
-def roll(session: Session, pool: str | None, *, parallel: int, way: Way = NEW_MACHINES) -> Iterator[Event]:
+def roll(session: Session, pool: str | None, *, parallel: int, way: Renewer = NEW_MACHINES) -> Iterator[Event]:
     """Renew the outdated machines of all pools or one. Stops at the first failure; another run continues.
 
     Before each step, the cluster must be healthy, except for outdated machines that do not work.
@@ -201,7 +201,7 @@ def roll(session: Session, pool: str | None, *, parallel: int, way: Way = NEW_MA
 
 def _wait_healthy(session: Session, *, broken: bool) -> Generator[Event, None, bool]:
     """Wait until the cluster is healthy. BootstrapError at the timeout, or false if outdated machines are `broken`."""
-    limit = RECOVERY if broken else healthy_timeout(session.cluster, session.status())
+    limit = BROKEN_MACHINE_GRACE if broken else healthy_timeout(session.cluster, session.status())
     try:
         yield from session.wait_healthy(limit)
     except BootstrapError as error:
@@ -251,7 +251,7 @@ def _pair(steps: Sequence[Sequence[Instance]], new: Sequence[Instance]) -> Itera
                 yield old, successor
 
 
-def _left(session: Session, pool: str | None, way: Way, seen: set[str], replaced: set[str]) -> list[OutdatedMember]:
+def _left(session: Session, pool: str | None, way: Renewer, seen: set[str], replaced: set[str]) -> list[OutdatedMember]:
     """The machines that are still outdated. BootstrapError if one was created after others of its pool were replaced.
 
     Before that, a cloud's group can create machines from its old template.

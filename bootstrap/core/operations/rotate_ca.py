@@ -10,15 +10,15 @@ from bootstrap.agent.protocol.answers import CaRotation
 from bootstrap.core.events import Event, Note
 from bootstrap.core.health import shorten_list
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import POLL
+from bootstrap.core.wait.ready import POLL_INTERVAL
 from bootstrap.errors import BootstrapError
 from bootstrap.model.status import NodeStatus
-from bootstrap.remote.agent import ANSWER
+from bootstrap.remote.agent import ANSWER_MARGIN
 
-DOWN = 60.0  # seconds in which a node that is down may respond again, for example after a reboot
+DOWN_GRACE = 60.0  # seconds in which a node that is down may respond again, for example after a reboot
 # Codes of the agent's errors while the managers elect a leader.
-ELECTING = frozenset({"engine_no_quorum", "engine_down", "engine_slow", "engine_not_manager"})
-SETTLE = 30.0  # seconds after the rotation in which the nodes learn that the old CA is not valid any more
+ELECTION_ERRORS = frozenset({"engine_no_quorum", "engine_down", "engine_slow", "engine_not_manager"})
+SETTLE_TIMEOUT = 30.0  # seconds after the rotation in which the nodes learn that the old CA is not valid any more
 
 
 def rotate_ca(session: Session, document: dict[str, Any]) -> Iterator[Event]:
@@ -33,29 +33,29 @@ def rotate_ca(session: Session, document: dict[str, Any]) -> Iterator[Event]:
     clock, limit = session.clock, float(session.cluster.managers.timeouts.healthy)
     begun = alive = clock.now()
     ended: float | None = None
-    while state["rotating"] or (state["late"] and (ended is None or clock.now() - ended < SETTLE)):
+    while state["rotating"] or (state["late"] and (ended is None or clock.now() - ended < SETTLE_TIMEOUT)):
         late, now = state["late"], clock.now()
         ended = now if ended is None and not state["rotating"] else ended
         yield Note(f"{state['nodes'] - len(late)} of {state['nodes']} nodes use the new CA")
         if not late or any(node["state"] != "down" for node in late):
             alive = now
-        if state["rotating"] and (now - alive >= DOWN or now - begun >= limit):
+        if state["rotating"] and (now - alive >= DOWN_GRACE or now - begun >= limit):
             raise _delayed_error(session, late)
-        clock.sleep(POLL)
+        clock.sleep(POLL_INTERVAL)
         state = _ask(session)
     document |= {"rotated": ["ca"], "published_version": state["published_version"]}
 
 
 def _ask(session: Session, *options: str) -> CaRotation:
     """The state of the rotation from a manager. Asks again during an election."""
-    until = session.clock.now() + DOWN
+    until = session.clock.now() + DOWN_GRACE
     while True:
         try:
-            return session.ask().current_agent.call(verbs.ROTATE_CA, *options, timeout=ANSWER)
+            return session.ask().current_agent.call(verbs.ROTATE_CA, *options, timeout=ANSWER_MARGIN)
         except BootstrapError as error:
-            if error.code not in ELECTING or session.clock.now() >= until:
+            if error.code not in ELECTION_ERRORS or session.clock.now() >= until:
                 raise
-        session.clock.sleep(POLL)
+        session.clock.sleep(POLL_INTERVAL)
 
 
 def _refuse_nodes_that_are_down(session: Session) -> None:

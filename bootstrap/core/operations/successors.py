@@ -17,18 +17,18 @@ from bootstrap.core.operations.remove import Member, apply_single, plan_for, req
 from bootstrap.core.operations.tasks import wait_for_tasks
 from bootstrap.core.plan.planning import diff
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import Wanted, grouped, wait_in_service
+from bootstrap.core.wait.ready import WantedHosts, grouped, wait_in_service
 from bootstrap.errors import BootstrapError, InterruptedRun
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Action, Plan
-from bootstrap.providers.base import Enlarging, Instance, Refusing
+from bootstrap.providers.base import EnlargesPools, Instance, ReportsRefusals
 from bootstrap.providers.entry import balanced_pool
 from bootstrap.swarm.moves import Absence, ask_interruptions
 
 
 def can_enlarge(session: Session, members: Sequence[Member]) -> bool:
     """Whether other machines can take these members' tasks: they are workers in service, without data disks."""
-    return isinstance(session.provider, Enlarging) and all(_can_hand_over(session, member) for member in members)
+    return isinstance(session.provider, EnlargesPools) and all(_can_hand_over(session, member) for member in members)
 
 
 def _can_hand_over(session: Session, member: Member) -> bool:
@@ -95,7 +95,7 @@ def read_enlarged(session: Session) -> Mapping[str, Enlargement]:
 def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> Iterator[Event]:
     """Add a machine to the pool for each of these, and wait until they accept tasks."""
     provider, pool, old = session.provider, machines[0].pool, {machine.id: machine.hostname for machine in machines}
-    if not isinstance(provider, Enlarging):
+    if not isinstance(provider, EnlargesPools):
         raise TypeError(provider)
     if (earlier := read_enlarged(session).get(pool)) and earlier["machines"] != old:
         yield from end_enlargement(session, parallel, pool)
@@ -135,13 +135,13 @@ def _write_record(session: Session, pool: str, record: Enlargement | None) -> No
     session.provider.change_control(edit)
 
 
-def _find_additional(session: Session, pool: str, record: Enlargement) -> Wanted:
+def _find_additional(session: Session, pool: str, record: Enlargement) -> WantedHosts:
     """The machines that the pool gains. Raises BootstrapError if the provider refuses them."""
     began, count = datetime.now(UTC), len(record["machines"])
 
     def wanted(machines: Sequence[Instance]) -> Collection[str]:
         missing = len(_list_additional(machines, pool, record)) < count
-        refused = session.provider.refused() if missing and isinstance(session.provider, Refusing) else {}
+        refused = session.provider.refused() if missing and isinstance(session.provider, ReportsRefusals) else {}
         if pool in refused and refused[pool].at >= began:
             raise BootstrapError(refused[pool].what, where=f"pool {pool}", fix=refused[pool].fix, code="refused")
         return grouped(pool, count, record["known"])(machines)
@@ -206,7 +206,7 @@ def _plan_pool(session: Session, pool: str) -> Plan:
     return Plan(plan.cluster, tuple(changes))
 
 
-def wait_for_machines(session: Session, wanted: Wanted) -> Iterator[Event]:
+def wait_for_machines(session: Session, wanted: WantedHosts) -> Iterator[Event]:
     limit = float(max(pool.timeouts.boot + pool.timeouts.healthy for pool in session.cluster.groups))
     patience, recovery = session.patience(limit), session.recovery
     yield from wait_in_service(session.status, session.provider.instances, wanted, patience, recovery)

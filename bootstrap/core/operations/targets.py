@@ -11,9 +11,9 @@ from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.background import Target
 from bootstrap.providers.base import Instance
-from bootstrap.providers.entry import INTERVAL, balanced_pool
+from bootstrap.providers.entry import CHECK_INTERVAL, balanced_pool
 
-RECOVERY = 300.0  # seconds for a target that fails the user's checks; those of an ALB need 150 by default
+TARGET_TIMEOUT = 300.0  # seconds for a target that fails the user's checks; those of an ALB need 150 by default
 
 
 def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[Event]:
@@ -27,7 +27,7 @@ def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[
     if pool is None or not (pool.target_groups or pool.name == balanced_pool(cluster)):
         return
     entry = cluster.https is not None and cluster.https.pool == pool.name
-    patience = session.patience(pool.timeouts.healthy if entry else min(RECOVERY, pool.timeouts.healthy))
+    patience = session.patience(pool.timeouts.healthy if entry else min(TARGET_TIMEOUT, pool.timeouts.healthy))
     nodes = session.nodes()
     names = {node["instance"]: node["hostname"] for node in nodes}
     drained = {node["instance"] for node in nodes if node["availability"] != "active"}
@@ -45,7 +45,7 @@ def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[
             yield Note(f"warning: {what}")
             return
         yield from progress.explain([Problem("late", name, line, "").as_json() for name, line in lines.items()])
-        session.clock.sleep(INTERVAL)
+        session.clock.sleep(CHECK_INTERVAL)
         yield from patience.pause()
 
 

@@ -18,7 +18,7 @@ from bootstrap.swarm import moves
 from bootstrap.swarm.moves import Absence
 from bootstrap.swarm.settings import NodeSettings
 
-FIRST_BOOT = 300.0  # seconds for which the first stacks wait for machines
+FIRST_BOOT_TIMEOUT = 300.0  # seconds for which the first stacks wait for machines
 
 
 def list_interruptions(session: Session, absences: Sequence[Absence]) -> list[str]:
@@ -38,7 +38,7 @@ def wait_for_pools(session: Session) -> Iterator[Event]:
     def wanted(machines: Sequence[Instance]) -> list[str]:
         return [name for pool, size in sizes.items() for name in grouped(pool, size, ())(machines)]
 
-    limit = min(FIRST_BOOT, max(pool.timeouts.boot for pool in session.cluster.groups))
+    limit = min(FIRST_BOOT_TIMEOUT, max(pool.timeouts.boot for pool in session.cluster.groups))
     with suppress(BootstrapError):  # the wait for a healthy cluster reports the cause
         yield from wait_in_service(session.status, session.instances, wanted, session.patience(limit), session.recovery)
 

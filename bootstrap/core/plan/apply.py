@@ -33,8 +33,8 @@ class Step:
 
 Waits = dict[Step, set[Step]]  # step -> the steps that must succeed before it starts
 
-_MAKING = frozenset({Action.CREATE, Action.UPDATE, Action.REPLACE})
-_DELETING = frozenset({Action.DELETE, Action.REPLACE})
+_MAKE_ACTIONS = frozenset({Action.CREATE, Action.UPDATE, Action.REPLACE})
+_DELETE_ACTIONS = frozenset({Action.DELETE, Action.REPLACE})
 
 
 def order(plan: Plan) -> Waits:
@@ -68,18 +68,18 @@ def steps(change: Change) -> tuple[Step, ...]:
 def _must(change: Change) -> Iterator[tuple[Step, Step]]:
     """(step, step that it waits for): no other order works."""
     key = change.resource.key
-    if change.action in _MAKING:
+    if change.action in _MAKE_ACTIONS:
         yield from ((Step(key, Part.MAKE), Step(name, Part.MAKE)) for name in change.resource.after)
     if change.action is Action.REPLACE:
         yield Step(key, Part.MAKE), Step(key, Part.DELETE)
-    if change.action in _DELETING and change.old is not None:
+    if change.action in _DELETE_ACTIONS and change.old is not None:
         yield from ((Step(name, Part.DELETE), Step(key, Part.DELETE)) for name in change.old.after)
 
 
 def _should(change: Change, changes: dict[str, Change]) -> Iterator[tuple[Step, Step]]:
     """(step, step that it waits for if possible)."""
     key = change.resource.key
-    if change.action in _DELETING and change.old is not None:
+    if change.action in _DELETE_ACTIONS and change.old is not None:
         yield from ((Step(key, Part.DELETE), Step(name, Part.MAKE)) for name in change.old.after)
     if change.action is Action.UPDATE and change.old is not None:
         yield from (

@@ -15,8 +15,8 @@ from bootstrap.core.health.disks import note_successor
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Data, KeptDisks, Pool
 from bootstrap.model.resource import Resource
-from bootstrap.providers.base import Instance, Placing, Provider
-from bootstrap.providers.disks import KIND, Disk, Storing, current_disks, disk_zones
+from bootstrap.providers.base import ChoosesZones, Instance, Provider
+from bootstrap.providers.disks import KIND, Disk, HasDataDisks, current_disks, disk_zones
 
 
 @dataclass(frozen=True)
@@ -34,7 +34,7 @@ class DataDisk(Resource):
     used: bool
     disk: Disk = field(compare=False, repr=False, kw_only=True)
     cluster: str = field(compare=False, repr=False, kw_only=True)
-    provider: Storing = field(compare=False, repr=False, kw_only=True)
+    provider: HasDataDisks = field(compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -92,12 +92,12 @@ def plan_disks(
 ) -> DiskPlan:
     """The disks of the inventory, and those that exist with their names. The provider is only asked if there are any."""
     plan = DiskPlan()
-    if not isinstance(provider, Storing):
+    if not isinstance(provider, HasDataDisks):
         return plan
     plan.refusals.extend(_refuse_changed_pools(cluster, instances))
     if not any(pool.data for pool in cluster.pools):
         return plan
-    placed = provider.placed() if isinstance(provider, Placing) else cluster
+    placed = provider.placed() if isinstance(provider, ChoosesZones) else cluster
     planner = _Planner(placed, provider, control or NO_CONTROL, provider.disks(), plan)
     for pool in cluster.pools:
         planner.add_pool(pool)
@@ -126,7 +126,7 @@ class _Planner:
     """Fills a plan. `kept` has the disks of an earlier cluster about which the user has not decided."""
 
     cluster: Cluster
-    provider: Storing
+    provider: HasDataDisks
     control: Control
     disks: Sequence[Disk]
     plan: DiskPlan

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from bootstrap.agent.protocol.control import Control
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Packages, Pool
-from bootstrap.model.engines import NEWEST, engine_of, packaged_engine, parsed, split_incompatible
+from bootstrap.model.engines import NEWEST_ENGINE, engine_of, packaged_engine, parsed, split_incompatible
 from bootstrap.model.resource import Outdated
 from bootstrap.providers.base import Instance
 from bootstrap.swarm.view import Silence, View
@@ -83,8 +83,8 @@ def _separation_error(cluster: Cluster, old: Engine, version: str, encrypted: Co
     """If the running engines work together with the newest one, that is the way around; else nothing is."""
     names = ", ".join(sorted(encrypted))
     what = f"encrypted networks ({names}) do not work between the engines {old.version} and {version}"
-    if not all(split_incompatible({old.version, NEWEST})):
-        fix = f'set `docker: {{version: "{NEWEST}"}}`, which works together with {old.version}'
+    if not all(split_incompatible({old.version, NEWEST_ENGINE})):
+        fix = f'set `docker: {{version: "{NEWEST_ENGINE}"}}`, which works together with {old.version}'
     else:
         file = cluster.file
         first = f"`bootstrap replace {file} {old.hostname}` replaces the first node"

@@ -18,8 +18,8 @@ from bootstrap.core.plan.engine_versions import outdated_engines
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
 from bootstrap.model.resource import Action, Change, FieldChange, Outdated, Plan, Resource, shown_fields
-from bootstrap.providers.base import Ejecting, Instance, Provider
-from bootstrap.providers.logs import Logging
+from bootstrap.providers.base import CanEject, Instance, Provider
+from bootstrap.providers.logs import StoresLogs
 from bootstrap.swarm.agents import outdated_agents
 from bootstrap.swarm.network import desired_networks, existing_networks
 from bootstrap.swarm.node import (
@@ -89,7 +89,7 @@ def plan_replacing(
         desired, existing = (_without_hosts(side, listed.leaving) for side in (listed.desired, listed.existing))
         listed = replace(listed, desired=desired, existing=existing)
     disks = plan_disks(cluster, provider, control, listed.instances)
-    logs = provider.plan_logs() if cluster.logs_in_cloud and isinstance(provider, Logging) else ((), ())
+    logs = provider.plan_logs() if cluster.logs_in_cloud and isinstance(provider, StoresLogs) else ((), ())
     plan = diff(
         cluster.name,
         [*listed.desired, *disks.desired, *logs[0]],
@@ -141,7 +141,7 @@ def _list_resources(
     desired = list(provider.desired(replacing))
     instances = provider.instances()
     leaving = leaving_machines(desired, existing, instances)
-    seated = _seated(control, instances) if cluster.by_hosts else None
+    seated = _joined_managers(control, instances) if cluster.by_hosts else None
     coming, going = find_replaced_managers(desired, existing, leaving, seated)
     if coming and going and not (replacing and cluster.by_hosts):
         desired = list(provider.desired(begin_replacement(cluster, control, coming, going)))
@@ -174,7 +174,7 @@ def _without_hosts(resources: Iterable[Resource], names: Collection[str]) -> lis
     return [resource for resource in resources if resource.kind != "host" or resource.name not in names]
 
 
-def _seated(control: Control | None, instances: Iterable[Instance]) -> set[str]:
+def _joined_managers(control: Control | None, instances: Iterable[Instance]) -> set[str]:
     seats = (control or NO_CONTROL)["seats"]
     return {machine.hostname for machine in instances if machine.id in seats and seats[machine.id]["node_id"]}
 
@@ -218,7 +218,7 @@ def unknown_kinds(cluster: Cluster, *, exists: bool) -> tuple[str, ...]:
 
 def list_ejectable(provider: Provider, cluster: Cluster) -> Sequence[Resource]:
     """What we installed on the machines. BootstrapError if groups create them, because nothing would delete them."""
-    if isinstance(provider, Ejecting):
+    if isinstance(provider, CanEject):
         return provider.ejected()
     fix = f"`bootstrap down {cluster.file}` deletes the cluster; `bootstrap reconcile {cluster.file} off` pauses its upkeep"
     what = "cannot eject: bootstrap manages its machine groups"

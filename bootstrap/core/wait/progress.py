@@ -11,9 +11,9 @@ from bootstrap.core.health import shorten_list
 from bootstrap.model.status import NodeStatus, ProblemEntry
 from bootstrap.providers.base import Instance
 
-PATIENCE = 15.0  # seconds: a first boot or an election takes this long and needs no message
-MOMENT = 3.0  # seconds in which the leader completes what it does immediately
-REMIND = 60.0  # seconds until the same reason is reported again
+BOOT_GRACE = 15.0  # seconds: a first boot or an election takes this long and needs no message
+SHORT_GRACE = 3.0  # seconds in which the leader completes what it does immediately
+REMIND_INTERVAL = 60.0  # seconds until the same reason is reported again
 BOOTING = ("boot", "engine", "joining")
 
 
@@ -74,13 +74,13 @@ class WaitProgress:
         return 0.0 if self._lost is None else now - self._lost
 
     def explain(self, problems: Sequence[ProblemEntry], machines: Sequence[Instance] = ()) -> Iterator[Note]:
-        """Report the reasons for waiting, once the machines had time to boot, and again every REMIND seconds."""
+        """Report the reasons for waiting, once the machines had time to boot, and again every REMIND_INTERVAL seconds."""
         now, reasons = self._clock.now(), [(problem["code"], problem["node"]) for problem in problems]
         if reasons != self._reasons:
             self._reasons, self._since = reasons, now
         booting = boots(machines) or any(problem["code"] in {"no_quorum", "no_leader"} for problem in problems)
-        patient = self.waited < PATIENCE and (booting or now - self._since < MOMENT)
-        if not problems or patient or (reasons == self._shown_reasons and now - self._shown_at < REMIND):
+        patient = self.waited < BOOT_GRACE and (booting or now - self._since < SHORT_GRACE)
+        if not problems or patient or (reasons == self._shown_reasons and now - self._shown_at < REMIND_INTERVAL):
             return
         still = f"still waiting after {self.waited:.0f} s" if reasons == self._shown_reasons else "waiting"
         self._shown_reasons, self._shown_at = reasons, now

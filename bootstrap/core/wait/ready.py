@@ -18,28 +18,28 @@ from bootstrap.core.events import Event, Waiting
 from bootstrap.core.health import Problem, shorten_list
 from bootstrap.core.health.background import STARTING
 from bootstrap.core.health.disks import UNUSABLE
-from bootstrap.core.health.stacks import OF_SERVICES, STUCK, UPDATING
+from bootstrap.core.health.stacks import SERVICE_CODES, STUCK_CODES, UPDATING
 from bootstrap.core.health.swarm import PHASES, describe_refusals
 from bootstrap.core.wait.progress import Clock, WaitProgress, in_words, step, steps
-from bootstrap.core.wait.repair import Recovery
+from bootstrap.core.wait.repair import MachineRepair
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Role
 from bootstrap.model.status import NodeStatus, ProblemEntry, Status
-from bootstrap.providers.base import Instance, Provider, Refusing
+from bootstrap.providers.base import Instance, Provider, ReportsRefusals
 from bootstrap.swarm.view import Silence, View, known_managers, observe
 
-POLL = 1.0  # seconds; a poll costs a manager about 0.1 s of one core
-Wanted = Callable[[Sequence[Instance]], Collection[str]]  # from the present machines to the hostnames to wait for
-ELECTION = 30.0  # seconds in which managers that reach each other elect a leader
-LASTING = 30.0  # seconds of a refusal, because a machine that is being terminated still counts towards a quota
-BY_HAND = frozenset({"machine_fault", "disk_full"})  # codes of problems that a person caused and must end
+POLL_INTERVAL = 1.0  # seconds; a poll costs a manager about 0.1 s of one core
+WantedHosts = Callable[[Sequence[Instance]], Collection[str]]  # from the present machines to the hostnames to wait for
+ELECTION_TIMEOUT = 30.0  # seconds in which managers that reach each other elect a leader
+REFUSAL_GRACE = 30.0  # seconds of a refusal, because a machine that is being terminated still counts towards a quota
+MANUAL_CODES = frozenset({"machine_fault", "disk_full"})  # codes of problems that a person caused and must end
 # Codes of problems that the leader repairs.
-UPKEEP = frozenset({"ghost", "availability", "token_stale", "manager_demoted"})
-FEWER = frozenset({"pool_short", "zones"})  # these follow from a machine that does not join
+UPKEEP_CODES = frozenset({"ghost", "availability", "token_stale", "manager_demoted"})
+SHORTAGE_CODES = frozenset({"pool_short", "zones"})  # these follow from a machine that does not join
 
 
 @dataclass(frozen=True)
-class Patience:
+class WaitSettings:
     """The settings of a wait: its timeout (s), its clock, and the command that continues after a timeout.
 
     `file` is the inventory in other commands.
@@ -60,12 +60,12 @@ class Patience:
 
     def pause(self) -> Iterator[Event]:
         """Wait until the next poll. Otherwise a run could only be interrupted when there is something to show."""
-        self.clock.sleep(POLL)
+        self.clock.sleep(POLL_INTERVAL)
         yield Waiting()
 
 
 def wait_formed(
-    provider: Provider, patience: Patience, recovery: Recovery, refusals: Refusals | None = None
+    provider: Provider, patience: WaitSettings, recovery: MachineRepair, refusals: Refusals | None = None
 ) -> Iterator[Event]:
     """Wait until a manager responds with a quorum.
 
@@ -106,8 +106,8 @@ def wait_formed(
 def wait_healthy(
     status: Callable[[], Status],
     instances: Callable[[], Sequence[Instance]],
-    patience: Patience,
-    recovery: Recovery | None,
+    patience: WaitSettings,
+    recovery: MachineRepair | None,
     seen: Callable[[Status], None],
 ) -> Iterator[Event]:
     """Wait until the status is healthy. Until the timeout, also wait for updates and targets, which can still fail.
@@ -149,8 +149,8 @@ def _updates(document: Status) -> list[ProblemEntry]:
 
 def _stuck_error(document: Status) -> BootstrapError | None:
     """The error for updates that swarm has given up, once nothing but services is left to wait for."""
-    stuck = [problem for problem in document["problems"] if problem["code"] in STUCK]
-    if not stuck or any(problem["code"] not in OF_SERVICES for problem in document["problems"]):
+    stuck = [problem for problem in document["problems"] if problem["code"] in STUCK_CODES]
+    if not stuck or any(problem["code"] not in SERVICE_CODES for problem in document["problems"]):
         return None
     what, fix = ("; ".join(problem[key] for problem in stuck) for key in ("message", "fix"))
     return BootstrapError(what, where=document["cluster"], fix=fix, code="unhealthy")
@@ -183,7 +183,7 @@ def healthy_timeout(cluster: Cluster, document: Status) -> float:
     )
 
 
-def _swarm_lost_error(patience: Patience) -> BootstrapError:
+def _swarm_lost_error(patience: WaitSettings) -> BootstrapError:
     """The error if every present manager is new: the swarm's data is lost."""
     down, restore = (patience.again.replace(" up ", f" {verb} ", 1) for verb in ("down", "recover"))
     return BootstrapError(
@@ -194,7 +194,7 @@ def _swarm_lost_error(patience: Patience) -> BootstrapError:
     )
 
 
-def _no_quorum(view: Silence, patience: Patience) -> list[ProblemEntry]:
+def _no_quorum(view: Silence, patience: WaitSettings) -> list[ProblemEntry]:
     recover = patience.again.replace(" up ", " recover ", 1)
     message = f"no manager responds with a quorum ({view}); if most managers are lost permanently, run `{recover}`"
     return [{"code": "no_quorum", "node": None, "message": message, "fix": ""}]
@@ -206,7 +206,7 @@ def _late_machines(machines: Sequence[Instance]) -> list[ProblemEntry]:
     return [Problem("late", None, f"not joined yet: {shorten_list(late)}", "").as_json()] if late else []
 
 
-def _not_formed_error(what: str, machines: Sequence[Instance], patience: Patience) -> BootstrapError:
+def _not_formed_error(what: str, machines: Sequence[Instance], patience: WaitSettings) -> BootstrapError:
     late = [machine for machine in machines if step(machine) != "joined"]
     slow = ", ".join(f"{machine.hostname} ({step(machine) or machine.state})" for machine in late)
     return BootstrapError(
@@ -216,10 +216,10 @@ def _not_formed_error(what: str, machines: Sequence[Instance], patience: Patienc
     )
 
 
-def _unhealthy_error(document: Status, patience: Patience) -> BootstrapError:
+def _unhealthy_error(document: Status, patience: WaitSettings) -> BootstrapError:
     texts = (": ".join(filter(None, (problem["node"], problem["message"]))) for problem in document["problems"])
     problems = "; ".join(texts)
-    stuck = any(problem["code"] in STUCK for problem in document["problems"])
+    stuck = any(problem["code"] in STUCK_CODES for problem in document["problems"])
     again = "" if stuck else f", then `{patience.again}` to continue"  # another run would repeat a stuck update
     return BootstrapError(
         f"not healthy within {patience.timeout:.0f} s: {problems}",
@@ -234,7 +234,7 @@ def responds(node: NodeFacts) -> bool:
     return node["state"] == "ready" and node["reachability"] in {None, "reachable"}
 
 
-def grouped(pool: str, count: int, besides: Collection[str]) -> Wanted:
+def grouped(pool: str, count: int, besides: Collection[str]) -> WantedHosts:
     """Wait for `count` machines of a pool whose names the group chooses, except the instances in `besides`.
 
     `web 2` is the name of a machine that does not exist yet.
@@ -251,9 +251,9 @@ def grouped(pool: str, count: int, besides: Collection[str]) -> Wanted:
 def wait_in_service(
     status: Callable[[], Status],
     instances: Callable[[], Sequence[Instance]],
-    wanted: Wanted,
-    patience: Patience,
-    recovery: Recovery,
+    wanted: WantedHosts,
+    patience: WaitSettings,
+    recovery: MachineRepair,
 ) -> Iterator[Event]:
     """Wait until the wanted machines are nodes in service.
 
@@ -290,13 +290,13 @@ def wait_in_service(
         yield from patience.pause()
 
 
-def _look(patience: Patience, name: str, *options: str) -> str:
+def _look(patience: WaitSettings, name: str, *options: str) -> str:
     """The commands that show the cause, and then continue. `name` is a machine, or "" if there is none."""
     command = " ".join(["bootstrap", "logs" if name else "status", patience.file, *([name, *options] if name else [])])
     return f"run `{command}` to see the cause, then `{patience.again}` to continue"
 
 
-def _timeout_error(late: Sequence[str], existing: Sequence[Instance], patience: Patience) -> BootstrapError:
+def _timeout_error(late: Sequence[str], existing: Sequence[Instance], patience: WaitSettings) -> BootstrapError:
     """The error for machines that are `late`. `existing` are those that exist."""
     return BootstrapError(
         f"not in service within {patience.timeout:.0f} s",
@@ -344,9 +344,11 @@ def find_health_blocker(document: Status, machines: Sequence[Instance], lost: fl
     """
     hurt = {machine.hostname for machine in machines if machine.fault is not None}
     off = resume_upkeep(document)
-    by_hand = [problem for problem in document["problems"] if problem["code"] in BY_HAND and problem["node"] in hurt]
+    by_hand = [
+        problem for problem in document["problems"] if problem["code"] in MANUAL_CODES and problem["node"] in hurt
+    ]
     paused = document["problems"] if off else []
-    undone = [problem for problem in paused if problem["code"] in UPKEEP and problem not in by_hand]
+    undone = [problem for problem in paused if problem["code"] in UPKEEP_CODES and problem not in by_hand]
     if by_hand and lacks_managers(machines, document["quorum"]["needed"], lost):
         return _blocker(by_hand, [], "")
     rest = (problem for problem in document["problems"] if problem not in by_hand and problem not in undone)
@@ -398,12 +400,12 @@ def lacks_managers(machines: Sequence[Instance], needed: int, waited: float) -> 
 
 def _is_blocked(machine: Instance, waited: float) -> bool:
     """Whether the fault keeps the machine out. Behind a partition, managers first have time for an election."""
-    return machine.fault is not None and (machine.fault.alone or waited >= ELECTION)
+    return machine.fault is not None and (machine.fault.alone or waited >= ELECTION_TIMEOUT)
 
 
 def _follows(problem: ProblemEntry, document: Status, machines: Sequence[Instance], hurt: set[str]) -> bool:
     """Whether the problem is only a consequence of those that a person must solve."""
-    if problem["code"] not in FEWER:
+    if problem["code"] not in SHORTAGE_CODES:
         return problem["node"] in hurt
     ids = {machine["instance"] for machine in document["unjoined"]}
     out = [machine for machine in machines if machine.id in ids]
@@ -453,14 +455,14 @@ class Refusals:
         self._check(only="", waits=not short or bool(document["unjoined"]))
 
     def _check(self, *, only: str, waits: bool) -> None:
-        refused = {} if waits or not isinstance(self.provider, Refusing) else self.provider.refused()
+        refused = {} if waits or not isinstance(self.provider, ReportsRefusals) else self.provider.refused()
         recent = ((pool, refusal) for pool, refusal in refused.items() if refusal.at >= self.started)
         lasting = {pool: refusal for pool, refusal in recent if only in {"", pool}}
         if not lasting:
             self._since = None
             return
         self._since = self.clock.now() if self._since is None else self._since
-        if self.clock.now() - self._since >= LASTING:
+        if self.clock.now() - self._since >= REFUSAL_GRACE:
             what = "; ".join(f"pool {pool}: {refusal.what}" for pool, refusal in lasting.items())
             fixes = "; ".join(dict.fromkeys(refusal.fix for refusal in lasting.values()))
             raise BootstrapError(

@@ -11,17 +11,17 @@ from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.core.events import Event, Note
 from bootstrap.core.health import shorten_list
 from bootstrap.core.plan.planning import diff
-from bootstrap.core.wait.progress import MOMENT, PATIENCE, Clock
+from bootstrap.core.wait.progress import BOOT_GRACE, SHORT_GRACE, Clock
 from bootstrap.errors import BootstrapError, InterruptedRun
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Action, Plan
 from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import ask_dockerd
 
-TIMES = 2  # starts of a machine in one wait: if it stops again, a boot does not solve the problem
+MAX_STARTS = 2  # starts of a machine in one wait: if it stops again, a boot does not solve the problem
 
 
-class Recovery:
+class MachineRepair:
     """Restores machines during one wait. `plan` returns the changes that start the machines with these hostnames."""
 
     def __init__(
@@ -45,7 +45,7 @@ class Recovery:
         off = {machine.hostname for machine in machines if machine.state == "stopped"}
         now = self._clock.now()
         self._since = {name: self._since.get(name, now) for name in off}
-        due = sorted(name for name in off if now - self._since[name] >= MOMENT and self._times[name] < TIMES)
+        due = sorted(name for name in off if now - self._since[name] >= SHORT_GRACE and self._times[name] < MAX_STARTS)
         if due:
             self._times.update(due)
             self._since = {}
@@ -92,7 +92,7 @@ class EngineRepair:
         suspects = [machine for machine in machines if _may_be_down(machine, down)]
         self._since = {machine.hostname: self._since.get(machine.hostname, now) for machine in suspects}
         untried = (machine for machine in suspects if machine.hostname not in self._done)
-        due = [machine for machine in untried if now - self._since[machine.hostname] >= PATIENCE]
+        due = [machine for machine in untried if now - self._since[machine.hostname] >= BOOT_GRACE]
         if not due:
             return
         self._done.update(machine.hostname for machine in due)

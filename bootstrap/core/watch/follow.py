@@ -20,20 +20,20 @@ from bootstrap.agent.protocol.answers import Workload
 from bootstrap.core.health.services import OLD_AGENT, ask_workload, call_if_known, read_workload, with_services
 from bootstrap.core.health.status import Survey
 from bootstrap.core.session import Session
-from bootstrap.core.watch.history import HOUR, Change, History, format_time
+from bootstrap.core.watch.history import HISTORY_WINDOW, Change, History, format_time
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.status import NodeStatus, ProblemEntry, Status
-from bootstrap.providers.base import Contacting, Instance, Provider, Remembering, Starting
+from bootstrap.providers.base import CachesReads, Instance, Provider, ReadsFromHosts, StartsEarly
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import View
 
-IDLE = 90.0  # seconds without demand until nothing is read. Browsers let a hidden page ask only once a minute
-LATE = 15.0  # seconds by which an answer may be late before the data counts as old
-_TICK = 0.5
-_ASLEEP = 10.0  # seconds by which a tick is late if this machine was suspended
-_USAGE_DEADLINE = 20.0
-_FIRST = "none"  # a version that no report has
+IDLE_TIMEOUT = 90.0  # seconds without demand until nothing is read. Browsers let a hidden page ask only once a minute
+MAX_ANSWER_DELAY = 15.0  # seconds by which an answer may be late before the data counts as old
+_TICK_INTERVAL = 0.5
+_MAX_TICK_DELAY = 10.0  # seconds by which a tick is late if this machine was suspended
+_USAGE_TIMEOUT = 20.0
+_NO_VERSION = "none"  # a version that no report has
 _log = logging.getLogger(__name__)
 
 
@@ -49,11 +49,11 @@ class Pace(NamedTuple):
 
 
 def choose_pace(provider: Provider) -> Pace:
-    if isinstance(provider, Starting):  # each command is stored
+    if isinstance(provider, StartsEarly):  # each command is stored
         return Pace(machines=5.0, status=120.0, retry=15.0, wait=60.0, usage=15.0, logs=900.0)
-    if isinstance(provider, Contacting):  # a list of machines is a command on each one
+    if isinstance(provider, ReadsFromHosts):  # a list of machines is a command on each one
         return Pace(machines=math.inf, retry=5.0)
-    return Pace(machines=5.0, retry=5.0) if isinstance(provider, Remembering) else Pace()
+    return Pace(machines=5.0, retry=5.0) if isinstance(provider, CachesReads) else Pace()
 
 
 @dataclass(frozen=True)
@@ -78,7 +78,7 @@ class Snapshot:
 def read_events(session: Session, now: float) -> Sequence[Mapping[str, Any]] | None:
     """The audit trail of the last hour, or None if it cannot be read."""
     with suppress(BootstrapError):  # the status has the cause
-        return session.events(format_time(now - HOUR).removesuffix("Z"))
+        return session.events(format_time(now - HISTORY_WINDOW).removesuffix("Z"))
     return None
 
 
@@ -155,7 +155,7 @@ class Follower:
 
     @property
     def is_wanted(self) -> bool:
-        return self._now() - self._wanted_at < IDLE
+        return self._now() - self._wanted_at < IDLE_TIMEOUT
 
     def restart(self) -> None:
         """Read everything again after a pause, in which connections may have been lost."""
@@ -181,7 +181,7 @@ class Follower:
         manager, known = self._manager, self._workload if isinstance(self._workload, dict) else None
         if manager is None:
             return False
-        after = known["version"] if known and self._follows else _FIRST
+        after = known["version"] if known and self._follows else _NO_VERSION
         try:
             answer = ask_workload(manager, self._session.cluster.file, after, self.pace.wait)
         except Exception as error:  # noqa: BLE001 - likewise
@@ -205,7 +205,7 @@ class Follower:
         at, usage = self._usage.get(instance, (-math.inf, {}))
         if self._now() - at >= self.pace.usage:
             agent = Agent(self._session.runner(machine), machine.hostname)
-            usage = call_if_known(agent, self._session.cluster.file, "this", verbs.USAGE, timeout=_USAGE_DEADLINE)
+            usage = call_if_known(agent, self._session.cluster.file, "this", verbs.USAGE, timeout=_USAGE_TIMEOUT)
             self._usage[instance] = (self._now(), usage)
         return usage
 
@@ -214,9 +214,9 @@ class Follower:
             if self.is_wanted:
                 self.check_status()
             before = self._now()
-            self._wake.wait(_TICK)
+            self._wake.wait(_TICK_INTERVAL)
             self._wake.clear()
-            if not 0 <= self._now() - before < _ASLEEP:
+            if not 0 <= self._now() - before < _MAX_TICK_DELAY:
                 self.restart()
 
     def _follow_workload(self) -> None:
@@ -224,7 +224,7 @@ class Follower:
             before = time.monotonic()
             waited = self.is_wanted and self.check_workload()
             # While a cluster changes all the time, its reports are limited to one per second.
-            self._closed.wait(max(0.0, before + 1.0 - time.monotonic()) if waited else _TICK)
+            self._closed.wait(max(0.0, before + 1.0 - time.monotonic()) if waited else _TICK_INTERVAL)
 
     def _check_machines(self) -> None:
         self._machines_due = self._now() + self.pace.machines

@@ -8,11 +8,11 @@ from typing import Any
 
 from bootstrap.core.trail import BEGAN, DONE
 
-HOUR = 3600.0
-MOST = 100  # changes that are listed
+HISTORY_WINDOW = 3600.0
+MAX_CHANGES = 100  # changes that are listed
 # Seconds: swarm starts an update a moment after the service was changed, and then reports that time.
-_SAME = 10.0
-_OF_AGENTS = {"claim": "create the swarm on", "rotate": "rotate keys"}  # other actions need no explanation
+_MERGE_WINDOW = 10.0
+_AGENT_ACTIONS = {"claim": "create the swarm on", "rotate": "rotate keys"}  # other actions need no explanation
 _ROUTINE = "publish"  # follows other events, and adds nothing to them
 _USUAL = {"active": "ready", "pause": "paused", "drain": "drained"}  # by availability
 _Document = Mapping[str, Any]
@@ -47,7 +47,7 @@ class History:
             for failure in service["failures"]:
                 occurrences = self._failures.setdefault((service["name"], failure["error"]), set())
                 occurrences.add((failure["time"], failure["node"] or ""))
-        oldest = format_time(now - HOUR)
+        oldest = format_time(now - HISTORY_WINDOW)
         self._changes = [change for change in self._changes if change["time"] >= oldest]
         recent = ((key, {failure for failure in seen if failure[0] >= oldest}) for key, seen in self._failures.items())
         self._failures = {key: seen for key, seen in recent if seen}
@@ -56,7 +56,7 @@ class History:
         """The newest changes first, with these events of the audit trail."""
         failures = (_describe_failures(*key, seen) for key, seen in self._failures.items())
         changes = [*_describe_events(events), *self._changes, *failures]
-        return sorted(changes, key=lambda change: str(change["time"]))[::-1][:MOST]
+        return sorted(changes, key=lambda change: str(change["time"]))[::-1][:MAX_CHANGES]
 
     def _compare_nodes(self, nodes: Sequence[_Document], time: str) -> Iterator[Change]:
         before, self._nodes = self._nodes, {node["id"]: (node["hostname"], _condition(node)) for node in nodes}
@@ -93,7 +93,7 @@ class History:
         self._services = {service["name"]: (service["changed_at"], service["change"]) for service in changed}
         for name, (at, text) in self._services.items():
             old = before.get(name)
-            if text != "unchanged" and (old is None or old[1] != text or _seconds_between(old[0], at) > _SAME):
+            if text != "unchanged" and (old is None or old[1] != text or _seconds_between(old[0], at) > _MERGE_WINDOW):
                 yield _change(at, f"service {name}: {text}", failed=text.startswith("rolled back"))
         yield from (_change(time, f"service {name}: removed") for name in before if name not in self._services)
 
@@ -130,7 +130,7 @@ def _describe_events(events: Sequence[_Document]) -> Iterator[Change]:
             continue
         what, node = str(event.get("what") or ""), str(event.get("node") or "")
         by_agent = who.startswith("agent:")
-        what = _OF_AGENTS.get(what, what) if by_agent else f"bootstrap {what}"
+        what = _AGENT_ACTIONS.get(what, what) if by_agent else f"bootstrap {what}"
         what += f" {node}" if node and node not in what else ""
         what += {DONE: "", BEGAN: ": running"}.get(outcome, f": {outcome}")
         who = "automatic" if by_agent else who

@@ -16,14 +16,14 @@ from bootstrap.core.session import Session, no_cluster_error
 from bootstrap.errors import BootstrapError
 from bootstrap.model.logs import Line, Query, format_time
 from bootstrap.providers.base import Instance
-from bootstrap.providers.logs import Logging
+from bootstrap.providers.logs import StoresLogs
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 
-ANSWER = 60.0  # seconds
-HELD = 500_000  # lines that are sorted together, and whose IDs are remembered
+READ_TIMEOUT = 60.0  # seconds
+MAX_HELD_LINES = 500_000  # lines that are sorted together, and whose IDs are remembered
 _NEVER = "9999"  # a time after all lines
-LATE = timedelta(seconds=60)  # while following a cloud's store, lines that arrive later than this are missed
+MAX_LINE_DELAY = timedelta(seconds=60)  # while following a cloud's store, lines that arrive later than this are missed
 
 
 class Reader(Protocol):
@@ -42,7 +42,7 @@ def open_reader(session: Session, query: Query, warn: Callable[[str], None]) -> 
     logs = session.cluster.logs
     if logs and logs.volume:
         return VolumeReader(session, query)
-    if session.cluster.logs_in_cloud and isinstance(session.provider, Logging):
+    if session.cluster.logs_in_cloud and isinstance(session.provider, StoresLogs):
         return CloudReader(session.provider, query)
     why = f"bootstrap cannot read from {logs.to}" if logs else "the inventory has no `logs`"
     warn(f"{why}, so these are only the lines of containers that still exist on the nodes")
@@ -68,7 +68,7 @@ class Timeline:
             return False
         self._seen.add(key)
         self._order.append(key)
-        if len(self._order) > HELD:
+        if len(self._order) > MAX_HELD_LINES:
             self._seen.remove(self._order.popleft())
         return True
 
@@ -78,7 +78,7 @@ class CloudReader:
 
     name, pause = "store", 5.0  # clouds limit the calls of all readers together
 
-    def __init__(self, provider: Logging, query: Query) -> None:
+    def __init__(self, provider: StoresLogs, query: Query) -> None:
         self._provider, self._query = provider, query
 
     def read(self) -> Iterator[Sequence[Line]]:
@@ -89,10 +89,10 @@ class CloudReader:
             last = max((line.time[:23] for line in lines), default="")
             held = [line for line in lines if line.time >= last]
             yield [line for line in lines if line.time < last]
-            if last > format_time(begun + LATE):  # a service can write faster than its lines are read
+            if last > format_time(begun + MAX_LINE_DELAY):  # a service can write faster than its lines are read
                 break
         yield held
-        self._query = self._query._replace(since=max(self._query.since, format_time(begun - LATE)))
+        self._query = self._query._replace(since=max(self._query.since, format_time(begun - MAX_LINE_DELAY)))
 
 
 class VolumeReader:
@@ -112,7 +112,7 @@ class VolumeReader:
         sizes, after = dict[str, int](), ""
         while True:
             page = self._ask(machine, self._query, offsets, after)
-            if page["file"] != hour or len(lines) > HELD:
+            if page["file"] != hour or len(lines) > MAX_HELD_LINES:
                 yield lines
                 lines, hour, self._offsets = [], page["file"], dict(offsets)
             if not hour:
@@ -202,7 +202,7 @@ def _list_machines(session: Session) -> Sequence[Instance]:
 
 def _ask_node(session: Session, machine: Instance, request: LogQuery) -> LogPage:
     return Agent(session.runner(machine), machine.hostname).call_or_send(
-        verbs.READ_LOGS, document=request, timeout=ANSWER
+        verbs.READ_LOGS, document=request, timeout=READ_TIMEOUT
     )
 
 

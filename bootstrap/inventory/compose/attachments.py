@@ -10,13 +10,13 @@ from dataclasses import dataclass, field, replace
 
 from bootstrap.inventory.compose.documents import Document, report_unreadable
 from bootstrap.inventory.compose.nodes import File, Node
-from bootstrap.inventory.compose.variables import SET_IT, Substitution
+from bootstrap.inventory.compose.variables import SET_HINT, Substitution
 from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.source import Unreadable, read_bytes, read_text, within
 from bootstrap.model.cluster import StackFile
 from bootstrap.model.secret import Secret
 
-LIMITS = {"configs": 1000 << 10, "secrets": 500 << 10}  # swarm's limits in bytes
+MAX_SIZES = {"configs": 1000 << 10, "secrets": 500 << 10}  # swarm's limits in bytes
 _SOURCES = ("file", "content", "environment", "driver")
 _INVALID_NAME = re.compile(r"=|[^#= \t][^= \t]*[ \t]")
 
@@ -89,7 +89,7 @@ class Objects:
 
     def attach(self, document: Document) -> Document:
         """Read the content of a document's configs and secrets, and replace their entries."""
-        for kind in LIMITS:
+        for kind in MAX_SIZES:
             section = document.root.entries_at(kind)
             entries = {key: self._attach(document, kind, key, node) for key, node in section.items()}
             document = document.with_section(kind, entries)
@@ -102,7 +102,7 @@ class Objects:
         if len(sources) > 1:
             what = f"`{sources[0].path[-1]}` and `{sources[1].path[-1]}` both provide the content"
             sources[1].report("E069", what, "remove one of the two", at_key=True)
-        elif sources and "driver" not in node.entries and (data := self._read(document, sources[0], LIMITS[kind])):
+        elif sources and "driver" not in node.entries and (data := self._read(document, sources[0], MAX_SIZES[kind])):
             before = self.collected.get((kind, key))
             variable = before.variable if before else f"BOOTSTRAP_FILE_{len(self.collected)}"
             self.collected[kind, key] = _object((kind, key, variable), data, node)
@@ -116,7 +116,7 @@ class Objects:
         if source.invalid:
             return None
         if key == "environment" and not self.variables.values.get(source.text):
-            source.report("E060", f"variable {quoted(source.written)} is required, but has no value", SET_IT)
+            source.report("E060", f"variable {quoted(source.written)} is required, but has no value", SET_HINT)
             return None
         text = self.variables.values[source.text] if key == "environment" else source.text
         try:

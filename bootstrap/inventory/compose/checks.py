@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_network
 
 from bootstrap.inventory.compose import scalars
-from bootstrap.inventory.compose.attachments import LIMITS, has_content
+from bootstrap.inventory.compose.attachments import MAX_SIZES, has_content
 from bootstrap.inventory.compose.merged import Merged, Service, source_of
 from bootstrap.inventory.compose.mounts import check_mount
 from bootstrap.inventory.compose.nodes import Node
@@ -16,7 +16,7 @@ from bootstrap.inventory.compose.rules import Rule, apply, expected
 from bootstrap.inventory.compose.scalars import choice
 from bootstrap.inventory.redaction import quoted
 
-_LONGEST = 63  # characters of a service's name, with that of its stack
+_MAX_NAME_LENGTH = 63  # characters of a service's name, with that of its stack
 _ACTION = choice("pause", "continue", "rollback")
 _VALUES: dict[str, Rule] = {
     "deploy.mode": choice("replicated", "global", "replicated-job", "global-job"),
@@ -39,14 +39,16 @@ def check_stack(name: str, stack: Merged) -> None:
             check(service)
         _check_references(service, stack)
     _check_published_ports(stack.services)
-    for node in (entry for kind in LIMITS for entry in stack.declared.get(kind, {}).values() if not has_content(entry)):
+    for node in (
+        entry for kind in MAX_SIZES for entry in stack.declared.get(kind, {}).values() if not has_content(entry)
+    ):
         node.refuse("E068", "the content is missing", "add `file: PATH`, or `external: true` if it exists in the swarm")
 
 
 def _check_name(stack: str, service: Service) -> None:
     node, full = service.parts[-1], f"{stack}_{service.name}"
-    if len(full) > _LONGEST:
-        what = f"with the stack's name, this name has {len(full)} characters, but swarm accepts {_LONGEST}"
+    if len(full) > _MAX_NAME_LENGTH:
+        what = f"with the stack's name, this name has {len(full)} characters, but swarm accepts {_MAX_NAME_LENGTH}"
         node.report("E066", what, "shorten it", at_key=True)
     elif re.search(r"\.|[-_]$", service.name):
         what = f"swarm refuses the name {quoted(service.name)}"
@@ -96,7 +98,7 @@ def _check_targets(service: Service) -> None:
     for mount in service.mounts:
         check_mount(mount)
     _check_unique((mount.target, mount.node) for mount in service.mounts)
-    for kind in LIMITS:
+    for kind in MAX_SIZES:
         _check_unique((item.text_at("target") or source_of(item).text, item) for item in service.references(kind))
 
 
@@ -170,7 +172,7 @@ def _references(service: Service) -> Iterator[tuple[str, str, Node]]:
     for mount in service.mounts:
         if mount.type in {"volume", "cluster"} and mount.source and not mount.source.startswith("group:"):
             yield "volumes", mount.source, mount.node
-    for kind in LIMITS:
+    for kind in MAX_SIZES:
         yield from ((kind, source_of(item).text, source_of(item)) for item in service.references(kind))
     if (config := service.get("credential_spec.config")) and config.text:
         yield "configs", config.text, config

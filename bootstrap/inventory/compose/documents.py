@@ -15,7 +15,7 @@ from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.source import Unreadable, read_text
 
 PROFILES = "COMPOSE_PROFILES"
-_DEEPEST = 20  # more levels of `extends` than this mean a loop
+_MAX_DEPTH = 20  # more levels of `extends` than this mean a loop
 
 
 @dataclass(frozen=True)
@@ -66,7 +66,7 @@ class Extensions:
         extending = {name: service for name, service in document.services.items() if "extends" in service.entries}
         for name, service in extending.items():
             extends = service.entries["extends"]
-            if depth > _DEEPEST:
+            if depth > _MAX_DEPTH:
                 extends.report("E064", f"service {quoted(name)} extends itself", "remove one `extends`")
                 raise Aborted
             yield from self.split(*self._base(document, home, name, extends), depth + 1)

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import NoReturn
 
-from bootstrap.inventory.problems import KEPT, NOT_SET, Problem, problem_at
+from bootstrap.inventory.problems import MAX_PROBLEMS, NOT_SET, Problem, problem_at
 from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.tree import Loc, Place, where
 
-LARGEST = 16 << 20  # of a stack with its aliases expanded: its characters, and `VALUE` for each value
-VALUE = 64
+MAX_STACK_SIZE = 16 << 20  # of a stack with its aliases expanded: its characters, and `VALUE_SIZE` for each value
+VALUE_SIZE = 64
 _BOOLEANS = frozenset({"true", "True", "TRUE", "false", "False", "FALSE"})
 _INTEGER = re.compile(r"[-+]?(?:0[xX][0-9a-fA-F]{1,16}|0[bB][01]{1,64}|0[oO][0-7]{1,22}|(0[0-7]{1,22}))")
 _DECIMAL = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]++(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
@@ -46,7 +46,7 @@ class File:
     def report(self, code: str, place: Place, what: str, hint: str, path: Loc = ()) -> None:
         """Add a problem. A value with several aliases is reported once."""
         problems, key = self.findings.problems, (self.name, place, code, what)
-        if key not in problems and len(problems) < (KEPT if code.startswith("W") else 2 * KEPT):
+        if key not in problems and len(problems) < (MAX_PROBLEMS if code.startswith("W") else 2 * MAX_PROBLEMS):
             problems[key] = problem_at(self.name, place, code, where(path) if path else "file", what=what, hint=hint)
 
     def abort(self, code: str, place: Place, what: str, hint: str, path: Loc = ()) -> NoReturn:
@@ -56,7 +56,7 @@ class File:
     def count(self, place: Place, size: int) -> None:
         """Add to the size of the stack; Aborted if it is too large. This limits the work for a small file."""
         self.findings.size += size
-        if self.findings.size > LARGEST:
+        if self.findings.size > MAX_STACK_SIZE:
             what = "the stack is too large when its aliases, `extends` and port ranges are expanded"
             self.abort("E009", place, what, "use fewer of them, or split the stack")
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 
 from bootstrap.inventory.compose import scalars
-from bootstrap.inventory.compose.nodes import VALUE, Node
+from bootstrap.inventory.compose.nodes import VALUE_SIZE, Node
 from bootstrap.inventory.compose.rules import Rule, block, dropped, either, expected, set_of
 from bootstrap.inventory.problems import InvalidValue
 from bootstrap.inventory.redaction import quoted
@@ -18,8 +18,8 @@ _SHORT = re.compile(
     rf"(?:(?:(?P<address>.*):)?(?P<published>{_RANGE})?:)?(?P<target>{_RANGE})(?:/(?P<protocol>tcp|udp|sctp)?)?",
     re.IGNORECASE,
 )
-_HIGHEST = 65535
-_NUMBER = scalars.integer(0, _HIGHEST)
+_MAX_PORT = 65535
+_NUMBER = scalars.integer(0, _MAX_PORT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,11 +61,11 @@ def _short(node: Node) -> Node:
     if match is None:
         raise expected(node, "a port", 'write "PUBLISHED:TARGET", such as "8080:80" or "53:53/udp"')
     published, targets = _numbers(match["published"] or "0"), _numbers(match["target"])
-    if not published or not targets or max(published[-1], targets[-1]) > _HIGHEST:
-        raise expected(node, f"ports up to {_HIGHEST}", "correct the numbers, with the lower one first in a range")
+    if not published or not targets or max(published[-1], targets[-1]) > _MAX_PORT:
+        raise expected(node, f"ports up to {_MAX_PORT}", "correct the numbers, with the lower one first in a range")
     if match["published"] and len(targets) not in {1, len(published)}:
         raise expected(node, "two ranges of the same length", "correct the numbers")
-    node.file.count(node.place, VALUE * max(len(published), len(targets)))
+    node.file.count(node.place, VALUE_SIZE * max(len(published), len(targets)))
     if not match["address"]:
         return node.changed(text)
     _check_address(node, match["address"])

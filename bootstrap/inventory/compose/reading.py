@@ -17,7 +17,7 @@ from bootstrap.inventory.compose.placement import check_placement
 from bootstrap.inventory.compose.rules import apply
 from bootstrap.inventory.compose.schema import DOCUMENT
 from bootstrap.inventory.compose.syntax import parse, write
-from bootstrap.inventory.compose.variables import OF_THE_NODE, Substitution
+from bootstrap.inventory.compose.variables import NODE_VARIABLES, Substitution
 from bootstrap.inventory.problems import Problem
 from bootstrap.model.cluster import Cluster, Stack
 
@@ -44,11 +44,11 @@ def read_stack(
 
     Variables in `env` take precedence over `environ`. Of `environ`, the stack only contains what its files use.
     """
-    reader = _Reader(Substitution({**OF_THE_NODE, **environ, **env}))
+    reader = _Reader(Substitution({**NODE_VARIABLES, **environ, **env}))
     roots = reader.read([(directory / path, text) for path, text in files])
     merged, findings, variables = merge(roots), reader.findings, reader.variables
     check_stack(name, merged)
-    named = variables.used - OF_THE_NODE.keys()
+    named = variables.used - NODE_VARIABLES.keys()
     inherited = {key: environ[key] for key in sorted(named) if key in environ and key not in env}
     roots = [root.with_entry(("version",), root.changed(f"3.{findings.version}")) for root in roots]
     replicas = _read_replicas(merged)

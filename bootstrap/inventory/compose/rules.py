@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.syntax import write
-from bootstrap.inventory.problems import LIMIT, InvalidValue, nearest
+from bootstrap.inventory.problems import MAX_SHOWN, InvalidValue, nearest
 from bootstrap.inventory.redaction import quoted
 
 Rule = Callable[[Node], Node | None]  # None: Docker does not get the value. It raises InvalidValue for a wrong one
@@ -137,7 +137,7 @@ def block(rules: Mapping[str, Rule], *, required: tuple[str, ...] = (), strict: 
         key = str(node.path[-1])
         if key.startswith(EXTENSION):
             return None
-        similar = nearest(key, list(rules)) if len(node.file.findings.problems) < 4 * LIMIT else None  # it is slow
+        similar = nearest(key, list(rules)) if len(node.file.findings.problems) < 4 * MAX_SHOWN else None  # it is slow
         hint = f"did you mean '{similar}'?" if similar else "correct or remove it"
         if strict:
             return refused(hint)(node)

@@ -29,7 +29,7 @@ _IMAGE = re.compile(
 )
 _CONSTRAINT = re.compile(r"\s*([a-zA-Z_][\w.-]++)\s*([=!]=)\s*+([\w:\s.*()?+\[\]\\^$|/-]++)", re.ASCII)
 _RESTART = re.compile(r"((no|always|unless-stopped|on-failure)(:[0-9]*)?)?")
-_LEAST_MEMORY = 4 << 20
+_MIN_MEMORY = 4 << 20
 
 
 def text(node: Node) -> Node:
@@ -131,7 +131,7 @@ def size_in_bytes(node: Node) -> Node:
 
 def enough_memory(node: Node) -> Node:
     """A size that swarm accepts for memory."""
-    if 0 < (amount(node.text) or 0) < _LEAST_MEMORY:
+    if 0 < (amount(node.text) or 0) < _MIN_MEMORY:
         raise expected(node, "at least 4M", "add a unit, such as 512M")
     return node
 

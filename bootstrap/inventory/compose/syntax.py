@@ -12,13 +12,13 @@ from typing import Any
 
 from ruamel.yaml import events as ev
 
-from bootstrap.inventory.compose.nodes import VALUE, File, Node
+from bootstrap.inventory.compose.nodes import VALUE_SIZE, File, Node
 from bootstrap.inventory.parse import MERGE, event_place, events
 from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.source import UNSEEN, Unreadable, misplaced_space
 from bootstrap.inventory.tree import Loc, Place
 
-_DEEPEST = 100  # levels of maps, lists and merges
+_MAX_DEPTH = 100  # levels of maps, lists and merges
 _EMPTY = frozenset({"", "~", "null", "Null", "NULL"})
 _DATE = re.compile(r"[0-9]{4}-[0-9]+-[0-9]+(?:[Tt ][0-9:.+Z-]*[0-9Z])?")
 _STANDARD = "tag:yaml.org,2002:"
@@ -74,8 +74,8 @@ class _Builder:
         return index
 
     def _check_depth(self, depth: int, event: Any) -> None:
-        if depth > _DEEPEST:
-            self.file.abort("E010", event_place(event), f"nested deeper than {_DEEPEST} levels", "reduce the nesting")
+        if depth > _MAX_DEPTH:
+            self.file.abort("E010", event_place(event), f"nested deeper than {_MAX_DEPTH} levels", "reduce the nesting")
 
     def build(self, index: int, path: Loc, key: Place | None, depth: int, *, merging: bool = False) -> tuple[Node, int]:
         """The node that starts at this event, and the index of the event after it."""
@@ -85,7 +85,7 @@ class _Builder:
         place = event_place(event)
         node = Node(self.file, path, place, key or place, None)
         self._check_depth(depth, event)
-        self.file.count(place, VALUE + len(getattr(event, "value", "")))
+        self.file.count(place, VALUE_SIZE + len(getattr(event, "value", "")))
         tag = _read_tag(node, event)
         if isinstance(event, ev.ScalarEvent):
             _fill_scalar(node, event, tag)

@@ -6,12 +6,12 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from bootstrap.inventory.compose.nodes import VALUE, Node
+from bootstrap.inventory.compose.nodes import VALUE_SIZE, Node
 from bootstrap.inventory.redaction import quoted
 
 _NAME = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*")
 _BRACE = re.compile(r"\$\{|\}")
-_DEEPEST = 20  # levels of variables within defaults
+_MAX_DEPTH = 20  # levels of variables within defaults
 _OPERATORS = (":-", "-", ":?", "?", ":+", "+")
 # The syntax that Docker's client expands according to the specification. Its other results differ: it always reports
 # `${A:?must be non-empty}` as empty, cuts the end off `$TAG-alpine`, and does not expand variables in defaults.
@@ -22,9 +22,9 @@ _ALIKE = re.compile(
     re.ASCII,
 )
 
-OF_THE_NODE = {"HOME": "/root", "PATH": "/usr/bin:/bin"}  # Docker's client on the node has its own values
+NODE_VARIABLES = {"HOME": "/root", "PATH": "/usr/bin:/bin"}  # Docker's client on the node has its own values
 
-SET_IT = "set it in the environment or in the stack's `env`"
+SET_HINT = "set it in the environment or in the stack's `env`"
 
 
 @dataclass
@@ -44,7 +44,7 @@ class Substitution:
         differently, it gets a derived variable for the whole text.
         """
         for node in root.walk():
-            node.file.count(node.place, VALUE // 4 + len(node.text))  # `extends` repeats values
+            node.file.count(node.place, VALUE_SIZE // 4 + len(node.text))  # `extends` repeats values
             if "$" in node.written and node.sent is None:
                 self._replace(node)
 
@@ -74,11 +74,11 @@ class Substitution:
         for name in sorted(variables.required.keys() - self._required):
             message = variables.required[name]
             what = f"variable {name} is required, but has no value" + (f": {message}" if message else "")
-            node.report("E060", what, SET_IT)
+            node.report("E060", what, SET_HINT)
         self._required.update(variables.required)
         for name in sorted(variables.unset - self._unset - self._required):
             what = f"variable {name} is not set, so it is replaced with an empty text"
-            node.report("W060", what, f"{SET_IT}, or use ${{{name}:-}}")
+            node.report("W060", what, f"{SET_HINT}, or use ${{{name}:-}}")
         self._unset |= variables.unset
 
 
@@ -163,8 +163,8 @@ def _closing(text: str, start: int) -> int:
     for brace in _BRACE.finditer(text, start):
         depth += -1 if brace[0] == "}" else 1
         last = brace.start() if brace[0] == "}" else last
-        if not depth or depth > _DEEPEST:
+        if not depth or depth > _MAX_DEPTH:
             break
-    if last is None or depth > _DEEPEST:
+    if last is None or depth > _MAX_DEPTH:
         raise Malformed(text[start - 2 : start + 18])
     return last

@@ -24,7 +24,7 @@ RESERVED_ADDRESSES = 5  # addresses that AWS reserves in each subnet
 OTHER_DISK = r"(io|sc|st)\d.*|.*-.*"  # types that need a number of IOPS, are no root disks, or belong to another cloud
 WITHOUT_SSM = ("debian-12", "debian-13")  # published images without the agent of Systems Manager
 NETWORK: Loc = ("aws", "network")
-SSH = 22
+SSH_PORT = 22
 PRIVATE_RANGES = tuple(map(IPv4Network, ("10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16")))
 
 _SSH_HINT = (
@@ -33,8 +33,8 @@ _SSH_HINT = (
 _TARGET_GROUP = re.compile(
     r"arn:aws[a-z-]*:elasticloadbalancing:([a-z0-9-]+):([0-9]{12}):targetgroup/[A-Za-z0-9-]{1,32}/[0-9a-f]{16}"
 )
-_MOST_TAGS = 40  # AWS allows 50, and bootstrap adds some
-_TAKEN = re.compile(r"(?i:aws|bootstrap):|Name$")
+_MAX_TAGS = 40  # AWS allows 50, and bootstrap adds some
+_RESERVED_TAG = re.compile(r"(?i:aws|bootstrap):|Name$")
 # Nodes read their tags from the metadata service. With this enabled, AWS does not start a machine with other tag names.
 _TAG = r"(?!\.{1,2}$|_index$)[A-Za-z0-9+=.,_:@-]{1,128}"
 _TAG_HINT = "use letters, digits and + - = . , _ : @"
@@ -233,12 +233,12 @@ def default_zones(region: str) -> tuple[str, ...]:
 def check_aws_tags(draft: Draft, settings: AwsSettings) -> Iterator[Finding]:
     everything, machines = [(("aws", "tags"), settings.tags or {})], list(tag_layers(draft))
     for loc, tags in (*everything, *machines):
-        for name in filter(_TAKEN.match, tags):
+        for name in filter(_RESERVED_TAG.match, tags):
             yield Finding(
                 "E050", (*loc, name), f"the tag {quoted(name)} is reserved", "choose another name", at_key=True
             )
-    yield from check_tags(everything, name=_TAG_OF_ALL, value=_TEXT_OF_ALL, most=_MOST_TAGS, hint=_HINT_OF_ALL)
-    yield from check_tags(machines, name=_TAG, most=_MOST_TAGS, hint=_TAG_HINT)
+    yield from check_tags(everything, name=_TAG_OF_ALL, value=_TEXT_OF_ALL, most=_MAX_TAGS, hint=_HINT_OF_ALL)
+    yield from check_tags(machines, name=_TAG, most=_MAX_TAGS, hint=_TAG_HINT)
 
 
 def check_subnets(draft: Draft, settings: AwsSettings) -> Iterator[Finding]:
@@ -384,7 +384,7 @@ def entrance(opened: Iterable[Mapping[str, Any]], *, public: bool) -> str:
 
     Clients in private ranges, such as a VPN, reach only a machine's private address.
     """
-    allowed = (rule["from"] for rule in opened if (rule["port"], rule["protocol"]) == (SSH, "tcp"))
+    allowed = (rule["from"] for rule in opened if (rule["port"], rule["protocol"]) == (SSH_PORT, "tcp"))
     ranges = [net for sources in allowed for cidr in sources if isinstance(net := ip_network(cidr), IPv4Network)]
     outside = [net for net in ranges if not any(net.subnet_of(own) for own in PRIVATE_RANGES)]
     if outside and public:

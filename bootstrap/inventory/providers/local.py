@@ -10,7 +10,7 @@ from bootstrap.model.cluster import Packages
 
 DEFAULT_IMAGE = "debian-13"
 DEFAULT_MEMORY = 1 << 30  # bytes
-FABRICS = "10.91.0.0/16"  # local clusters use this range first, and others if it is not free
+HOST_RANGE = "10.91.0.0/16"  # local clusters use this range first, and others if it is not free
 
 
 class LocalSettings(Block):
@@ -53,4 +53,4 @@ class Local(InventoryProvider):
                 yield Finding("W021", ("pools", name, *place), f"'{place[-1]}' has no effect on local", "remove it")
 
     def ranges(self, draft: Draft) -> Iterator[Range]:
-        yield Range(FABRICS, "the local hosts")
+        yield Range(HOST_RANGE, "the local hosts")

@@ -12,7 +12,7 @@ from bootstrap.inventory.schema.groups import DataBlock, PoolBlock
 from bootstrap.inventory.tree import Loc
 from bootstrap.model.naming import disk_name
 
-MOST = 50  # disks of a pool: each has a group, and a region allows a few hundred groups
+MAX_DISKS = 50  # disks of a pool: each has a group, and a region allows a few hundred groups
 _FIXED = "each disk has exactly one machine"
 _EXCLUDED = {"min": _FIXED, "autoscale": _FIXED, "warm": _FIXED, "spot": "the cloud could stop a database at any time"}
 
@@ -48,8 +48,8 @@ def _check_pool(draft: Draft, loc: Loc, pool: PoolBlock) -> Iterator[Finding]:
         if value is not None and (key == "min" or (value.percent if key == "spot" else value)):
             hint = "set count" if key == "min" else "remove it"
             yield Finding("E038", (*loc, key), f"'{key}' is not possible with 'data': {why}", hint)
-    if (pool.count or 0) > MOST:
-        yield Finding("E038", (*loc, "count"), f"{pool.count} data disks are too many", f"use at most {MOST}")
+    if (pool.count or 0) > MAX_DISKS:
+        yield Finding("E038", (*loc, "count"), f"{pool.count} data disks are too many", f"use at most {MAX_DISKS}")
     if draft.merged(pool)["docker"].get("daemon", {}).get("userns-remap"):
         what = "'data' is not possible with userns-remap, which moves the folder of the volumes"
         yield Finding("E038", (*loc, "data"), what, "remove one of the two")
@@ -71,7 +71,7 @@ def _check_values(provider: InventoryProvider, loc: Loc, data: DataBlock) -> Ite
 
 
 def _check_sources(provider: InventoryProvider, pool: str, count: int | None, data: DataBlock) -> Iterator[Finding]:
-    names = [disk_name(pool, number) for number in range(1, min(count or 0, MOST) + 1)]
+    names = [disk_name(pool, number) for number in range(1, min(count or 0, MAX_DISKS) + 1)]
     for name, source in (data.from_ or {}).items():
         loc: Loc = ("pools", pool, "data", "from", name)
         if name not in names:

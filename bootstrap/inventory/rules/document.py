@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 
 from bootstrap.inventory.draft import Draft, Range
-from bootstrap.inventory.problems import LATER, Finding, Report, nearest
+from bootstrap.inventory.problems import NOT_IMPLEMENTED, Finding, Report, nearest
 from bootstrap.inventory.providers import NAMES
 from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.schema.document import VERSION, SwarmBlock
@@ -114,7 +114,7 @@ def _check_registries(draft: Draft) -> Iterator[Finding]:
 
 POOL: Loc = ("swarm", "address_pool")
 # Ranges that overlay networks cannot use, because hosts, engines or internet providers use them.
-TAKEN = (
+RESERVED_RANGES = (
     Range("0.0.0.0/8", "this network"),
     Range("127.0.0.0/8", "loopback"),
     Range("169.254.0.0/16", "link-local addresses and metadata services"),
@@ -131,7 +131,7 @@ def check_address_ranges(draft: Draft) -> Iterator[Finding]:
     yield from _check_address_pool(swarm)
     written = "address_pool" in swarm.written
     pool = Range(swarm.address_pool, "the overlay networks", POOL if written else None)
-    taken = [*TAKEN, *(draft.provider.ranges(draft) if draft.provider else ())]
+    taken = [*RESERVED_RANGES, *(draft.provider.ranges(draft) if draft.provider else ())]
     yield from _check_overlap(pool, taken)
     taken.append(pool)
     for name, network in (draft.file.networks or {}).items():
@@ -189,7 +189,7 @@ def check_not_implemented(draft: Draft) -> Iterator[Finding]:
         if pool.warm and has_reserve and _is_mixed(pool):
             what = "not implemented yet: machines in reserve of several machine types or spot machines"
             hint = "use one machine type and no spot machines, or keep the key for a later version"
-            yield Finding(LATER, ("pools", name, "warm"), what, hint)
+            yield Finding(NOT_IMPLEMENTED, ("pools", name, "warm"), what, hint)
 
 
 def _is_mixed(pool: PoolBlock) -> bool:

@@ -10,11 +10,11 @@ from bootstrap.inventory.draft import Draft, InventoryProvider, merge_docker, pa
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.tree import Items, Loc, Map, Node, find, scalars
 from bootstrap.inventory.values import convert_variable
-from bootstrap.model.engines import NEWEST, split_incompatible
+from bootstrap.model.engines import NEWEST_ENGINE, split_incompatible
 
-OLDEST = (20, 10, 0)  # the first version with the API version that the agent uses
+MIN_VERSION = (20, 10, 0)  # the first version with the API version that the agent uses
 # Ranges of versions with a known vulnerability, each up to the version with the fix: CVE-2024-41110, CVE-2025-54388.
-HOLES = (((0, 0, 0), (26, 1, 5)), ((27, 0, 0), (27, 1, 1)), ((28, 2, 0), (28, 3, 3)))
+VULNERABLE_VERSIONS = (((0, 0, 0), (26, 1, 5)), ((27, 0, 0), (27, 1, 1)), ((28, 2, 0), (28, 3, 3)))
 
 Layered = tuple[Loc, Mapping[str, Any]]  # the path of a block and its settings
 
@@ -44,14 +44,14 @@ def _check_mix(draft: Draft) -> Iterator[Finding]:
         loc, layer = next((loc, layer) for loc, layer in draft.layers() if versions.get(loc) in other)
         place = loc if "version" in layer.settings().get("docker", {}) else ()
         what = f"encrypted networks do not work between engine {' and '.join(other)} and {' and '.join(usual)}"
-        hint = f'use one version for all nodes, for example "{NEWEST}"'
+        hint = f'use one version for all nodes, for example "{NEWEST_ENGINE}"'
         yield Finding("W053", (*place, "docker", "version"), what, hint)
 
 
 def _check_version(loc: Loc, version: tuple[int, ...]) -> Iterator[Finding]:
-    if version < OLDEST:
-        yield Finding("E052", loc, "this engine version is too old", f"use {'.'.join(map(str, OLDEST))} or newer")
-    elif any(first <= version < last for first, last in HOLES):
+    if version < MIN_VERSION:
+        yield Finding("E052", loc, "this engine version is too old", f"use {'.'.join(map(str, MIN_VERSION))} or newer")
+    elif any(first <= version < last for first, last in VULNERABLE_VERSIONS):
         yield Finding("W052", loc, "this engine version has a known vulnerability", "use a newer version")
 
 

@@ -11,7 +11,7 @@ from bootstrap.inventory.files import read_file
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.schema.logs import LogsBlock
-from bootstrap.model.logs import FILES, SETTING, SWARM_CA, Logs
+from bootstrap.model.logs import LOG_FILE_LIMITS, SETTING, SWARM_CA, Logs
 
 MAX_CA = 6 << 10  # bytes: the certificates are in the user-data and in a label of each engine
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END CERTIFICATE-----")
@@ -96,5 +96,5 @@ def with_logs(draft: Draft, daemon: Mapping[str, Any]) -> Mapping[str, Any]:
     logs = build_logs(draft)
     if logs is None:
         return daemon
-    options = {**FILES, **(daemon.get("log-opts") or {})}
+    options = {**LOG_FILE_LIMITS, **(daemon.get("log-opts") or {})}
     return {**daemon, "log-driver": "json-file", "log-opts": options, SETTING: logs.for_nodes()}

@@ -113,7 +113,7 @@ class WrongScalar(InvalidValue):
 
 _Kind = TypeVar("_Kind", bound=Block)
 Mistakes = list[tuple[Loc, InvalidValue]]  # with the path of each invalid value
-GUESSES = 1000  # after this many mistakes, no similar key is searched for an unknown one, because this is slow
+MAX_GUESSES = 1000  # after this many mistakes, no similar key is searched for an unknown one, because this is slow
 
 
 def convert(kind: type[_Kind], data: object) -> tuple[_Kind, Mistakes]:
@@ -192,7 +192,7 @@ class _Conversion:
                 self.mistakes.append(((*loc, key), MissingKey(code, f"'{key}' is missing", f"add `{key}:`")))
         unknown = [key for key in entries if key not in kind.fields]
         for key in unknown:
-            error = _unknown_key(kind, (*loc, key), guesses=len(self.mistakes) < GUESSES)
+            error = _unknown_key(kind, (*loc, key), guesses=len(self.mistakes) < MAX_GUESSES)
             self.mistakes.append(((*loc, key), error))
         return kind(**values)
 

@@ -6,7 +6,7 @@ from bootstrap.inventory.schema.blocks import Block, Within, field
 from bootstrap.inventory.schema.groups import ShortForms
 from bootstrap.inventory.schema.value_types import FilePath, PoolName, TextPattern
 
-MOST_SITES = 100
+MAX_SITES = 100
 _LABEL = "[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 _HOST = rf"({_LABEL}\.)*[a-z]([a-z0-9-]{{0,61}}[a-z0-9])?"
 _PORT = "(6553[0-5]|655[0-2][0-9]|65[0-4][0-9]{2}|6[0-4][0-9]{3}|[1-5][0-9]{4}|[1-9][0-9]{0,3})"
@@ -75,7 +75,7 @@ class HttpsBlock(Block):
     """Sites that Caddy serves over HTTPS on all nodes of a pool."""
 
     pool: PoolName = field(description="Pool of the entry nodes, or `managers`.")
-    sites: Annotated[dict[SiteName, Annotated[SiteBlock, ShortForms({"type": "string"})]], Within(1, MOST_SITES)] = (
+    sites: Annotated[dict[SiteName, Annotated[SiteBlock, ShortForms({"type": "string"})]], Within(1, MAX_SITES)] = (
         field(description="Sites by DNS name.")
     )
     email: Email | None = field(default=None, description="Contact address of your account at the authority.")

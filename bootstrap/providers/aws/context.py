@@ -29,17 +29,17 @@ DISK = "bootstrap:disk"  # the name of a data disk: of its volumes, its group an
 TEMPLATE = "bootstrap:template"  # of an instance: the `template_digest` when it was created
 RESERVE = "bootstrap:reserve"  # of an instance whose group has a reserve: changes with the template's settings
 LEAVING = "bootstrap:leaving"  # of an instance: set by `leave`
-VISIBLE = 60.0  # seconds until AWS lists a new resource
-POLL = 0.5
-SLOW = 600.0  # seconds for AWS to create a gateway, or until a resource can be deleted
-PAUSE = 5.0
-PAGE = 1000  # instances in one answer: the most that AWS allows
-AGAIN = 10.0  # seconds to wait for our own resource if its name is taken
+LISTING_TIMEOUT = 60.0  # seconds until AWS lists a new resource
+POLL_INTERVAL = 0.5
+SLOW_TIMEOUT = 600.0  # seconds for AWS to create a gateway, or until a resource can be deleted
+RETRY_INTERVAL = 5.0
+PAGE_SIZE = 1000  # instances in one answer: the most that AWS allows
+NAME_TAKEN_TIMEOUT = 10.0  # seconds to wait for our own resource if its name is taken
 BUSY = "ScalingActivityInProgress"  # AWS's error code while it is changing a group
-OVER = frozenset({"deleting", "deleted", "failed", "rejected", "expired"})  # states of unusable resources
-_LATE = re.compile(r"NotFound$|:Gateway\.NotAttached$")  # a new resource is not known everywhere yet
+DEAD_STATES = frozenset({"deleting", "deleted", "failed", "rejected", "expired"})  # states of unusable resources
+_NOT_LISTED_YET = re.compile(r"NotFound$|:Gateway\.NotAttached$")  # a new resource is not known everywhere yet
 # The call had succeeded, but its answer was lost and botocore repeated it.
-_DONE = re.compile(
+_ALREADY_DONE = re.compile(
     r"^(create_route|attach|associate|authorize)\w*"
     r":(RouteAlreadyExists|Resource\.AlreadyAssociated|InvalidPermission\.Duplicate)$"
 )
@@ -74,7 +74,9 @@ class AwsContext:
         """EC2 `Filters` for resources of exactly this cluster."""
         return [{"Name": f"tag:{CLUSTER}", "Values": [self.cluster]}, {"Name": f"tag:{UID}", "Values": [self.uid]}]
 
-    def wait_for(self, what: str, look: Callable[[], Any], patience: float = VISIBLE, pause: float = POLL) -> Any:
+    def wait_for(
+        self, what: str, look: Callable[[], Any], patience: float = LISTING_TIMEOUT, pause: float = POLL_INTERVAL
+    ) -> Any:
         """Call `look` every `pause` seconds and return its first true result. BootstrapError after `patience` seconds.
 
         Needed because AWS lists new resources with a delay.
@@ -91,8 +93,8 @@ class AwsContext:
         self,
         call: Callable[[], Any],
         temporary: Callable[[AwsError], bool],
-        patience: float = VISIBLE,
-        pause: float = PAUSE,
+        patience: float = LISTING_TIMEOUT,
+        pause: float = RETRY_INTERVAL,
     ) -> Any:
         """Repeat `call` while AWS refuses it for a `temporary` reason, and return its result.
 
@@ -227,7 +229,7 @@ def find_resources(
         for raw in listed
         if owner <= tags_of(raw).items()
         and (not names or resource_name(ec2_type, raw) in names)
-        and (include_deleted or str(raw.get("State")).lower() not in OVER)
+        and (include_deleted or str(raw.get("State")).lower() not in DEAD_STATES)
     ]
     return sorted(own, key=lambda raw: str(raw[ec2_type.id]))
 
@@ -259,7 +261,7 @@ def find_ids(context: AwsContext, ec2_type: Ec2Type, names: Sequence[str]) -> li
 def list_instances(context: AwsContext) -> list[dict[str, Any]]:
     """EC2's descriptions of the cluster's instances, without those that are shutting down."""
     states = {"Name": "instance-state-name", "Values": ["pending", "running", "stopping", "stopped"]}
-    params = {"Filters": [*context.tag_filters(), states], "PaginationConfig": {"PageSize": PAGE}}
+    params = {"Filters": [*context.tag_filters(), states], "PaginationConfig": {"PageSize": PAGE_SIZE}}
     reservations = context.aws.list_all("ec2", "describe_instances", "Reservations", **params)
     return [instance for reservation in reservations for instance in reservation["Instances"]]
 
@@ -272,9 +274,9 @@ def profile_of(instance: Mapping[str, Any]) -> str:
 def call_when_ready(context: AwsContext, operation: str, **params: Any) -> dict[str, Any]:
     """Repeat a call until AWS knows the new resources that it refers to. {} if its effect already exists."""
     try:
-        return _call_with_retries(_LATE, context, operation, params, VISIBLE)
+        return _call_with_retries(_NOT_LISTED_YET, context, operation, params, LISTING_TIMEOUT)
     except AwsError as error:
-        if _DONE.search(f"{operation}:{error.reason}"):
+        if _ALREADY_DONE.search(f"{operation}:{error.reason}"):
             return {}
         raise
 
@@ -282,7 +284,7 @@ def call_when_ready(context: AwsContext, operation: str, **params: Any) -> dict[
 def delete_when_unused(context: AwsContext, operation: str, **params: Any) -> None:
     """Delete a resource as soon as nothing uses it. Succeeds if it does not exist."""
     try:
-        _call_with_retries(_HELD, context, operation, params, SLOW)
+        _call_with_retries(_HELD, context, operation, params, SLOW_TIMEOUT)
     except AwsError as error:
         if _HELD.search(f"{operation}:{error.reason}"):
             fix = (

@@ -27,7 +27,7 @@ from bootstrap.providers.object_store import SECRETS
 
 Statement = dict[str, Any]
 Document = dict[str, Any]
-LONGEST = 6144  # characters of a managed policy, without white space
+MAX_POLICY_LENGTH = 6144  # characters of a managed policy, without white space
 
 # What the SSM agent needs. Amazon's policy for it also allows reading every parameter of the account.
 SSM_AGENT = (
@@ -290,7 +290,7 @@ def policies(cluster: Cluster) -> tuple[str, dict[str, Document]]:
 
 def _in_halves(name: str, policy: Document) -> dict[str, Document]:
     """`NAME_part_1` and `NAME_part_2` if it is too long for a managed policy. A role's inline policy can be longer."""
-    if len(json.dumps(policy, separators=(",", ":"))) <= LONGEST:
+    if len(json.dumps(policy, separators=(",", ":"))) <= MAX_POLICY_LENGTH:
         return {}
     return {f"{name}_part_{number + 1}": document(*policy["Statement"][number::2]) for number in range(2)}
 

@@ -26,7 +26,7 @@ from bootstrap.providers.aws.machines import instances, limits, scaling_groups, 
 from bootstrap.providers.aws.machines.access import SsmAccess, open_access
 from bootstrap.providers.aws.machines.instances import AwsHost
 from bootstrap.providers.aws.machines.launch_templates import LaunchTemplate, existing_templates, wanted_templates
-from bootstrap.providers.aws.machines.refusals import LASTING
+from bootstrap.providers.aws.machines.refusals import PERMANENT_ERRORS
 from bootstrap.providers.aws.machines.scaling_groups import ScalingGroup, existing_groups, wanted_groups
 from bootstrap.providers.aws.machines.volumes import AwsDisks, find_disks
 from bootstrap.providers.aws.network import existing_network, wanted_network
@@ -180,7 +180,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         return {pool: failure.why for pool, failure in limits.find_failures(self._context).items()}
 
     def refused(self) -> Mapping[str, Refusal]:
-        return fleet.find_refusals(limits.find_failures(self._context), LASTING)
+        return fleet.find_refusals(limits.find_failures(self._context), PERMANENT_ERRORS)
 
     def set_size(self, pool: str, size: int) -> None:
         scaling_groups.set_size(self.cluster, self._context, pool, size)

@@ -12,7 +12,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import (
-    PAUSE,
+    RETRY_INTERVAL,
     AwsContext,
     call_or_empty,
     call_until_ready,
@@ -24,8 +24,8 @@ from bootstrap.providers.aws.context import (
 from bootstrap.providers.aws.names import aws_role
 from bootstrap.providers.aws.policies import Document, Scope, digest, manager_policy, trust_policy, worker_policy
 
-POLICY = "bootstrap"  # name of its inline policy; other attached policies are not changed
-REPEATED = frozenset({"EntityAlreadyExists", "LimitExceeded"})  # the latter if a profile already has a role
+POLICY_NAME = "bootstrap"  # name of its inline policy; other attached policies are not changed
+ALREADY_DONE = frozenset({"EntityAlreadyExists", "LimitExceeded"})  # the latter if a profile already has a role
 
 
 @dataclass(frozen=True)
@@ -53,21 +53,21 @@ class InstanceRole(Resource):
 
         If an answer is lost, botocore repeats the call. IAM refuses that, since the first one was successful.
         """
-        self.context.retry(self._complete, lambda error: error.reason in REPEATED, patience=PAUSE)
+        self.context.retry(self._complete, lambda error: error.reason in ALREADY_DONE, patience=RETRY_INTERVAL)
 
     def _complete(self) -> None:
         aws, params = self.context.aws, {"Path": self.path, "Tags": self.context.new_tags(self.name)}
         bounded = {"PermissionsBoundary": self.boundary} if self.boundary else {}
-        if not _found(self.context, "role", self.name):
+        if not _find_own(self.context, "role", self.name):
             trust_document = json.dumps(self.trust_document)
             aws.call(
                 "iam", "create_role", RoleName=self.name, AssumeRolePolicyDocument=trust_document, **params, **bounded
             )
-        policy = {"PolicyName": POLICY, "PolicyDocument": json.dumps(self.policy_document)}
+        policy = {"PolicyName": POLICY_NAME, "PolicyDocument": json.dumps(self.policy_document)}
         call_until_ready(self.context, "iam", "put_role_policy", RoleName=self.name, **policy)
         if not self.profile:
             return
-        profile = _found(self.context, "instance_profile", self.name)
+        profile = _find_own(self.context, "instance_profile", self.name)
         if not profile:
             aws.call("iam", "create_instance_profile", InstanceProfileName=self.name, **params)
         if not profile.get("Roles"):
@@ -84,11 +84,11 @@ class InstanceRole(Resource):
             self._drop("delete_role_permissions_boundary", RoleName=self.name)
 
     def delete(self) -> None:
-        if profile := _found(self.context, "instance_profile", self.name):
+        if profile := _find_own(self.context, "instance_profile", self.name):
             for raw in profile["Roles"]:
                 self._drop("remove_role_from_instance_profile", InstanceProfileName=self.name, RoleName=raw["RoleName"])
             self._drop("delete_instance_profile", InstanceProfileName=self.name)
-        if _found(self.context, "role", self.name):
+        if _find_own(self.context, "role", self.name):
             role = {"RoleName": self.name}
             for name in self.context.aws.list_all("iam", "list_role_policies", "PolicyNames", **role):
                 self._drop("delete_role_policy", **role, PolicyName=name)
@@ -135,7 +135,7 @@ def find_profile_roles(context: AwsContext, name: str) -> list[str]:
 
 def find_role_arn(context: AwsContext, region: str, role: str) -> str:
     """The ARN of the cluster's own role, "" if it does not exist. It keeps its path if the inventory's path changes."""
-    return str(_found(context, "role", aws_role(context.cluster, region, role), strict=False).get("Arn") or "")
+    return str(_find_own(context, "role", aws_role(context.cluster, region, role), strict=False).get("Arn") or "")
 
 
 def find_roles_in_use(context: AwsContext) -> set[str]:
@@ -155,9 +155,9 @@ def existing_roles(context: AwsContext) -> list[InstanceRole]:
 
 def existing_role(context: AwsContext, name: str) -> list[InstanceRole]:
     role, profile, policy = call_all(
-        lambda: _found(context, "role", name, strict=False),
-        lambda: _found(context, "instance_profile", name, strict=False),
-        lambda: call_or_empty(context, "iam", "get_role_policy", RoleName=name, PolicyName=POLICY),
+        lambda: _find_own(context, "role", name, strict=False),
+        lambda: _find_own(context, "instance_profile", name, strict=False),
+        lambda: call_or_empty(context, "iam", "get_role_policy", RoleName=name, PolicyName=POLICY_NAME),
     )
     if not (role or profile):
         return []
@@ -166,7 +166,7 @@ def existing_role(context: AwsContext, name: str) -> list[InstanceRole]:
     return [InstanceRole(name, digest(document), boundary, profile=complete, context=context)]
 
 
-def _found(context: AwsContext, kind: str, name: str, *, strict: bool = True) -> dict[str, Any]:
+def _find_own(context: AwsContext, kind: str, name: str, *, strict: bool = True) -> dict[str, Any]:
     """The cluster's `role` or `instance_profile` of that name, or {}.
 
     With `strict`, BootstrapError if it does not belong to the cluster.

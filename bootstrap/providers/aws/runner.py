@@ -21,15 +21,15 @@ from typing import Any
 
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.errors import BootstrapError
-from bootstrap.providers.aws.state.store import SEALED, S3Bucket
-from bootstrap.remote.agent import COMMAND
-from bootstrap.remote.openssh import left_to_child
-from bootstrap.remote.runner import Result, shown
+from bootstrap.providers.aws.state.store import ENCRYPTED, S3Bucket
+from bootstrap.remote.agent import AGENT_COMMAND
+from bootstrap.remote.openssh import ignore_ctrl_c
+from bootstrap.remote.runner import Result, format_command
 
-PAGE = 20_000  # characters per reply: AWS truncates after 24,000
-DELIVERY = 30  # seconds in which the machine must start the command: AWS's minimum
-POLLS = (0.1, 0.2, 0.4, 0.7, 1.0)  # seconds between polls; the last value repeats
-ENDED = {
+MAX_REPLY_LENGTH = 20_000  # characters per reply: AWS truncates after 24,000
+DELIVERY_TIMEOUT = 30  # seconds in which the machine must start the command: AWS's minimum
+POLL_INTERVALS = (0.1, 0.2, 0.4, 0.7, 1.0)  # seconds between polls; the last value repeats
+FINAL_STATES = {
     "Success",
     "Failed",
     "TimedOut",
@@ -57,8 +57,8 @@ cat "$folder/out.page" "$folder/err.page" | head -c {page}
 rm -f "$folder/in" "$folder/out" "$folder/err"
 [ "$(cat "$folder/out.page" "$folder/err.page" | wc -c)" -gt {page} ] || rm -rf "$folder"
 """
-NEXT = "cat {folder}/out.page {folder}/err.page | tail -c +{start} | head -c {page}"
-TIDY = "rm -rf {folder}"
+NEXT_PAGE = "cat {folder}/out.page {folder}/err.page | tail -c +{start} | head -c {page}"
+CLEAN_UP = "rm -rf {folder}"
 
 
 @dataclass
@@ -93,7 +93,7 @@ class SsmRunner:
         if not stdin:
             return self._run_with_input("true", argv, timeout)
         with self.upload(stdin) as name:
-            return self._run_with_input(shlex.join([*COMMAND, "handed", name]), argv, timeout)
+            return self._run_with_input(shlex.join([*AGENT_COMMAND, "handed", name]), argv, timeout)
 
     def _run_with_input(self, feed: str, argv: Sequence[str], timeout: float) -> Result:
         """Run `argv` with the output of the shell command `feed` as its stdin."""
@@ -104,9 +104,11 @@ class SsmRunner:
         except ValueError as error:
             raise self._error(argv, f"returned an unexpected answer: {head[:200]}", "command_failed") from error
         while len(text) < sum(sizes):
-            text += self._run_script(NEXT.format(folder=folder, start=len(text) + 1, page=PAGE), argv, timeout)
-        if sum(sizes) > PAGE:
-            self._run_script(TIDY.format(folder=folder), argv, timeout)
+            text += self._run_script(
+                NEXT_PAGE.format(folder=folder, start=len(text) + 1, page=MAX_REPLY_LENGTH), argv, timeout
+            )
+        if sum(sizes) > MAX_REPLY_LENGTH:
+            self._run_script(CLEAN_UP.format(folder=folder), argv, timeout)
         if int(code) == 124:
             raise self._error(argv, f"timed out after {timeout:g} s", "timeout")
         return Result(int(code), _unpack(text[: sizes[0]]), _unpack(text[sizes[0] : sum(sizes)]))
@@ -117,7 +119,9 @@ class SsmRunner:
             raise self._error(argv, "was cancelled", "stopped")
         (started, command), self._started = self._started, ("", "")
         command = self._command = command if started == script else self._send(script, timeout)
-        answer = self._wait_for_result(command, timeout + DELIVERY, (0.0, *POLLS) if started == script else POLLS)
+        answer = self._wait_for_result(
+            command, timeout + DELIVERY_TIMEOUT, (0.0, *POLL_INTERVALS) if started == script else POLL_INTERVALS
+        )
         if answer["Status"] != "Success":
             raise self._error(argv, f"did not run: {answer.get('StatusDetails') or answer['Status']}", "unreachable")
         return str(answer["StandardOutputContent"])
@@ -126,13 +130,13 @@ class SsmRunner:
         """Send a script to the instance and return the command's ID."""
         given = {"commands": [script], "executionTimeout": [str(round(timeout) + 15)]}
         sent = self._call("send_command", InstanceIds=[self.instance], DocumentName="AWS-RunShellScript",
-                           Parameters=given, TimeoutSeconds=DELIVERY)  # fmt: skip
+                           Parameters=given, TimeoutSeconds=DELIVERY_TIMEOUT)  # fmt: skip
         return str(sent["Command"]["CommandId"])
 
     def _wait_for_result(self, command: str, patience: float, pauses: Sequence[float]) -> dict[str, Any]:
         """The command's result, or its last known state after `patience` seconds."""
         waited, number, answer = 0.0, 0, {"Status": "Pending"}
-        while answer["Status"] not in ENDED and waited < patience + 15:
+        while answer["Status"] not in FINAL_STATES and waited < patience + 15:
             pause = pauses[min(number, len(pauses) - 1)]
             self.sleep(pause)
             waited, number = waited + pause, number + 1
@@ -156,11 +160,11 @@ class SsmRunner:
 
     def _error(self, argv: Sequence[str], what: str, code: str) -> BootstrapError:
         fix = "check the machine in `bootstrap status`, then run the same command again"
-        return BootstrapError(f"`{shown(argv)}` {what}", where=self.instance, fix=fix, code=code)
+        return BootstrapError(f"`{format_command(argv)}` {what}", where=self.instance, fix=fix, code=code)
 
 
 def _script(feed: str, argv: Sequence[str], timeout: float) -> str:
-    return SCRIPT.format(input=feed, timeout=timeout, command=quote_command(argv), page=PAGE)
+    return SCRIPT.format(input=feed, timeout=timeout, command=quote_command(argv), page=MAX_REPLY_LENGTH)
 
 
 def quote_command(argv: Sequence[str]) -> str:
@@ -189,7 +193,7 @@ def terminal(runner: SsmRunner, argv: Sequence[str], timeout: float) -> int:
     try:
         command = ["aws", "ssm", "start-session", "--region", runner.aws.region, "--target", runner.instance]
         command += ["--profile", runner.aws.profile] if runner.aws.profile else []
-        with left_to_child():
+        with ignore_ctrl_c():
             return subprocess.run(command, check=False).returncode
     except FileNotFoundError as error:
         fix = "install the AWS command line with its Session Manager plugin, or add a command after `--`"
@@ -205,7 +209,7 @@ def upload_input(s3: S3Bucket, cluster: str, role: str, text: str) -> Iterator[s
     name = f"{role}/{secrets.token_hex(16)}"
     key = f"{cluster}/handed/{name}"
     try:
-        s3.call("put_object", Key=key, Body=text.encode(), **SEALED)
+        s3.call("put_object", Key=key, Body=text.encode(), **ENCRYPTED)
         yield name
     except BaseException:
         with suppress(BootstrapError):  # the first error is raised

@@ -30,8 +30,8 @@ TEMPLATE = "bootstrap-script"  # likewise: a `template_digest`
 # would lose their network until the engine restarts.
 FORWARDING = {"net.ipv4.ip_forward": "1"}
 API = "https://www.googleapis.com/compute/v1/"  # backend services accept no partial URLs
-VISIBLE = 120.0  # seconds until Google's services know a new resource
-PAUSE = 2.0
+LISTING_TIMEOUT = 120.0  # seconds until Google's services know a new resource
+RETRY_INTERVAL = 2.0
 
 
 @dataclass(frozen=True)
@@ -102,18 +102,20 @@ class GcpContext:
         """Repeat `call` until Google knows the service accounts that it names, and return its result."""
         return self.retry(call, lambda error: error.unknown_account)
 
-    def retry(self, call: Callable[[], Any], temporary: Callable[[GcpError], bool], patience: float = VISIBLE) -> Any:
+    def retry(
+        self, call: Callable[[], Any], temporary: Callable[[GcpError], bool], patience: float = LISTING_TIMEOUT
+    ) -> Any:
         """Repeat `call` while Google refuses it for a `temporary` reason, and return its result.
 
         Raises GcpError for any other reason, and if the refusal lasts `patience` seconds.
         """
-        for _ in range(round(patience / PAUSE)):
+        for _ in range(round(patience / RETRY_INTERVAL)):
             try:
                 return call()
             except GcpError as error:
                 if not temporary(error):
                     raise
-            self.sleep(PAUSE)
+            self.sleep(RETRY_INTERVAL)
             self.gcp.reads.forget()
         return call()
 

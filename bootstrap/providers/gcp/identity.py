@@ -23,7 +23,7 @@ from bootstrap.model.resource import Resource
 from bootstrap.providers.gcp.context import GcpContext, bucket_name, name_taken, settings_of
 from bootstrap.providers.object_store import SECRETS
 
-LONGEST = 30  # characters in the ID of a service account
+MAX_ID_LENGTH = 30  # characters in the ID of a service account
 LIST_MACHINES = "roles/compute.viewer"
 PULL = "roles/artifactregistry.reader"
 WRITE_LOGS = "roles/logging.logWriter"  # Google cannot limit it to one log
@@ -298,7 +298,7 @@ def emails_of(template: Mapping[str, Any]) -> list[str]:
 
 
 def _account_id(cluster: str, role: Role) -> str:
-    return fit(f"{cluster}-{role}s", LONGEST)
+    return fit(f"{cluster}-{role}s", MAX_ID_LENGTH)
 
 
 def _email(name: str, project: str) -> str:
@@ -307,7 +307,7 @@ def _email(name: str, project: str) -> str:
     return f"{name}@{plain}{f'.{domain}' if domain else ''}.iam.gserviceaccount.com"
 
 
-OPERATOR = (
+OPERATOR_ROLES = (
     "roles/compute.admin",
     "roles/iam.serviceAccountUser",  # machines run as service accounts
     "roles/iap.tunnelResourceAccessor",
@@ -315,10 +315,10 @@ OPERATOR = (
     "roles/serviceusage.serviceUsageConsumer",
     "roles/storage.admin",
 )
-NEW_ACCOUNTS = ("roles/iam.serviceAccountAdmin", "roles/resourcemanager.projectIamAdmin")  # not with existing accounts
-TAGS = ("roles/resourcemanager.tagAdmin", "roles/resourcemanager.tagUser")  # for pools that follow their tasks
+ACCOUNT_ROLES = ("roles/iam.serviceAccountAdmin", "roles/resourcemanager.projectIamAdmin")  # not with existing accounts
+TAG_ROLES = ("roles/resourcemanager.tagAdmin", "roles/resourcemanager.tagUser")  # for pools that follow their tasks
 RULES = {"managed": "roles/compute.securityAdmin", "existing": "roles/compute.networkViewer"}  # of the firewall
-GROUPS = "serviceAccount:PROJECT_NUMBER@cloudservices.gserviceaccount.com"  # the number of gcp.project
+GROUPS_AGENT = "serviceAccount:PROJECT_NUMBER@cloudservices.gserviceaccount.com"  # the number of gcp.project
 # What nodes may do in the cluster's bucket, and in which folder. Backups have all keys of the swarm, so workers read only
 # the folder of the control object, which also has the agent.
 IN_BUCKET = {Role.WORKER: ("roles/storage.objectViewer", "control/"), Role.MANAGER: ("roles/storage.objectUser", "")}
@@ -331,9 +331,9 @@ def policies(cluster: Cluster) -> tuple[str, dict[str, dict[str, Any]]]:
     settings = settings_of(cluster)
     project = f"projects/{settings.project}"
     operator = [
-        *OPERATOR,
-        *(() if settings.service_accounts else NEW_ACCOUNTS),
-        *(TAGS if cluster.follows_tasks else ()),
+        *OPERATOR_ROLES,
+        *(() if settings.service_accounts else ACCOUNT_ROLES),
+        *(TAG_ROLES if cluster.follows_tasks else ()),
         *([OWN_LOGS] if cluster.logs_in_cloud else ()),
     ]
     bindings = [*(_binding(project, role, "user:YOU") for role in sorted(operator)), *_in_host_project(cluster)]
@@ -352,7 +352,7 @@ def _in_host_project(cluster: Cluster) -> list[dict[str, str]]:
     subnetwork = f"projects/{host}/regions/{settings.region}/subnetworks/{network.subnetwork}"
     return [
         _binding(subnetwork, "roles/compute.networkUser", "user:YOU"),
-        _binding(subnetwork, "roles/compute.networkUser", GROUPS),
+        _binding(subnetwork, "roles/compute.networkUser", GROUPS_AGENT),
         _binding(f"projects/{host}", RULES[network.firewall], "user:YOU"),
     ]
 

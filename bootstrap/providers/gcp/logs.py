@@ -17,7 +17,7 @@ from bootstrap.model.logs import Line, Query, format_time
 from bootstrap.model.resource import Resource
 from bootstrap.providers.logs import KIND
 
-PAGE = 2000  # entries in one answer
+PAGE_SIZE = 2000  # entries in one answer
 # Seconds. Google answers 60 calls a minute for all readers in a project, and one run uses at most half of them.
 PAGE_INTERVAL = 2.0
 QUOTA_PERIOD = 60.0
@@ -50,7 +50,7 @@ def read_log(gcp: Gcp, cluster: str, query: Query, sleep: Callable[[float], None
     terms += [f'timestamp>="{query.since}"'] if query.since else []
     if texts := "|".join(required_texts(query.grep)):
         terms.append(f'textPayload=~"{texts}"')
-    request = {"resourceNames": [f"projects/{gcp.project}"], "filter": " AND ".join(terms), "pageSize": PAGE}
+    request = {"resourceNames": [f"projects/{gcp.project}"], "filter": " AND ".join(terms), "pageSize": PAGE_SIZE}
     while True:
         page = _read_page(gcp, request, sleep)
         lines = map(_parse_entry, page.get("entries") or ())

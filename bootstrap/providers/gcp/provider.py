@@ -61,8 +61,8 @@ from bootstrap.providers.object_store import existing_control
 from bootstrap.userdata import NodeTarget
 
 # Patterns of errors that do not pass by themselves, with the fix. A missing permission may: new ones take up to ten minutes.
-LASTING = {
-    r"\bQUOTA_EXCEEDED": f"{setbacks.QUOTA}, or use fewer machines",
+PERMANENT_ERRORS = {
+    r"\bQUOTA_EXCEEDED": f"{setbacks.QUOTA_HINT}, or use fewer machines",
     "CONDITION_NOT_MET": "follow Google's message, which names the policy that forbids it",
     "disk type.*UNSUPPORTED_OPERATION": "choose a `disk.type` and a machine type that work together",
     r"\((UNSUPPORTED_OPERATION|INVALID_USAGE|INVALID_FIELD_VALUE)\)": "change the setting that Google's message names",
@@ -241,7 +241,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return {pool: failure.why for pool, failure in instances.find_failures(self._context).items()}
 
     def refused(self) -> Mapping[str, Refusal]:
-        return fleet.find_refusals(instances.find_failures(self._context), LASTING)
+        return fleet.find_refusals(instances.find_failures(self._context), PERMANENT_ERRORS)
 
     def set_size(self, pool: str, size: int) -> None:
         wanted = self.cluster.pool(pool)

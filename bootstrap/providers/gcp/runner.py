@@ -20,7 +20,7 @@ from pathlib import Path
 from bootstrap.clouds import or_none
 from bootstrap.clouds.gcp.errors import GcpError
 from bootstrap.errors import BootstrapError
-from bootstrap.providers.base import Instance, SshWay
+from bootstrap.providers.base import Instance, SshTarget
 from bootstrap.providers.cloud import SshConnections
 from bootstrap.providers.gcp.context import GcpContext, last_part, settings_of
 from bootstrap.providers.gcp.machines.instances import is_shutting_down, machine_path, set_metadata
@@ -28,14 +28,16 @@ from bootstrap.providers.gcp.machines.instances import is_shutting_down, machine
 USER = "bootstrap"  # Google's agent creates it and allows it to use sudo
 KEY = Path("~/.ssh/google_compute_engine")  # the key pair of `gcloud compute ssh`
 SSH_KEYS = "ssh-keys"  # metadata: a line `USER:KEY` for each login
-LOGINS = 100  # keys that a machine keeps: each client adds its own, such as every CI job, and Google limits the size
-KINDS = ("ssh-ed25519", "ecdsa-sha2-nistp256", "ssh-rsa")  # in order of preference
-LOGIN = 90.0  # seconds until Google's agent has created a new login
-PAUSE = 3.0
+MAX_LOGINS = (
+    100  # keys that a machine keeps: each client adds its own, such as every CI job, and Google limits the size
+)
+KEY_TYPES = ("ssh-ed25519", "ecdsa-sha2-nistp256", "ssh-rsa")  # in order of preference
+NEW_LOGIN_TIMEOUT = 90.0  # seconds until Google's agent has created a new login
+RETRY_INTERVAL = 3.0
 # Seconds between two questions for a machine's host keys. Google allows 10 a minute, together with what the machine writes.
 # Above that it may drop the keys, which its agent publishes only once.
 QUERY_INTERVAL = 12.0
-_CREATION = threading.Lock()  # commands connect to several machines at the same time
+_KEY_LOCK = threading.Lock()  # commands connect to several machines at the same time
 
 
 @dataclass(frozen=True)
@@ -47,7 +49,7 @@ class SshAccess(SshConnections[GcpContext]):
 
     patience = 5.0
 
-    def way(self, instance: Instance) -> SshWay:
+    def way(self, instance: Instance) -> SshTarget:
         """The SSH connection to that machine, opened if necessary. BootstrapError if that fails."""
         known = self._open_way(instance.id)
         if known is None:
@@ -70,15 +72,15 @@ class SshAccess(SshConnections[GcpContext]):
             "its host keys are not published yet", where=instance.hostname, fix=fix, code="no_host_key"
         )
 
-    def _connect(self, instance: Instance) -> SshWay:
+    def _connect(self, instance: Instance) -> SshTarget:
         context, private = self.context(), user_key()
         path = machine_path(context, instance)
-        way = SshWay(
+        way = SshTarget(
             USER, instance.address, 22, self.host_keys(instance), private, proxy=self._proxy(context, instance),
             alias=f"compute.{instance.id}",
         )  # fmt: skip
         added = add_login(context, path, private.with_suffix(".pub").read_text(encoding="utf-8").strip())
-        for _ in range(round(LOGIN / PAUSE) if added else 0):
+        for _ in range(round(NEW_LOGIN_TIMEOUT / RETRY_INTERVAL) if added else 0):
             try:
                 self.connections.connect(way)
             except BootstrapError as error:
@@ -86,7 +88,7 @@ class SshAccess(SshConnections[GcpContext]):
                     raise
             else:
                 return way
-            context.sleep(PAUSE)
+            context.sleep(RETRY_INTERVAL)
         self.connections.connect(way)
         return way
 
@@ -106,7 +108,7 @@ def user_key() -> Path:
     """The private key of `gcloud compute ssh`. It is created, without a passphrase, if it does not exist."""
     path = KEY.expanduser()
     public = path.with_suffix(".pub")
-    with _CREATION, _explained(path):
+    with _KEY_LOCK, _translate_keygen_errors(path):
         if not path.exists():
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             comment = f"{os.environ.get('USER', USER)}@bootstrap"
@@ -121,7 +123,7 @@ def user_key() -> Path:
 def _read_host_keys(context: GcpContext, path: str) -> str:
     attributes = or_none(lambda: context.gcp.get(f"{path}/getGuestAttributes", queryPath="hostkeys/")) or {}
     items = {item["key"]: item["value"] for item in (attributes.get("queryValue") or {}).get("items") or ()}
-    return "\n".join(f"{kind} {items[kind]}" for kind in KINDS if kind in items)
+    return "\n".join(f"{kind} {items[kind]}" for kind in KEY_TYPES if kind in items)
 
 
 def add_login(context: GcpContext, path: str, public: str) -> bool:
@@ -130,10 +132,12 @@ def add_login(context: GcpContext, path: str, public: str) -> bool:
 
     def add() -> bool:
         metadata = context.gcp.get(path)["metadata"]
-        lines = next((item["value"] for item in metadata.get("items") or () if item["key"] == SSH_KEYS), "").splitlines()
+        lines = next(
+            (item["value"] for item in metadata.get("items") or () if item["key"] == SSH_KEYS), ""
+        ).splitlines()
         if line in lines:
             return False
-        old = [known for known in lines if known.startswith(f"{USER}:")][: 1 - LOGINS]
+        old = [known for known in lines if known.startswith(f"{USER}:")][: 1 - MAX_LOGINS]
         set_metadata(context, path, metadata, SSH_KEYS, "\n".join([*(kept for kept in lines if kept not in old), line]))
         return True
 
@@ -153,7 +157,7 @@ def _shutdown_error(context: GcpContext, path: str) -> BootstrapError:
 
 
 @contextmanager
-def _explained(key: Path) -> Iterator[None]:
+def _translate_keygen_errors(key: Path) -> Iterator[None]:
     """Translate errors of `ssh-keygen`."""
     try:
         yield

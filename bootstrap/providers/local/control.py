@@ -19,15 +19,15 @@ from bootstrap.providers import control as shared
 
 # Seconds. They are shorter than on other providers, because the hosts of one machine respond quickly.
 TIMERS = {"stable": 10, "dead": 20, "settle": 20, "takeover": 30}
-PARTS = {"control": 0o755, "worker": 0o700, "manager": 0o700, "audit": 0o700, "health": 0o700}
-ADVICE = "run the command again; if the error persists, check the disk of this machine"
+FOLDER_MODES = {"control": 0o755, "worker": 0o700, "manager": 0o700, "audit": 0o700, "health": 0o700}
+DISK_HINT = "run the command again; if the error persists, check the disk of this machine"
 
 
 @dataclass(frozen=True)
 class LocalControl(shared.ControlResource):
     """The control object, in the cluster's own directory. Its uid is the fabric's."""
 
-    advice: ClassVar[str] = ADVICE
+    advice: ClassVar[str] = DISK_HINT
 
     purge: bool = field(default=False, compare=False, repr=False, kw_only=True)  # delete backups too
 
@@ -53,7 +53,7 @@ class LocalControl(shared.ControlResource):
             )
         make_store(store_dir(self.name))
         reach("control.folders")
-        with shared.translate_store_errors(self.name, advice=ADVICE):
+        with shared.translate_store_errors(self.name, advice=DISK_HINT):
             self.store.swap(self.first(fabric.uid), NO_GENERATION)
 
     def delete(self) -> None:
@@ -102,11 +102,11 @@ def _keep_backups(cluster: str) -> None:
 
 
 def read(cluster: str) -> Control | None:
-    return shared.read(open_store(cluster), cluster, ADVICE)
+    return shared.read(open_store(cluster), cluster, DISK_HINT)
 
 
 def retire(cluster: str) -> None:
-    shared.retire(open_store(cluster), cluster, ADVICE)
+    shared.retire(open_store(cluster), cluster, DISK_HINT)
 
 
 def store_dir(cluster: str) -> Path:
@@ -120,7 +120,7 @@ def open_store(cluster: str) -> DirectoryStore:
 
 def make_store(folder: Path) -> None:
     """Create the store's directories. Only root may read tokens; the agents are root on their hosts."""
-    for part, mode in PARTS.items():
+    for part, mode in FOLDER_MODES.items():
         (folder / part).mkdir(parents=True, exist_ok=True)
         (folder / part).chmod(mode)
 
@@ -129,7 +129,7 @@ def record_event(cluster: str, event: Mapping[str, Any]) -> bool:
     """Append an event to the audit trail. Returns False if the cluster has no store."""
     if not store_dir(cluster).is_dir():
         return False
-    with shared.translate_store_errors(cluster, "the audit trail", ADVICE):
+    with shared.translate_store_errors(cluster, "the audit trail", DISK_HINT):
         open_store(cluster).record(dict(event))
     return True
 
@@ -137,5 +137,5 @@ def record_event(cluster: str, event: Mapping[str, Any]) -> bool:
 def read_events(cluster: str) -> list[dict[str, Any]]:
     if not store_dir(cluster).is_dir():
         return []
-    with shared.translate_store_errors(cluster, "the audit trail", ADVICE):
+    with shared.translate_store_errors(cluster, "the audit trail", DISK_HINT):
         return open_store(cluster).events()

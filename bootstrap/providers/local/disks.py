@@ -45,7 +45,7 @@ class LocalDisks:
         data_disks.enlarge(self.cluster.name, old.id, new.size << 30)
 
     def refuse_disk(self, old: Disk | None, new: Disk) -> tuple[str, str] | None:
-        if not disk.CONTROL.exists():
+        if not disk.LOOP_CONTROL.exists():
             return "this machine has no loop devices", "run `modprobe loop`"
         if old is not None or not new.source:
             return None

@@ -17,7 +17,7 @@ from bootstrap.model.finding import Finding, fail, ok, warn
 SOCKETS = ("/run/docker.sock", "/var/run/docker.sock")
 _UNSYNCHRONISED = 5  # adjtimex(2) returns this if the clock is not synchronised
 _NOT_TRIED = frozenset({"privileges", "kernel", "overlay"})  # checks that are skipped without all privileges
-_TIMEX = 256  # bytes, larger than struct timex
+_TIMEX_SIZE = 256  # bytes, larger than struct timex
 
 
 @dataclass(frozen=True)
@@ -163,7 +163,7 @@ CHECKS: tuple[Callable[[Machine, Cluster], Iterator[Finding]], ...] = (
 def _synchronised() -> bool:
     """Ask the kernel. A call of adjtimex(2) without modes only reads."""
     try:
-        answer: int = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(_TIMEX))
+        answer: int = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(_TIMEX_SIZE))
     except (OSError, AttributeError):
         return True  # unknown
     return answer != _UNSYNCHRONISED

@@ -20,7 +20,7 @@ from bootstrap.lab import fabric, paths, records
 from bootstrap.lab.command import run
 from bootstrap.lab.records import HostRecord
 from bootstrap.model.resource import Resource
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import SshTarget
 from bootstrap.remote.openssh import run_attached
 from bootstrap.remote.runner import Runner
 
@@ -117,11 +117,11 @@ def ssh_command(record: HostRecord, known_hosts: Path, argv: Sequence[str]) -> l
     return ["ssh", "-F", "none", "-i", str(key), *flags, f"root@{record.address}", *command]
 
 
-def ssh_way(record: HostRecord, runner: Runner) -> SshWay:
+def ssh_way(record: HostRecord, runner: Runner) -> SshTarget:
     """Return how other ssh clients, such as the docker client's, reach the host."""
     key = paths.cluster_dir(record.cluster) / "ssh" / "id_ed25519"
     kind, value, *_ = _prepare_login(record, runner).split()
-    return SshWay("root", record.address, 22, f"{kind} {value}", key)
+    return SshTarget("root", record.address, 22, f"{kind} {value}", key)
 
 
 def _prepare_login(record: HostRecord, runner: Runner) -> str:

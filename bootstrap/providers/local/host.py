@@ -22,7 +22,7 @@ from bootstrap.providers.local.control import store_dir
 from bootstrap.providers.local.group import Slot, is_terminating, renew_template
 
 STORE = "/var/lib/bootstrap/store"  # the mount point of the store on a host
-BUILDING = threading.Lock()  # hosts are created in parallel; the first one builds the image, the others wait for it
+IMAGE_LOCK = threading.Lock()  # hosts are created in parallel; the first one builds the image, the others wait for it
 STEPS = ("boot", "engine", "joining", "joined")
 
 
@@ -121,7 +121,7 @@ class WantedHost(LocalHost):
 
     def _prepare(self, name: str) -> None:
         renew_template(self.cluster, self.origin)
-        with BUILDING:
+        with IMAGE_LOCK:
             image.ensure(name, self.say)
 
 

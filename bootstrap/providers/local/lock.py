@@ -16,9 +16,9 @@ from bootstrap.checkpoint import reach
 from bootstrap.errors import LockedError
 from bootstrap.lab import paths
 from bootstrap.providers.base import LockInfo
-from bootstrap.providers.locking import alive, check_id, held, not_locked, started
+from bootstrap.providers.locking import alive, check_id, held_error, not_locked_error, started
 
-POLL = 0.2  # seconds between two tries while waiting for another run
+RETRY_INTERVAL = 0.2  # seconds between two tries while waiting for another run
 
 
 @dataclass(frozen=True)
@@ -50,7 +50,7 @@ def locked(
     while (file := _try_lock(path)) is None:
         if clock() >= deadline:
             raise _held(cluster, sleep)
-        sleep(POLL)
+        sleep(RETRY_INTERVAL)
     info = LockInfo.mine(what)
     with file:
         reach("lock.taken")
@@ -113,7 +113,7 @@ def force(cluster: str, lock_id: str) -> LockInfo:
     path = lock_path(cluster)
     claim = read(path)
     if claim is None:
-        raise not_locked(cluster)
+        raise not_locked_error(cluster)
     check_id(cluster, claim.info, lock_id)
     file = None if claim.alive else _try_lock(path)
     if file is None:
@@ -139,6 +139,6 @@ def _held(cluster: str, sleep: Callable[[float], None]) -> LockedError:
     info = holder(cluster)
     for _ in range(40):  # two seconds: a run that has just locked the file has not yet written its name
         if info is None:
-            sleep(POLL / 4)
+            sleep(RETRY_INTERVAL / 4)
             info = holder(cluster)
-    return held(cluster, info, "the lock is released when that run ends")
+    return held_error(cluster, info, "the lock is released when that run ends")

@@ -19,7 +19,7 @@ from bootstrap.model.finding import Finding
 from bootstrap.model.naming import disk_name
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import control as shared
-from bootstrap.providers.base import Instance, LockInfo, SshWay
+from bootstrap.providers.base import Instance, LockInfo, SshTarget
 from bootstrap.providers.disks import Disk, disk_zones, purged_disks, with_former_disks, zones_of
 from bootstrap.providers.local import control, doctor, lock
 from bootstrap.providers.local.disks import LocalDisks
@@ -177,7 +177,7 @@ class LocalProvider(LocalDisks):
 
     def change_control(self, how: Change) -> None:
         _check_access()
-        shared.change_existing(control.open_store(self.cluster.name), self.cluster.name, how, control.ADVICE)
+        shared.change_existing(control.open_store(self.cluster.name), self.cluster.name, how, control.DISK_HINT)
 
     def record(self, event: Mapping[str, Any]) -> bool:
         return control.record_event(self.cluster.name, event)
@@ -188,18 +188,18 @@ class LocalProvider(LocalDisks):
 
     def backups(self) -> Sequence[str]:
         _check_access()
-        with shared.translate_store_errors(self.cluster.name, "the backups", control.ADVICE):
+        with shared.translate_store_errors(self.cluster.name, "the backups", control.DISK_HINT):
             return control.open_store(self.cluster.name).backups()
 
     def read_backup(self, name: str) -> bytes:
-        with shared.translate_store_errors(self.cluster.name, "the backup", control.ADVICE):
+        with shared.translate_store_errors(self.cluster.name, "the backup", control.DISK_HINT):
             return control.open_store(self.cluster.name).read_backup(name)
 
     def runner(self, instance: Instance) -> Runner:
         """See Provider. Commands enter the host's namespaces, so they work before its sshd does."""
         return HostRunner(self._record(instance))
 
-    def way(self, instance: Instance) -> SshWay:
+    def way(self, instance: Instance) -> SshTarget:
         return ssh_way(self._record(instance), self.runner(instance))
 
     def shell(self, instance: Instance, argv: Sequence[str]) -> int:

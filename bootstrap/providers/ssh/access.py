@@ -15,10 +15,10 @@ from urllib.parse import unquote
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import AGENT, SshBastion, SshSettings
 from bootstrap.model.cluster import Host
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import SshTarget
 from bootstrap.remote.known_hosts import WITHOUT_PORT, find_host_keys, fingerprint, read_host_keys, remember_key
 from bootstrap.remote.ssh_config import HostConfig, SshConfigReader, read_ssh_config
-from bootstrap.remote.way import Keys, known_hosts_name
+from bootstrap.remote.target import LoginKeys, known_hosts_name
 
 MAX_JUMPS = 8  # a longer chain of jump hosts counts as a loop
 PARALLEL_LOOKUPS = 16  # parallel runs of `ssh -G`, each of which needs some milliseconds of CPU time
@@ -40,17 +40,17 @@ class Hop:
 
 
 @dataclass(frozen=True)
-class WayResolver:
+class TargetResolver:
     """Resolves the hosts of one inventory. Paths in it are relative to `folder`. Thread-safe."""
 
     settings: SshSettings
     folder: Path
     _configs: dict[Hop, Future[HostConfig]] = field(default_factory=dict, compare=False, repr=False)
-    _ways: dict[Hop, SshWay] = field(default_factory=dict, compare=False, repr=False)
+    _ways: dict[Hop, SshTarget] = field(default_factory=dict, compare=False, repr=False)
     _program: SshConfigReader = field(default_factory=SshConfigReader, compare=False, repr=False)
     _lock: threading.Lock = field(default_factory=threading.Lock, compare=False, repr=False)
 
-    def resolve(self, host: Host) -> SshWay:
+    def resolve(self, host: Host) -> SshTarget:
         """Return how to reach a host of the inventory. The first call for a host runs `ssh -G`.
 
         Later calls return the same, even if the host's new key was stored since, because connections are found by it.
@@ -67,7 +67,7 @@ class WayResolver:
         with ThreadPoolExecutor(min(PARALLEL_LOOKUPS, len(new) or 1), "ssh-config") as threads:
             list(threads.map(self.resolve, new))
 
-    def learn(self, say: Callable[[str], None], way: SshWay, key: str) -> bool:
+    def learn(self, say: Callable[[str], None], way: SshTarget, key: str) -> bool:
         """Accept the key of a new host, store it and report it.
 
         Returns False if the settings forbid this, or if another key was stored in the meantime.
@@ -101,7 +101,7 @@ class WayResolver:
         user = host.user or (self.settings.user if "user" in self._given else "")
         return Hop(host.address, user, port, host.host_key or "", self.settings.user)
 
-    def _way(self, hop: Hop, jumps: Sequence[Hop], hops: int = 0) -> SshWay:
+    def _way(self, hop: Hop, jumps: Sequence[Hop], hops: int = 0) -> SshTarget:
         if hops > MAX_JUMPS:
             fix = f"set `ProxyJump none` for the jump hosts; `ssh -G {hop.address}` shows the settings"
             raise BootstrapError("ProxyJump forms a loop", where=hop.address, fix=fix, code="E054")
@@ -111,7 +111,7 @@ class WayResolver:
         files = [self.known_hosts] if "known_hosts" in self._given else list(config.known_hosts)
         learns = self.settings.host_keys == "accept-new" if "host_keys" in self._given else config.learns
         host_keys = hop.host_key or _host_keys(config, files, "" if "known_hosts" in self._given else config.known)
-        return SshWay(
+        return SshTarget(
             config.user, config.address, config.port, host_keys, self._key, jump, "" if jump else config.proxy,
             config.alias, self._keys(config, hop), files[0] if learns and files else None,
         )  # fmt: skip
@@ -137,14 +137,14 @@ class WayResolver:
         """The key file that the inventory names, or None."""
         return None if self.settings.key == AGENT else self.folder / Path(self.settings.key).expanduser()
 
-    def _keys(self, config: HostConfig, hop: Hop) -> Keys:
+    def _keys(self, config: HostConfig, hop: Hop) -> LoginKeys:
         """Return the keys of OpenSSH's configuration, unless the inventory names one.
 
         A host of ProxyJump may need both.
         """
         if "key" in self._given and hop.otherwise:
-            return Keys(agent=config.agent)
-        return Keys(config.keys, config.certificates, config.only, config.agent)
+            return LoginKeys(agent=config.agent)
+        return LoginKeys(config.keys, config.certificates, config.only, config.agent)
 
 
 def _explicit_port(bastion: SshBastion) -> int:

@@ -44,7 +44,7 @@ CREATE = """\
 umask 022; mkdir -p "$1" && chmod 0711 "${1%/*}" && cat >"$1/.$$" && sync "$1/.$$" || exit 1
 ln "$1/.$$" "$1/$2" 2>/dev/null; code=$?; rm -f "$1/.$$"; [ "$code" = 0 ] || exit 17
 """
-STALE = 17
+EXIT_STALE = 17
 # The agents are already removed from the hosts, so docker's own client removes their labels and configs.
 REMOVE_LABELS = """\
 nodes=$(docker node ls --quiet) || exit 1
@@ -92,7 +92,7 @@ class SshControl(shared.ControlResource):
         if silent:
             errors = "; ".join(str(host.error) for host in silent)
             what = f"cannot create the cluster while managers do not respond, because they may belong to one: {errors}"
-            fix = f"make {', '.join(host.name for host in silent)} reachable, then {shared.AGAIN}"
+            fix = f"make {', '.join(host.name for host in silent)} reachable, then {shared.RERUN_HINT}"
             raise BootstrapError(what, where=self.name, fix=fix, code="E113")
         first = choose_founder(self._find_adopted(state) or state.managers)
         adopting = self.fleet.cluster.foreign == ADOPT and first.reported.swarm
@@ -112,7 +112,7 @@ class SshControl(shared.ControlResource):
         managers = [host for host in state.managers if host.reported.swarm not in {"", "worker"}]
         if not managers:
             what = "cannot adopt the swarm: none of its managers is in the inventory, or it has no leader"
-            fix = f"run `docker node ls` on its managers, and list them under `managers`; then {shared.AGAIN}"
+            fix = f"run `docker node ls` on its managers, and list them under `managers`; then {shared.RERUN_HINT}"
             raise BootstrapError(what, where=members[0].name, fix=fix, code="foreign_swarm")
         if len(swarms := sorted({host.reported.swarm for host in managers})) > 1:
             what = f"cannot adopt several swarms: {', '.join(swarms)}"
@@ -134,7 +134,7 @@ class SshControl(shared.ControlResource):
     def _remove_labels(self, state: FleetState) -> None:
         """Remove our labels and configs from the swarm, through the first manager that succeeds."""
         what = "cannot remove bootstrap's labels from the swarm: no manager responds"
-        failed = BootstrapError(what, where=self.name, fix=shared.AGAIN, code="unreachable")
+        failed = BootstrapError(what, where=self.name, fix=shared.RERUN_HINT, code="unreachable")
         for host in state.managers:
             if host.facts is None or host.facts.identity:  # with an identity, it is in another cluster by now
                 continue
@@ -325,7 +325,7 @@ def write(fleet: Fleet, host: HostState, folder: str, name: str, document: Mappi
         result = fleet.runner(host.way).run(argv, stdin=json.dumps(document, sort_keys=True) + "\n")
     except BootstrapError as error:
         raise StoreUnavailable(error.what, where=host.name) from error
-    if result.code == STALE:
+    if result.code == EXIT_STALE:
         raise StaleWrite(host.name)
     if result.code != 0:
         raise StoreUnavailable(f"cannot write the file: {result.stderr.strip()}", where=host.name)

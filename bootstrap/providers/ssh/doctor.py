@@ -25,12 +25,12 @@ from bootstrap.providers.ssh.state import HostState
 from bootstrap.remote.background import ask_all
 from bootstrap.remote.runner import Runner
 
-RAFT = 2377  # TCP
-GOSSIP = 7946  # TCP
-MEMORY = 512  # MiB
-DISK = 3 << 10  # MiB
-CONNECT = 2.0  # seconds
-LOOK = """\
+RAFT_PORT = 2377  # TCP
+GOSSIP_PORT = 7946  # TCP
+MIN_MEMORY = 512  # MiB
+MIN_DISK = 3 << 10  # MiB
+CONNECT_TIMEOUT = 2.0  # seconds
+EXAMINE_SCRIPT = """\
 ip -4 route show | while read -r to _; do echo "route $to"; done
 while read -r key value _; do [ "$key" != MemTotal: ] || echo "memory $((value / 1024))"; done </proc/meminfo
 df -Pm /var/lib | { read -r _; read -r _ _ _ free _; echo "disk $free"; }
@@ -40,7 +40,7 @@ grep -qw overlay /proc/filesystems || modprobe -n -q overlay || echo "lacks over
 
 @dataclass(frozen=True)
 class HostReport:
-    """A host of the inventory that responds. `values` is the output of LOOK, by the first word of each line."""
+    """A host of the inventory that responds. `values` is the output of EXAMINE_SCRIPT, by the first word of each line."""
 
     seen: HostState
     values: Mapping[str, Sequence[str]]
@@ -88,7 +88,7 @@ def _address(fleet: Fleet, host: HostState) -> str | Finding:
 def _examine(fleet: Fleet, host: HostState) -> HostReport:
     values = defaultdict(list)
     with suppress(BootstrapError):  # checks skip missing values
-        for line in fleet.runner(host.way).run(["sh", "-c", LOOK], timeout=30.0).stdout.splitlines():
+        for line in fleet.runner(host.way).run(["sh", "-c", EXAMINE_SCRIPT], timeout=30.0).stdout.splitlines():
             word, _, value = line.partition(" ")
             values[word].append(value)
     return HostReport(host, values)
@@ -141,10 +141,10 @@ def _check_routes(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding
 def _check_resources(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     for host in hosts:
         memory, disk = (int((host.values.get(word) or ["0"])[0] or 0) for word in ("memory", "disk"))
-        if 0 < memory < MEMORY:
+        if 0 < memory < MIN_MEMORY:
             what = f"the host has only {memory} MiB of memory"
-            yield warn("memory", what, f"use a host with at least {MEMORY} MiB", host.seen.name)
-        if 0 < disk < DISK:
+            yield warn("memory", what, f"use a host with at least {MIN_MEMORY} MiB", host.seen.name)
+        if 0 < disk < MIN_DISK:
             what = f"only {disk} MiB are free in /var/lib"
             yield warn("room", what, "free some disk space: the engine and its images need a few GiB", host.seen.name)
         if lacks := host.values.get("lacks"):
@@ -155,7 +155,7 @@ def _check_resources(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]
 def _check_public_ports(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     """Try the swarm's ports on public addresses: if this machine can connect, the whole internet may."""
     public = [host for host in hosts if host.seen.way.jump is None and _is_public(host.seen.way.address)]
-    by_role = {Role.MANAGER: (RAFT, GOSSIP), Role.WORKER: (GOSSIP,)}
+    by_role = {Role.MANAGER: (RAFT_PORT, GOSSIP_PORT), Role.WORKER: (GOSSIP_PORT,)}
     ports = [(host, port) for host in public for port in by_role[host.seen.role]]
     with ThreadPoolExecutor(fleet.settings.parallel) as threads:
         answers = threads.map(lambda pair: _is_open(pair[0].seen.way.address, pair[1]), ports)
@@ -178,7 +178,7 @@ def _is_public(address: str) -> bool:
 
 def _is_open(address: str, port: int) -> bool:
     try:
-        socket.create_connection((address, port), CONNECT).close()
+        socket.create_connection((address, port), CONNECT_TIMEOUT).close()
     except OSError:
         return False
     return True

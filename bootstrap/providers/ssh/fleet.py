@@ -23,9 +23,9 @@ from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Cluster, Host, Role
 from bootstrap.model.secret import Secret
-from bootstrap.providers.base import LockInfo, SshWay
+from bootstrap.providers.base import LockInfo, SshTarget
 from bootstrap.providers.secret_source import read_secret
-from bootstrap.providers.ssh.access import WayResolver
+from bootstrap.providers.ssh.access import TargetResolver
 from bootstrap.providers.ssh.state import Facts, FleetState, HostState, combine, find_removed, read_facts
 from bootstrap.providers.ssh.swarm_status import MemberRunner, SwarmStatus
 from bootstrap.remote.background import ask_all, in_background
@@ -35,13 +35,13 @@ from bootstrap.remote.ssh import SshRunner
 
 ADOPT = "adopt"  # a value of Cluster.foreign: manage the swarm that the hosts are in
 TAKE_OUT = "leave"  # a value of Cluster.foreign: remove the hosts from that swarm
-PASSWORD = "ssh.become.password"  # noqa: S105 - a key of the inventory
-SILENT = 30.0  # minimum number of seconds before a host that did not respond is asked again
-PAUSE = 3.0  # the same as a multiple of the attempt's duration: a frozen host still accepts connections
-SOON = 2.0  # seconds in which one manager must respond, otherwise all are asked
-JUST_JOINED = 30.0  # seconds after its join in which a worker need not be asked for its state
-UNTOUCHED = 10.0  # the same after it was asked, if other hosts have joined; swarm detects a failure in 15
-FRESH = 1.0  # seconds for which a state is reused, because making one plan reads it several times
+PASSWORD_KEY = "ssh.become.password"  # noqa: S105 - a key of the inventory
+MIN_SKIP_TIME = 30.0  # minimum number of seconds before a host that did not respond is asked again
+SKIP_TIME_FACTOR = 3.0  # the same as a multiple of the attempt's duration: a frozen host still accepts connections
+ONE_MANAGER_TIMEOUT = 2.0  # seconds in which one manager must respond, otherwise all are asked
+JOINED_FACTS_TTL = 30.0  # seconds after its join in which a worker need not be asked for its state
+WORKER_FACTS_TTL = 10.0  # the same after it was asked, if other hosts have joined; swarm detects a failure in 15
+STATE_TTL = 1.0  # seconds for which a state is reused, because making one plan reads it several times
 OTHER_MACHINE = "other_machine"  # error code of a removed host whose address belongs to another machine now
 
 
@@ -59,10 +59,10 @@ class Fleet:
     ) -> None:
         self.cluster, self.settings = cluster, cast("SshSettings", cluster.settings)
         self._clock = clock
-        self.ways = WayResolver(self.settings, cluster.path.parent if cluster.path else Path())
+        self.ways = TargetResolver(self.settings, cluster.path.parent if cluster.path else Path())
         self.connections = Connections(partial(self.ways.learn, say))
         reference = self.settings.become.password
-        self.password = read_secret(reference.source, self.ways.folder, where=PASSWORD) if reference else None
+        self.password = read_secret(reference.source, self.ways.folder, where=PASSWORD_KEY) if reference else None
         self.guard: Callable[[], None] = lambda: None  # raises if this run has lost the cluster's lock, see lock.py
         self.holding: LockInfo | None = None  # the lock of this run
         # Writes a file with an event to the audit trail on a host through the lock's connection, if it has one.
@@ -76,7 +76,7 @@ class Fleet:
         self.joined: deque[tuple[str, str]] = deque()  # node and machine IDs of workers without a label
         self._renewed: dict[str, tuple[float, Facts]] = {}  # by name: when a worker has joined, and its state then
         # Workers in service on which no command has run since they were asked: when that was, and their state.
-        self._untouched: dict[SshWay, tuple[float, Facts]] = {}
+        self._untouched: dict[SshTarget, tuple[float, Facts]] = {}
         self._keeps_workers = False  # the next inspection does not ask them
         self.inviting = {str(role): threading.Lock() for role in Role}
         self.leaving, self.rendering, self.recording = threading.Lock(), threading.Lock(), threading.Lock()
@@ -88,7 +88,7 @@ class Fleet:
         self._status: tuple[HostState, SwarmStatus] | None = None  # came with the last inspection
         self._passes, self._kept = 0, False  # open passes, and whether they use the last state however old it is
         self._skips_workers = False
-        self._silent: dict[SshWay, tuple[float, BootstrapError]] = {}  # until when a host is skipped, and its error
+        self._silent: dict[SshTarget, tuple[float, BootstrapError]] = {}  # until when a host is skipped, and its error
 
     @contextmanager
     def one_pass(self) -> Iterator[None]:
@@ -150,7 +150,7 @@ class Fleet:
             return
         status = self._status[1]
         with suppress(BootstrapError):
-            status.wait(SOON)
+            status.wait(ONE_MANAGER_TIMEOUT)
         nodes = status.nodes
         if not any(other["id"] == node and LABEL_POOL in other["labels"] for other in nodes):
             self._status = None
@@ -159,7 +159,7 @@ class Fleet:
         read, status = self._last[0], self._status
         if status and read > -math.inf:  # the state is complete when its last part has arrived
             read = max(read, status[1].arrived)
-        return self._kept or self._clock() - read <= FRESH
+        return self._kept or self._clock() - read <= STATE_TTL
 
     @property
     def state(self) -> FleetState:
@@ -193,10 +193,10 @@ class Fleet:
         """Save the state of a worker that has just joined. The next inspection uses it, so it need not ask all workers."""
         self._renewed[name] = (self._clock(), facts)
 
-    def runner(self, way: SshWay) -> SshRunner:
+    def runner(self, way: SshTarget) -> SshRunner:
         """Return a runner for commands as root. Raises LockedError if this run has lost the cluster's lock."""
 
-        def find() -> SshWay:
+        def find() -> SshTarget:
             self.guard()  # again for each command: a plan keeps its runners while the user is asked
             self._untouched.pop(way, None)
             return way
@@ -204,7 +204,7 @@ class Fleet:
         self.guard()
         return SshRunner(self.connections, find, password=self.password)
 
-    def member_runner(self, way: SshWay) -> Runner:
+    def member_runner(self, way: SshTarget) -> Runner:
         """Return the same for a member of the cluster. It knows the state of the swarm that the last inspection read."""
 
         def find() -> SwarmStatus | None:
@@ -291,10 +291,10 @@ class Fleet:
         """
         if self._status is None:
             return None
-        (first, status), until = self._status, self._clock() + SOON
+        (first, status), until = self._status, self._clock() + ONE_MANAGER_TIMEOUT
         asked = in_background(partial(self._ask, read, first), "inspect")
         try:
-            host = asked.result(SOON)
+            host = asked.result(ONE_MANAGER_TIMEOUT)
             status.wait(max(0.0, until - self._clock()))
         except (TimeoutError, BootstrapError):
             return None
@@ -363,7 +363,7 @@ class Fleet:
         except BootstrapError as failure:
             if failure.code in {"unreachable", "timeout"}:
                 now = self._clock()
-                self._silent[host.way] = (now + max(SILENT, PAUSE * (now - began)), failure)
+                self._silent[host.way] = (now + max(MIN_SKIP_TIME, SKIP_TIME_FACTOR * (now - began)), failure)
             return replace(host, error=failure)
         if host.role is Role.WORKER and facts.runs and facts.progress == "joined":
             self._untouched[host.way] = (began, facts)
@@ -373,10 +373,10 @@ class Fleet:
         """Return the state of a worker that need not be asked. It is returned only once."""
         joined, renewed = self._renewed.pop(host.name, (-math.inf, None))
         asked, untouched = self._untouched.pop(host.way, (-math.inf, None))
-        if self._clock() - joined < JUST_JOINED:
+        if self._clock() - joined < JOINED_FACTS_TTL:
             return renewed
         # A worker that is asked as a manager sends more.
-        return untouched if host.role is Role.WORKER and self._clock() - asked < UNTOUCHED else None
+        return untouched if host.role is Role.WORKER and self._clock() - asked < WORKER_FACTS_TTL else None
 
     def _find_silence(self, host: HostState) -> BootstrapError | None:
         """Return the error of a host that did not respond a moment ago."""

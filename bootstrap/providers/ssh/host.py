@@ -25,17 +25,17 @@ from bootstrap.model.resource import Resource
 from bootstrap.providers.control import change, translate_store_errors
 from bootstrap.providers.ssh.control import FleetStore
 from bootstrap.providers.ssh.fleet import TAKE_OUT, Fleet
-from bootstrap.providers.ssh.scripts import DOWN, LEAVE, LEAVE_FOREIGN, PREPARE, REVIVE
+from bootstrap.providers.ssh.scripts import EXIT_ENGINE_DOWN, LEAVE, LEAVE_FOREIGN, PREPARE, REVIVE
 from bootstrap.providers.ssh.state import DAEMON, Facts, HostState
-from bootstrap.remote.agent import COMMAND, Agent, ask_dockerd, parse_answer
+from bootstrap.remote.agent import AGENT_COMMAND, Agent, ask_dockerd, parse_answer
 from bootstrap.remote.runner import CommandFailed, Result, Runner
 
-FOUNDING = 20  # seconds
+FOUNDING_TIMEOUT = 20  # seconds
 # Seconds until the other hosts are prepared too. All of them wait for the host that creates the swarm, so it first has
 # this machine's connection, and a CPU that virtual machines share, to itself.
-HEAD_START = 0.4
-ATTEMPT = 240.0  # seconds: the engine may try several managers for 20 s each, then continue for a minute
-PAUSE = 1.0  # seconds
+HEAD_START_DELAY = 0.4
+ADMIT_TIMEOUT = 240.0  # seconds: the engine may try several managers for 20 s each, then continue for a minute
+RETRY_INTERVAL = 1.0  # seconds
 NO_ANSWER = ("engine_down", "engine_slow")  # codes of an agent whose engine does not respond
 
 
@@ -117,7 +117,7 @@ class SshHost(Resource):
         facts = self.seen.reported
         if not facts.identity:
             return False
-        return bool(facts.applied or facts.swarm) or runner.run(["test", "-e", COMMAND[-1]]).code == 0
+        return bool(facts.applied or facts.swarm) or runner.run(["test", "-e", AGENT_COMMAND[-1]]).code == 0
 
     def _leave_swarm(self, runner: Runner) -> None:
         agent = Agent(runner, self.name)
@@ -132,7 +132,7 @@ class SshHost(Resource):
 
     def _revive(self, runner: Runner) -> bool:
         """Start the engine with its original configuration, and return whether it runs."""
-        return runner.run(["sh", "-c", REVIVE], timeout=300.0).code != DOWN
+        return runner.run(["sh", "-c", REVIVE], timeout=300.0).code != EXIT_ENGINE_DOWN
 
     def _remove_record(self, machine: str) -> None:
         def without(control: Control) -> Control:
@@ -171,7 +171,7 @@ class WantedHost(SshHost):
                 self.fleet.founded.set()
         else:
             if control["phase"] != FORMED:
-                self.fleet.founded.wait(HEAD_START)
+                self.fleet.founded.wait(HEAD_START_DELAY)
             self._prepare(machine)
         self._join(machine)
 
@@ -233,8 +233,8 @@ class WantedHost(SshHost):
         If not, its agent continues, and waiting reports errors.
         """
         agent = Agent(self.fleet.runner(self.seen.way), self.name)
-        verb, options = verbs.FOUND, ("--timeout", f"{FOUNDING}")
-        result = self._prepare(machine, [*COMMAND, verb, *options, "--json"])
+        verb, options = verbs.FOUND, ("--timeout", f"{FOUNDING_TIMEOUT}")
+        result = self._prepare(machine, [*AGENT_COMMAND, verb, *options, "--json"])
         created = agent.read(verb, result) if result else agent.call(verb, *options, timeout=self.patience[0])
         self.fleet.forget()
         if created:
@@ -325,7 +325,7 @@ def join(
         return invitation
 
     while True:
-        answer = host.agent.call_early(verbs.ADMIT, invite, ATTEMPT)  # its start takes as long as a round trip
+        answer = host.agent.call_early(verbs.ADMIT, invite, ADMIT_TIMEOUT)  # its start takes as long as a round trip
         until = until or clock() + timeout
         if answer["step"] == DONE:
             return str(answer.get("node", ""))
@@ -344,7 +344,7 @@ def join(
             what = f"the host did not join the swarm: {answer['why']}"
             raise BootstrapError(what, where=host.agent.where, fix=fix, code="not_joined")
         else:
-            sleep(PAUSE)
+            sleep(RETRY_INTERVAL)
 
 
 def record_machine(fleet: Fleet, node: str, machine: str) -> None:

@@ -19,21 +19,30 @@ from bootstrap.agent.guard import majority
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.base import LockInfo
-from bootstrap.providers.locking import alive, awake, check_id, held, not_locked
-from bootstrap.providers.ssh.control import CREATE, STALE
+from bootstrap.providers.locking import alive, awake, check_id, held_error, not_locked_error
+from bootstrap.providers.ssh.control import CREATE, EXIT_STALE
 from bootstrap.providers.ssh.fleet import Fleet
-from bootstrap.providers.ssh.state import DEADLINE, LOCK, SCRIPT, STORE, Facts, FleetState, HostState, parse_facts
+from bootstrap.providers.ssh.state import (
+    FACTS_SCRIPT,
+    FACTS_TIMEOUT,
+    LOCK,
+    STORE,
+    Facts,
+    FleetState,
+    HostState,
+    parse_facts,
+)
 from bootstrap.remote.runner import Result
-from bootstrap.remote.ssh import Held
+from bootstrap.remote.ssh import RunningScript
 
-POLL = 1.0  # seconds
-BEAT = 10.0  # seconds
-FRESH = 45.0  # seconds for which a heartbeat proves the lock; a host releases it after 60 without one
-CONTEST = 3.0  # seconds for attempts to get a lock from a run that started at the same time
-AGAIN = 0.1  # seconds between these attempts
-MARGIN = 0.1  # seconds that a file's time can differ from the clock
-RELEASE = 3.0  # seconds to wait until all managers have released the lock
-FREES = "the lock of an interrupted run expires within a minute"
+RETRY_INTERVAL = 1.0  # seconds
+BEAT_INTERVAL = 10.0  # seconds
+MAX_BEAT_AGE = 45.0  # seconds for which a heartbeat proves the lock; a host releases it after 60 without one
+CONTEST_TIMEOUT = 3.0  # seconds for attempts to get a lock from a run that started at the same time
+CONTEST_INTERVAL = 0.1  # seconds between these attempts
+FILE_TIME_MARGIN = 0.1  # seconds that a file's time can differ from the clock
+RELEASE_TIMEOUT = 3.0  # seconds to wait until all managers have released the lock
+EXPIRY_HINT = "the lock of an interrupted run expires within a minute"
 # The first line says whether this run holds the lock, and when a run last released it; the last line has the time after
 # the host's state was read. Each line of input is a heartbeat (""), an event for the audit trail (NAME JSON), or
 # `release`. Each one is answered, because a successful write does not prove that the host has received it. SIGPIPE is
@@ -51,7 +60,7 @@ else
   echo busy
 fi
 (
-{SCRIPT}
+{FACTS_SCRIPT}
 ) 9>&-
 printf 'now %s\\n\\004' "$(date +%s.%N)"
 [ "$ours" ] || exit 0
@@ -61,7 +70,7 @@ while line=$(timeout 60 sh -c 'IFS= read -r line && printf %s "$line"'); do
     release) break ;;
     *) printf '%s\\n' "${{line#* }}" | (set -- {STORE}/audit "${{line%% *}}"
 {CREATE}
-       ) 9>&-; case $? in 0 | {STALE}) printf . ;; *) printf ! ;; esac ;;
+       ) 9>&-; case $? in 0 | {EXIT_STALE}) printf . ;; *) printf ! ;; esac ;;
   esac
 done
 rm -f {LOCK} {LOCK}.pid; touch {LOCK}.flock; exec 9>&-
@@ -83,8 +92,8 @@ def locked(
     info, until = LockInfo.mine(what), clock() + timeout
     while not (locks := Locks(fleet, info, clock, sleep, minority=minority)).take():
         if clock() >= until:
-            raise held(fleet.cluster.name, locks.holder or holder(fleet), FREES)
-        sleep(POLL)
+            raise held_error(fleet.cluster.name, locks.holder or holder(fleet), EXPIRY_HINT)
+        sleep(RETRY_INTERVAL)
     fleet.guard, fleet.holding, fleet.write_event = locks.check, info, locks.write_event
     try:
         yield info
@@ -93,7 +102,7 @@ def locked(
         locks.release()
 
 
-class Beat:
+class Heartbeat:
     """The heartbeats for one host."""
 
     def __init__(self, send: Callable[[], None], clock: Callable[[], float]) -> None:
@@ -102,11 +111,11 @@ class Beat:
     @property
     def held(self) -> bool:
         """Whether the host certainly still holds the lock for this run."""
-        return self._clock() - self._heard < FRESH
+        return self._clock() - self._heard < MAX_BEAT_AGE
 
     def live(self, end: threading.Event) -> None:
         """Send heartbeats until `end` is set or the host does not respond any more."""
-        while not end.wait(BEAT) and self.held:
+        while not end.wait(BEAT_INTERVAL) and self.held:
             sent = self._clock()
             try:
                 self._send()
@@ -127,7 +136,7 @@ class Locks:
         self._began, self._changed, self._end = clock(), False, threading.Event()
         self._minority = minority
         # By machine ID and name, because hosts that were cloned from one image can have the same ID.
-        self._held: dict[tuple[str, str], tuple[HostState, Held, Beat]] = {}
+        self._held: dict[tuple[str, str], tuple[HostState, RunningScript, Heartbeat]] = {}
         self._busy: dict[tuple[str, str], HostState] = {}  # managers that another run has locked
 
     def take(self) -> bool:
@@ -152,9 +161,9 @@ class Locks:
     def release(self) -> None:
         """Release all locks, and wait for a moment until the managers confirm it."""
         self._end.set()
-        until = self._clock() + RELEASE
+        until = self._clock() + RELEASE_TIMEOUT
 
-        def wait(script: Held) -> None:
+        def wait(script: RunningScript) -> None:
             script.wait(max(0.0, until - self._clock()))
 
         for step in (methodcaller("send", "release"), wait, methodcaller("close")):
@@ -193,7 +202,7 @@ class Locks:
         if host.role is not Role.MANAGER:
             return self._fleet.read(host)
         arguments = json.dumps(asdict(self._info)), str(host.role)
-        script = self._fleet.runner(host.way).hold(HOLD, *arguments, timeout=DEADLINE)
+        script = self._fleet.runner(host.way).hold(HOLD, *arguments, timeout=FACTS_TIMEOUT)
         first, _, output = script.answer.partition("\n")
         try:
             facts = parse_facts(Result(0, output), host.name)
@@ -208,25 +217,25 @@ class Locks:
             self.holder = read_holder(facts) or self.holder
             return facts
         released, now = float(first.split()[1]), float(output.rpartition("now ")[2])
-        if now - released <= self._clock() - self._began + MARGIN:
+        if now - released <= self._clock() - self._began + FILE_TIME_MARGIN:
             self._changed = True  # `|=` could undo this in another thread
         if self._end.is_set():  # this run ended while it took the lock again
             script.close()
             return facts
-        beat = Beat(partial(_beat, script), self._clock)
+        beat = Heartbeat(partial(_beat, script), self._clock)
         self._held[facts.machine, host.name] = host, script, beat
         # One thread per host, so that a host that does not respond delays no other.
         threading.Thread(target=self._keep, args=(host, beat), name="lock", daemon=True).start()
         return facts
 
-    def _keep(self, host: HostState, beat: Beat) -> None:
+    def _keep(self, host: HostState, beat: Heartbeat) -> None:
         """Keep a manager's lock, and take it again if it was lost, for example by a reboot.
 
         As long as most managers are locked, no other run can have changed the cluster. Otherwise `runner` raises an
         error, and the lock stays lost.
         """
         beat.live(self._end)
-        while not self._end.wait(BEAT):
+        while not self._end.wait(BEAT_INTERVAL):
             with suppress(BootstrapError):
                 self._read(host)
             if any(other is not beat for manager, _, other in list(self._held.values()) if manager.name == host.name):
@@ -238,11 +247,11 @@ class Locks:
         If two runs start at the same time, each may get some of the locks. The run that has the manager with the
         smallest machine ID tries again to get the others, and the other run releases its own.
         """
-        until = self._clock() + CONTEST
+        until = self._clock() + CONTEST_TIMEOUT
         while self._busy:
             if not self._held or min(self._busy) < min(self._held) or self._clock() >= until:
                 return False
-            self._sleep(AGAIN)
+            self._sleep(CONTEST_INTERVAL)
             self._changed = True
             busy, self._busy = self._busy, {}
             for host in busy.values():
@@ -255,7 +264,7 @@ def _lacks_hosts(fleet: Fleet, facts: Facts) -> bool:
     return sum(len(pool.hosts) for pool in fleet.cluster.groups) > len(facts.control["machines"])
 
 
-def _beat(script: Held) -> None:
+def _beat(script: RunningScript) -> None:
     script.send()
     script.wait()
 
@@ -296,6 +305,6 @@ def force(fleet: Fleet, lock_id: str) -> LockInfo:
     """Raise BootstrapError: a lock on ssh cannot be forced, because it expires on its own."""
     info = holder(fleet)
     if info is None:
-        raise not_locked(fleet.cluster.name)
+        raise not_locked_error(fleet.cluster.name)
     check_id(fleet.cluster.name, info, lock_id)
-    raise alive(fleet.cluster.name, info, "its connection is open", f"wait a minute; {FREES}")
+    raise alive(fleet.cluster.name, info, "its connection is open", f"wait a minute; {EXPIRY_HINT}")

@@ -18,17 +18,17 @@ from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import control as shared
-from bootstrap.providers.base import RECOVER, Fault, Instance, LockInfo, SshWay
+from bootstrap.providers.base import RECOVER, Fault, Instance, LockInfo, SshTarget
 from bootstrap.providers.ssh import doctor, lock, restoration
 from bootstrap.providers.ssh.control import FleetStore, SshControl, existing_control, machine_records, wanted_control
 from bootstrap.providers.ssh.fleet import OTHER_MACHINE, Fleet
 from bootstrap.providers.ssh.host import SshHost, WantedHost
 from bootstrap.providers.ssh.requirements import check_engine_settings, check_name, check_ownership
 from bootstrap.providers.ssh.state import IDENTITY, STORE, FleetState, HostState, pool_for
-from bootstrap.remote.openssh import terminal
-from bootstrap.remote.runner import CommandFailed, Runner, shown
+from bootstrap.remote.openssh import run_on_terminal
+from bootstrap.remote.runner import CommandFailed, Runner, format_command
 from bootstrap.remote.ssh import SshRunner
-from bootstrap.remote.way import CLOSED
+from bootstrap.remote.target import CLOSED_DURING_LOGIN
 from bootstrap.userdata import NodeTarget, render, settings_hash
 
 TARGET = NodeTarget(store={"kind": "swarm", "path": STORE}, metadata={"kind": "inventory", "path": IDENTITY})
@@ -170,7 +170,7 @@ class SshProvider:
             if host.facts is not None:
                 result = self.fleet.runner(host.way).run([*program, "--", f"{folder}/{name}"])
                 if result.code != 0:
-                    raise CommandFailed(host.name, shown(program), result)
+                    raise CommandFailed(host.name, format_command(program), result)
                 return result.stdout
         raise BootstrapError(
             "no manager responds", where=self.cluster.name, fix="see `bootstrap status`", code="unreachable"
@@ -179,7 +179,7 @@ class SshProvider:
     def runner(self, instance: Instance) -> Runner:
         return self.fleet.member_runner(self._find(instance).way)
 
-    def way(self, instance: Instance) -> SshWay:
+    def way(self, instance: Instance) -> SshTarget:
         """See Provider. The result contains verified host keys."""
         return self.fleet.connections.verified(self._find(instance).way)
 
@@ -210,7 +210,7 @@ class SshProvider:
         fix = next((host.error.fix for host in silent if host.error), "")
         # The cause is an error that waiting does not end, such as a refused login.
         lasting = (host.error for host in silent if host.error and host.error.code not in {"unreachable", "timeout"})
-        causes = (error for error in lasting if not error.what.startswith(CLOSED))
+        causes = (error for error in lasting if not error.what.startswith(CLOSED_DURING_LOGIN))
         raise BootstrapError(what, where=self.cluster.name, fix=fix, code="unreachable") from next(causes, None)
 
     @property
@@ -307,14 +307,14 @@ def open_provider(cluster: Cluster, say: Callable[[str], None]) -> SshProvider:
     return SshProvider(cluster, say, Fleet(cluster, say))
 
 
-def run_shell(fleet: Fleet, name: str, way: SshWay, argv: Sequence[str]) -> int:
+def run_shell(fleet: Fleet, name: str, way: SshTarget, argv: Sequence[str]) -> int:
     """Run the user's own `ssh` and return the exit code.
 
     If sudo needs a password and there is no terminal, the known password is used, and the output is printed at the end.
     """
     asks = fleet.password is not None and way.user != "root" and not _has_free_sudo(fleet, way)
     if not (argv and asks) or sys.stdin.isatty():
-        return terminal(name, way, argv, asks=asks)
+        return run_on_terminal(name, way, argv, asks=asks)
     try:
         stdin = sys.stdin.read()
     except UnicodeDecodeError as error:
@@ -326,7 +326,7 @@ def run_shell(fleet: Fleet, name: str, way: SshWay, argv: Sequence[str]) -> int:
     return result.code
 
 
-def _has_free_sudo(fleet: Fleet, way: SshWay) -> bool:
+def _has_free_sudo(fleet: Fleet, way: SshTarget) -> bool:
     try:
         return SshRunner(fleet.connections, lambda: way).run(["true"]).code == 0
     except BootstrapError:

@@ -13,7 +13,9 @@ from bootstrap.providers.ssh.fleet import ADOPT, TAKE_OUT
 from bootstrap.providers.ssh.scripts import FORGET_BY_HAND
 from bootstrap.providers.ssh.state import DAEMON, Facts, FleetState, HostState
 
-FIX = "set the host's `advertise` to one of them, or `ssh.network.advertise` to the address range of the hosts' network"
+ADVERTISE_HINT = (
+    "set the host's `advertise` to one of them, or `ssh.network.advertise` to the address range of the hosts' network"
+)
 
 
 def check_ownership(cluster: Cluster, hosts: tuple[HostState, ...], uid: str = "") -> None:
@@ -197,7 +199,7 @@ def _without_prefix(addresses: Sequence[str]) -> list[str]:
     return [str(IPv4Interface(address).ip) for address in addresses]
 
 
-def _address_in(host: HostState, network: str, fix: str = FIX) -> str:
+def _address_in(host: HostState, network: str, fix: str = ADVERTISE_HINT) -> str:
     """Return the only address that the host has in the range."""
     inside = [address for address in _all_addresses(host) if IPv4Address(address) in IPv4Network(network)]
     if len(inside) != 1:
@@ -208,5 +210,5 @@ def _address_in(host: HostState, network: str, fix: str = FIX) -> str:
     return inside[0]
 
 
-def _address_error(host: HostState, what: str, fix: str = FIX) -> BootstrapError:
+def _address_error(host: HostState, what: str, fix: str = ADVERTISE_HINT) -> BootstrapError:
     return BootstrapError(what, where=host.name, fix=fix, code="E041")

@@ -43,7 +43,7 @@ swarm=${root:-/var/lib/docker}/swarm
 [ ! -d "$swarm" ] || { rm -rf "$swarm.left" && mv "$swarm" "$swarm.left"; }
 exit 3
 """
-DOWN = 3  # exit code of REVIVE if the engine does not start
+EXIT_ENGINE_DOWN = 3  # exit code of REVIVE if the engine does not start
 # Clusters of the provider `local`, which can be on the same machine, and their backups stay.
 FORGET = """\
 [ -d /var/lib/bootstrap ] || exit 0

@@ -17,7 +17,7 @@ from bootstrap.agent.protocol.control import NO_CONTROL, Control, HostRecord, ex
 from bootstrap.agent.protocol.names import AGENT_CONFIG
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Host, Pool, Role
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import SshTarget
 from bootstrap.remote.runner import CommandFailed, Result, Runner
 
 STORE = "/var/lib/bootstrap/store"
@@ -27,11 +27,11 @@ DAEMON = "/etc/docker/daemon.json"
 ROOT = "/var/lib/bootstrap/agent/engine-root.json"  # exists if the engine's data is not in /var/lib/docker
 LOCK = "/run/bootstrap/operator"
 PROGRESS = "/run/bootstrap/progress"
-DEADLINE = 30.0  # seconds
-DOCKERS = re.compile(r"docker0|docker_gwbridge|br-[0-9a-f]{12}")  # bridges that Docker creates
-BRIDGES = ("br-", "docker", "veth")
-SILENT = '{"ServerErrors": ["no answer"]}'
-ENGINE = 20  # seconds: the client waits, because systemd's socket accepts connections even without an engine
+FACTS_TIMEOUT = 30.0  # seconds
+DOCKER_BRIDGES = re.compile(r"docker0|docker_gwbridge|br-[0-9a-f]{12}")  # bridges that Docker creates
+BRIDGE_PREFIXES = ("br-", "docker", "veth")
+SILENT_INFO = '{"ServerErrors": ["no answer"]}'
+INFO_TIMEOUT = 20  # seconds: the client waits, because systemd's socket accepts connections even without an engine
 
 # `grep` reads all files and prints each line with its path. Lines of other commands begin with a word.
 # A prepared host is in no other swarm, so the slow `docker info` runs only on hosts that are not prepared. It waits for an
@@ -39,7 +39,7 @@ ENGINE = 20  # seconds: the client waits, because systemd's socket accepts conne
 # systemd starts an engine again that fails at each start. So only an engine that has been running for a minute counts
 # as working; for others, systemd is asked. docker.pid has no line end, so `read` fails although it sets the variable.
 # `docker swarm leave` empties the swarm's directory. The agent notices that up to 15 s later, and the managers too.
-SCRIPT = f"""\
+FACTS_SCRIPT = f"""\
 is_old() {{
   read -r pid </run/docker.pid
   read -r stat <"/proc/$pid/stat" && read -r now _ </proc/uptime || return 1
@@ -63,8 +63,8 @@ ip -o -4 address show scope global
   grep -asH '' {DAEMON}
   [ ! -s /var/lib/docker/swarm/certificates/swarm-node.crt ] || echo swarm
   case $runs$state in
-    yes* | *=inactive*) printf 'engine %s\\n' "$(timeout {ENGINE} docker info --format '{{{{json .}}}}' 2>/dev/null || [ $? != 124 ] || echo '{SILENT}')" ;;
-    *) echo 'engine {SILENT}' ;;
+    yes* | *=inactive*) printf 'engine %s\\n' "$(timeout {INFO_TIMEOUT} docker info --format '{{{{json .}}}}' 2>/dev/null || [ $? != 124 ] || echo '{SILENT_INFO}')" ;;
+    *) echo 'engine {SILENT_INFO}' ;;
   esac
 }}
 """
@@ -141,7 +141,7 @@ class HostState:
     pool: str
     role: Role
     zone: str
-    way: SshWay
+    way: SshTarget
     entry: Host | None = None
     facts: Facts | None = None
     error: BootstrapError | None = None
@@ -256,11 +256,11 @@ def read_facts(runner: Runner, where: str, role: str = "manager") -> Facts:
 
     Workers do not send their copy of the control object, because it grows with the number of machines.
     """
-    return parse_facts(runner.run(["sh", "-c", SCRIPT, "sh", role], timeout=DEADLINE), where)
+    return parse_facts(runner.run(["sh", "-c", FACTS_SCRIPT, "sh", role], timeout=FACTS_TIMEOUT), where)
 
 
 def parse_facts(result: Result, where: str) -> Facts:
-    """Return the state that SCRIPT has printed. Raises BootstrapError if there is none."""
+    """Return the state that FACTS_SCRIPT has printed. Raises BootstrapError if there is none."""
     files, words = _parse(result.stdout)
     if not files.get("/etc/machine-id"):
         raise CommandFailed(where, "cat /etc/machine-id", result)
@@ -306,7 +306,7 @@ def _parse(output: str) -> tuple[dict[str, str], dict[str, str]]:
 def _addresses(output: str, *, bridges: bool = False) -> Iterator[str]:
     """Yield the addresses with their prefix lengths, without those of Docker's own bridges."""
     for link, address in re.findall(r"^\d+: (\S+) +inet (\S+) ", output, re.MULTILINE):
-        if not DOCKERS.fullmatch(link) and link.startswith(BRIDGES) == bridges:
+        if not DOCKER_BRIDGES.fullmatch(link) and link.startswith(BRIDGE_PREFIXES) == bridges:
             yield address
 
 

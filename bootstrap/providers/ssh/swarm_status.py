@@ -9,7 +9,7 @@ from concurrent.futures import Future
 
 from bootstrap.agent.protocol.report import NodeReport, Report, parse_report
 from bootstrap.errors import BootstrapError
-from bootstrap.remote.agent import STATUS, STATUS_DEADLINE, parse_answer
+from bootstrap.remote.agent import STATUS_COMMAND, STATUS_TIMEOUT, parse_answer
 from bootstrap.remote.runner import Result, Runner, Stoppable
 
 
@@ -47,7 +47,7 @@ class SwarmStatus:
 
     def _ask(self) -> None:
         try:
-            answer = self._runner.run(STATUS, timeout=STATUS_DEADLINE)
+            answer = self._runner.run(STATUS_COMMAND, timeout=STATUS_TIMEOUT)
             self.arrived = self._clock()
             self._answer.set_result(answer)
         except BaseException as error:  # noqa: BLE001 - `wait` raises it
@@ -65,14 +65,14 @@ class MemberRunner:
         self._running: object = runner
 
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-        if tuple(argv) == STATUS and (status := self._find()) is not None:
+        if tuple(argv) == STATUS_COMMAND and (status := self._find()) is not None:
             self._running = status
             return status.wait(timeout)
         self._running = self._runner
         try:
             return self._runner.run(argv, stdin=stdin, timeout=timeout)
         finally:
-            if tuple(argv) != STATUS:
+            if tuple(argv) != STATUS_COMMAND:
                 self._forget()  # also an answer of the time when the command was running
 
     def stop(self) -> None:

@@ -25,7 +25,7 @@ from hypothesis import strategies as st
 from bootstrap.agent.aws import fetch
 from bootstrap.agent.aws.doors import encode
 from bootstrap.agent.aws.fetch import Aws, sign
-from bootstrap.agent.web import Ask
+from bootstrap.agent.web import Request
 
 pytestmark = pytest.mark.process
 
@@ -151,10 +151,10 @@ def test_a_call_without_an_answer_ends(server: Server) -> None:
     aws = Aws("eu-central-1", server.url, server.url)
     server.faults["/x"] = deque([LOST] * 9)
     with pytest.raises(OSError, match="Remote"):
-        aws.call("s3", Ask("GET", "/x"))
+        aws.call("s3", Request("GET", "/x"))
     assert 0 < len(server.faults["/x"]) < 9
     with pytest.raises(OSError, match="refused"):
-        Aws("eu-central-1", "http://127.0.0.1:1").call("s3", Ask("GET", "/x"))
+        Aws("eu-central-1", "http://127.0.0.1:1").call("s3", Request("GET", "/x"))
 
 
 ROLE = {"AccessKeyId": "ASIAEXAMPLE", "SecretAccessKey": "se/cr+et", "Token": "to/ken=="}
@@ -164,7 +164,7 @@ NAME = st.text(string.ascii_letters + string.digits + "-", min_size=1, max_size=
 SEGMENT = st.text(string.ascii_letters + string.digits + "-_~%20", min_size=1, max_size=8)
 
 
-def theirs(ask: Ask, service: str, stamp: str) -> str:
+def theirs(ask: Request, service: str, stamp: str) -> str:
     """botocore's signature of a request that has all its headers."""
     auth = (S3SigV4Auth if service == "s3" else SigV4Auth)(
         Credentials(ROLE["AccessKeyId"], ROLE["SecretAccessKey"], ROLE["Token"]), service, "eu-central-1"
@@ -190,7 +190,7 @@ def test_the_signature_is_botocore_s(
     service: str, method: str, path: list[str], query: dict[str, str], headers: dict[str, str], body: bytes, now: int
 ) -> None:
     unique = {name.lower(): value for name, value in headers.items()}
-    ask = Ask(method, "/" + "/".join(path), encode(query), {"host": "h.example", **unique}, body)
+    ask = Request(method, "/" + "/".join(path), encode(query), {"host": "h.example", **unique}, body)
 
     signed = sign(ask, ROLE, "eu-central-1", service, now)
 

@@ -13,7 +13,7 @@ from bootstrap.agent.aws import fetch
 from bootstrap.agent.aws.fetch import Aws
 from bootstrap.agent.aws.metadata import AwsMetadata, _machine
 from bootstrap.agent.context import open_metadata
-from bootstrap.agent.metadata import LASTING, RESERVE, Absence, Machine, MetadataUnavailable, list_machines
+from bootstrap.agent.metadata import MISSING_TIMEOUT, RESERVE, Absence, Machine, MetadataUnavailable, list_machines
 from bootstrap.agent.web import Answer
 from bootstrap.providers.aws.machines.reserve import arrival_hook
 from tests.agent.aws.wire import BUCKET, CLUSTER, UID, Premises, Wire
@@ -132,7 +132,7 @@ def test_a_manager_missing_in_the_list_is_kept_for_two_minutes(
     clock: FakeClock, cloud: Cloud, wire: Wire, metadata: AwsMetadata
 ) -> None:
     assert "i-new" in metadata.machines(["i-new"])
-    clock.sleep(LASTING)
+    clock.sleep(MISSING_TIMEOUT)
     assert "i-new" not in metadata.machines(["i-new"])
 
 

@@ -14,7 +14,7 @@ from botocore.exceptions import ConnectionClosedError
 from moto.core.models import DEFAULT_ACCOUNT_ID, botocore_stubber
 
 from bootstrap.agent.aws.fetch import IMDS
-from bootstrap.agent.web import Answer, Ask
+from bootstrap.agent.web import Answer, Request
 from bootstrap.lab.metadata import Request as MetadataRequest
 from bootstrap.providers.aws.machines.reserve import arrival_hook
 from tests.simulators.aws.cloud import FABRIC, current
@@ -33,9 +33,9 @@ class Wire:
     def __init__(self, instance: str) -> None:
         self.imds, self.instance = Ec2Tree(DEFAULT_ACCOUNT_ID, REGION), instance
         self.statuses: deque[int | Answer] = deque()
-        self.calls: list[tuple[str, Ask]] = []
+        self.calls: list[tuple[str, Request]] = []
 
-    def exchange(self, url: str, ask: Ask, timeout: float = 5.0) -> Answer:
+    def exchange(self, url: str, ask: Request, timeout: float = 5.0) -> Answer:
         """See fetch."""
         self.calls.append((url, ask))
         if url == IMDS:
@@ -57,7 +57,7 @@ class Wire:
         named = {"date": formatdate(usegmt=True), **{name.lower(): value for name, value in answered.items()}}
         return Answer(int(status), body.encode() if isinstance(body, str) else body, named)
 
-    def _metadata(self, ask: Ask) -> Answer:
+    def _metadata(self, ask: Request) -> Answer:
         headers = {name.lower(): value for name, value in ask.headers.items()}
         host: Any = SimpleNamespace(instance=self.instance)
         roster: Any = None

@@ -73,7 +73,7 @@ def test_many_machines_that_leave_at_once_do_not_stop_the_other_duties(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each call to the cloud takes time. If one round made all of them, the leader's samples would be too far apart."""
-    monkeypatch.setattr(departures, "ROUND", 3.0)
+    monkeypatch.setattr(departures, "ROUND_TIMEOUT", 3.0)
     cluster = formed_cluster(tmp_path, managers=1, workers=8)
     leader, began = cluster.leader, cluster.clock.now()
     keep, workers = leader.metadata.keep, sorted(set(cluster.hosts) - {leader.instance})
@@ -135,7 +135,7 @@ def test_a_manager_that_the_quorum_needs_stays(cluster: Cluster) -> None:
 
 def test_the_only_manager_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its group is asked to wait, but not forever."""
-    monkeypatch.setattr(departures, "_LONGEST", 1000.0)
+    monkeypatch.setattr(departures, "_MAX_KEEP_TIME", 1000.0)
     cluster = formed_cluster(tmp_path, managers=1)
     cluster.take("i-01")
     cluster.run(1000)

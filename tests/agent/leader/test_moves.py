@@ -576,8 +576,8 @@ def test_nothing_moves_while_a_node_comes_and_goes(world):
 
 
 def test_moves_without_progress_are_repeated_less_and_less(world, monkeypatch):
-    monkeypatch.setattr(spreading, "_PAUSE", 120.0)
-    monkeypatch.setattr(spreading, "_AGAIN", 30.0)
+    monkeypatch.setattr(spreading, "_FIRST_BACKOFF", 120.0)
+    monkeypatch.setattr(spreading, "_REREAD_INTERVAL", 30.0)
     world.swarm.create(spec("web", 2, order="start-first"), A, A)
     world.swarm.fails = lambda task: "" if task["NodeID"] == world.swarm.node(A) else "rejected"
     world.spread_pool()

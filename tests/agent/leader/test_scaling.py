@@ -215,7 +215,7 @@ def test_a_lost_or_throttled_answer_leads_to_no_second_decision(cloud: Cloud, an
 
 def test_the_reason_is_published_while_a_size_cannot_be_changed(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
     """The audit trail has the decision once, although the leader tries again all the time."""
-    monkeypatch.setattr(scaling, "AGAIN", 10.0)
+    monkeypatch.setattr(scaling, "DECISION_TTL", 10.0)
     cloud.refuses, cloud.replicas = True, 8
     cloud.run(30)
     assert cloud.cluster.control["scaled"]["web"]["failure"] == "not allowed"
@@ -388,13 +388,13 @@ def test_a_node_that_is_down_is_replaced_by_others(cloud: Cloud) -> None:
     cloud.run(BOOT + 30)
     engine = cloud.cluster.hosts[cloud.workers()[0]].engine
     engine.up = False
-    cloud.run(scaling.REBOOT - 20)
+    cloud.run(scaling.REBOOT_TIMEOUT - 20)
     engine.up = True
     cloud.run(30)
     assert (cloud.waiting(), cloud.asked) == (0, [4])
 
     engine.up = False
-    cloud.run(scaling.REBOOT + BOOT + 40)
+    cloud.run(scaling.REBOOT_TIMEOUT + BOOT + 40)
     assert (cloud.waiting(), cloud.asked) == (0, [4, 5])
 
 
@@ -402,7 +402,7 @@ def test_nodes_that_are_down_do_not_count_for_the_minimum(cloud: Cloud) -> None:
     cloud.size = 2
     cloud.run(BOOT + 15)
     cloud.cluster.hosts[cloud.workers()[0]].engine.up = False
-    cloud.run(scaling.REBOOT + 3 * IDLE)
+    cloud.run(scaling.REBOOT_TIMEOUT + 3 * IDLE)
 
     assert (cloud.size, len(cloud.workers())) == (2, 2)
 
@@ -434,7 +434,7 @@ def test_a_machine_that_never_joins_does_not_count_as_coming_again(cloud: Cloud)
 @pytest.mark.parametrize("least", [1, 2])
 def test_a_machine_that_does_not_join_is_replaced(cloud: Cloud, least: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """The group never has fewer machines than its minimum."""
-    monkeypatch.setattr(unjoined, "PATIENCE", 0.0)
+    monkeypatch.setattr(unjoined, "MIN_JOIN_TIMEOUT", 0.0)
     cloud.cluster.control["pools"]["web"]["scale"]["min"] = least
     boot_broken(cloud, 2)
     broken = cloud.workers()[1]
@@ -452,7 +452,7 @@ def test_a_machine_that_does_not_join_is_replaced(cloud: Cloud, least: int, monk
 
 def test_no_machine_is_replaced_if_most_do_not_join(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
     """Others would fail too."""
-    monkeypatch.setattr(unjoined, "PATIENCE", 0.0)
+    monkeypatch.setattr(unjoined, "MIN_JOIN_TIMEOUT", 0.0)
     boot_broken(cloud, 3)
     before, cloud.replicas = cloud.workers(), 1
 
@@ -476,7 +476,7 @@ def test_the_pool_returns_to_its_minimum(cloud: Cloud) -> None:
 
 def test_idle_machines_are_removed_in_groups(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
     """A wrong decision costs a few machines, and no round takes long."""
-    monkeypatch.setattr(scaling, "AT_ONCE", 2)
+    monkeypatch.setattr(scaling, "MAX_REMOVALS", 2)
     cloud.size = 5
     cloud.run(BOOT + 2 * IDLE)
 
@@ -542,7 +542,7 @@ def test_a_pool_that_cannot_grow_does_not_keep_others_from_shrinking(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch, reason: str
 ) -> None:
     """If the account's quota is used up, their idle machines may be the reason."""
-    monkeypatch.setattr(unjoined, "PATIENCE", 0.0)
+    monkeypatch.setattr(unjoined, "MIN_JOIN_TIMEOUT", 0.0)
     cloud.cluster.control["pools"]["web"]["scale"]["min"] = 2 if reason == "broken" else 1
     if reason == "broken":
         boot_broken(cloud, 2)
@@ -717,7 +717,7 @@ def test_a_pool_without_the_rule_is_not_changed(cloud: Cloud) -> None:
 def test_a_machine_that_does_not_join_is_replaced_although_a_call_fails(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(unjoined, "PATIENCE", 0.0)
+    monkeypatch.setattr(unjoined, "MIN_JOIN_TIMEOUT", 0.0)
     boot_broken(cloud, 2)
     broken, cloud.replicas, cloud.answers = cloud.workers()[1], 1, ["throttled"]
     cloud.run(2 * LIMITS["boot"] + BOOT + 40)

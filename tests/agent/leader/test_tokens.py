@@ -12,7 +12,7 @@ import pytest
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, Refused
 from bootstrap.agent.leader import tokens
-from bootstrap.agent.leader.tokens import Wish, age, rotate
+from bootstrap.agent.leader.tokens import RotationRequest, age, rotate
 from bootstrap.agent.leader.upkeep import Upkeep
 from bootstrap.agent.member import enter
 from bootstrap.agent.protocol.control import NO_CONTROL, RECOVERING
@@ -49,7 +49,7 @@ def is_published(cluster: Cluster) -> bool:
 
 def test_both_tokens_are_rotated_and_published(formed: Cluster) -> None:
     before = live(formed)
-    answer = rotate(formed.hosts["i-02"].context, Wish())
+    answer = rotate(formed.hosts["i-02"].context, RotationRequest())
     assert answer == {"rotated": ["worker", "manager"], "published_version": 2}
     assert not set(before.values()) & set(live(formed).values())
     assert is_published(formed)
@@ -74,7 +74,7 @@ def test_a_seat_is_kept_if_the_list_of_machines_is_older(formed: Cluster) -> Non
 
 def test_a_single_role_can_be_rotated(formed: Cluster) -> None:
     before = live(formed)
-    assert rotate(formed.leader.context, Wish(["worker"])) == {"rotated": ["worker"], "published_version": 2}
+    assert rotate(formed.leader.context, RotationRequest(["worker"])) == {"rotated": ["worker"], "published_version": 2}
     assert live(formed)["Manager"] == before["Manager"]
     assert formed.control["secrets"]["manager"]["version"] == "1"
     assert is_published(formed)
@@ -84,13 +84,13 @@ def test_the_swarm_keeps_its_settings(formed: Cluster) -> None:
     """Swarm replaces its whole spec with every update."""
     swarm = formed.world.swarms[formed.control["swarm_id"]]
     before = json.dumps(swarm.spec)
-    rotate(formed.leader.context, Wish())
+    rotate(formed.leader.context, RotationRequest())
     assert json.dumps(swarm.spec) == before
 
 
 def test_rotations_are_in_the_audit_trail(formed: Cluster) -> None:
     formed.store.audit.clear()
-    rotate(formed.leader.context, Wish(["worker"]))
+    rotate(formed.leader.context, RotationRequest(["worker"]))
     events = [(one["what"], one["outcome"], one["detail"].split(" ")[0]) for one in formed.store.events()]
     assert events == [("rotate", "began", "worker"), ("publish", "done", "worker"), ("rotate", "done", "worker")]
 
@@ -100,19 +100,19 @@ def test_an_interrupted_rotation_is_completed(formed: Cluster, calls: int) -> No
     first, second = formed.hosts["i-02"], formed.hosts["i-03"]
     before, start = live(formed), formed.clock.wall()
     with suppress(KilledError), interrupted(first, calls, kill):
-        rotate(first.context, Wish())
+        rotate(first.context, RotationRequest())
     formed.run(15)
     assert is_published(formed)
     rotated = live(formed) != before
     assert (formed.control["rotated_at"] or "") >= (rules.stamp(start) if rotated else "")
-    assert rotate(second.context, Wish())["rotated"] == ["worker", "manager"]
+    assert rotate(second.context, RotationRequest())["rotated"] == ["worker", "manager"]
     assert is_published(formed)
 
 
 @pytest.mark.parametrize("calls", sampled(range(0, CALLS, 3), 3))
 def test_a_machine_can_join_during_an_interrupted_rotation(formed: Cluster, calls: int) -> None:
     with suppress(KilledError), interrupted(formed.hosts["i-02"], calls, kill):
-        rotate(formed.hosts["i-02"].context, Wish())
+        rotate(formed.hosts["i-02"].context, RotationRequest())
     new = formed.boot("worker")
     new.agent.tick()
     formed.run(40)
@@ -126,7 +126,7 @@ def test_a_machine_with_the_old_token_reads_the_new_one(formed: Cluster) -> None
     def rotated_after(*what: str) -> str:
         value = real(*what)
         if not turns:
-            turns.append(rotate(leader.context, Wish()))
+            turns.append(rotate(leader.context, RotationRequest()))
         return value
 
     new.view.read_secret = rotated_after  # type: ignore[method-assign,assignment]
@@ -141,14 +141,14 @@ def test_three_parallel_rotations_succeed(formed: Cluster, calls: int) -> None:
     answers: list[Any] = []
 
     def third() -> None:
-        answers.append(rotate(hosts[2].context, Wish()))
+        answers.append(rotate(hosts[2].context, RotationRequest()))
 
     def second() -> None:
         with interrupted(hosts[1], calls, third):
-            answers.append(rotate(hosts[1].context, Wish()))
+            answers.append(rotate(hosts[1].context, RotationRequest()))
 
     with interrupted(hosts[0], calls, second):
-        answers.append(rotate(hosts[0].context, Wish()))
+        answers.append(rotate(hosts[0].context, RotationRequest()))
     assert all(one["rotated"] == ["worker", "manager"] for one in answers)
     formed.run(10)
     assert is_published(formed)
@@ -158,7 +158,7 @@ def test_three_parallel_rotations_succeed(formed: Cluster, calls: int) -> None:
 def test_the_lease_of_a_dead_rotation_is_taken_over(formed: Cluster) -> None:
     rules.swap(formed.store, lambda now: rules.begin_rotation(now, {"id": "dead", "instance": "i-09"}), "test")
     start = formed.clock.now()
-    assert rotate(formed.leader.context, Wish())["rotated"]
+    assert rotate(formed.leader.context, RotationRequest())["rotated"]
     assert 10 <= formed.clock.now() - start <= 12
 
 
@@ -175,7 +175,7 @@ def test_no_token_is_rotated_while_a_recovery_is_incomplete(formed: Cluster, mon
 
     monkeypatch.setattr(formed.leader.view, "read", count)
     with pytest.raises(Refused, match="the cluster is RECOVERING") as caught:
-        rotate(formed.leader.context, Wish())
+        rotate(formed.leader.context, RotationRequest())
     assert "bootstrap recover" in caught.value.fix
     assert live(formed) == before
 
@@ -200,7 +200,7 @@ def test_lost_answers_do_not_cause_a_second_rotation(formed: Cluster) -> None:
         return answer
 
     host.engine.request = once  # type: ignore[method-assign]
-    rotate(host.context, Wish())
+    rotate(host.context, RotationRequest())
     assert live(formed) == lost[0]
     assert is_published(formed)
 
@@ -217,7 +217,7 @@ def test_a_ca_rotation_that_ends_meanwhile_is_published_too(formed: Cluster) -> 
             other.engine.trust(swarm.pem)
 
     with interrupted(host, 20, finish):
-        rotate(host.context, Wish())
+        rotate(host.context, RotationRequest())
     formed.run(15)
     assert is_published(formed)
     assert formed.control["ca_digest"] != old
@@ -227,31 +227,31 @@ def test_without_the_store_nothing_is_rotated(formed: Cluster) -> None:
     before = live(formed)
     formed.store.down = True
     with pytest.raises(AgentError):
-        rotate(formed.leader.context, Wish())
+        rotate(formed.leader.context, RotationRequest())
     assert live(formed) == before
 
 
 def test_only_a_manager_with_a_quorum_rotates(formed: Cluster) -> None:
     with pytest.raises(Refused):
-        rotate(formed.hosts["i-04"].context, Wish())
+        rotate(formed.hosts["i-04"].context, RotationRequest())
     before = live(formed)
     formed.hosts["i-02"].engine.up = formed.hosts["i-03"].engine.up = False
     with pytest.raises(AgentError):
-        rotate(formed.hosts["i-01"].context, Wish())
+        rotate(formed.hosts["i-01"].context, RotationRequest())
     assert live(formed) == before
 
 
 def test_only_older_tokens_are_rotated(formed: Cluster) -> None:
     context = formed.leader.context
-    assert rotate(context, Wish(older_than=DAY)) == {"rotated": [], "published_version": 1}
+    assert rotate(context, RotationRequest(older_than=DAY)) == {"rotated": [], "published_version": 1}
     formed.clock.sleep(DAY)
-    assert rotate(context, Wish(["worker"], older_than=DAY))["rotated"] == ["worker"]
-    assert rotate(context, Wish(older_than=DAY)) == {"rotated": ["manager"], "published_version": 2}
-    assert rotate(context, Wish(older_than=DAY))["rotated"] == []
+    assert rotate(context, RotationRequest(["worker"], older_than=DAY))["rotated"] == ["worker"]
+    assert rotate(context, RotationRequest(older_than=DAY)) == {"rotated": ["manager"], "published_version": 2}
+    assert rotate(context, RotationRequest(older_than=DAY))["rotated"] == []
 
 
 def test_the_timer_rotates_only_on_the_leader_when_due(formed: Cluster) -> None:
-    due, control, leader = Wish(scheduled=True), formed.store.control, formed.leader
+    due, control, leader = RotationRequest(scheduled=True), formed.store.control, formed.leader
     others = [host for host in formed.hosts.values() if host is not leader]
     control["rotate_every"] = None
     formed.clock.sleep(90 * DAY)
@@ -269,13 +269,16 @@ def test_the_timer_rotates_only_on_the_leader_when_due(formed: Cluster) -> None:
 
 def test_a_manual_rotation_works_while_reconcile_is_off(formed: Cluster) -> None:
     formed.store.control["reconcile"] = False
-    assert rotate(formed.hosts["i-03"].context, Wish())["rotated"] == ["worker", "manager"]
+    assert rotate(formed.hosts["i-03"].context, RotationRequest())["rotated"] == ["worker", "manager"]
     assert is_published(formed)
 
 
 def test_the_timer_succeeds_without_a_swarm(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, managers=1)
-    assert rotate(cluster.hosts["i-01"].context, Wish(scheduled=True)) == {"rotated": [], "published_version": None}
+    assert rotate(cluster.hosts["i-01"].context, RotationRequest(scheduled=True)) == {
+        "rotated": [],
+        "published_version": None,
+    }
 
 
 def test_the_age_of_a_token() -> None:
@@ -299,7 +302,7 @@ def test_the_age_of_a_token() -> None:
 def test_without_the_leader_s_publication_an_old_token_stays(formed: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Upkeep, "_publish", lambda *_: None)
     with suppress(KilledError), interrupted(formed.hosts["i-02"], 14, kill):
-        rotate(formed.hosts["i-02"].context, Wish())
+        rotate(formed.hosts["i-02"].context, RotationRequest())
     formed.run(15)
     assert not is_published(formed)
 
@@ -335,7 +338,7 @@ def _publish_late(formed: Cluster) -> None:
 
     def late(control: Any, generation: Any) -> Any:
         sleeper.view.swap = real  # type: ignore[method-assign]
-        rotate(other.context, Wish())
+        rotate(other.context, RotationRequest())
         return real(control, generation)
 
     sleeper.view.swap = late  # type: ignore[method-assign]

@@ -98,7 +98,7 @@ PYTHON = ["Traceback (most recent call last):\n", '  File "a.py"\n', "ValueError
 
 @pytest.mark.parametrize("chunk", [1 << 20, 500])
 def test_stack_traces_stay_together_across_rounds_and_chunks(node, monkeypatch, chunk):
-    monkeypatch.setattr(backlog, "CHUNK", chunk)
+    monkeypatch.setattr(backlog, "CHUNK_BYTES", chunk)
     container = Container(node.context, "a")
     container.write(*JAVA, "\n", *PYTHON[:2])
     node.run(3, seconds=0.01)

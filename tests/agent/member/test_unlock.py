@@ -12,7 +12,7 @@ import pytest
 from bootstrap.agent.engine import node_key
 from bootstrap.agent.errors import AgentError, Refused
 from bootstrap.agent.leader import swarm_settings, tokens
-from bootstrap.agent.leader.tokens import Wish
+from bootstrap.agent.leader.tokens import RotationRequest
 from bootstrap.agent.member import unlock
 from bootstrap.agent.recovery import recover
 from bootstrap.agent.store import StoreUnavailable
@@ -23,7 +23,7 @@ from tests.samples import sampled
 
 CALLS = 40  # more than a rotation makes to its engine and its store
 ON = {"autolock": True, "cert_expiry": SWARM["cert_expiry"]}
-KEY = Wish(["unlock"])
+KEY = RotationRequest(["unlock"])
 
 
 @pytest.fixture
@@ -105,9 +105,9 @@ def test_a_manager_that_was_off_during_rotations_needs_an_earlier_key(locked: Cl
 
 def test_a_key_is_rotated_only_if_it_is_old_enough(locked: Cluster) -> None:
     before = live_key(locked)
-    assert tokens.rotate(locked.leader.context, Wish(["unlock"], 3600))["rotated"] == []
+    assert tokens.rotate(locked.leader.context, RotationRequest(["unlock"], 3600))["rotated"] == []
     locked.clock.time += 3600
-    assert tokens.rotate(locked.leader.context, Wish(["unlock"], 3600))["rotated"] == ["unlock"]
+    assert tokens.rotate(locked.leader.context, RotationRequest(["unlock"], 3600))["rotated"] == ["unlock"]
     assert live_key(locked) != before
 
 

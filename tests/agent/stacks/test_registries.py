@@ -18,7 +18,7 @@ from bootstrap.agent.metadata import Metadata, MetadataUnavailable
 from bootstrap.agent.stacks import record, registries
 from bootstrap.agent.stacks.logins import deployed_logins, renew_logins
 from bootstrap.inventory.providers import provider_named
-from bootstrap.swarm.stack import DEPLOY_DEADLINE
+from bootstrap.swarm.stack import DEPLOY_TIMEOUT
 from tests.agent.fakes import FakeClock
 
 CLOUD, OTHER = "cloud.example", "ghcr.io"
@@ -179,7 +179,7 @@ def test_a_new_stack_waits_until_its_login_is_allowed() -> None:
     node.metadata.down, node.clock.meanwhile, start = True, lambda: None, node.clock.now()
     with pytest.raises(MetadataUnavailable):
         registries.client_config(node, {CLOUD: {}})
-    assert node.clock.now() < start + DEPLOY_DEADLINE - 330  # `docker stack deploy` and the update need the rest
+    assert node.clock.now() < start + DEPLOY_TIMEOUT - 330  # `docker stack deploy` and the update need the rest
 
 
 def test_docker_s_client_gets_old_and_new_logins(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -96,7 +96,7 @@ def test_events_are_never_overwritten(tmp_path: Path) -> None:
 
 
 def test_only_the_newest_events_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(directory, "KEPT", 3)
+    monkeypatch.setattr(directory, "MAX_EVENTS", 3)
     store = DirectoryStore(str(tmp_path))
     for second in range(5):
         store.record({**new_event("agent:m1", f"step {second}"), "time": f"2026-01-01T00:00:0{second}Z"})

@@ -49,7 +49,7 @@ def test_only_some_earlier_keys_are_kept(tmp_path: Path) -> None:
     ],
 )
 def test_a_command_that_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, load: list[str], why: str) -> None:
-    monkeypatch.setattr(key_commands, "DEADLINE", 0.5)
+    monkeypatch.setattr(key_commands, "COMMAND_TIMEOUT", 0.5)
     with pytest.raises(CommandFailed) as caught:
         commands(tmp_path / "key", load=load).load()
     assert why in caught.value.what

@@ -15,7 +15,7 @@ from bootstrap.agent.leader import removal
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import lease as leases
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.lease import TERM, LeaseBreaker
+from bootstrap.agent.swarm.lease import LEASE_TTL, LeaseBreaker
 from tests.agent.fake_swarm import Swarm, copy_of
 from tests.agent.living import LivingCluster
 from tests.agent.process import HOLD, Process
@@ -74,7 +74,7 @@ class Scene:
         """The leader ends the old lease; then the next manager changes the membership."""
         breaker, control = LeaseBreaker(context), context.store.read()[0]
         breaker.check(control, self.id_of(BREAKER))
-        breaker._seen = (breaker._seen[0], context.clock.now() - TERM)
+        breaker._seen = (breaker._seen[0], context.clock.now() - LEASE_TTL)
         breaker.check(control, self.id_of(BREAKER))
         self.demotes(NEXT, NEXT_AIM)(context)
 

@@ -12,7 +12,7 @@ from bootstrap.agent.errors import Refused
 from bootstrap.agent.leader import removal
 from bootstrap.agent.swarm import heartbeat
 from bootstrap.agent.swarm.heartbeat import Heartbeat, Heartbeats, is_full
-from bootstrap.agent.swarm.watch import SAMPLES, History
+from bootstrap.agent.swarm.watch import MIN_SAMPLES, History
 from bootstrap.agent.this_node import Local
 from tests.agent.fakes import Cluster, formed_cluster
 from tests.agent.test_found_by_machines import _well
@@ -98,7 +98,7 @@ def test_a_silent_manager_is_never_stable() -> None:
     history = History(60)
     heartbeats, now = Heartbeats(history.pause), 0.0
     seen = False
-    for _ in range(SAMPLES + 1):
+    for _ in range(MIN_SAMPLES + 1):
         heartbeats.update(now, {"i-1": WELL})
         seen = seen or bool(heartbeats.ailment("i-1", now))
         now += history.pause

@@ -13,7 +13,7 @@ from bootstrap.agent.leader import removal
 from bootstrap.agent.member.configure import configure
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.lease import TERM, Lease, LeaseBreaker
+from bootstrap.agent.swarm.lease import LEASE_TTL, Lease, LeaseBreaker
 from tests.agent.fake_service import with_service
 from tests.agent.fakes import Cluster, Host, formed_cluster
 
@@ -32,7 +32,7 @@ def node_of(host: Host) -> nodes.Node:
 def test_a_lease_that_is_renewed_is_kept(cluster: Cluster) -> None:
     lease = Lease(cluster.hosts["i-02"].context, "m", "i-02")
     lease.take()
-    for _ in range(round(3 * TERM / 10)):
+    for _ in range(round(3 * LEASE_TTL / 10)):
         cluster.run(10)
         lease.renew()
     lease.give_back()
@@ -50,7 +50,7 @@ def test_the_holder_of_an_ended_lease_is_refused(cluster: Cluster) -> None:
             attempt(marked, held["id"])
     with pytest.raises(Refused, match="its lease was ended"):
         rules.begin_change(marked, held)
-    cluster.run(TERM + 10)
+    cluster.run(LEASE_TTL + 10)
     assert cluster.control["change"] is None
     for deed in (lease.check, lease.renew):
         with pytest.raises(Refused, match="its lease was ended"):
@@ -73,7 +73,7 @@ def test_a_lease_that_changed_is_not_broken(cluster: Cluster) -> None:
     rules.swap(cluster.store, lambda now: rules.begin_change(now, lease), "test")
     breaker, seen = LeaseBreaker(cluster.leader.context), cluster.control
     breaker.check(seen, "m")
-    cluster.clock.sleep(TERM)
+    cluster.clock.sleep(LEASE_TTL)
     rules.swap(cluster.store, lambda now: rules.renew_change(now, "x"), "test")
     breaker.check(seen, "m")
     assert cluster.control["change"] == {**lease, "renewed": 1}

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import click
 
-from bootstrap.cli.commands.doctor import MANY, as_text
+from bootstrap.cli.commands.doctor import MAX_HINTS, as_text
 from bootstrap.model.finding import fail, ok, warn
 from tests.cli.conftest import Invoke, document
 from tests.cli.fake_session import World
@@ -71,10 +71,10 @@ def test_equal_problems_are_one_sentence_with_a_fix_for_each_node() -> None:
 
 
 def test_only_the_first_fixes_are_shown() -> None:
-    found = [fail("machine", "its machine is off", f"start {number}", f"n{number}") for number in range(MANY + 3)]
+    found = [fail("machine", "its machine is off", f"start {number}", f"n{number}") for number in range(MAX_HINTS + 3)]
     shown = as_text(found, 80)
 
-    assert shown.count("start ") == MANY
+    assert shown.count("start ") == MAX_HINTS
     assert "and 3 more of these" in shown
 
 

@@ -15,7 +15,7 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import ScaledPool, wait_until_healthy
 from bootstrap.core.session import Session
-from bootstrap.core.wait.progress import MOMENT
+from bootstrap.core.wait.progress import SHORT_GRACE
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size, Timeouts
 from bootstrap.model.resource import Plan
@@ -130,7 +130,7 @@ def test_a_stopped_machine_of_another_pool_stays_off(pair: tuple[Session, World]
 
     assert result.exit_code == 0, result.stderr
     assert "the cluster has other problems: prod-db-1" in result.stderr
-    assert pair[0].clock.now() > MOMENT, "a hand on its power had time"
+    assert pair[0].clock.now() > SHORT_GRACE, "a hand on its power had time"
     assert world.machines["prod-db-1"].state == "stopped"
 
 

@@ -76,7 +76,7 @@ def messages(result):
 
 
 def test_lines_are_sorted_and_printed_once_across_pages(world, monkeypatch):
-    monkeypatch.setattr(volume, "PAGE", 200)
+    monkeypatch.setattr(volume, "PAGE_BYTES", 200)
     for minute, key, message in (
         (30, "c", "third\n  more"),
         (10, "b", "second"),

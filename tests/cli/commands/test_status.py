@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap.cli.show import status
-from bootstrap.cli.show.tables import WIDEST
+from bootstrap.cli.show.tables import MAX_WIDTH
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Fault
 from tests.cli.conftest import Invoke, document
@@ -123,7 +123,7 @@ def test_the_table_fits_the_terminal(invoke: Invoke, running: World, file: Path,
     result = invoke("status", file, env={"COLUMNS": str(columns)})
     lines = result.stdout.splitlines()
 
-    assert max(map(len, lines[:7])) <= min(columns, WIDEST)
+    assert max(map(len, lines[:7])) <= min(columns, MAX_WIDTH)
     assert {"NODE", "STATE", "AVAILABILITY"} <= set(lines[0].split())
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap.model.https import HEALTH_PATH
-from bootstrap.providers.entry import CHECKS, INTERVAL
+from bootstrap.providers.entry import CHECK_INTERVAL, CHECK_THRESHOLD
 from tests.e2e import overlay
 from tests.e2e.clouds.aws import Aws
 from tests.e2e.clouds.gcp import Gcp
@@ -64,7 +64,7 @@ def test_a_drained_entry_node_fails_the_health_check_before_it_stops_serving(clo
     # The last line can lack a status: a proxy that ends closes the connections whose request it has not read.
     assert {len(line) for line in watching.result()[:-1]} == {3}
     failing = [float(when) for when, *statuses in watching.result() if statuses == ["503", "308"]]
-    assert failing[-1] - failing[0] > INTERVAL * (CHECKS + 1) + (LAG if cloud.provider == "aws" else 0)
+    assert failing[-1] - failing[0] > CHECK_INTERVAL * (CHECK_THRESHOLD + 1) + (LAG if cloud.provider == "aws" else 0)
 
     face.run("down", str(face.file), "--yes")
     assert cloud.machines() == []

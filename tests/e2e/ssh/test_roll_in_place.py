@@ -18,7 +18,7 @@ import pytest
 from bootstrap.lab import image, state
 from bootstrap.lab.host import HostRunner
 from bootstrap.lab.records import HostRecord
-from bootstrap.remote.agent import PUSH
+from bootstrap.remote.agent import UPGRADE_SCRIPT
 from tests.chaos.replace import Quorum
 from tests.e2e.face import DEADLINE, Face
 from tests.e2e.machine import Watcher
@@ -173,7 +173,10 @@ def test_an_engine_runs_again_after_its_installation_was_killed() -> None:
         until(lambda: sh(host, "test -e /run/done").code == 0)
         for signal in ("KILL", "TERM"):
             script = f"systemctl stop docker.socket docker.service\nkill -{signal} $PPID $$\n"
-            assert HostRunner(host).run(["sh", "-c", PUSH, "sh", "install"], stdin=script, timeout=DEADLINE).code != 0
+            assert (
+                HostRunner(host).run(["sh", "-c", UPGRADE_SCRIPT, "sh", "install"], stdin=script, timeout=DEADLINE).code
+                != 0
+            )
             until(lambda: sh(host, "docker info").code == 0)
     finally:
         live.down()

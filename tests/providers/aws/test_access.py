@@ -13,11 +13,11 @@ from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.aws.context import POOL, ROLE, AwsContext, settings_of, tags_of
-from bootstrap.providers.aws.machines.access import TAG, SshAccess, console_host_key
+from bootstrap.providers.aws.machines.access import HOST_KEY_TAG, SshAccess, console_host_key
 from bootstrap.providers.aws.machines.instances import find_machines
 from bootstrap.providers.aws.network.security_groups import SecurityGroup, wanted_groups
 from bootstrap.providers.aws.provider import AwsProvider
-from bootstrap.providers.base import Instance, SshWay
+from bootstrap.providers.base import Instance, SshTarget
 from bootstrap.providers.fleet import Machine
 from bootstrap.remote.connections import Connections
 from bootstrap.remote.ssh import SshRunner
@@ -49,14 +49,14 @@ class FakeConnections(Connections):
 
     def __init__(self) -> None:
         super().__init__()
-        self.gone: list[SshWay] = []
+        self.gone: list[SshTarget] = []
         self.lost: set[str] = set()
         self.silent: dict[str, str] = {}  # address → the error's code
 
-    def alive(self, way: SshWay) -> bool:
+    def alive(self, way: SshTarget) -> bool:
         return way in self.gone and way.address not in self.lost
 
-    def connect(self, way: SshWay) -> Any:
+    def connect(self, way: SshTarget) -> Any:
         if way.address in self.silent:
             raise BootstrapError("no", where=way.address, fix="repair it", code=self.silent[way.address])
         self.gone.append(way)
@@ -74,14 +74,14 @@ class World:
     def access(self, spec: Cluster) -> SshAccess:
         return SshAccess(spec, lambda: self.context, self.connections)
 
-    def way(self, name: str, spec: Cluster | None = None) -> SshWay:
+    def way(self, name: str, spec: Cluster | None = None) -> SshTarget:
         """The connection to a machine, in a new run."""
         return self.access(spec or inventory()).way(self.machines[name].instance)
 
     def tag(self, name: str) -> str:
         """The machine's tag with its host key."""
         found = {one.instance.id: tags_of(one.raw) for one in find_machines(self.context)}
-        return found[self.machines[name].instance.id].get(TAG, "")
+        return found[self.machines[name].instance.id].get(HOST_KEY_TAG, "")
 
 
 def inventory(*, sources: list[str] = HOME, public: bool = True, image: str = "", **settings: Any) -> Cluster:
@@ -123,8 +123,8 @@ def test_ssh_uses_a_pool_with_an_open_port(world: World) -> None:
     """Machines of that pool are reached directly, all others through one of them. Each image has its login name."""
     edge, manager, jobs = world.way("edge1"), world.way("managers"), world.way("jobs")
 
-    assert edge == SshWay("ubuntu", address(world, "edge1"), 22, ED, None)
-    assert manager == SshWay("ubuntu", address(world, "managers", "PrivateIpAddress"), 22, ED, None, manager.jump)
+    assert edge == SshTarget("ubuntu", address(world, "edge1"), 22, ED, None)
+    assert manager == SshTarget("ubuntu", address(world, "managers", "PrivateIpAddress"), 22, ED, None, manager.jump)
     assert manager.jump in {edge, world.way("edge2")}
     assert (jobs.user, jobs.address) == ("admin", address(world, "jobs", "PrivateIpAddress"))
 
@@ -232,7 +232,7 @@ def test_a_wrong_host_key_is_not_saved(world: World) -> None:
     with pytest.raises(BootstrapError) as caught:
         world.way("jobs")
 
-    assert TAG in caught.value.fix
+    assert HOST_KEY_TAG in caught.value.fix
     assert world.tag("jobs") == ""
 
 

@@ -25,7 +25,7 @@ from bootstrap.providers.aws.disk_policies import disks_policy
 from bootstrap.providers.aws.machines.launch_templates import Catalogue, Image
 from bootstrap.providers.aws.policies import Scope, manager_policy, operator_policy, worker_policy
 from bootstrap.providers.aws.provider import AwsProvider
-from bootstrap.providers.disks import Disk, Storing
+from bootstrap.providers.disks import Disk, HasDataDisks
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import REGION, cluster, on_aws, pool
 from tests.providers.aws.prerequisite_runs import ACCOUNT, aws_cluster
@@ -107,7 +107,7 @@ def test_each_disk_has_a_machine_in_its_zone_and_the_last_one_is_removed_first(r
     one = region.open(spec)
     machines = {each.disk: each for each in one.instances() if each.pool == "db"}
 
-    assert isinstance(one, Storing)
+    assert isinstance(one, HasDataDisks)
     assert {disk.name: disk.zone for disk in one.disks()} == {name: each.zone for name, each in machines.items()}
     assert {each.zone for each in machines.values()} == {"a", "b"}
     assert (one.sizes()["db"], list(one.outdated())) == (2, [])

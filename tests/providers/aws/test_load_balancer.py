@@ -26,7 +26,7 @@ from bootstrap.providers.aws.context import CLUSTER, settings_of
 from bootstrap.providers.aws.names import aws_balancer
 from bootstrap.providers.aws.policies import Scope, operator_policy
 from bootstrap.providers.aws.provider import AwsProvider
-from bootstrap.providers.entry import CHECKS, INTERVAL, TIMEOUT
+from bootstrap.providers.entry import CHECK_INTERVAL, CHECK_THRESHOLD, CHECK_TIMEOUT
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import REGION, cluster, on_aws, pool
 from tests.providers.aws.prerequisite_runs import ACCOUNT, aws_cluster
@@ -335,7 +335,7 @@ def test_a_target_is_drained_for_longer_than_it_gets_connections(region: Region)
     for one in region.elb.describe_target_groups()["TargetGroups"]:
         found = region.elb.describe_target_group_attributes(TargetGroupArn=one["TargetGroupArn"])["Attributes"]
         assert int(next(each["Value"] for each in found if each["Key"].startswith("deregistration_delay.t"))) > 2 * LAG
-    assert provider_named("aws").stop_delay > CHECKS * INTERVAL + TIMEOUT + LAG
+    assert provider_named("aws").stop_delay > CHECK_THRESHOLD * CHECK_INTERVAL + CHECK_TIMEOUT + LAG
 
 
 def test_plan_refuses_a_subnet_without_room_for_the_load_balancer(region: Region) -> None:

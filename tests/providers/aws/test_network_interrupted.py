@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.clouds.aws import READS, Aws
+from bootstrap.clouds.aws import READ_PREFIXES, Aws
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.providers.aws.context import AwsContext
 from tests.providers.aws.conftest import REGION
@@ -40,7 +40,7 @@ class Killed(Paced):
         if self.ended():
             raise BootstrapError("killed")
         answer = super().call(service, operation, **given)
-        if self.ended() and not operation.startswith(READS):
+        if self.ended() and not operation.startswith(READ_PREFIXES):
             raise BootstrapError("killed")
         return answer
 
@@ -52,7 +52,7 @@ class Repeated(Paced):
     """Loses each answer once, so that botocore repeats the call. Only a client token tells AWS that it is the same."""
 
     def call(self, service: str, operation: str, **given: Any) -> dict[str, Any]:
-        if operation not in WITH_TOKEN and not operation.startswith(READS):
+        if operation not in WITH_TOKEN and not operation.startswith(READ_PREFIXES):
             super().call(service, operation, **given)
         return super().call(service, operation, **given)
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.clouds.aws import READS, Aws, AwsError
+from bootstrap.clouds.aws import READ_PREFIXES, Aws, AwsError
 from bootstrap.core.plan.apply import apply
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.cluster import Cluster
@@ -48,7 +48,7 @@ class Killed(Aws):
         """The last change is made, but its answer is lost."""
         if self.left[0]:
             answer = super().call(service, operation, **given)
-            self.left[0] -= not operation.startswith(READS)
+            self.left[0] -= not operation.startswith(READ_PREFIXES)
             if self.left[0]:
                 return answer
         raise AwsError("killed", where=service, fix="", code="killed")

@@ -7,9 +7,9 @@ from urllib.parse import parse_qsl
 import pytest
 
 from bootstrap.agent.gcp import fetch
-from bootstrap.agent.gcp.doors import GcpDoors
+from bootstrap.agent.gcp.doors import GcpStores
 from bootstrap.agent.gcp.fetch import Google
-from bootstrap.agent.web import Answer, Ask
+from bootstrap.agent.web import Answer, Request
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp.context import node_target
 from tests.simulators.gcp.project import FakeGcp
@@ -18,10 +18,10 @@ from tests.simulators.gcp.server import AnswerLostError
 CANARY = "SWMTKN-1-canary"
 
 
-def doors_of(gcp: FakeGcp, cluster: Cluster, pool: str, monkeypatch: pytest.MonkeyPatch) -> GcpDoors:
+def doors_of(gcp: FakeGcp, cluster: Cluster, pool: str, monkeypatch: pytest.MonkeyPatch) -> GcpStores:
     """The store's calls of the first machine in a pool."""
     store = {key: str(value) for key, value in node_target(cluster).store.items()}
-    return GcpDoors(google_of(gcp, cluster, pool, monkeypatch), store)
+    return GcpStores(google_of(gcp, cluster, pool, monkeypatch), store)
 
 
 def google_of(gcp: FakeGcp, cluster: Cluster, pool: str, monkeypatch: pytest.MonkeyPatch) -> Google:
@@ -29,7 +29,7 @@ def google_of(gcp: FakeGcp, cluster: Cluster, pool: str, monkeypatch: pytest.Mon
     wanted = {"bootstrap-cluster": cluster.name, "bootstrap-pool": pool}
     name = min(one["name"] for one in gcp.machines().values() if wanted.items() <= one["labels"].items())
 
-    def exchange(url: str, ask: Ask, timeout: float = 5.0) -> Answer:
+    def exchange(url: str, ask: Request, timeout: float = 5.0) -> Answer:
         headers = {key.lower(): value for key, value in ask.headers.items()}
         if url == f"http://{name}":
             status, about, body = gcp.metadata_answer(name, ask.path, headers, dict(parse_qsl(ask.query)))

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from bootstrap.model.https import Https
-from bootstrap.providers.background import Watching
+from bootstrap.providers.background import ReportsBackground
 from bootstrap.providers.gcp.identity import policies
 from tests.providers.gcp.runs import Project, gcp_cluster
 from tests.simulators.gcp.roles import grants, permission
@@ -57,7 +57,7 @@ def test_each_machine_is_a_target_once_for_each_backend_service(prod: Project) -
 
     found = sorted((pools[one.instance], one.group, one.state) for one in provider.targets())
 
-    assert isinstance(provider, Watching)
+    assert isinstance(provider, ReportsBackground)
     assert found == [("db", "sql", "unused"), *[("edge", "prod-https", "healthy")] * 2]
     assert provider.setbacks() == []
     roles = [one["role"] for one in policies(PROD)[1]["operator"]["bindings"]]

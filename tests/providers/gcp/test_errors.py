@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.clouds.gcp.errors import AGAIN, explain_error
+from bootstrap.clouds.gcp.errors import RERUN_HINT, explain_error
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.gcp.identity import existing_accounts, wanted_accounts
 from tests.providers.gcp.runs import Project, gcp_cluster
@@ -202,9 +202,9 @@ def test_a_disk_that_the_machine_type_does_not_support_is_reported(
         (403, "SECURITY_POLICY_VIOLATED", "Request is prohibited", "gcp_policy", "ask the administrators"),
         (403, "ACCESS_TOKEN_SCOPE_INSUFFICIENT", "Too few scopes", "gcp_denied", "run `gcloud auth"),
         (403, "CONCURRENT_OPERATIONS_QUOTA_EXCEEDED", "Too many", "gcp_throttled", "Google limits"),
-        (412, "conditionNotMet", "Invalid fingerprint", "gcp_refused", AGAIN),
-        (409, "ABORTED", "There were concurrent policy changes", "gcp_refused", AGAIN),
-        (500, "internalError", "Internal error", "gcp_refused", AGAIN),
+        (412, "conditionNotMet", "Invalid fingerprint", "gcp_refused", RERUN_HINT),
+        (409, "ABORTED", "There were concurrent policy changes", "gcp_refused", RERUN_HINT),
+        (500, "internalError", "Internal error", "gcp_refused", RERUN_HINT),
     ],
 )
 def test_only_an_error_that_passes_is_answered_with_another_run(

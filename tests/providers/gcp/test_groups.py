@@ -22,7 +22,7 @@ from bootstrap.providers.gcp.machines.instances import machine_path, set_metadat
 from bootstrap.providers.gcp.machines.offers import find_offers, quota_of
 from bootstrap.providers.gcp.machines.templates import InstanceTemplate
 from bootstrap.providers.gcp.network.firewall import FirewallRule
-from bootstrap.providers.gcp.runner import LOGINS, SSH_KEYS, add_login
+from bootstrap.providers.gcp.runner import MAX_LOGINS, SSH_KEYS, add_login
 from bootstrap.providers.gcp.state.secrets import wanted_secrets
 from tests.providers.gcp.machine import doors_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
@@ -389,7 +389,7 @@ def test_a_machine_accepts_a_limited_number_of_keys(prod: Project) -> None:
     """Each CI job has a new one. Logins of others stay, and two clients may add their keys at the same time."""
     provider = prod.open(web())
     path = machine_path(provider._context, provider.instances()[0])
-    lines = ["ann:ssh-ed25519 AAAA", *(f"bootstrap:ssh-ed25519 {number}" for number in range(LOGINS))]
+    lines = ["ann:ssh-ed25519 AAAA", *(f"bootstrap:ssh-ed25519 {number}" for number in range(MAX_LOGINS))]
 
     with provider.one_pass():
         metadata = provider.api.get(path)["metadata"]

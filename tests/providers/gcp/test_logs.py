@@ -39,7 +39,7 @@ class Node:
 
 
 def test_lines_are_read_in_pages_and_only_the_cluster_s_log_is_deleted(project, monkeypatch):
-    monkeypatch.setattr(logs, "PAGE", 2)
+    monkeypatch.setattr(logs, "PAGE_SIZE", 2)
     provider, source = project.open(CLUSTER), Source("prod", "shop", "web", "t", "n")
     for name, start in (("prod", 0), ("prod-eu", 10)):
         entries = [Entry(one * 500_000, f"a-{one}", "stdout", str(one)) for one in range(start, start + 5)]
@@ -90,7 +90,7 @@ def most_reads_in_a_minute(project):
 
 
 def test_following_a_busy_service_uses_at_most_half_of_the_project_s_reads(quick, monkeypatch):
-    monkeypatch.setattr(logs, "PAGE", 2)
+    monkeypatch.setattr(logs, "PAGE_SIZE", 2)
     messages = [f"line {one}" for one in range(14)]
     write(quick, messages, age=5)
 
@@ -101,7 +101,7 @@ def test_following_a_busy_service_uses_at_most_half_of_the_project_s_reads(quick
 
 
 def test_a_long_read_stays_below_the_limit(quick, monkeypatch):
-    monkeypatch.setattr(logs, "PAGE", 1)
+    monkeypatch.setattr(logs, "PAGE_SIZE", 1)
     write(quick, messages := [f"line {one}" for one in range(70)], age=5)
 
     assert show(quick) == messages

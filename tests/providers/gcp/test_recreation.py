@@ -118,7 +118,7 @@ def test_up_corrects_the_spot_template_of_an_earlier_release(project: Project, m
 def test_recover_does_not_wait_for_a_machine_in_a_failed_zone(prod: Project, monkeypatch: pytest.MonkeyPatch) -> None:
     """Google accepts the call, and nothing happens. Other commands wait, and then warn."""
     monkeypatch.setattr(instances, "change_members", lambda *_, **__: None)
-    monkeypatch.setattr(instances, "PAUSE", 200.0)
+    monkeypatch.setattr(instances, "POLL_INTERVAL", 200.0)
     old, provider = machine(prod, "web"), prod.open(PROD)
     for phase, warnings in (("RECOVERING", 0), ("FORMED", 1)):
         monkeypatch.setattr(type(provider), "control", lambda _, phase=phase: {"phase": phase})

@@ -10,7 +10,7 @@ from bootstrap.agent.gcp.metadata import GcpMetadata
 from bootstrap.agent.metadata import RESERVE
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.providers.gcp.machines.reserve import LONGEST, preparation_time, read_reserve
+from bootstrap.providers.gcp.machines.reserve import MAX_PREPARATION_TIME, preparation_time, read_reserve
 from tests.providers.gcp.machine import doors_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
 from tests.simulators.gcp.resources import ROOT
@@ -204,7 +204,7 @@ def test_down_deletes_them(prod: Project) -> None:
 
 
 def test_google_limits_the_time_for_the_preparation() -> None:
-    assert (preparation_time(900), preparation_time(7200)) == (900, LONGEST)
+    assert (preparation_time(900), preparation_time(7200)) == (900, MAX_PREPARATION_TIME)
 
 
 def test_suspended_machines_of_a_person_are_no_reserve() -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from bootstrap.agent.protocol.control import parse_control
 from bootstrap.model.cluster import Host, Role
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import SshTarget
 from bootstrap.providers.ssh.state import APPLIED, IDENTITY, PROGRESS, STORE, Facts, HostState
 from bootstrap.remote.runner import Result
 
@@ -18,8 +18,8 @@ KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIN7/xme85Dm/o60FFYrUfR1Zlyvxr0CPmS+Da
 class Answers:
     """A runner that returns `answer(way, argv, stdin)`."""
 
-    answer: Callable[[SshWay, Sequence[str], str], Result]
-    way: SshWay
+    answer: Callable[[SshTarget, Sequence[str], str], Result]
+    way: SshTarget
 
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
         return self.answer(self.way, argv, stdin)
@@ -35,7 +35,7 @@ def seen(machine: str, **files: str) -> str:
 
 def host_state(name: str, machine: str = "", host: Host | None = None, **facts: object) -> HostState:
     """Return a host that responds."""
-    way = SshWay("root", "10.0.0.11", 22, KEY, None)
+    way = SshTarget("root", "10.0.0.11", 22, KEY, None)
     facts["control"] = parse_control(facts.get("control"))
     found = Facts(machine=machine or name, **facts)  # type: ignore[arg-type]
     return HostState(name, "managers", Role.MANAGER, "a", way, host or Host("10.0.0.11"), found)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from bootstrap.errors import BootstrapError
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import SshTarget
 from bootstrap.providers.ssh.state import LOCK
 from bootstrap.remote.runner import Result
 from tests.providers.ssh.answers import seen
@@ -59,7 +59,7 @@ class Managers:
         for manager in managers:
             manager.holder, manager.released = None, self.now
 
-    def runner(self, way: SshWay) -> ManagerRunner:
+    def runner(self, way: SshTarget) -> ManagerRunner:
         """Return a runner for one host."""
         return ManagerRunner(self, self.by_address[way.address])
 

@@ -11,9 +11,9 @@ import pytest
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshBastion, SshSettings
 from bootstrap.model.cluster import Host
-from bootstrap.providers.base import SshWay
-from bootstrap.providers.ssh.access import WayResolver
-from bootstrap.remote.way import Keys
+from bootstrap.providers.base import SshTarget
+from bootstrap.providers.ssh.access import TargetResolver
+from bootstrap.remote.target import LoginKeys
 from tests.providers.ssh.answers import KEY
 
 pytestmark = pytest.mark.process
@@ -29,13 +29,13 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / ".ssh"
 
 
-def way(home: Path, host: Host | str, **settings: object) -> SshWay:
+def way(home: Path, host: Host | str, **settings: object) -> SshTarget:
     """Return how a host is reached with these settings in `ssh:`."""
     given = host if isinstance(host, Host) else Host(host)
-    return WayResolver(SshSettings(**settings), home).resolve(given)  # type: ignore[arg-type]
+    return TargetResolver(SshSettings(**settings), home).resolve(given)  # type: ignore[arg-type]
 
 
-def place(one: SshWay | None) -> tuple[str, str, int]:
+def place(one: SshTarget | None) -> tuple[str, str, int]:
     """Return login name, address and port."""
     assert one is not None
     return one.user, one.address, one.port
@@ -146,15 +146,18 @@ def test_keys_come_from_the_inventory_or_openssh(home: Path) -> None:
     (home / "mine").touch()
 
     agent = str(home.parent / "a.sock")
-    assert way(home, "m1").keys == Keys((home / "other", home / "m1-100%"), only=True, agent=agent)
-    assert (way(home, "m1", key="mine").key, way(home, "m1", key="mine").keys) == (home / "mine", Keys(agent=agent))
-    assert way(home, "m2").keys == Keys()
+    assert way(home, "m1").keys == LoginKeys((home / "other", home / "m1-100%"), only=True, agent=agent)
+    assert (way(home, "m1", key="mine").key, way(home, "m1", key="mine").keys) == (
+        home / "mine",
+        LoginKeys(agent=agent),
+    )
+    assert way(home, "m2").keys == LoginKeys()
 
 
 def test_a_new_host_key_is_stored_only_if_this_is_allowed(home: Path) -> None:
     """It never replaces another key."""
     (home / "config").write_text("Host lab*\n  StrictHostKeyChecking accept-new\n")
-    ways, messages = WayResolver(SshSettings(), home), list[str]()
+    ways, messages = TargetResolver(SshSettings(), home), list[str]()
     lab, other = ways.resolve(Host("lab1")), ways.resolve(Host("m1"))
 
     assert (lab.pins, other.pins) == (home / "known_hosts", None)
@@ -175,7 +178,7 @@ def test_a_new_host_key_is_stored_only_if_this_is_allowed(home: Path) -> None:
 
 def test_ssh_config_is_read_once_per_host(home: Path) -> None:
     (home / "config").write_text(f'Match exec "echo %n >>{home}/asked"\n  User ops\n')
-    ways = WayResolver(SshSettings(), home)
+    ways = TargetResolver(SshSettings(), home)
     hosts = [Host(f"m{number}") for number in range(20)]
 
     ways.prepare([*hosts, *hosts])

@@ -18,11 +18,11 @@ from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Host, Role
 from bootstrap.model.secret import Secret
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import SshTarget
 from bootstrap.providers.control import change
 from bootstrap.providers.ssh.control import FleetStore, create_control
 from bootstrap.providers.ssh.fleet import Fleet
-from bootstrap.providers.ssh.swarm_status import STATUS
+from bootstrap.providers.ssh.swarm_status import STATUS_COMMAND
 from bootstrap.remote.runner import Result
 from tests.fakes.cluster import cluster
 from tests.fakes.report import report
@@ -43,7 +43,7 @@ class World:
         self.commands: list[str] = []
         self.outside, self.old = set[str](), {"uid": "u1", "phase": "FORMED", "old": True}
 
-    def run(self, way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def run(self, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         """Answer the facts script, the creation of a file, and the agent."""
         if way.address in self.dead:
             raise BootstrapError("no ssh connection", where=way.address, code="unreachable")
@@ -63,7 +63,7 @@ class World:
             known = {name.removesuffix(".json").replace(".", "_"): text for name, text in self.files.items()}
         return Result(0, seen(f"m{way.address}", **known))
 
-    def _agent(self, way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def _agent(self, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         self.commands.append("swap" if "--swap" in argv else "read")
         if way.address in self.outside:
             refusal = {"error": {"code": "not_manager", "what": "only managers change what was published"}}
@@ -132,7 +132,7 @@ def test_the_first_change_needs_no_second_question(fleet: Fleet, world: World) -
     world.formed, store = {"uid": "u1", "phase": "FORMED"}, FleetStore(fleet)
     with fleet.one_pass():
         first = fleet.inspect().managers[0]
-    assert fleet.member_runner(first.way).run(STATUS).code == 0
+    assert fleet.member_runner(first.way).run(STATUS_COMMAND).code == 0
 
     assert store.read() == (parse_control(world.formed), 10)
     assert world.commands == ["look"] * 3
@@ -146,14 +146,14 @@ def test_a_status_without_the_control_object_does_not_replace_it(
     """A busy manager reports this if its engine did not return the object in time."""
     world.formed = {"uid": "u1", "phase": "FORMED"}
 
-    def run(way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def run(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         busy = report({}, control=None, generation=NO_GENERATION)
         return Result(0, json.dumps(busy)) if "status" in argv else world.run(way, argv, stdin)
 
     monkeypatch.setattr(fleet, "runner", partial(Answers, run))
     with fleet.one_pass():
         first = fleet.inspect().managers[0]
-    fleet.member_runner(first.way).run(STATUS)
+    fleet.member_runner(first.way).run(STATUS_COMMAND)
 
     assert FleetStore(fleet).read() == (parse_control(world.formed), 10)
 
@@ -163,14 +163,14 @@ def test_a_slow_answer_is_not_asked_for_twice(fleet: Fleet, world: World, monkey
     now, run = [0.0], world.run
     monkeypatch.setattr(fleet, "_clock", lambda: now[0])
 
-    def slow(way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def slow(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         now[0] += 5 * ("status" in argv)
         return run(way, argv, stdin)
 
     monkeypatch.setattr(fleet, "runner", partial(Answers, slow))
     for _ in range(2):
         with fleet.one_pass():
-            assert fleet.member_runner(fleet.inspect().managers[0].way).run(STATUS).code == 0
+            assert fleet.member_runner(fleet.inspect().managers[0].way).run(STATUS_COMMAND).code == 0
 
     assert (world.commands, now) == (["look"] * 3, [5.0])
     now[0] += 1.5
@@ -183,11 +183,11 @@ def test_another_command_may_change_the_swarm(fleet: Fleet, world: World) -> Non
     world.formed = {"uid": "u1", "phase": "FORMED"}
     with fleet.one_pass():
         runner = fleet.member_runner(fleet.inspect().managers[0].way)
-        assert '"generation": 10' in runner.run(STATUS).stdout
+        assert '"generation": 10' in runner.run(STATUS_COMMAND).stdout
         world.index = 11
-        assert '"generation": 10' in runner.run(STATUS).stdout
+        assert '"generation": 10' in runner.run(STATUS_COMMAND).stdout
         runner.run(["true"])
-        assert '"generation": 11' in runner.run(STATUS).stdout
+        assert '"generation": 11' in runner.run(STATUS_COMMAND).stdout
 
 
 def test_a_stale_write_is_an_error_and_the_next_inspection_is_new(fleet: Fleet, world: World) -> None:
@@ -229,7 +229,7 @@ def test_the_swarm_is_asked_again_after_the_question_for_the_sudo_password(
 ) -> None:
     world.formed = {"uid": "u1", "phase": "FORMED"}
 
-    def answer(password: Secret | None, way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def answer(password: Secret | None, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if password is None:
             raise BootstrapError("sudo: a password is required", where=way.address, code="not_root")
         return world.run(way, argv, stdin)
@@ -240,7 +240,7 @@ def test_the_swarm_is_asked_again_after_the_question_for_the_sudo_password(
 
     with fleet.one_pass():
         first = fleet.inspect().managers[0]
-        assert fleet.member_runner(first.way).run(STATUS).code == 0
+        assert fleet.member_runner(first.way).run(STATUS_COMMAND).code == 0
 
 
 def test_a_wrong_sudo_password_is_tried_only_once_on_a_host(
@@ -249,7 +249,7 @@ def test_a_wrong_sudo_password_is_tried_only_once_on_a_host(
     """More attempts can lock the account."""
     fleet.password, used = Secret("open sesame"), list[str]()
 
-    def runner(way: SshWay) -> Answers:
+    def runner(way: SshTarget) -> Answers:
         used.append(way.address)
         return Answers(world.run, way)
 
@@ -266,7 +266,7 @@ def test_the_swarm_is_not_asked_through_a_manager_that_did_not_respond(
 ) -> None:
     world.dead, asked = {ADDRESSES[0]}, list[str]()
 
-    def run(way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def run(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         asked.extend([way.address] * ("status" in argv))
         return world.run(way, argv, stdin)
 
@@ -274,7 +274,7 @@ def test_the_swarm_is_not_asked_through_a_manager_that_did_not_respond(
     for _ in range(2):
         with fleet.one_pass():
             second = fleet.inspect(fresh=True).managers[1]
-    assert fleet.member_runner(second.way).run(STATUS).code == 0
+    assert fleet.member_runner(second.way).run(STATUS_COMMAND).code == 0
 
     assert asked == list(ADDRESSES[:2])
 
@@ -286,19 +286,19 @@ def test_an_answer_from_the_time_of_a_change_is_not_reused(
     world.formed = {"stack": "old"}
     first = fleet.inspect().managers[0]
 
-    def run(way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def run(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if argv != ["deploy"]:
             return world.run(way, argv, stdin)
         with fleet.one_pass():
             fleet.inspect(fresh=True)
-            assert fleet.member_runner(first.way).run(STATUS).code == 0
+            assert fleet.member_runner(first.way).run(STATUS_COMMAND).code == 0
         world.formed = {"stack": "new"}
         return Result(0)
 
     monkeypatch.setattr(fleet, "runner", partial(Answers, run))
     fleet.member_runner(first.way).run(["deploy"])
 
-    assert json.loads(fleet.member_runner(first.way).run(STATUS).stdout)["control"]["stack"] == "new"
+    assert json.loads(fleet.member_runner(first.way).run(STATUS_COMMAND).stdout)["control"]["stack"] == "new"
 
 
 def test_workers_are_only_skipped_if_a_manager_knows_the_cluster(fleet: Fleet, world: World) -> None:
@@ -322,7 +322,7 @@ def test_a_manager_that_has_moved_to_another_cluster_is_not_asked(
     world.formed = {"uid": "u1", "phase": "FORMED"}
     theirs = json.dumps({"index": 99, "control": {"uid": "u2", "phase": "FORMED"}})
 
-    def run(way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def run(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if way.address != ADDRESSES[2]:
             return world.run(way, argv, stdin)
         assert "control" not in argv

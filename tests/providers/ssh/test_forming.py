@@ -15,7 +15,7 @@ import pytest
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Host, Size
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import SshTarget
 from bootstrap.providers.ssh import host
 from bootstrap.providers.ssh.fleet import Fleet
 from bootstrap.providers.ssh.provider import SshProvider
@@ -35,7 +35,7 @@ class Hosts:
         self.error, self.control = error, dict[str, Any]()
         self.prepared, self.joined = list[str](), dict[str, str]()
 
-    def answer(self, way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def answer(self, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         """Answer one command."""
         if argv[-1].startswith("control."):
             self.control = json.loads(stdin)
@@ -52,7 +52,7 @@ class Hosts:
             return Result(0, f"{seen(f'm{way.address}')}runs docker\nengine {json.dumps(ENGINE)}\n{network}")
         return Result(0, "{}")
 
-    def _create_swarm(self, way: SshWay) -> Result:
+    def _create_swarm(self, way: SshTarget) -> Result:
         assert (way.address, self.control["founder"]) == (FOUNDER, f"m{FOUNDER}")
         if self.error:
             return Result(1, json.dumps({"error": {"what": self.error, "code": "unlock_key"}}))
@@ -64,7 +64,7 @@ class Hosts:
 def form(hosts: Hosts, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> dict[str, BaseException | None]:
     """Create the control object, then all hosts at the same time. Returns the error of each host, by address."""
     monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.setattr(host, "HEAD_START", 60.0)  # the end of the founding ends this
+    monkeypatch.setattr(host, "HEAD_START_DELAY", 60.0)  # the end of the founding ends this
     found = cluster(pool("web", Size(1, 1, 1)), settings=SshSettings())
     managers = replace(found.managers, hosts=tuple(map(Host, (FOUNDER, *OTHERS[:2]))))
     spec = replace(found, managers=managers, pools=(replace(found.pools[0], hosts=(Host(OTHERS[2]),)),))

@@ -20,7 +20,7 @@ from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.ssh import host
 from bootstrap.providers.ssh.control import SshControl
-from bootstrap.providers.ssh.scripts import DOWN, FORGET, LEAVE, PREPARE, REVIVE
+from bootstrap.providers.ssh.scripts import EXIT_ENGINE_DOWN, FORGET, LEAVE, PREPARE, REVIVE
 from bootstrap.providers.ssh.state import Facts, FleetState
 from bootstrap.remote.runner import Result
 from tests.fakes.cluster import cluster
@@ -68,7 +68,7 @@ class Engine:
             return Result(0 if self.agent else 1, "", "")
         if script == REVIVE:
             self.answers = self.good
-            return Result(0 if self.good else DOWN, "", "")
+            return Result(0 if self.good else EXIT_ENGINE_DOWN, "", "")
         if script == LEAVE:
             self.ours = False
             return Result(0, "", "")

@@ -18,10 +18,10 @@ import pytest
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Host
-from bootstrap.providers.base import LockInfo, SshWay
+from bootstrap.providers.base import LockInfo, SshTarget
 from bootstrap.providers.ssh import lock
 from bootstrap.providers.ssh.fleet import Fleet
-from bootstrap.providers.ssh.lock import Beat
+from bootstrap.providers.ssh.lock import Heartbeat
 from bootstrap.providers.ssh.provider import SshProvider
 from bootstrap.providers.ssh.state import STORE
 from tests.fakes.cluster import cluster
@@ -148,7 +148,7 @@ def test_most_managers_of_the_cluster_must_keep_the_lock(
     fleet.cluster = replace(fleet.cluster, managers=replace(fleet.cluster.managers, hosts=every, size=size))
     clocks = [[0.0] for _ in ADDRESSES]
     left = iter(clocks)
-    monkeypatch.setattr(lock, "Beat", lambda send, _: Beat(send, partial(itemgetter(0), next(left))))
+    monkeypatch.setattr(lock, "Heartbeat", lambda send, _: Heartbeat(send, partial(itemgetter(0), next(left))))
 
     with locked():
         fleet.guard()
@@ -171,7 +171,7 @@ def test_the_lock_of_a_manager_that_was_rebooted_is_taken_again(
     fleet: Fleet, managers: Managers, locked: Lock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """So all managers can be rebooted one after the other."""
-    monkeypatch.setattr(lock, "BEAT", 0.001)
+    monkeypatch.setattr(lock, "BEAT_INTERVAL", 0.001)
     pause = threading.Event()
     with locked() as info:
         for address in ADDRESSES:
@@ -210,7 +210,7 @@ def test_the_end_of_a_run_waits_only_once_for_managers_that_stopped_responding(
     monkeypatch.setattr(Script, "wait", wait)
     with locked():
         before = managers.now
-    assert managers.now == before + lock.RELEASE
+    assert managers.now == before + lock.RELEASE_TIMEOUT
 
 
 def test_each_manager_can_report_that_another_run_has_just_ended(
@@ -220,7 +220,7 @@ def test_each_manager_can_report_that_another_run_has_just_ended(
     managers.by_address[ADDRESSES[1]].released = managers.now
     reporter, asked, reported = list[int](), Counter[int](), threading.Event()
 
-    def runner(way: SshWay) -> ManagerRunner:
+    def runner(way: SshTarget) -> ManagerRunner:
         if way.address == ADDRESSES[1]:
             reporter.append(threading.get_ident())
         return managers.runner(way)
@@ -348,14 +348,14 @@ def test_the_time_of_the_release_does_not_depend_on_the_language(
 
 def test_a_lock_that_was_lost_stays_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     """After an hour of sleep, another run may have had the lock, even if the connection still accepts data."""
-    monkeypatch.setattr(lock, "BEAT", 0.01)
+    monkeypatch.setattr(lock, "BEAT_INTERVAL", 0.01)
     now, sent = [0.0], list[float]()
 
     def send() -> None:
         sent.append(now[0])
         now[0] += 20 if len(sent) < 3 else 3600
 
-    beat = Beat(send, lambda: now[0])
+    beat = Heartbeat(send, lambda: now[0])
     beat.live(threading.Event())
 
     assert sent == [0, 20, 40]
@@ -368,7 +368,7 @@ def test_a_heartbeat_without_an_answer_does_not_count() -> None:
     def send() -> None:
         raise EOFError
 
-    beat = Beat(send, lambda: now[0])
+    beat = Heartbeat(send, lambda: now[0])
     end = threading.Event()
     thread = threading.Thread(target=beat.live, args=(end,))
     thread.start()

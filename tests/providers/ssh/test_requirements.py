@@ -13,7 +13,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshNetwork, SshSettings
 from bootstrap.model.cluster import Host
 from bootstrap.model.finding import Outcome
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import SshTarget
 from bootstrap.providers.ssh.requirements import (
     advertised_address,
     check_engine_settings,
@@ -131,7 +131,7 @@ def ranged(cidr: str) -> SshSettings:
 def test_the_ssh_address_is_used_if_the_host_has_it() -> None:
     """With a host name or behind NAT, the host's only address is used."""
     elsewhere = replace(
-        host_state("m1", addresses=("172.16.0.9/24",)), way=SshWay("root", "m1.example.com", 22, KEY, None)
+        host_state("m1", addresses=("172.16.0.9/24",)), way=SshTarget("root", "m1.example.com", 22, KEY, None)
     )
 
     assert advertised_address(SshSettings(), host_state("m1", addresses=TWO)) == "10.0.0.11"
@@ -147,9 +147,9 @@ def test_the_network_range_and_the_hosts_own_setting_select_the_address() -> Non
 
 def test_a_bridge_address_is_used_if_it_is_selected_or_the_only_one() -> None:
     bridge, one = ("10.9.0.1/24",), ("172.16.0.9/24",)
-    named = SshWay("root", "m1.example.com", 22, KEY, None)
+    named = SshTarget("root", "m1.example.com", 22, KEY, None)
 
-    def address(settings: SshSettings, way: SshWay = named, host: Host | None = None, **facts: object) -> str:
+    def address(settings: SshSettings, way: SshTarget = named, host: Host | None = None, **facts: object) -> str:
         return advertised_address(settings, replace(host_state("m1", host=host, bridges=bridge, **facts), way=way))
 
     assert address(ranged("10.9.0.0/24"), addresses=one) == "10.9.0.1"
@@ -174,7 +174,10 @@ def test_a_member_keeps_its_address_when_it_gets_more() -> None:
 @pytest.mark.parametrize(
     ("settings", "one"),
     [
-        (SshSettings(), replace(host_state("m1", addresses=TWO), way=SshWay("root", "m1.example.com", 22, KEY, None))),
+        (
+            SshSettings(),
+            replace(host_state("m1", addresses=TWO), way=SshTarget("root", "m1.example.com", 22, KEY, None)),
+        ),
         (ranged("10.9.0.0/16"), host_state("m1", addresses=TWO)),
         (ranged("0.0.0.0/0"), host_state("m1", addresses=TWO)),
         (SshSettings(), host_state("m1", host=Host("10.0.0.11", advertise="10.0.0.12"), addresses=TWO)),
@@ -191,6 +194,6 @@ def test_an_unclear_address_is_an_error(settings: SshSettings, one: HostState) -
 
 
 def test_a_host_without_an_ipv4_address_is_an_error() -> None:
-    named = replace(host_state("m1"), way=SshWay("root", "2001:db8::11", 22, KEY, None))
+    named = replace(host_state("m1"), way=SshTarget("root", "2001:db8::11", 22, KEY, None))
     with pytest.raises(BootstrapError, match="no IPv4 address"):
         advertised_address(SshSettings(), named)

@@ -16,7 +16,7 @@ from bootstrap.agent.protocol.control import parse_control
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Cluster, Host, Size
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import SshTarget
 from bootstrap.providers.ssh import restoration
 from bootstrap.providers.ssh.fleet import Fleet
 from bootstrap.providers.ssh.provider import SshProvider
@@ -39,7 +39,7 @@ class Hosts:
         self.uid, self.admitted, self.recorded = "u1", list[dict[str, Any]](), list[str]()
         self.swarm: dict[str, Any] = {}
 
-    def run(self, way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def run(self, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if "invite" in argv:
             return Result(0, json.dumps({"control": {"phase": "FORMED"}, "token": "t", "nodes": []}))
         if "record-machine" in argv:
@@ -58,7 +58,7 @@ class Hosts:
             return Result(0, self._seen(way, **known, **(copy if argv[-1] == "manager" else {})))
         return Result(0, self._seen(way, **self.files.get(way.address, {})))
 
-    def answer(self, way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def answer(self, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         """The same, with the commands that read and change the control object in the swarm."""
         if "control" not in argv:
             return self.run(way, argv, stdin)
@@ -68,7 +68,7 @@ class Hosts:
             self.swarm = {"control": json.loads(stdin)["control"], "generation": self.swarm["generation"] + 1}
         return Result(0, json.dumps(self.swarm))
 
-    def _seen(self, way: SshWay, **files: str) -> str:
+    def _seen(self, way: SshTarget, **files: str) -> str:
         return f"{seen(f'm{way.address}', **files)}2: eth0    inet {way.address}/24 brd 10.0.0.255 scope global eth0\n"
 
 
@@ -158,7 +158,7 @@ def test_new_managers_may_lack_the_folder_for_backups(
     folder = tmp_path / "it's backups"
     one = SshProvider(replace(spec, backup=replace(spec.backup, folder=str(folder))), pytest.fail, fleet)
 
-    def answer(way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def answer(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if str(folder) not in argv[-1]:
             return hosts.run(way, argv, stdin)
         done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)

@@ -18,8 +18,8 @@ from bootstrap.cli.commands.up import up
 from bootstrap.cli.run import Run
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
-from bootstrap.providers.base import LockInfo, SshWay
-from bootstrap.providers.ssh.fleet import UNTOUCHED, Fleet
+from bootstrap.providers.base import LockInfo, SshTarget
+from bootstrap.providers.ssh.fleet import WORKER_FACTS_TTL, Fleet
 from bootstrap.providers.ssh.state import STORE
 from bootstrap.remote.runner import Result, Runner
 from bootstrap.remote.ssh import SshRunner
@@ -114,7 +114,9 @@ def session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
     monkeypatch.setenv("HOME", str(tmp_path))
     opened: Any = ssh_scale.open_cluster(tmp_path, SIZE)
     monkeypatch.setattr(opened.provider.fleet, "_clock", lambda: 0.0)  # on a busy machine, a state could be too old
-    monkeypatch.setattr("bootstrap.providers.ssh.fleet.SOON", 60.0)  # likewise, an answer could be too late
+    monkeypatch.setattr(
+        "bootstrap.providers.ssh.fleet.ONE_MANAGER_TIMEOUT", 60.0
+    )  # likewise, an answer could be too late
     return opened
 
 
@@ -127,7 +129,7 @@ def count(session: Session, *rounds: set[str]) -> Rounds:
         Rounds(*rounds),
     )
 
-    def found(way: SshWay) -> CountedRunner:
+    def found(way: SshTarget) -> CountedRunner:
         return CountedRunner(runner(way), names[way.address], counted)
 
     fleet.runner = found
@@ -197,7 +199,7 @@ def test_a_manager_that_did_not_respond_is_not_asked_first(session: Session) -> 
     fleet: Any = session.provider.fleet  # type: ignore[attr-defined] # only ssh has it
     runner = fleet.runner
 
-    def answer(way: SshWay, argv: Sequence[str], stdin: str) -> Result:
+    def answer(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if way.address == ssh_scale.address(0):
             raise BootstrapError("no ssh connection", where=way.address, code="unreachable")
         found: Result = runner(way).run(argv, stdin=stdin)
@@ -260,7 +262,7 @@ def test_after_a_join_workers_are_asked_if_their_state_may_be_outdated(
 
     fleet.forget(workers=False)
     if reason == "time":
-        fleet._clock = lambda: UNTOUCHED
+        fleet._clock = lambda: WORKER_FACTS_TTL
     elif reason == "another change":
         fleet.forget()
     else:

@@ -13,9 +13,9 @@ import pytest
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Host
-from bootstrap.providers.ssh.access import WayResolver
+from bootstrap.providers.ssh.access import TargetResolver
 from bootstrap.remote.connections import Connections
-from bootstrap.remote.openssh import terminal
+from bootstrap.remote.openssh import run_on_terminal
 from tests.remote.sshd import Sshd, make_key
 
 pytestmark = pytest.mark.process
@@ -48,7 +48,7 @@ class Home:
     def answers(self) -> bool:
         """Return whether our client can log in."""
         connections = Connections()
-        return connections.connect(WayResolver(SshSettings(), self.folder).resolve(Host("m1"))).is_connected
+        return connections.connect(TargetResolver(SshSettings(), self.folder).resolve(Host("m1"))).is_connected
 
 
 @pytest.fixture
@@ -105,8 +105,8 @@ def test_a_proxy_commands_ssh_reads_the_same_configuration(home: Home, command: 
 
     assert home.answers()
     assert home.gate.logins() == 1
-    way = WayResolver(SshSettings(), home.folder).resolve(Host("m1"))
-    assert terminal("m1", way, ["env", "-u", "LC_ALL", "sh", "-c", "exit 7"]) == 7
+    way = TargetResolver(SshSettings(), home.folder).resolve(Host("m1"))
+    assert run_on_terminal("m1", way, ["env", "-u", "LC_ALL", "sh", "-c", "exit 7"]) == 7
     assert home.gate.logins() == 2
 
 

@@ -21,9 +21,9 @@ from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Host
 from bootstrap.model.resource import Plan
-from bootstrap.providers.base import SshWay
+from bootstrap.providers.base import SshTarget
 from bootstrap.providers.ssh.fleet import Fleet
-from bootstrap.providers.ssh.state import PROGRESS, SCRIPT, Facts, combine, find_removed, read_facts
+from bootstrap.providers.ssh.state import FACTS_SCRIPT, PROGRESS, Facts, combine, find_removed, read_facts
 from bootstrap.remote.runner import Result
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import cluster, pool
@@ -96,7 +96,7 @@ def test_only_a_young_engine_is_checked(tmp_path: Path, age, state, restarts, ru
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     systemctl = f"systemctl() {{ printf 'NRestarts={restarts}\\nActiveState={state}\\n'; }}\n"
-    script = re.sub(r"/(run|proc)\b", rf"{tmp_path}/\1", SCRIPT[: SCRIPT.index("role=$1")])
+    script = re.sub(r"/(run|proc)\b", rf"{tmp_path}/\1", FACTS_SCRIPT[: FACTS_SCRIPT.index("role=$1")])
 
     assert Shell().run(["sh", "-c", systemctl + script]).stdout == "runs docker\n" * runs
 
@@ -127,7 +127,7 @@ def test_an_engine_that_is_starting_is_asked_for_its_swarm(tmp_path: Path, monke
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    script = re.sub(r"/(run|var/lib|etc)/(bootstrap|docker)", rf"{tmp_path}/\2", SCRIPT)
+    script = re.sub(r"/(run|var/lib|etc)/(bootstrap|docker)", rf"{tmp_path}/\2", FACTS_SCRIPT)
 
     output = Shell().run(["sh", "-c", script, "sh", "worker"]).stdout
 
@@ -150,7 +150,7 @@ def test_a_host_that_has_just_left_the_swarm_is_no_member(tmp_path: Path, files:
     for name in ("bootstrap/applied", *files):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).mkdir() if name.endswith("/") else (tmp_path / name).touch()
-    script = re.sub(r"/(run|var/lib|etc)/(bootstrap|docker)", rf"{tmp_path}/\2", SCRIPT)
+    script = re.sub(r"/(run|var/lib|etc)/(bootstrap|docker)", rf"{tmp_path}/\2", FACTS_SCRIPT)
 
     output = Shell().run(["sh", "-c", script, "sh", "worker"]).stdout
 
@@ -225,10 +225,10 @@ def test_the_last_manager_is_found_through_a_worker(
     spec = replace(spec, managers=replace(spec.managers, hosts=(Host(NEW, name="new"),)))
     control = {"uid": "u1", "phase": "FORMED", "machines": MACHINES}
 
-    def answer(way: SshWay, argv: Sequence[str], _stdin: str) -> Result:
+    def answer(way: SshTarget, argv: Sequence[str], _stdin: str) -> Result:
         return Result(0, output(way, argv[-1]))
 
-    def output(way: SshWay, role: str) -> str:
+    def output(way: SshTarget, role: str) -> str:
         if way.address == OLD and not answers:
             raise BootstrapError("no ssh connection", where=way.address, code="unreachable")
         if way.address == OLD:
@@ -257,7 +257,7 @@ def test_a_frozen_host_does_not_take_most_of_a_wait(
     spec = cluster(settings=SshSettings())
     spec = replace(spec, managers=replace(spec.managers, hosts=(Host(NEW),)))
 
-    def answer(way: SshWay, _argv: Sequence[str], _stdin: str) -> Result:
+    def answer(way: SshTarget, _argv: Sequence[str], _stdin: str) -> Result:
         asked.append(clock.now())
         clock.sleep(took)
         raise BootstrapError("no ssh connection", where=way.address, code="unreachable")
@@ -278,7 +278,7 @@ def test_an_interruption_does_not_wait_for_a_host_that_hangs(monkeypatch: pytest
     spec = cluster(settings=SshSettings())
     spec = replace(spec, managers=replace(spec.managers, hosts=(Host(OLD), Host(NEW))))
 
-    def answer(way: SshWay, _argv: Sequence[str], _stdin: str) -> Result:
+    def answer(way: SshTarget, _argv: Sequence[str], _stdin: str) -> Result:
         if way.address == OLD:
             assert hangs.wait(10)
             raise KeyboardInterrupt

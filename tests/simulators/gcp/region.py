@@ -102,7 +102,7 @@ def standing(record: FabricRecord, region: str, zones: str) -> Iterator[int]:
     gcp = FakeGcp(region=region, zones=zones, clock=WallClock())
     gcp.resources.pace = PACE
     gcp.disks.contents = DiskFiles(record.cluster)
-    gcp.instances.boots, gcp.instances.stops, gcp.instances.first = 1.0, 90.0, host.FIRST
+    gcp.instances.boots, gcp.instances.stops, gcp.instances.first = 1.0, 90.0, host.FIRST_HOST_NUMBER
     replace_services(record, services(gcp, folder / "endpoints.pem"))
     (folder / "endpoints.pem").unlink()  # read once
     server = Server(Desk(gcp))

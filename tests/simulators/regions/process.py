@@ -102,7 +102,7 @@ def main(standing: Standing, uid: str, arguments: Sequence[str]) -> None:
     cluster, region, zones, cidr = arguments
     ended = _watch_for_end()
     if cidr:
-        network.RANGES, network.SIZE = (IPv4Network(cidr),), IPv4Network(cidr).prefixlen
+        network.RANGES, network.PREFIX_LENGTH = (IPv4Network(cidr),), IPv4Network(cidr).prefixlen
     image.ensure(IMAGE, _log)
     sysctl.raise_limits(HOSTS, _log)
     record = fabric.create(cluster, uid)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.errors import BootstrapError
-from bootstrap.inventory.providers.aws import SSH, entrance
+from bootstrap.inventory.providers.aws import SSH_PORT, entrance
 from bootstrap.inventory.schema.value_types import is_public_key
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, Role
 from bootstrap.providers.aws.context import AwsContext, settings_of, tags_of
@@ -17,15 +17,15 @@ from bootstrap.providers.aws.machines.instances import find_machines
 from bootstrap.providers.aws.network import has_public_address
 from bootstrap.providers.aws.runner import SsmRunner, terminal, upload_input
 from bootstrap.providers.aws.state.store import cluster_bucket
-from bootstrap.providers.base import Instance, SshWay
+from bootstrap.providers.base import Instance, SshTarget
 from bootstrap.providers.cloud import Access, SshConnections
 from bootstrap.providers.fleet import Machine
 
-LOGINS = {"ubuntu": "ubuntu", "debian": "admin", "al2023": "ec2-user"}  # by the first part of the image's name
-TAG = "bootstrap:ssh"
-KINDS = ("ssh-ed25519", "ecdsa-sha2-nistp256")  # in order of preference; an RSA key is too long for a tag
-BOOT = 900  # seconds after which the keys must be on the console
-_PRINTED = re.compile(r"-----BEGIN SSH HOST KEY KEYS-----(.*?)-----END SSH HOST KEY KEYS-----", re.DOTALL)
+LOGIN_USERS = {"ubuntu": "ubuntu", "debian": "admin", "al2023": "ec2-user"}  # by the first part of the image's name
+HOST_KEY_TAG = "bootstrap:ssh"
+KEY_TYPES = ("ssh-ed25519", "ecdsa-sha2-nistp256")  # in order of preference; an RSA key is too long for a tag
+HOST_KEY_TIMEOUT = 900  # seconds after which the keys must be on the console
+_HOST_KEY_BLOCK = re.compile(r"-----BEGIN SSH HOST KEY KEYS-----(.*?)-----END SSH HOST KEY KEYS-----", re.DOTALL)
 
 
 def open_access(
@@ -53,7 +53,7 @@ class SsmAccess:
         runner.start(argv, timeout)
         return runner
 
-    def way(self, instance: Instance) -> SshWay:
+    def way(self, instance: Instance) -> SshTarget:
         """Always a BootstrapError, since there is no ssh."""
         fix = f"use `bootstrap ssh {self.cluster.file} {instance.hostname}`"
         raise BootstrapError(
@@ -74,7 +74,7 @@ class SshAccess(SshConnections[AwsContext]):
 
     patience = 2.0
 
-    def way(self, instance: Instance) -> SshWay:
+    def way(self, instance: Instance) -> SshTarget:
         """The SSH connection to that machine, opened if necessary. BootstrapError if that fails."""
         if known := self._open_way(instance.id):
             return known
@@ -86,22 +86,24 @@ class SshAccess(SshConnections[AwsContext]):
             raise BootstrapError("the machine is not running", where=instance.hostname, fix=fix, code="host_off")
         return self._connect(context, machines[instance.id], list(machines.values()))
 
-    def _connect(self, context: AwsContext, machine: Machine, machines: Sequence[Machine]) -> SshWay:
+    def _connect(self, context: AwsContext, machine: Machine, machines: Sequence[Machine]) -> SshTarget:
         user, key = saved_host_key(machine) or (self._login(machine), console_host_key(context.aws, machine))
         public = machine.raw.get("PublicIpAddress") if self._entrance(machine) == "public" else None
         jump = None if self._entrance(machine) else self._find_jump_host(context, machines)
-        way = SshWay(user, str(public or machine.instance.address), SSH, key, None, jump)
+        way = SshTarget(user, str(public or machine.instance.address), SSH_PORT, key, None, jump)
         try:
             self.connections.connect(way)
         except BootstrapError as error:
             if error.code == "host_key":
-                error.fix = f"only if you have changed the host key yourself, write it into the instance's tag {TAG}"
+                error.fix = (
+                    f"only if you have changed the host key yourself, write it into the instance's tag {HOST_KEY_TAG}"
+                )
             raise
         self.ways[machine.instance.id] = way
         save_host_key(context.aws, machine, user, key)
         return way
 
-    def _find_jump_host(self, context: AwsContext, machines: Sequence[Machine]) -> SshWay:
+    def _find_jump_host(self, context: AwsContext, machines: Sequence[Machine]) -> SshTarget:
         """The connection to a machine that accepts ssh from outside and responds. It serves as jump host."""
         entrances = [machine for machine in machines if self._entrance(machine)]
         errors = []
@@ -126,7 +128,7 @@ class SshAccess(SshConnections[AwsContext]):
 
     def _login(self, machine: Machine) -> str:
         image = self._pool(machine).image or ""
-        known = (user for family, user in LOGINS.items() if image.startswith(family))
+        known = (user for family, user in LOGIN_USERS.items() if image.startswith(family))
         return next(known, settings_of(self.cluster).user or "root")
 
     def _pool(self, machine: Machine) -> Pool:
@@ -135,7 +137,7 @@ class SshAccess(SshConnections[AwsContext]):
 
 def saved_host_key(machine: Machine) -> tuple[str, str] | None:
     """(login user, host key) from the instance's tag; None before the first login."""
-    user, _, key = tags_of(machine.raw).get(TAG, "").partition(" ")
+    user, _, key = tags_of(machine.raw).get(HOST_KEY_TAG, "").partition(" ")
     return (user, key) if is_public_key(key) else None
 
 
@@ -143,7 +145,7 @@ def save_host_key(aws: Aws, machine: Machine, user: str, key: str) -> None:
     """Write the tag. Without permission, or after the lock was lost, the key is read from the console next time."""
     if saved_host_key(machine) != (user, key):
         with suppress(BootstrapError):
-            tags = [{"Key": TAG, "Value": f"{user} {key}"}]
+            tags = [{"Key": HOST_KEY_TAG, "Value": f"{user} {key}"}]
             aws.call("ec2", "create_tags", Resources=[machine.instance.id], Tags=tags)
 
 
@@ -152,17 +154,17 @@ def console_host_key(aws: Aws, machine: Machine) -> str:
 
     Only the first block counts, since programs on the machine can write to the console later.
     """
-    block = _PRINTED.search(_console(aws, machine.instance.id))
+    block = _HOST_KEY_BLOCK.search(_console(aws, machine.instance.id))
     lines = [line.split()[:2] for line in block[1].splitlines() if is_public_key(line)] if block else []
     keys = dict(lines)
-    for kind in KINDS:
+    for kind in KEY_TYPES:
         if kind in keys:
             return f"{kind} {keys[kind]}"
-    if machine.instance.age < BOOT:
+    if machine.instance.age < HOST_KEY_TIMEOUT:
         what, fix = "its host key is not on its console yet", "it is still booting; wait a few minutes"
     else:
         what = "its host key is not on its console any more, and there was no login before"
-        fix = f"replace the machine, or verify its key and write `USER TYPE BASE64` into its tag {TAG}"
+        fix = f"replace the machine, or verify its key and write `USER TYPE BASE64` into its tag {HOST_KEY_TAG}"
     raise BootstrapError(what, where=machine.instance.hostname, fix=fix, code="no_host_key")
 
 

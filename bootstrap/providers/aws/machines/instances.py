@@ -34,9 +34,9 @@ from bootstrap.providers.base import Instance
 from bootstrap.providers.fleet import REPLACE, Machine
 
 STATES = {"pending": "pending", "running": "running", "stopping": "stopped", "stopped": "stopped"}
-HOOK_DELAY = 180.0  # seconds until a group has deregistered a machine and started its hook
-PAUSE = 2.0  # seconds between attempts
-LAUNCH = 300.0  # seconds until a group has finished the launch of a machine
+HOOK_START_TIMEOUT = 180.0  # seconds until a group has deregistered a machine and started its hook
+POLL_INTERVAL = 2.0  # seconds between attempts
+LAUNCH_TIMEOUT = 300.0  # seconds until a group has finished the launch of a machine
 
 
 def find_machines(context: AwsContext) -> list[Machine]:
@@ -132,9 +132,9 @@ class AwsHost(fleet.GroupHost):
 
     def delete(self) -> None:
         """Terminate it. Its group replaces it or shrinks. The node has left the swarm before, so it is not drained."""
-        self.context.retry(self._terminate, lambda error: error.reason == BUSY, LAUNCH)
+        self.context.retry(self._terminate, lambda error: error.reason == BUSY, LAUNCH_TIMEOUT)
         with suppress(BootstrapError):  # then the leader completes the hook, or it times out
-            self.context.wait_for(self.name, self._release, HOOK_DELAY, PAUSE)
+            self.context.wait_for(self.name, self._release, HOOK_START_TIMEOUT, POLL_INTERVAL)
 
     def _terminate(self) -> None:
         """Let its group terminate it. Raises AwsError while the group is still launching it, which AWS does not cancel."""

@@ -31,7 +31,12 @@ from bootstrap.providers.aws.context import (
     settings_of,
     tags_of,
 )
-from bootstrap.providers.aws.machines.monitoring import MONTHLY, find_unmonitored, needs_monitoring, set_monitoring
+from bootstrap.providers.aws.machines.monitoring import (
+    MONTHLY_PRICE,
+    find_unmonitored,
+    needs_monitoring,
+    set_monitoring,
+)
 from bootstrap.providers.aws.machines.reserve import find_outdated
 from bootstrap.providers.aws.names import aws_role
 from bootstrap.providers.aws.network import has_public_address
@@ -41,9 +46,9 @@ from bootstrap.providers.fleet import format_tags, reserve_of, template_digest, 
 from bootstrap.providers.object_store import upload_agent
 from bootstrap.userdata import sent, settings_hash
 
-HOPS = 1  # hop limit of the metadata service: containers behind a bridge cannot use the machine's role
-DISK = 20  # GiB by default: the 8 GiB of the distributions' images fill up with a few container images
-SIMILAR = 5  # machine types that an error proposes
+METADATA_HOP_LIMIT = 1  # hop limit of the metadata service: containers behind a bridge cannot use the machine's role
+DEFAULT_DISK_GIB = 20  # GiB by default: the 8 GiB of the distributions' images fill up with a few container images
+MAX_SUGGESTIONS = 5  # machine types that an error proposes
 # The distributions' public parameters, and their names for each architecture.
 FAMILIES: Mapping[str, tuple[str, Mapping[str, str]]] = {
     "ubuntu-24.04": (
@@ -114,7 +119,7 @@ class LaunchTemplate(Resource):
     def describe_added_cost(self, old: Self | None) -> tuple[str, str] | None:
         if not self.monitoring or (old and old.monitoring):
             return None
-        what = f"detailed monitoring of pool {self.pool}: about {MONTHLY:.2f} USD per machine and month at list prices"
+        what = f"detailed monitoring of pool {self.pool}: about {MONTHLY_PRICE:.2f} USD per machine and month at list prices"
         return what, "`autoscale.cpu` needs it to react within minutes"
 
     def add_version(self) -> None:
@@ -224,7 +229,7 @@ def _template_data(
     """The template's data for EC2. Uploads the agent first, since the boot script fetches it."""
     upload_agent(cluster_bucket(context.aws, cluster), cluster.name, agent_key)
     disk = {
-        "VolumeSize": pool.disk.size or max(DISK, image.size),
+        "VolumeSize": pool.disk.size or max(DEFAULT_DISK_GIB, image.size),
         "VolumeType": pool.disk.type or "gp3",
         "Encrypted": True,
         "DeleteOnTermination": True,
@@ -249,7 +254,7 @@ def _template_data(
         "MetadataOptions": {
             "HttpEndpoint": "enabled",
             "HttpTokens": "required",
-            "HttpPutResponseHopLimit": HOPS,
+            "HttpPutResponseHopLimit": METADATA_HOP_LIMIT,
             "InstanceMetadataTags": "enabled",
         },
         "Monitoring": {"Enabled": needs_monitoring(pool)},
@@ -402,7 +407,7 @@ def _absent_types_error(aws: Aws, names: Sequence[str]) -> BootstrapError:
     absent = [name for name in names if name not in offered] or names
     similar = sorted(name for name in offered - set(names) if _class_of(name) in map(_class_of, absent))
     listing = f"a type that `aws ec2 describe-instance-types --region {aws.region}` lists"
-    fix = f"choose {', '.join(similar[:SIMILAR])}, or {listing}" if similar else f"choose {listing}"
+    fix = f"choose {', '.join(similar[:MAX_SUGGESTIONS])}, or {listing}" if similar else f"choose {listing}"
     what = f"{aws.region} does not offer {' or '.join(absent)}"
     return BootstrapError(what, where=", ".join(absent), fix=fix, code="machine_type")
 

@@ -29,13 +29,13 @@ from bootstrap.providers.fleet import (
     template_name,
 )
 
-QUOTA = "L-1216C47A"  # "Running On-Demand Standard instances", in vCPUs: 5 in a new account
-YOUNG = 16  # vCPUs: with a quota up to this, the account may be on the Free plan
-AT_ONCE = 100  # machine types per call
+VCPU_QUOTA_CODE = "L-1216C47A"  # "Running On-Demand Standard instances", in vCPUs: 5 in a new account
+MAX_FREE_VCPUS = 16  # vCPUs: with a quota up to this, the account may be on the Free plan
+BATCH_SIZE = 100  # machine types per call
 _STANDARD = re.compile(r"(?!dl|hpc|inf|mac|trn)[acdhimrtz]")  # the families in this quota
-_ASK = f"request a higher quota from AWS (Service Quotas, Amazon EC2, {QUOTA}), or choose fewer or smaller machines"
+_QUOTA_HINT = f"request a higher quota from AWS (Service Quotas, Amazon EC2, {VCPU_QUOTA_CODE}), or choose fewer or smaller machines"
 Types = Mapping[str, Mapping[str, Any]]  # EC2's descriptions by machine type
-RECENT = 20  # activities to read per group
+MAX_ACTIVITIES = 20  # activities to read per group
 
 
 def placed(cluster: Cluster, context: AwsContext) -> Cluster:
@@ -155,15 +155,15 @@ def check_quota(cluster: Cluster, aws: Aws) -> Iterator[Finding]:
         f"the missing machines need {sum(needs.values())} vCPUs ({details}); the account may run {quota}, and runs "
         f"{used}"
     )
-    yield ok("quota", what) if used + sum(needs.values()) <= quota else fail("quota", what, _ASK)
-    if quota <= YOUNG:
+    yield ok("quota", what) if used + sum(needs.values()) <= quota else fail("quota", what, _QUOTA_HINT)
+    if quota <= MAX_FREE_VCPUS:
         yield from _free_plan([pool for pool, _ in missing], types)
 
 
 def _quota(aws: Aws) -> int | None:
     """The quota in vCPUs. None without permission, or if the region has no Service Quotas."""
     try:
-        answer = aws.call("service-quotas", "get_service_quota", ServiceCode="ec2", QuotaCode=QUOTA)
+        answer = aws.call("service-quotas", "get_service_quota", ServiceCode="ec2", QuotaCode=VCPU_QUOTA_CODE)
     except AwsError:
         return None
     return int(answer["Quota"]["Value"])
@@ -171,8 +171,8 @@ def _quota(aws: Aws) -> int | None:
 
 def _describe_types(aws: Aws, machines: set[str]) -> Types:
     names, described = sorted(machines), []
-    for start in range(0, len(names), AT_ONCE):
-        params = {"InstanceTypes": names[start : start + AT_ONCE]}
+    for start in range(0, len(names), BATCH_SIZE):
+        params = {"InstanceTypes": names[start : start + BATCH_SIZE]}
         described += aws.list_all("ec2", "describe_instance_types", "InstanceTypes", **params)
     return {str(raw["InstanceType"]): raw for raw in described}
 
@@ -212,7 +212,7 @@ def find_failures(context: AwsContext) -> dict[str, Failure]:
 
 def _failure(context: AwsContext, group: str) -> Failure | None:
     """The last launch of a machine, if it failed. None if it succeeded, or if the first is in progress."""
-    params = {"AutoScalingGroupName": group, "MaxRecords": RECENT}  # newest first
+    params = {"AutoScalingGroupName": group, "MaxRecords": MAX_ACTIVITIES}  # newest first
     for activity in context.aws.call("autoscaling", "describe_scaling_activities", **params)["Activities"]:
         if activity["StatusCode"] in {"Failed", "Cancelled"}:
             why = str(activity.get("StatusMessage") or activity["Description"]).rstrip(".")

@@ -8,8 +8,8 @@ from typing import Any
 from bootstrap.model.cluster import Pool
 from bootstrap.providers.aws.context import POOL, AwsContext, list_instances, tags_of
 
-MONTHLY = 2.10  # USD per machine in us-east-1: seven metrics
-AT_ONCE = 100  # instances per call
+MONTHLY_PRICE = 2.10  # USD per machine in us-east-1: seven metrics
+BATCH_SIZE = 100  # instances per call
 
 
 def needs_monitoring(pool: Pool) -> bool:
@@ -24,8 +24,8 @@ def find_unmonitored(context: AwsContext, pool: str) -> list[str]:
 def set_monitoring(context: AwsContext, pool: str, *, on: bool) -> None:
     """Change it for the pool's existing machines. They keep running."""
     ids, operation = _find(context, pool, monitored=not on), "monitor_instances" if on else "unmonitor_instances"
-    for start in range(0, len(ids), AT_ONCE):
-        context.aws.call("ec2", operation, InstanceIds=ids[start : start + AT_ONCE])
+    for start in range(0, len(ids), BATCH_SIZE):
+        context.aws.call("ec2", operation, InstanceIds=ids[start : start + BATCH_SIZE])
 
 
 def _find(context: AwsContext, pool: str, *, monitored: bool) -> list[str]:

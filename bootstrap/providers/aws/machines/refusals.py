@@ -10,13 +10,13 @@ from __future__ import annotations
 _LARGER_QUOTA = (
     "request a higher quota in the AWS console (Service Quotas, Amazon EC2), or use fewer or smaller machines"
 )
-_MACHINE = "choose another machine type or zone"
-LASTING = {
+_OTHER_MACHINE = "choose another machine type or zone"
+PERMANENT_ERRORS = {
     r"vCPU (capacity|limit)|(Vcpu|Instance|Volume)LimitExceeded|Max spot instance count": _LARGER_QUOTA,
     r"not eligible for Free Tier": (
         "choose machine types of AWS's Free plan, such as t3.small or m7i-flex.large, or upgrade the plan"
     ),
-    r"is not supported in your requested Availability Zone|configuration is currently not supported": _MACHINE,
+    r"is not supported in your requested Availability Zone|configuration is currently not supported": _OTHER_MACHINE,
     r"not enough free addresses|InsufficientFreeAddresses": "release addresses in the subnet, or use a larger one",
     r"not authorized|UnauthorizedOperation": "allow it in the account's policies, or in those of its organisation",
     r"region is being validated|PendingVerification": "wait for AWS's email about the validation (up to four hours)",

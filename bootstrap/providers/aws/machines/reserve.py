@@ -10,13 +10,13 @@ from bootstrap.clouds.aws import AwsError
 from bootstrap.providers.aws.context import BUSY, RESERVE, TEMPLATE, AwsContext, list_instances, tags_of
 
 WAITING = "Pending:Wait"
-LONGEST_HOOK = 7200  # seconds that AWS allows
-SHORTEST_HOOK = 30
+MAX_HOOK_TIMEOUT = 7200  # seconds that AWS allows
+MIN_HOOK_TIMEOUT = 30
 
 
 def arrival_time(boot: int) -> int:
     """How long the group waits for a new machine that may take `boot` seconds, within the limits of AWS."""
-    return min(LONGEST_HOOK, max(SHORTEST_HOOK, boot))
+    return min(MAX_HOOK_TIMEOUT, max(MIN_HOOK_TIMEOUT, boot))
 
 
 def arrival_hook(seconds: int) -> dict[str, Any]:

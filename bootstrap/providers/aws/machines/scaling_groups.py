@@ -17,7 +17,7 @@ from bootstrap.model.naming import disk_group, manager_group, pool_group
 from bootstrap.model.resource import Resource
 from bootstrap.providers import fleet
 from bootstrap.providers.aws.context import BUSY, CLUSTER, DISK, SUBNETS, UID, AwsContext, find_names, is_owned, tags_of
-from bootstrap.providers.aws.machines.refusals import LASTING
+from bootstrap.providers.aws.machines.refusals import PERMANENT_ERRORS
 from bootstrap.providers.aws.machines.reserve import (
     WAITING,
     arrival_hook,
@@ -40,13 +40,13 @@ from bootstrap.providers.fleet import template_name
 
 HOOK_TIMEOUT = 600  # seconds until the hook ends without an answer; the leader asks for more time every minute
 MAX_MANAGERS = 9  # not a limit: only the desired size of a managers' group matters, and only bootstrap sets it
-POLICY = "cpu"
+CPU_POLICY = "cpu"
 REBALANCING = "AZRebalance"  # a process
 PINNED = "bootstrap:pinned"  # the tag of groups in which `up` suspends that process
-TERMINATION = 900.0  # seconds for machines to terminate after their tasks have ended
-ROLE_DELAY = 300.0  # seconds until Auto Scaling can use a new role
-PAUSE = 5.0
-EMPTY = {"MinSize": 0, "MaxSize": 0, "DesiredCapacity": 0}
+SHUTDOWN_TIMEOUT = 900.0  # seconds for machines to terminate after their tasks have ended
+NEW_ROLE_TIMEOUT = 300.0  # seconds until Auto Scaling can use a new role
+POLL_INTERVAL = 5.0
+ZERO_SIZE = {"MinSize": 0, "MaxSize": 0, "DesiredCapacity": 0}
 
 
 @dataclass(frozen=True)
@@ -115,7 +115,7 @@ class ScalingGroup(Resource):
             self._call(operation, **params)
         except AwsError as error:
             if error.code == "aws_refused":  # for all others, the advice depends on AWS's error code
-                error.fix = fleet.find_fix(error.what, LASTING) or error.fix
+                error.fix = fleet.find_fix(error.what, PERMANENT_ERRORS) or error.fix
             raise
 
     def update(self, old: Self) -> None:
@@ -145,12 +145,12 @@ class ScalingGroup(Resource):
         if current is None:
             return
         if control is not None and control["phase"] != DESTROYED:
-            drain = float(control["pools"].get(self.pool, {}).get("drain", TERMINATION))
-            self._call("update_auto_scaling_group", **EMPTY)
-            self._wait_until("its machines are still running", drain + TERMINATION, self._is_empty)
+            drain = float(control["pools"].get(self.pool, {}).get("drain", SHUTDOWN_TIMEOUT))
+            self._call("update_auto_scaling_group", **ZERO_SIZE)
+            self._wait_until("its machines are still running", drain + SHUTDOWN_TIMEOUT, self._is_empty)
         if not current.get("Status"):  # else a previous run has already requested it
             self._call("delete_auto_scaling_group", ForceDelete=True)
-        self._wait_until("the group still exists", TERMINATION, lambda group: not group)
+        self._wait_until("the group still exists", SHUTDOWN_TIMEOUT, lambda group: not group)
 
     def _is_empty(self, group: Mapping[str, Any]) -> bool:
         """Also ends the wait for new machines, which the group would not terminate until then."""
@@ -161,7 +161,9 @@ class ScalingGroup(Resource):
 
     def _wait_until(self, what: str, patience: float, test: Callable[[Mapping[str, Any]], bool]) -> None:
         try:
-            self.context.wait_for(self.name, lambda: test(find_group(self.context, self.name) or {}), patience, PAUSE)
+            self.context.wait_for(
+                self.name, lambda: test(find_group(self.context, self.name) or {}), patience, POLL_INTERVAL
+            )
         except BootstrapError as error:
             fix = f"see the group's activity in the AWS console, then {error.fix}"
             raise BootstrapError(f"{what} after {patience:.0f} s", where=self.name, fix=fix, code="aws_late") from error
@@ -174,14 +176,14 @@ class ScalingGroup(Resource):
             self._call("detach_load_balancer_target_groups", TargetGroupARNs=target_arns(self.context, gone))
         if own := set(target_arns(self.context, gone & set(target_names(self.context.cluster).values()))):
             what = "its machines are still in the load balancer"
-            self._wait_until(what, TERMINATION, lambda group: own.isdisjoint(group.get("TargetGroupARNs") or ()))
+            self._wait_until(what, SHUTDOWN_TIMEOUT, lambda group: own.isdisjoint(group.get("TargetGroupARNs") or ()))
 
     def _set_cpu_target(self, before: int | None, *, only_adds: bool) -> None:
         """Enable or disable scaling by CPU load. The arguments are the present settings."""
         if (self.cpu, self.only_adds) == (before, only_adds):
             return
         if self.cpu is None:
-            self._call("delete_policy", PolicyName=POLICY)
+            self._call("delete_policy", PolicyName=CPU_POLICY)
             return
         metric = {"PredefinedMetricType": "ASGAverageCPUUtilization"}
         target = {
@@ -190,7 +192,7 @@ class ScalingGroup(Resource):
             "DisableScaleIn": self.only_adds,
         }
         params = {"PolicyType": "TargetTrackingScaling", "TargetTrackingConfiguration": target}
-        self._call("put_scaling_policy", PolicyName=POLICY, **params)
+        self._call("put_scaling_policy", PolicyName=CPU_POLICY, **params)
 
     def _set_pinned(self, *, before: bool) -> None:
         """Suspend or resume the rebalancing of zones, which also terminates machines that run jobs or have data."""
@@ -213,7 +215,7 @@ class ScalingGroup(Resource):
         if current := find_group(self.context, self.name):
             end_reserve(self.context, current)
             what = "its machines in reserve still exist"
-            self._wait_until(what, TERMINATION, lambda group: not group.get("WarmPoolConfiguration"))
+            self._wait_until(what, SHUTDOWN_TIMEOUT, lambda group: not group.get("WarmPoolConfiguration"))
 
     def _settings(self) -> dict[str, Any]:
         """Arguments for both creating and updating the group."""
@@ -243,7 +245,7 @@ class ScalingGroup(Resource):
     def _call(self, operation: str, **params: Any) -> None:
         """Retries while AWS is changing the group, and until it knows the group's new template and roles."""
         call = partial(self.context.aws.call, "autoscaling", operation, AutoScalingGroupName=self.name, **params)
-        self.context.retry(call, _is_temporary, ROLE_DELAY, PAUSE)
+        self.context.retry(call, _is_temporary, NEW_ROLE_TIMEOUT, POLL_INTERVAL)
 
 
 def departure_time(drain: int) -> int:
@@ -355,7 +357,7 @@ def _hook_timeouts(context: AwsContext, group: str) -> dict[str, int]:
 
 def _cpu_targets(context: AwsContext) -> dict[str, tuple[int, bool]]:
     """By group: the target CPU load, and whether it only adds machines. One call for all groups of the region."""
-    policies = context.aws.list_all("autoscaling", "describe_policies", "ScalingPolicies", PolicyNames=[POLICY])
+    policies = context.aws.list_all("autoscaling", "describe_policies", "ScalingPolicies", PolicyNames=[CPU_POLICY])
     targets = {str(raw["AutoScalingGroupName"]): raw.get("TargetTrackingConfiguration") or {} for raw in policies}
     return {
         name: (round(rule.get("TargetValue") or 0), bool(rule.get("DisableScaleIn"))) for name, rule in targets.items()

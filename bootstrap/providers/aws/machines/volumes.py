@@ -7,20 +7,30 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from bootstrap.clouds.aws import AGAIN, AwsError
+from bootstrap.clouds.aws import RERUN_HINT, AwsError
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import DISK_TYPES
 from bootstrap.model.naming import short_hash
-from bootstrap.providers.aws.context import CLUSTER, DISK, POOL, SLOW, UID, AwsContext, call_or_empty, tag_list, tags_of
+from bootstrap.providers.aws.context import (
+    CLUSTER,
+    DISK,
+    POOL,
+    SLOW_TIMEOUT,
+    UID,
+    AwsContext,
+    call_or_empty,
+    tag_list,
+    tags_of,
+)
 from bootstrap.providers.aws.machines.instances import find_machines
 from bootstrap.providers.aws.machines.snapshots import TARGET, delete_snapshot, find_snapshots, target_of
 from bootstrap.providers.base import Instance
 from bootstrap.providers.disks import Disk, format_disk_time
 
 GENERATION = "bootstrap:generation"
-CHANGE = 300.0  # seconds until a new or modified volume can be used
-PAUSE = 2.0
-TOKENS = 5  # a client token stays used after its volume was deleted
+VOLUME_TIMEOUT = 300.0  # seconds until a new or modified volume can be used
+POLL_INTERVAL = 2.0
+MAX_TOKENS = 5  # a client token stays used after its volume was deleted
 DELETED = frozenset({"deleting", "deleted"})
 Refusal = tuple[str, str]  # the reason and the fix
 
@@ -54,7 +64,7 @@ class AwsDisks(ABC):
         """It is encrypted with the account's key for EBS, since `down` deletes the cluster's keys."""
         context = self._context
         volume = _create_volume(context, disk)
-        fix = f"check that the account's KMS key for EBS is enabled and that you may use it, then {AGAIN}"
+        fix = f"check that the account's KMS key for EBS is enabled and that you may use it, then {RERUN_HINT}"
         _wait_until_shown(context, replace(disk, id=volume), fix)
         return volume
 
@@ -64,7 +74,7 @@ class AwsDisks(ABC):
             context.aws.call("ec2", "create_tags", Resources=[old.id], Tags=tag_list(_owner_tags(new)))
         if (new.size, new.type) != (old.size, old.type):
             context.aws.call("ec2", "modify_volume", VolumeId=old.id, Size=new.size, VolumeType=new.type)
-        _wait_until_shown(context, new, f"see the volume's state in the AWS console, then {AGAIN}")
+        _wait_until_shown(context, new, f"see the volume's state in the AWS console, then {RERUN_HINT}")
 
     def refuse_disk(self, old: Disk | None, new: Disk) -> Refusal | None:
         """The inventory may not name the type, which the disk then keeps."""
@@ -166,7 +176,7 @@ def _create_volume(context: AwsContext, disk: Disk) -> str:
         "TagSpecifications": [{"ResourceType": "volume", "Tags": tags}],
         **({"SnapshotId": disk.source} if disk.source else {}),
     }
-    for attempt in range(TOKENS):
+    for attempt in range(MAX_TOKENS):
         token = f"{disk.owner}-{short_hash(context.cluster, disk.name)}-{disk.generation}-{attempt}"
         try:
             volume = context.aws.call("ec2", "create_volume", ClientToken=token, **params)
@@ -176,8 +186,8 @@ def _create_volume(context: AwsContext, disk: Disk) -> str:
             continue
         if volume.get("State") not in DELETED:
             return str(volume["VolumeId"])
-    fix = f"check that the account's KMS key for EBS is enabled, then {AGAIN} in some hours"
-    raise BootstrapError(f"its volume was deleted {TOKENS} times", where=disk.name, fix=fix, code="aws_refused")
+    fix = f"check that the account's KMS key for EBS is enabled, then {RERUN_HINT} in some hours"
+    raise BootstrapError(f"its volume was deleted {MAX_TOKENS} times", where=disk.name, fix=fix, code="aws_refused")
 
 
 def _wait_until_shown(context: AwsContext, disk: Disk, fix: str) -> None:
@@ -190,7 +200,7 @@ def _wait_until_shown(context: AwsContext, disk: Disk, fix: str) -> None:
         }
 
     try:
-        context.wait_for(f"disk {disk.name} ({disk.id})", is_shown, CHANGE, PAUSE)
+        context.wait_for(f"disk {disk.name} ({disk.id})", is_shown, VOLUME_TIMEOUT, POLL_INTERVAL)
     except BootstrapError as error:
         if error.code == "aws_late":
             error.fix = fix
@@ -202,7 +212,7 @@ def _refuse_modification(context: AwsContext, disk: Disk) -> Refusal | None:
     for raw in context.aws.list_all("ec2", "describe_volumes_modifications", "VolumesModifications", Filters=filters):
         if raw["ModificationState"] in {"modifying", "optimizing"}:
             what = f"AWS has not completed its last modification ({raw.get('Progress', 0)}%)"
-            return what, f"wait, which can take hours, then {AGAIN}"
+            return what, f"wait, which can take hours, then {RERUN_HINT}"
     return None
 
 
@@ -227,11 +237,11 @@ def _delete_volume(context: AwsContext, disk: Disk) -> None:
         context.retry(
             lambda: call_or_empty(context, "ec2", "delete_volume", VolumeId=disk.id),
             lambda error: error.reason == "VolumeInUse",
-            SLOW,
+            SLOW_TIMEOUT,
         )
     except AwsError as error:
         if error.reason == "VolumeInUse":
-            fix = f"wait until its machine has ended, or unmount and detach it there, then {AGAIN}"
+            fix = f"wait until its machine has ended, or unmount and detach it there, then {RERUN_HINT}"
             raise BootstrapError(error.what, where=f"disk {disk.name}", fix=fix, code="aws_in_use") from error
         if error.reason != "IncorrectState" or any(other.id == disk.id for other in find_disks(context)):
             raise  # otherwise a call whose answer was lost has deleted it

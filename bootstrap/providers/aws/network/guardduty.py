@@ -6,12 +6,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from bootstrap.clouds.aws import AGAIN, AwsError
+from bootstrap.clouds.aws import RERUN_HINT, AwsError
 from bootstrap.providers.aws.context import (
+    DEAD_STATES,
     ENDPOINTS,
     GROUPS,
-    OVER,
-    SLOW,
+    SLOW_TIMEOUT,
     AwsContext,
     Ec2Type,
     delete_endpoint,
@@ -22,7 +22,7 @@ from bootstrap.providers.aws.context import (
 MANAGED = "GuardDutyManaged"  # their tag
 _NOT_PERMITTED = (
     "GuardDuty has added {} to the cluster's VPC; delete it in the AWS console, or let your policy allow "
-    f"ec2:ModifyVpcEndpoint, ec2:DeleteVpcEndpoints and ec2:DeleteSecurityGroup for the tag {MANAGED}, then {AGAIN}"
+    f"ec2:ModifyVpcEndpoint, ec2:DeleteVpcEndpoints and ec2:DeleteSecurityGroup for the tag {MANAGED}, then {RERUN_HINT}"
 )
 
 
@@ -36,7 +36,7 @@ def leave_subnet(context: AwsContext, vpc: str, subnet: str) -> None:
 
 def leave_vpc(context: AwsContext, vpc: str) -> None:
     """Delete GuardDuty's endpoint and security group in the cluster's own VPC."""
-    fix = f"delete GuardDuty's endpoint in the AWS console, then {AGAIN}"
+    fix = f"delete GuardDuty's endpoint in the AWS console, then {RERUN_HINT}"
     for endpoint in (raw["VpcEndpointId"] for raw in _find(context, ENDPOINTS, vpc)):
         _remove(context, endpoint, partial(delete_endpoint, context, endpoint, where="delete_vpc_endpoints", fix=fix))
     for group in (raw["GroupId"] for raw in _find(context, GROUPS, vpc)):
@@ -47,7 +47,7 @@ def _find(context: AwsContext, ec2_type: Ec2Type, vpc: str) -> list[dict[str, An
     """The VPC and the tag are compared again, so that a filter that AWS ignores never returns other resources."""
     filters = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": f"tag:{MANAGED}", "Values": ["true"]}]
     listed = context.aws.list_all("ec2", ec2_type.operation, ec2_type.answer, Filters=filters)
-    there = (raw for raw in listed if str(raw.get("State")).lower() not in OVER)
+    there = (raw for raw in listed if str(raw.get("State")).lower() not in DEAD_STATES)
     return [raw for raw in there if (raw["VpcId"], tags_of(raw).get(MANAGED)) == (vpc, "true")]
 
 
@@ -55,7 +55,7 @@ def _remove(context: AwsContext, name: str, call: Callable[[], None]) -> None:
     """The policy that `iam` prints does not allow this: IAM cannot limit it to one VPC that does not exist yet."""
     try:
         # AWS changes an endpoint for one subnet at a time.
-        context.retry(call, _is_changing, SLOW)
+        context.retry(call, _is_changing, SLOW_TIMEOUT)
     except AwsError as error:
         if error.code == "aws_denied":
             error.fix = _NOT_PERMITTED.format(name)

@@ -12,8 +12,8 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import (
-    PAUSE,
-    SLOW,
+    RETRY_INTERVAL,
+    SLOW_TIMEOUT,
     SUBNETS,
     AwsContext,
     call_or_empty,
@@ -38,15 +38,15 @@ from bootstrap.providers.cloud import list_in_parallel
 from bootstrap.providers.entry import balanced_pool
 
 CROSS_ZONE = "load_balancing.cross_zone.enabled"  # otherwise its address in a zone without an entry node fails
-MONTHLY = 16.43  # all prices are in USD, in us-east-1
-ADDRESS = 3.65  # per month; it has an address in each zone
-PER_GB = 0.006
-FREE_ADDRESSES = 8  # in each of its subnets
+MONTHLY_PRICE = 16.43  # all prices are in USD, in us-east-1
+ADDRESS_PRICE = 3.65  # per month; it has an address in each zone
+GB_PRICE = 0.006
+MIN_FREE_IPS = 8  # in each of its subnets
 _NOT_PERMITTED = (
     "ask AWS Support to allow load balancers in this account; until then, remove `https.load_balancer` and set "
     "`public: true` in the entry pool"
 )
-_LATE = {"SubnetNotFound", "InvalidSubnet"}  # a new subnet or internet gateway is not known everywhere yet
+_NOT_LISTED_YET = {"SubnetNotFound", "InvalidSubnet"}  # a new subnet or internet gateway is not known everywhere yet
 
 
 @dataclass(frozen=True)
@@ -74,8 +74,8 @@ class LoadBalancer(Resource):
         )
 
     def describe_balancer_cost(self) -> str:
-        monthly = MONTHLY + ADDRESS * len(self.subnets)
-        return f"about {monthly:.0f} USD per month at list prices, and at least {PER_GB} USD per GB"
+        monthly = MONTHLY_PRICE + ADDRESS_PRICE * len(self.subnets)
+        return f"about {monthly:.0f} USD per month at list prices, and at least {GB_PRICE} USD per GB"
 
     def create(self) -> None:
         """Create or complete it, and wait until it is active. BootstrapError if its name is taken."""
@@ -83,13 +83,13 @@ class LoadBalancer(Resource):
         if not find_named(self.context, "LoadBalancer", self.name, refuse_foreign=True):
             params = {"Type": "network", "Scheme": "internet-facing", "Tags": self.context.new_tags(self.name)}
             self._call("create_load_balancer", Name=self.name, Subnets=subnets, **params)
-        balancer = self.context.wait_for(self.key, lambda: find_balancer(self.context), SLOW, PAUSE)
+        balancer = self.context.wait_for(self.key, lambda: find_balancer(self.context), SLOW_TIMEOUT, RETRY_INTERVAL)
         arn = balancer["LoadBalancerArn"]
         self._call(
             "modify_load_balancer_attributes", LoadBalancerArn=arn, Attributes=[{"Key": CROSS_ZONE, "Value": "true"}]
         )
         self._set_listeners(arn)
-        self.context.wait_for(self.key, self._is_active, SLOW, PAUSE)
+        self.context.wait_for(self.key, self._is_active, SLOW_TIMEOUT, RETRY_INTERVAL)
         if set(subnets) != set(_subnet_ids(balancer)):
             self._call("set_subnets", LoadBalancerArn=arn, Subnets=subnets)
 
@@ -123,7 +123,7 @@ class LoadBalancer(Resource):
     def _call(self, operation: str, **params: Any) -> None:
         call = partial(self.context.aws.call, "elbv2", operation, **params)
         try:
-            self.context.retry(call, lambda error: error.gone or error.reason in _LATE)
+            self.context.retry(call, lambda error: error.gone or error.reason in _NOT_LISTED_YET)
         except AwsError as error:
             if (operation, error.reason) == ("create_load_balancer", "OperationNotPermitted"):  # many new accounts
                 error.fix = _NOT_PERMITTED
@@ -152,8 +152,8 @@ def _refuse_full_subnets(context: AwsContext, subnets: Sequence[str]) -> None:
     if not (new := sorted(existing.keys() - set(_subnet_ids(balancer) if balancer else ()))):
         return
     for raw in context.aws.list_all("ec2", "describe_subnets", "Subnets", SubnetIds=new):
-        if (free := raw["AvailableIpAddressCount"]) < FREE_ADDRESSES:
-            what = f"a load balancer needs {FREE_ADDRESSES} free addresses, but {existing[raw['SubnetId']]} has {free}"
+        if (free := raw["AvailableIpAddressCount"]) < MIN_FREE_IPS:
+            what = f"a load balancer needs {MIN_FREE_IPS} free addresses, but {existing[raw['SubnetId']]} has {free}"
             fix = "release addresses in this subnet, or use a larger one"
             raise BootstrapError(what, where="https.load_balancer", fix=fix, code="subnet_full")
 

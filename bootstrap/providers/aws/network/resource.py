@@ -11,10 +11,10 @@ from bootstrap.clouds.aws import AwsError
 from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import (
-    AGAIN,
-    PAUSE,
+    NAME_TAKEN_TIMEOUT,
     RESOURCE_NAME,
-    SLOW,
+    RETRY_INTERVAL,
+    SLOW_TIMEOUT,
     AwsContext,
     Ec2Type,
     call_when_ready,
@@ -65,16 +65,19 @@ class Ec2Resource(Resource):
                 if not _TAKEN.search(error.reason):
                     raise
                 try:
-                    return list(self.context.wait_for(self.key, find, AGAIN))
+                    return list(self.context.wait_for(self.key, find, NAME_TAKEN_TIMEOUT))
                 except BootstrapError:  # it does not belong to the cluster
                     raise error from None
         return list(self.context.wait_for(self.key, find))
 
     def _wait_until(self, done: Callable[[], bool]) -> None:
-        """Wait until `done` returns true. BootstrapError after SLOW seconds."""
-        for _ in range(round(SLOW / PAUSE)):
+        """Wait until `done` returns true. BootstrapError after SLOW_TIMEOUT seconds."""
+        for _ in range(round(SLOW_TIMEOUT / RETRY_INTERVAL)):
             if done():
                 return
-            self.context.sleep(PAUSE)
-        what, fix = f"AWS did not finish within {SLOW / 60:.0f} minutes", "run the same command again to continue"
+            self.context.sleep(RETRY_INTERVAL)
+        what, fix = (
+            f"AWS did not finish within {SLOW_TIMEOUT / 60:.0f} minutes",
+            "run the same command again to continue",
+        )
         raise BootstrapError(what, where=self.key, fix=fix, code="aws_late")

@@ -14,11 +14,11 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import (
     ADDRESSES,
+    DEAD_STATES,
     ENDPOINTS,
     GROUPS,
     INTERNET_GATEWAYS,
     NAT_GATEWAYS,
-    OVER,
     ROUTE_TABLES,
     SUBNETS,
     AwsContext,
@@ -129,7 +129,7 @@ class NatGateway(Ec2Resource):
     def _works(self, gateway: str) -> bool:
         gateways = find_resources(self.context, NAT_GATEWAYS, self.name, include_deleted=True)
         raw = next((other for other in gateways if other["NatGatewayId"] == gateway), {})
-        if raw.get("State") in OVER:
+        if raw.get("State") in DEAD_STATES:
             fix = "solve this, then run the same command again to continue"
             what = f"AWS could not create it: {raw.get('FailureMessage') or 'it was deleted'}"
             raise BootstrapError(what, where=self.key, fix=fix, code="aws_refused")

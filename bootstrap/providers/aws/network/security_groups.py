@@ -29,8 +29,8 @@ from bootstrap.providers.entry import open_ports
 OUT = "all to 0.0.0.0/0"  # AWS adds this rule to a new group
 IPV6_OUT = "all to ::/0"  # likewise if the VPC has IPv6, so its presence is not a change
 _WITH_PORTS = frozenset({"tcp", "udp"})
-_WORDS = {"-1": "all", "50": "esp"}  # esp carries encrypted overlay networks
-_NUMBERS = {word: number for number, word in _WORDS.items()}
+_PROTOCOL_NAMES = {"-1": "all", "50": "esp"}  # esp carries encrypted overlay networks
+_PROTOCOL_NUMBERS = {word: number for number, word in _PROTOCOL_NAMES.items()}
 
 
 @dataclass(frozen=True)
@@ -189,10 +189,10 @@ def add_rule(context: AwsContext, group: str, text: str) -> None:
     what, _, other = text.partition(word)
     port, _, protocol = what.rpartition("/")
     permission = {
-        "IpProtocol": _NUMBERS.get(protocol, protocol),
+        "IpProtocol": _PROTOCOL_NUMBERS.get(protocol, protocol),
         "FromPort": int(port or -1),
         "ToPort": int(port or -1),
-        **_other(context, other),
+        **_peer_argument(context, other),
     }
     call_when_ready(context, f"authorize_security_group_{way}", GroupId=group, IpPermissions=[permission])
 
@@ -208,11 +208,11 @@ def _rule(raw: Mapping[str, Any], names: Mapping[str, str]) -> Rule:
     peer = str((raw.get("ReferencedGroupInfo") or {}).get("GroupId") or "")
     other = names.get(peer, peer) or raw.get("CidrIpv4") or raw.get("CidrIpv6") or raw.get("PrefixListId")
     outbound = bool(raw["IsEgress"])
-    text = f"{ports}{_WORDS.get(protocol, protocol)} {'to' if outbound else 'from'} {other}"
+    text = f"{ports}{_PROTOCOL_NAMES.get(protocol, protocol)} {'to' if outbound else 'from'} {other}"
     return Rule(text, str(raw["SecurityGroupRuleId"]), str(raw["GroupId"]), peer, outbound)
 
 
-def _other(context: AwsContext, other: str) -> dict[str, Any]:
+def _peer_argument(context: AwsContext, other: str) -> dict[str, Any]:
     """The peer as an API argument: an address range, or a group of the cluster by name."""
     if "/" not in other:
         return {"UserIdGroupPairs": [{"GroupId": id_} for id_ in find_ids(context, GROUPS, [other])]}

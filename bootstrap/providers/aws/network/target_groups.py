@@ -14,23 +14,23 @@ from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import AwsContext, call_or_empty, is_owned, name_taken
 from bootstrap.providers.aws.names import aws_balancer
 from bootstrap.providers.aws.network.vpc import own_vpc_id
-from bootstrap.providers.entry import CHECKS, INTERVAL, TIMEOUT, balanced_pool, describe_check
+from bootstrap.providers.entry import CHECK_INTERVAL, CHECK_THRESHOLD, CHECK_TIMEOUT, balanced_pool, describe_check
 
 PROTOCOLS = {80: "TCP", 443: "TCP_UDP"}  # by port: AWS allows one listener for each, and HTTP/3 needs UDP
 _CHECK = {
     "HealthCheckProtocol": "HTTP",
     "HealthCheckPort": str(HEALTH_PORT),
     "HealthCheckPath": HEALTH_PATH,
-    "HealthCheckIntervalSeconds": INTERVAL,
-    "HealthCheckTimeoutSeconds": TIMEOUT,
-    "HealthyThresholdCount": CHECKS,
-    "UnhealthyThresholdCount": CHECKS,
+    "HealthCheckIntervalSeconds": CHECK_INTERVAL,
+    "HealthCheckTimeoutSeconds": CHECK_TIMEOUT,
+    "HealthyThresholdCount": CHECK_THRESHOLD,
+    "UnhealthyThresholdCount": CHECK_THRESHOLD,
 }
 _ATTACH_POLICY = (
     "attach the policy `load_balancer`, which `bootstrap iam FILE` prints with `https.load_balancer: true`, "
     "then run the same command again"
 )
-RELEASE = 120.0  # seconds for which AWS considers a target group in use after its listener was deleted
+IN_USE_TIMEOUT = 120.0  # seconds for which AWS considers a target group in use after its listener was deleted
 _DRAINING = {"deregistration_delay.timeout_seconds": "120"}  # AWS's advice: new connections still arrive for a while
 _ATTRIBUTES = {  # with UDP, AWS always keeps the clients' addresses, and the connections of an unhealthy target
     "TCP": {
@@ -80,7 +80,7 @@ class TargetGroup(Resource):
         if group := find_named(self.context, "TargetGroup", self.name):
             params = {"TargetGroupArn": group["TargetGroupArn"]}
             delete = partial(call_or_empty, self.context, "elbv2", "delete_target_group", **params)
-            self.context.retry(delete, lambda error: error.reason == "ResourceInUse", RELEASE)
+            self.context.retry(delete, lambda error: error.reason == "ResourceInUse", IN_USE_TIMEOUT)
 
 
 def target_names(cluster: str) -> dict[int, str]:

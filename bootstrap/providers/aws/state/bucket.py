@@ -25,7 +25,7 @@ from bootstrap.providers.control import wanted_fields
 from bootstrap.providers.object_store import ObjectControl, has_backups, read_control
 
 ENCRYPTION = "AES256"
-CLOSED = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
+PUBLIC_ACCESS_BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
 _SETTINGS = (  # operations, and the key of the setting in the answer
     ("get_public_access_block", "PublicAccessBlockConfiguration"),
     ("get_bucket_encryption", "ServerSideEncryptionConfiguration"),
@@ -33,7 +33,7 @@ _SETTINGS = (  # operations, and the key of the setting in the answer
     ("get_bucket_lifecycle_configuration", "Rules"),
     ("get_bucket_versioning", "Status"),
 )
-KEPT = 30  # days for the audit trail and for old versions
+RETENTION_DAYS = 30  # days for the audit trail and for old versions
 
 
 @dataclass(frozen=True)
@@ -60,7 +60,7 @@ class Bucket(Resource):
             raise name_taken("there is a bucket", self.name, fix)
         default = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": ENCRYPTION}}
         settings: dict[str, dict[str, Any]] = {
-            "public_access_block": {"PublicAccessBlockConfiguration": dict.fromkeys(CLOSED, True)},
+            "public_access_block": {"PublicAccessBlockConfiguration": dict.fromkeys(PUBLIC_ACCESS_BLOCKS, True)},
             "bucket_versioning": {"VersioningConfiguration": {"Status": "Enabled"}},
             "bucket_encryption": {"ServerSideEncryptionConfiguration": {"Rules": [default]}},
             "bucket_lifecycle_configuration": {
@@ -108,7 +108,7 @@ def existing_bucket(context: AwsContext, s3: S3Bucket, *, purge: bool = False) -
             s3.name,
             digest(json.loads(policy or "{}")),
             tuple(sorted(str(rule.get("ID")) for rule in expires or ())),
-            closed=all((closed or {}).get(flag) for flag in CLOSED),
+            closed=all((closed or {}).get(flag) for flag in PUBLIC_ACCESS_BLOCKS),
             versioned=versioning == "Enabled",
             encryption=str((rules[0].get("ApplyServerSideEncryptionByDefault") or {}).get("SSEAlgorithm", "")),
             context=context,
@@ -144,12 +144,15 @@ def lifecycle_rules(cluster: str) -> list[dict[str, Any]]:
     killed.
     """
     soon = {"NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
-    old = {"NoncurrentVersionExpiration": {"NoncurrentDays": KEPT}, "Expiration": {"ExpiredObjectDeleteMarker": True}}
+    old = {
+        "NoncurrentVersionExpiration": {"NoncurrentDays": RETENTION_DAYS},
+        "Expiration": {"ExpiredObjectDeleteMarker": True},
+    }
     rules: dict[str, tuple[str, dict[str, Any]]] = {
-        f"audit after {KEPT} days": (f"{cluster}/audit/", {"Expiration": {"Days": KEPT}}),
+        f"audit after {RETENTION_DAYS} days": (f"{cluster}/audit/", {"Expiration": {"Days": RETENTION_DAYS}}),
         "handed after 1 day": (f"{cluster}/handed/", {**soon, "Expiration": {"Days": 1}}),
         "health after 1 day": (f"{cluster}/health/", soon),
-        f"old versions after {KEPT} days": ("", old),
+        f"old versions after {RETENTION_DAYS} days": ("", old),
     }
     return [
         {"ID": name, "Status": "Enabled", "Filter": {"Prefix": prefix}, **what}
@@ -162,8 +165,8 @@ def _setting(s3: S3Bucket, operation: str, key: str) -> Any:
     return or_none(lambda: s3.call(operation).get(key))
 
 
-LIVING = ("pending", "running", "stopping", "stopped")
-ENDING = 600.0  # seconds for machines to shut down
+LIVE_STATES = ("pending", "running", "stopping", "stopped")
+SHUTDOWN_TIMEOUT = 600.0  # seconds for machines to shut down
 
 
 def wanted_control(cluster: Cluster, context: AwsContext, replacing: Replacement | None = None) -> ObjectControl:
@@ -179,7 +182,7 @@ def wanted_control(cluster: Cluster, context: AwsContext, replacing: Replacement
 
 def _refuse_machines(context: AwsContext) -> None:
     """BootstrapError if machines with the cluster's name exist. Waits for machines that are shutting down."""
-    if _has_machines(context, *LIVING):
+    if _has_machines(context, *LIVE_STATES):
         raise BootstrapError(
             "the cluster has machines but no control object",
             where=context.cluster,
@@ -187,7 +190,9 @@ def _refuse_machines(context: AwsContext) -> None:
             f"{CLUSTER}={context.cluster}, then run `bootstrap up`",
             code="E113",
         )
-    context.wait_for("the end of previous machines", lambda: not _has_machines(context, "shutting-down"), ENDING)
+    context.wait_for(
+        "the end of previous machines", lambda: not _has_machines(context, "shutting-down"), SHUTDOWN_TIMEOUT
+    )
 
 
 def _has_machines(context: AwsContext, *states: str) -> bool:

@@ -16,10 +16,10 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.model.resource import Resource
 from bootstrap.providers.aws.context import (
-    AGAIN,
     CLUSTER,
     NAME,
-    POLL,
+    NAME_TAKEN_TIMEOUT,
+    POLL_INTERVAL,
     AwsContext,
     call_or_empty,
     call_until_ready,
@@ -42,7 +42,7 @@ ADMINISTRATION = (
     "kms:ListGrants", "kms:ListKeyPolicies", "kms:ListResourceTags", "kms:PutKeyPolicy", "kms:RevokeGrant",
     "kms:ScheduleKeyDeletion", "kms:TagResource", "kms:UntagResource", "kms:UpdateAlias", "kms:UpdateKeyDescription",
 )  # fmt: skip
-EMPTY = "none"  # value of the first version
+PLACEHOLDER = "none"  # value of the first version
 TAKEN = "ParameterAlreadyExists"
 
 
@@ -78,7 +78,7 @@ class Key(Resource):
         key = existing or self._create_key()
         if existing:
             self._set("put_key_policy", KeyId=key, PolicyName="default", **self._policy)
-        self.context.retry(partial(self._set_alias, key), _is_alias_late, pause=POLL)
+        self.context.retry(partial(self._set_alias, key), _is_alias_late, pause=POLL_INTERVAL)
         self._set("enable_key_rotation", KeyId=key)
 
     def delete(self) -> None:
@@ -96,7 +96,7 @@ class Key(Resource):
             return target is None or target["KeyState"] == PENDING_DELETION or target["KeyId"] == key
 
         try:
-            self.context.wait_for(self.alias, is_free, AGAIN)
+            self.context.wait_for(self.alias, is_free, NAME_TAKEN_TIMEOUT)
         except AwsError:
             raise
         except BootstrapError as error:
@@ -247,7 +247,7 @@ class Parameter(Resource):
         SSM does not know a new key alias at once, and refuses the name of a parameter for half a minute after its deletion.
         Both are retried.
         """
-        params = {"Name": self.name, "Value": EMPTY, "Type": "SecureString", "KeyId": self.key_id}
+        params = {"Name": self.name, "Value": PLACEHOLDER, "Type": "SecureString", "KeyId": self.key_id}
         unknown = ("InvalidKeyId",) if self.key_id in {aws_key(self.context.cluster, role) for role in Role} else ()
         tags = self.context.new_tags(self.name)
         put = partial(call_until_ready, self.context, "ssm", "put_parameter", *unknown, **params, Tags=tags)

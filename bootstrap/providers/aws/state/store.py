@@ -15,27 +15,27 @@ from typing import Any
 
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
 from bootstrap.clouds import Answer, or_none
-from bootstrap.clouds.aws import AGAIN, Aws, AwsError
+from bootstrap.clouds.aws import RERUN_HINT, Aws, AwsError
 from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.aws.context import CLUSTER, UID, settings_of, tags_of
 from bootstrap.providers.aws.names import aws_bucket
 from bootstrap.providers.object_lock import StoredLock, lock_key
-from bootstrap.providers.object_store import BucketDoors
+from bootstrap.providers.object_store import BucketStores
 
-AT_ONCE = 1000  # objects per delete call
-SIDE_BY_SIDE = 8
-TRIES = 60  # until the name of a deleted bucket is available
-PAUSE = 5.0
-SETTLING = 120.0  # seconds until a new bucket is known everywhere
-SETTLING_PAUSE = 2.0
-SEALED = {"ServerSideEncryption": "AES256"}  # also in a bucket of the user: our roles have no access to its KMS keys
-RACED = frozenset({"PreconditionFailed", "ConditionalRequestConflict", "412", "409"})
+BATCH_SIZE = 1000  # objects per delete call
+MAX_PARALLEL_DELETES = 8
+MAX_CREATE_ATTEMPTS = 60  # until the name of a deleted bucket is available
+CREATE_INTERVAL = 5.0
+NEW_BUCKET_TIMEOUT = 120.0  # seconds until a new bucket is known everywhere
+NEW_BUCKET_INTERVAL = 2.0
+ENCRYPTED = {"ServerSideEncryption": "AES256"}  # also in a bucket of the user: our roles have no access to its KMS keys
+CONFLICT_CODES = frozenset({"PreconditionFailed", "ConditionalRequestConflict", "412", "409"})
 
 
 @dataclass(frozen=True)
-class S3Bucket(BucketDoors):
+class S3Bucket(BucketStores):
     """`owner` is the account that must own the bucket, or "" for a bucket of the user.
 
     The check is needed because any AWS account can create a bucket with the name of a deleted one.
@@ -56,13 +56,13 @@ class S3Bucket(BucketDoors):
 
     def _patiently(self, call: Callable[[], Answer]) -> Answer:
         """Repeat a call that misses a bucket which this run has created. S3 needs time to know it everywhere."""
-        for _ in range(round(SETTLING / SETTLING_PAUSE)):
+        for _ in range(round(NEW_BUCKET_TIMEOUT / NEW_BUCKET_INTERVAL)):
             try:
                 return call()
             except AwsError as error:
                 if error.reason != "NoSuchBucket" or not (sleep := self.aws.new_buckets.get(self.name)):
                     raise
-            sleep(SETTLING_PAUSE)
+            sleep(NEW_BUCKET_INTERVAL)
             self.aws.reads.forget()
         self.aws.new_buckets.pop(self.name, None)  # another run has deleted it
         return call()
@@ -83,7 +83,7 @@ class S3Bucket(BucketDoors):
     def _write(self, key: str, body: bytes, match: str | None, *, absent: bool) -> str:
         condition = {"IfNoneMatch": "*"} if absent else {"IfMatch": match} if match is not None else {}
         with _translate_errors(key):
-            return str(self.call("put_object", Key=key, Body=body, **SEALED, **condition)["ETag"])
+            return str(self.call("put_object", Key=key, Body=body, **ENCRYPTED, **condition)["ETag"])
 
     def delete(self, key: str) -> None:
         with _translate_errors(key):
@@ -141,14 +141,14 @@ class S3Bucket(BucketDoors):
 
     def _delete(self, objects: Sequence[Mapping[str, str]]) -> None:
         """Delete in parallel: the managers' health reports leave tens of thousands of old versions a day."""
-        parts = [objects[start : start + AT_ONCE] for start in range(0, len(objects), AT_ONCE)]
-        with ThreadPoolExecutor(SIDE_BY_SIDE) as threads:
+        parts = [objects[start : start + BATCH_SIZE] for start in range(0, len(objects), BATCH_SIZE)]
+        with ThreadPoolExecutor(MAX_PARALLEL_DELETES) as threads:
             list(threads.map(self._delete_part, parts))
 
     def _delete_part(self, objects: Sequence[Mapping[str, str]]) -> None:
         for error in self.call("delete_objects", Delete={"Objects": objects, "Quiet": True}).get("Errors") or ():
             passes = error.get("Code") in {"InternalError", "SlowDown", "ServiceUnavailable"}
-            fix = AGAIN if passes else f"allow this in the bucket's policy and its Object Lock, then {AGAIN}"
+            fix = RERUN_HINT if passes else f"allow this in the bucket's policy and its Object Lock, then {RERUN_HINT}"
             what = f"{error.get('Key')} cannot be deleted: {error.get('Message') or error.get('Code')}"
             raise BootstrapError(what, where=self.name, fix=fix, code="aws_refused")
 
@@ -172,7 +172,7 @@ def create_bucket(s3: S3Bucket, sleep: Callable[[float], None]) -> None:
     """Create the bucket without any settings, if it does not exist. BootstrapError if the name is taken."""
     region = s3.aws.region
     where = {} if region == "us-east-1" else {"CreateBucketConfiguration": {"LocationConstraint": region}}
-    for _ in range(TRIES):
+    for _ in range(MAX_CREATE_ATTEMPTS):
         if s3.tags() is not None:
             return
         try:
@@ -186,7 +186,7 @@ def create_bucket(s3: S3Bucket, sleep: Callable[[float], None]) -> None:
                 ) from error
             if error.reason not in {"BucketAlreadyOwnedByYou", "OperationAborted"}:  # just created, or just deleted
                 raise
-            sleep(PAUSE)
+            sleep(CREATE_INTERVAL)
     fix = "run the same command again in a few minutes"
     raise BootstrapError(
         "the name of the deleted bucket is not available again yet", where=s3.name, fix=fix, code="aws_late"
@@ -215,7 +215,7 @@ def _translate_errors(where: str) -> Iterator[None]:
     try:
         yield
     except AwsError as error:
-        if error.reason in RACED or error.reason == "NoSuchKey":
+        if error.reason in CONFLICT_CODES or error.reason == "NoSuchKey":
             raise StaleWrite(where) from error
         raise StoreUnavailable(error.what, where=where) from error
 
@@ -244,7 +244,7 @@ class S3Lock:
         try:
             self.s3.call("delete_object", Key=lock_key(self.cluster), IfMatch=tag)
         except AwsError as error:
-            if error.reason in RACED or error.gone:
+            if error.reason in CONFLICT_CODES or error.gone:
                 return False
             raise
         self.s3.delete_old_versions(lock_key(self.cluster))

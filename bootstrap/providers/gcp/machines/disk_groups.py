@@ -19,8 +19,8 @@ from bootstrap.providers.fleet import template_name
 from bootstrap.providers.gcp.context import GcpContext, last_part
 from bootstrap.providers.gcp.machines import offers
 from bootstrap.providers.gcp.machines.backends import backends_by_group, set_backends
-from bootstrap.providers.gcp.machines.disks import FoundDisk, find_current, find_disks, plain_disks
-from bootstrap.providers.gcp.machines.groups import TERMINATION, Group, InstanceGroup, find_groups
+from bootstrap.providers.gcp.machines.disks import GcpDisk, find_current, find_disks, plain_disks
+from bootstrap.providers.gcp.machines.groups import SHUTDOWN_TIMEOUT, Group, InstanceGroup, find_groups
 from bootstrap.providers.gcp.machines.members import LEAVING, change_members, list_members
 from bootstrap.providers.gcp.machines.snapshots import pass_schedule
 from bootstrap.providers.gcp.machines.templates import insert_group
@@ -82,18 +82,18 @@ class DiskGroup(InstanceGroup):
         if self.name in staying:
             _set_disk(self.context, self._path, disk)
             return
-        self._wait_until_empty(2 * TERMINATION)
+        self._wait_until_empty(2 * SHUTDOWN_TIMEOUT)
         self.context.gcp.change(self._path, "create_instances", {"instances": [_config(self.context, disk)]})
 
 
-def _config(context: GcpContext, disk: FoundDisk) -> dict[str, Any]:
+def _config(context: GcpContext, disk: GcpDisk) -> dict[str, Any]:
     """The per-instance configuration. The machine sees the disk's ID as the name of its device."""
     preserved = {"source": context.full_path(disk.path), "mode": "READ_WRITE", "autoDelete": "NEVER"}
     name = disk_group(context.cluster, disk.disk.name)
     return {"name": name, "preservedState": {"disks": {disk.disk.id: preserved}}}
 
 
-def _has_disk(context: GcpContext, group: str, disk: FoundDisk) -> bool:
+def _has_disk(context: GcpContext, group: str, disk: GcpDisk) -> bool:
     """Whether the group gives its next machine this disk and no other, and never deletes it. `group` is a path."""
     path = context.full_path(f"{group}/listPerInstanceConfigs")
     configs = context.gcp.rest("compute", "POST", path, changes=False).data.get("items") or ()
@@ -105,7 +105,7 @@ def _has_disk(context: GcpContext, group: str, disk: FoundDisk) -> bool:
     return attached == [(last_part(group), disk.disk.id, disk.disk.id, "NEVER")]
 
 
-def _set_disk(context: GcpContext, group: str, disk: FoundDisk) -> None:
+def _set_disk(context: GcpContext, group: str, disk: GcpDisk) -> None:
     """Give the group's next machine this disk. If the group waits for a disk that is lost, it starts again."""
     member = next((raw for raw in list_members(context, group) if raw["name"] == last_part(group)), None)
     if member is None or member.get("currentAction") in LEAVING or _has_disk(context, group, disk):

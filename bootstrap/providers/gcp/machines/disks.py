@@ -16,12 +16,12 @@ from bootstrap.providers.gcp.context import CLUSTER, POOL, UID, GcpContext, last
 
 GENERATION = "bootstrap-generation"  # a label
 SOURCE = "bootstrap-source"  # likewise
-LONGEST = 63  # characters in the name of a resource
+MAX_NAME_LENGTH = 63  # characters in the name of a resource
 _BROKEN = ("FAILED", "UNAVAILABLE", "DELETING")
 
 
 @dataclass(frozen=True)
-class FoundDisk:
+class GcpDisk:
     """A data disk, without its machine and its last snapshot. `path` is its path in the API, `raw` Google's description."""
 
     disk: Disk
@@ -39,18 +39,18 @@ class FoundDisk:
         return [last_part(url) for url in self.raw.get("resourcePolicies") or ()]
 
 
-def find_disks(context: GcpContext) -> list[FoundDisk]:
+def find_disks(context: GcpContext) -> list[GcpDisk]:
     """The data disks in the region that have exactly the cluster's name, oldest generation first."""
     listed = context.gcp.list_all("aggregated/disks", filter=f'labels.{CLUSTER}="{context.cluster}"')
     disks = [
-        _found(context, raw)
+        _parse_disk(context, raw)
         for raw in listed
         if _is_data_disk(context, raw) and is_in_region(context, str(raw["selfLink"]))
     ]
     return sorted(disks, key=lambda stored: (stored.disk.generation, stored.disk.name))
 
 
-def find_current(context: GcpContext) -> dict[str, FoundDisk]:
+def find_current(context: GcpContext) -> dict[str, GcpDisk]:
     """The disk that new machines get, by name."""
     return {stored.disk.name: stored for stored in find_disks(context)}
 
@@ -70,24 +70,24 @@ def _is_data_disk(context: GcpContext, raw: Mapping[str, Any]) -> bool:
 def _disk_id(cluster: str, name: str, generation: int) -> str:
     """Google's name of a disk. A repeated creation has the same name, and so creates no second disk."""
     end = f"{DISK_ID_INFIX}{generation}"
-    return fit(f"{cluster}-{name}", LONGEST - len(end)) + end
+    return fit(f"{cluster}-{name}", MAX_NAME_LENGTH - len(end)) + end
 
 
-def _found(context: GcpContext, raw: Mapping[str, Any]) -> FoundDisk:
+def _parse_disk(context: GcpContext, raw: Mapping[str, Any]) -> GcpDisk:
     labels, zone = raw["labels"], last_part(raw["zone"])[-1]
     disk = Disk(
         name=labels[DISK_MARK], pool=labels.get(POOL, ""), zone=zone, size=int(raw["sizeGb"]), type=last_part(raw["type"]),
         generation=int(labels[GENERATION]), owner=labels.get(UID, ""), source=labels.get(SOURCE, ""), id=raw["name"],
         created=format_disk_time(datetime.fromisoformat(raw["creationTimestamp"])),
     )  # fmt: skip
-    return FoundDisk(disk, disk_path(context, disk), raw)
+    return GcpDisk(disk, disk_path(context, disk), raw)
 
 
 def disk_path(context: GcpContext, disk: Disk) -> str:
     return f"{context.zone(disk.zone)}/disks/{disk.id}"
 
 
-def describe_fault(context: GcpContext, stored: FoundDisk) -> str:
+def describe_fault(context: GcpContext, stored: GcpDisk) -> str:
     """Why the disk's own machine cannot get it, or ""."""
     if others := [name for name in stored.users if name != disk_group(context.cluster, stored.disk.name)]:
         return f"it is attached to {', '.join(others)}"
@@ -162,5 +162,5 @@ def delete_disk(context: GcpContext, disk: Disk) -> None:
         raise BootstrapError(error.what, where=f"disk {disk.name}", fix=fix, code="disk_held") from error
 
 
-def plain_disks(disks: Sequence[FoundDisk]) -> list[Disk]:
+def plain_disks(disks: Sequence[GcpDisk]) -> list[Disk]:
     return [stored.disk for stored in disks]

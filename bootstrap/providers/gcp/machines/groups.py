@@ -28,12 +28,12 @@ from bootstrap.providers.gcp.machines.tags import set_tag, tagged_groups
 from bootstrap.providers.gcp.machines.templates import insert_group
 from bootstrap.providers.gcp.network.load_balancer import BackendService, backends_of
 
-LONGEST_BASE = 54  # characters of a machine's name before its random suffix
-TERMINATION = 900.0  # seconds for machines to shut down after their tasks have ended
-PAUSE = 5.0
-UNUSED = 60  # target of an autoscaler that is off: it must have one
-NEVER = 100  # percent: with this target, an autoscaler never wants more machines than there are
-BOOT = 180  # seconds in which the autoscaler ignores a new machine's load, since it installs Docker
+MAX_BASE_LENGTH = 54  # characters of a machine's name before its random suffix
+SHUTDOWN_TIMEOUT = 900.0  # seconds for machines to shut down after their tasks have ended
+POLL_INTERVAL = 5.0
+UNUSED_TARGET = 60  # target of an autoscaler that is off: it must have one
+NO_GROWTH_TARGET = 100  # percent: with this target, an autoscaler never wants more machines than there are
+WARM_UP_SECONDS = 180  # seconds in which the autoscaler ignores a new machine's load, since it installs Docker
 
 
 @dataclass(frozen=True)
@@ -96,7 +96,7 @@ class InstanceGroup(Resource):
 
     @property
     def base_name(self) -> str:
-        return fit(self.name, LONGEST_BASE)
+        return fit(self.name, MAX_BASE_LENGTH)
 
     @property
     def fixed(self) -> bool:
@@ -180,15 +180,15 @@ class InstanceGroup(Resource):
             if self.reserve:
                 self.context.gcp.change(self._path, "patch", reserve_fields(0, 0))
             self.context.gcp.change(self._path, "resize", size=0)
-            drain = control["pools"].get(self.pool, {}).get("drain", TERMINATION)
-            self._wait_until_empty(float(drain) + TERMINATION)
+            drain = control["pools"].get(self.pool, {}).get("drain", SHUTDOWN_TIMEOUT)
+            self._wait_until_empty(float(drain) + SHUTDOWN_TIMEOUT)
         self.context.delete(self._path, no_graceful_shutdown=True)
 
     def _wait_until_empty(self, patience: float) -> None:
-        for _ in range(round(patience / PAUSE)):
+        for _ in range(round(patience / POLL_INTERVAL)):
             if not list_members(self.context, self._path):
                 return
-            self.context.sleep(PAUSE)
+            self.context.sleep(POLL_INTERVAL)
             self.context.gcp.reads.forget()
         fix = "check `bootstrap status`, then run the same command again to continue"
         raise BootstrapError("its machines are still running", where=self.name, fix=fix, code="gcp_late")
@@ -231,8 +231,10 @@ class InstanceGroup(Resource):
             "minNumReplicas": self.minimum,
             "maxNumReplicas": self.maximum,
             "mode": "ON" if self._autoscaled else "OFF",
-            "coolDownPeriodSec": BOOT,
-            "cpuUtilization": {"utilizationTarget": (self.cpu or (NEVER if self.leader else UNUSED)) / 100},
+            "coolDownPeriodSec": WARM_UP_SECONDS,
+            "cpuUtilization": {
+                "utilizationTarget": (self.cpu or (NO_GROWTH_TARGET if self.leader else UNUSED_TARGET)) / 100
+            },
         }
         target = f"projects/{self.context.gcp.project}/{self._path}"
         body = {"name": self.name, "target": target, "autoscalingPolicy": policy}
@@ -274,7 +276,7 @@ def _pool(cluster: Cluster, context: GcpContext, pool: Pool, zones: tuple[str, .
         tuple(sorted(zones)),
         pool.size.minimum,
         pool.size.maximum,
-        None if leader and rule.get("cpu") == NEVER else rule.get("cpu"),
+        None if leader and rule.get("cpu") == NO_GROWTH_TARGET else rule.get("cpu"),
         leader,
         backends_of(cluster, pool),
         reserve_of(pool),
@@ -306,7 +308,7 @@ def _existing(context: GcpContext, group: Group, scaler: Mapping[str, Any] | Non
     if policy.get("mode") != "ON":  # it does not enforce its limits, so a plan shows a size outside of them
         least, most = min(least, group.size), max(most, group.size)
     target = round(100 * ((policy.get("cpuUtilization") or {}).get("utilizationTarget") or 0))
-    is_used = target != NEVER if leader else policy.get("mode") == "ON"
+    is_used = target != NO_GROWTH_TARGET if leader else policy.get("mode") == "ON"
     reserve, preparation = read_reserve(group.raw)
     repair = (group.raw.get("instanceLifecyclePolicy") or {}).get("onRepair") or {}
     return InstanceGroup(

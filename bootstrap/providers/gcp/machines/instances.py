@@ -38,8 +38,8 @@ FIELDS = (
     "id,name,zone,status,machineType,creationTimestamp,lastStartTimestamp,labels,"
     "networkInterfaces(networkIP,accessConfigs(natIP))"
 )
-RECREATION = 600.0  # seconds for a group to recreate a machine
-PAUSE = 3.0
+RECREATE_TIMEOUT = 600.0  # seconds for a group to recreate a machine
+POLL_INTERVAL = 3.0
 
 
 def find_machines(context: GcpContext) -> list[Machine]:
@@ -183,7 +183,7 @@ def _end_mark(context: GcpContext, group: str, path: str, started: str | None) -
 
     Google can recreate it as the same resource. If that still has the mark, it would never join, so the mark is removed.
     """
-    for _ in range(round(RECREATION / PAUSE)):
+    for _ in range(round(RECREATE_TIMEOUT / POLL_INTERVAL)):
         context.gcp.reads.forget()
         machine = context.find(path) or {}
         if LEAVING_MARK not in (machine.get("labels") or {}) or last_part(path) not in list_staying(context, group):
@@ -191,8 +191,10 @@ def _end_mark(context: GcpContext, group: str, path: str, started: str | None) -
         if machine["status"] == "RUNNING" and machine.get("lastStartTimestamp") != started:
             set_leaving(context, path, "")
             return
-        context.sleep(PAUSE)
-    context.warn(f"Google has not recreated {last_part(path)} within {RECREATION:.0f} s; see its group in the console")
+        context.sleep(POLL_INTERVAL)
+    context.warn(
+        f"Google has not recreated {last_part(path)} within {RECREATE_TIMEOUT:.0f} s; see its group in the console"
+    )
 
 
 def find_failures(context: GcpContext) -> dict[str, Failure]:

@@ -22,9 +22,9 @@ IMAGES: Mapping[str, tuple[str, Mapping[str, str]]] = {  # project, and the fami
     "ubuntu-22.04": ("ubuntu-os-cloud", {"X86_64": "ubuntu-2204-lts", "ARM64": "ubuntu-2204-lts-arm64"}),
     "ubuntu-24.04": ("ubuntu-os-cloud", {"X86_64": "ubuntu-2404-lts-amd64", "ARM64": "ubuntu-2404-lts-arm64"}),
 }
-SHARED = frozenset({"e2", "n1", "custom", "f1", "g1"})  # series of machine types that share the quota CPUS
-SPOT = "PREEMPTIBLE_CPUS"  # quota for the vCPUs of spot machines; 0 until you request one
-DISK = 20  # GiB by default: the 10 GiB of Google's images fill up with a few container images
+SHARED_QUOTA_SERIES = frozenset({"e2", "n1", "custom", "f1", "g1"})  # series of machine types that share the quota CPUS
+SPOT_QUOTA = "PREEMPTIBLE_CPUS"  # quota for the vCPUs of spot machines; 0 until you request one
+DEFAULT_DISK_GIB = 20  # GiB by default: the 10 GiB of Google's images fill up with a few container images
 DISK_TYPE = "pd-balanced"
 HYPERDISK = frozenset(  # series of machine types without `pd-` disks
     ["a4", "a4x", "c4", "c4a", "c4d", "c4n", "g4", "h4d", "m4", "m4n", "n4", "n4a", "n4d", "x4", "x5", "z4d", "z4m"]
@@ -33,7 +33,7 @@ _UNUSABLE = {  # further series that cannot use a disk type. For others, Google'
     "hyperdisk-balanced": frozenset({"e2", "n2", "t2d"}),
     "pd-standard": frozenset({"c3", "c3d"}),
 }
-_ASK = "request a higher quota for {metric} in the Google Cloud console, or use fewer or smaller machines"
+_QUOTA_HINT = "request a higher quota for {metric} in the Google Cloud console, or use fewer or smaller machines"
 
 
 def find_offers(gcp: Gcp, cluster: Cluster) -> Offers:
@@ -117,7 +117,7 @@ def machine_type(gcp: Gcp, machine: str, zone: str) -> dict[str, object]:
 
 def disk_of(pool: Pool) -> tuple[int, str]:
     """The size (GiB) and the type of the disk of the pool's machines."""
-    return pool.disk.size or DISK, pool.disk.type or usual_disk_type(pool.machines[0])
+    return pool.disk.size or DEFAULT_DISK_GIB, pool.disk.type or usual_disk_type(pool.machines[0])
 
 
 def needs_hyperdisk(machine: str) -> bool:
@@ -179,7 +179,7 @@ def check_quota(cluster: Cluster, gcp: Gcp, there: Mapping[str, int], disks: Col
     if not (missing := missing_machines(cluster, there)):
         return
     region, project = (gcp.get(url).get("quotas") or () for url in (f"regions/{gcp.region}", f"projects/{gcp.project}"))
-    separate = any(quota["metric"] == SPOT and quota["limit"] for quota in region)
+    separate = any(quota["metric"] == SPOT_QUOTA and quota["limit"] for quota in region)
     needs: dict[str, dict[str, int]] = {}
     for pool, count in missing:
         for metric, amount in _needs(gcp, cluster, pool, separate=separate and bool(pool.spot)).items():
@@ -199,7 +199,7 @@ def _needs(gcp: Gcp, cluster: Cluster, pool: Pool, *, separate: bool) -> dict[st
     """
     cpus = int(str(machine_type(gcp, pool.machines[0], zones_of(gcp, cluster, pool)[0])["guestCpus"]))
     size, kind = disk_of(pool)
-    metrics = (SPOT,) if separate else (quota_of(pool.machines[0]), "CPUS_ALL_REGIONS")
+    metrics = (SPOT_QUOTA,) if separate else (quota_of(pool.machines[0]), "CPUS_ALL_REGIONS")
     return {**dict.fromkeys(metrics, cpus), _disk_quota(kind): size}
 
 
@@ -212,10 +212,10 @@ def _judge(quota: Mapping[str, Any], needs: Mapping[str, int], where: str) -> Fi
     unit = "GB of disks" if metric.endswith("_GB") else "vCPUs"
     details = ", ".join(f"{name} {number}" for name, number in needs.items())
     what = f"the missing machines need {wanted} {unit} ({details}); the quota {metric} in {where} is {limit}, of which {used} are in use"
-    return ok("quota", what) if used + wanted <= limit else fail("quota", what, _ASK.format(metric=metric))
+    return ok("quota", what) if used + wanted <= limit else fail("quota", what, _QUOTA_HINT.format(metric=metric))
 
 
 def quota_of(machine: str) -> str:
     """The quota that the vCPUs of a machine type count for. Newer series have their own."""
     series = machine.partition("-")[0]
-    return "CPUS" if series in SHARED else f"{series.upper()}_CPUS"
+    return "CPUS" if series in SHARED_QUOTA_SERIES else f"{series.upper()}_CPUS"

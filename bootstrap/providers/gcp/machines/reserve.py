@@ -13,13 +13,13 @@ from bootstrap.agent.gcp.metadata import is_in_reserve
 from bootstrap.providers.gcp.context import GcpContext, last_part
 from bootstrap.providers.gcp.machines.members import change_members, list_members
 
-LONGEST = 3600  # seconds that Google allows
+MAX_PREPARATION_TIME = 3600  # seconds that Google allows
 _MODE = "SCALE_OUT_POOL"
 
 
 def preparation_time(boot: int) -> int:
     """How many seconds a new machine for the reserve runs, if it may take `boot` seconds to be prepared."""
-    return min(LONGEST, boot)
+    return min(MAX_PREPARATION_TIME, boot)
 
 
 def reserve_fields(size: int, seconds: int) -> dict[str, Any]:

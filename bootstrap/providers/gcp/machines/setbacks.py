@@ -12,7 +12,7 @@ from bootstrap.model.naming import pool_group
 from bootstrap.providers.background import Setback, find_late_snapshot
 from bootstrap.providers.fleet import find_fix
 from bootstrap.providers.gcp.context import GcpContext
-from bootstrap.providers.gcp.machines.disks import FoundDisk, find_disks
+from bootstrap.providers.gcp.machines.disks import GcpDisk, find_disks
 from bootstrap.providers.gcp.machines.groups import find_groups
 from bootstrap.providers.gcp.machines.instances import find_failure
 from bootstrap.providers.gcp.machines.members import list_members
@@ -25,14 +25,14 @@ from bootstrap.providers.gcp.machines.snapshots import (
     snapshots_of,
 )
 
-QUOTA = "request a higher quota in the Google Cloud console (IAM & Admin, Quotas)"
+QUOTA_HINT = "request a higher quota in the Google Cloud console (IAM & Admin, Quotas)"
 _ATTACHING = {  # patterns of a group's errors, with the fix
     r"disk type.*\(UNSUPPORTED_OPERATION\)": "choose a machine type that can use the disk, then run `bootstrap up`",
     r"/disks/.*\(RESOURCE_IN_USE_BY_ANOTHER_RESOURCE\)": "unmount and detach the disk on the machine that has it",
     r"/disks/.*\(RESOURCE_NOT_FOUND\)": "restore a snapshot with `from`, or run `bootstrap up --new-disks`",
 }
 _SCALING = {  # types of an autoscaler's details that need a person, even if it is active
-    "NOT_ENOUGH_QUOTA_AVAILABLE": QUOTA,
+    "NOT_ENOUGH_QUOTA_AVAILABLE": QUOTA_HINT,
     "MORE_THAN_ONE_BACKEND_SERVICE": "leave the pool only one backend service",
     "UNSUPPORTED_MAX_RATE_LOAD_BALANCING_CONFIGURATION": "give the pool's backend a rate for each instance, not `maxRate`",
 }
@@ -60,7 +60,7 @@ def check_snapshots(cluster: Cluster, context: GcpContext) -> Iterator[Setback]:
             yield from find_late_snapshot(disk, 3600 * read_hours(policy), since, "Google has not completed it", fix)
 
 
-def _last_ended(disk: FoundDisk, snapshots: list[dict[str, Any]]) -> Mapping[str, Any]:
+def _last_ended(disk: GcpDisk, snapshots: list[dict[str, Any]]) -> Mapping[str, Any]:
     ended = (raw for raw in snapshots_of(disk, snapshots) if raw["status"] in {"READY", "FAILED"})
     return max(ended, key=lambda raw: datetime.fromisoformat(raw["creationTimestamp"]), default={})
 

@@ -16,10 +16,10 @@ from bootstrap.model.naming import disk_group, pool_group
 from bootstrap.model.resource import Resource
 from bootstrap.providers.disks import PurgedSnapshot, disk_key, format_disk_time, purged_snapshots
 from bootstrap.providers.gcp.context import CLUSTER, POOL, GcpContext, last_part
-from bootstrap.providers.gcp.machines.disks import FoundDisk, find_current, find_disks
+from bootstrap.providers.gcp.machines.disks import GcpDisk, find_current, find_disks
 
-START = "00:00"  # UTC
-DAY = 24  # hours
+START_TIME = "00:00"  # UTC
+DAY_HOURS = 24  # hours
 BROKEN = ("INVALID", "EXPIRED")  # states of a schedule that makes no snapshots
 # In a schedule's description, since Google does not record when it was changed.
 INTERVAL_NOTE = "; interval changed at "
@@ -94,11 +94,11 @@ class SnapshotSchedule(Resource):
     @property
     def _policy(self) -> dict[str, Any]:
         """Snapshots stay in the region, and stay if their disk is deleted by mistake."""
-        daily = {"dailySchedule": {"daysInCycle": 1, "startTime": START}}
-        hourly = {"hourlySchedule": {"hoursInCycle": self.hours, "startTime": START}}
+        daily = {"dailySchedule": {"daysInCycle": 1, "startTime": START_TIME}}
+        hourly = {"hourlySchedule": {"hoursInCycle": self.hours, "startTime": START_TIME}}
         labels = self.context.new_labels({POOL: self.pool})
         return {
-            "schedule": daily if self.hours == DAY else hourly,
+            "schedule": daily if self.hours == DAY_HOURS else hourly,
             "retentionPolicy": {"maxRetentionDays": self.days, "onSourceDiskDelete": "KEEP_AUTO_SNAPSHOTS"},
             "snapshotProperties": {"labels": labels, "storageLocations": [self.context.gcp.region]},
         }
@@ -108,14 +108,14 @@ def _path(context: GcpContext, name: str) -> str:
     return f"{context.region}/resourcePolicies/{name}"
 
 
-def _set_schedule(context: GcpContext, disk: FoundDisk, name: str, *, on: bool) -> None:
+def _set_schedule(context: GcpContext, disk: GcpDisk, name: str, *, on: bool) -> None:
     if on != (name in disk.schedules):
         method = "add_resource_policies" if on else "remove_resource_policies"
         body = {"resourcePolicies": [context.full_path(_path(context, name))]}
         or_none(lambda: context.gcp.change(disk.path, method, body))
 
 
-def _find_scheduled(context: GcpContext) -> list[FoundDisk]:
+def _find_scheduled(context: GcpContext) -> list[GcpDisk]:
     """The disks that get snapshots if their pool has a schedule: current ones, and those that their machines still have."""
     current = {stored.disk.id for stored in find_current(context).values()}
     disks = find_disks(context)
@@ -137,7 +137,7 @@ def wanted_schedules(cluster: Cluster, context: GcpContext) -> list[SnapshotSche
     for pool in cluster.pools:
         if pool.data and pool.data.snapshots and pool.disks:
             hours = pool.data.snapshots.every // 3600
-            days, name = math.ceil(hours * pool.data.snapshots.keep / DAY), pool_group(cluster.name, pool.name)
+            days, name = math.ceil(hours * pool.data.snapshots.keep / DAY_HOURS), pool_group(cluster.name, pool.name)
             used = {stored.disk.id for stored in _find_scheduled(context) if stored.disk.name in pool.disks}
             former = used - {stored.disk.id for stored in find_current(context).values()}
             disks = tuple(sorted({*pool.disks, *former}))
@@ -153,7 +153,7 @@ def existing_schedules(context: GcpContext, *, purge: bool) -> list[SnapshotSche
 
 def read_hours(raw: Mapping[str, Any]) -> int:
     """The hours between the snapshots of a schedule, from Google's description."""
-    return int((raw["snapshotSchedulePolicy"]["schedule"].get("hourlySchedule") or {}).get("hoursInCycle") or DAY)
+    return int((raw["snapshotSchedulePolicy"]["schedule"].get("hourlySchedule") or {}).get("hoursInCycle") or DAY_HOURS)
 
 
 def read_interval_start(raw: Mapping[str, Any]) -> datetime:
@@ -188,7 +188,7 @@ def find_snapshots(context: GcpContext) -> list[dict[str, Any]]:
     ]
 
 
-def snapshots_of(disk: FoundDisk, snapshots: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+def snapshots_of(disk: GcpDisk, snapshots: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     """Those of these snapshots that were made of the disk, not of an earlier one with its name."""
     return [snapshot for snapshot in snapshots if snapshot.get("sourceDiskId") == disk.raw["id"]]
 

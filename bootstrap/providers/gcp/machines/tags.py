@@ -12,15 +12,15 @@ from typing import Any, ClassVar
 from urllib.parse import quote
 
 from bootstrap.agent.protocol.control import NO_CONTROL, Control
-from bootstrap.clouds.gcp.errors import AGAIN, GcpError, explain_error
+from bootstrap.clouds.gcp.errors import RERUN_HINT, GcpError, explain_error
 from bootstrap.clouds.reads import read_all
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.resource import Resource
-from bootstrap.providers.gcp.context import PAUSE, VISIBLE, GcpContext, name_taken, settings_of
+from bootstrap.providers.gcp.context import LISTING_TIMEOUT, RETRY_INTERVAL, GcpContext, name_taken, settings_of
 from bootstrap.providers.gcp.identity import (
     RESIZE,
     TAG,
-    TAGS,
+    TAG_ROLES,
     account_email,
     on_tagged_groups,
     project_policy,
@@ -77,10 +77,10 @@ class Tag(Resource):
 
         The list may still have the deleted tag of a former cluster with the same name.
         """
-        for _ in range(round(VISIBLE / PAUSE)):
+        for _ in range(round(LISTING_TIMEOUT / RETRY_INTERVAL)):
             if name := find(self.context):
                 return name
-            self.context.sleep(PAUSE)
+            self.context.sleep(RETRY_INTERVAL)
             self.context.gcp.reads.forget()
         return find(self.context)
 
@@ -117,7 +117,7 @@ def existing_tag(cluster: Cluster, context: GcpContext, control: Control | None)
             _list(context, "tagKeys", f"projects/{context.gcp.project}")
         except GcpError as error:
             if error.code == "gcp_denied":  # `bootstrap iam` prints these only while a pool follows its tasks
-                error.fix = f"grant {' and '.join(TAGS)}, see `bootstrap iam`, then {AGAIN}"
+                error.fix = f"grant {' and '.join(TAG_ROLES)}, see `bootstrap iam`, then {RERUN_HINT}"
             raise
     if not _is_used(cluster, context, control) or not _find_key(context):
         return []
@@ -227,10 +227,10 @@ def _list(context: GcpContext, kind: str, parent: str, service: str = API) -> li
 def _change(context: GcpContext, service: str, method: str, path: str, body: Mapping[str, str] | None = None) -> None:
     """Change tags, and wait until the operation is done."""
     operation = context.gcp.rest(service, method, f"v3/{path}", body).data
-    for _ in range(round(VISIBLE / PAUSE)):
+    for _ in range(round(LISTING_TIMEOUT / RETRY_INTERVAL)):
         if operation.get("done"):
             break
-        context.sleep(PAUSE)
+        context.sleep(RETRY_INTERVAL)
         context.gcp.reads.forget()
         operation = context.gcp.rest(service, "GET", f"v3/{operation['name']}").data
     if error := operation.get("error"):

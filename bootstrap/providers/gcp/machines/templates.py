@@ -31,11 +31,11 @@ from bootstrap.providers.gcp.state.store import bucket_of
 from bootstrap.providers.object_store import upload_agent
 from bootstrap.userdata import sent, settings_hash
 
-LONGEST_SHUTDOWN = 21_600  # seconds that Google allows for a graceful shutdown
-NOTICE = 120  # seconds before Google reclaims a spot machine; by default, it begins to shut down at once
+MAX_SHUTDOWN_TIME = 21_600  # seconds that Google allows for a graceful shutdown
+SPOT_NOTICE_TIME = 120  # seconds before Google reclaims a spot machine; by default, it begins to shut down at once
 RECLAIMED = "STOP"  # Google refuses a group whose spot machines are deleted; the group recreates a stopped one
 SCOPE = "https://www.googleapis.com/auth/cloud-platform"  # the service account's roles decide, not the scope
-MANAGED = frozenset({CLUSTER, UID, POOL, ROLE, TEMPLATE, RESERVE_MARK})
+MANAGED_LABELS = frozenset({CLUSTER, UID, POOL, ROLE, TEMPLATE, RESERVE_MARK})
 
 
 @dataclass(frozen=True)
@@ -177,9 +177,9 @@ def refuse_other_accounts(cluster: Cluster, context: GcpContext) -> None:
 
 
 def _existing(context: GcpContext, raw: Mapping[str, Any]) -> InstanceTemplate:
-    notes, properties = _said(raw), raw["properties"]
+    notes, properties = _read_notes(raw), raw["properties"]
     cards: list[dict[str, Any]] = properties.get("networkInterfaces") or [{}]
-    user = {key: value for key, value in (properties.get("labels") or {}).items() if key not in MANAGED}
+    user = {key: value for key, value in (properties.get("labels") or {}).items() if key not in MANAGED_LABELS}
     pool, scheduling = _pool(raw), properties.get("scheduling") or {}
     spot = scheduling.get("provisioningModel") == "SPOT"
     return InstanceTemplate(
@@ -199,10 +199,10 @@ def _existing(context: GcpContext, raw: Mapping[str, Any]) -> InstanceTemplate:
 
 
 def _pool(template: Mapping[str, Any]) -> str:
-    return str(_said(template).get("pool", ""))
+    return str(_read_notes(template).get("pool", ""))
 
 
-def _said(template: Mapping[str, Any]) -> dict[str, Any]:
+def _read_notes(template: Mapping[str, Any]) -> dict[str, Any]:
     """What `create` wrote into the description besides the cluster's mark."""
     try:
         notes = json.loads(str(template.get("description") or "").partition("; ")[2] or "{}")
@@ -246,10 +246,10 @@ def _properties(cluster: Cluster, context: GcpContext, pool: Pool, script: str) 
 
 def _scheduling(pool: Pool) -> dict[str, Any]:
     """A machine that its group deletes keeps running until it is drained. Google reclaims spot machines sooner."""
-    seconds = min(LONGEST_SHUTDOWN, pool.timeouts.drain + 60)
+    seconds = min(MAX_SHUTDOWN_TIME, pool.timeouts.drain + 60)
     drained = {"gracefulShutdown": {"enabled": True, "maxDuration": {"seconds": seconds}}}
     if not pool.spot:
         return {**drained, "automaticRestart": True}
-    notice = {"preemptionNoticeDuration": {"seconds": NOTICE}, "instanceTerminationAction": RECLAIMED}
+    notice = {"preemptionNoticeDuration": {"seconds": SPOT_NOTICE_TIME}, "instanceTerminationAction": RECLAIMED}
     spot = {"provisioningModel": "SPOT", "automaticRestart": False, "onHostMaintenance": "TERMINATE"}
     return {**drained, **notice, **spot}

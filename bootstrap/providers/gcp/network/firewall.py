@@ -19,7 +19,7 @@ from bootstrap.providers.gcp.identity import account_email
 from bootstrap.providers.gcp.network.vpc import network_of, network_url, subnetwork_of
 
 IAP = "35.235.240.0/20"  # the range from which Identity-Aware Proxy connects
-LONGEST = 63  # characters in the name of a rule
+MAX_NAME_LENGTH = 63  # characters in the name of a rule
 Net = IPv4Network | IPv6Network
 
 
@@ -88,7 +88,7 @@ def wanted_rules(cluster: Cluster, context: GcpContext) -> list[FirewallRule]:
         between.append(f"{METRICS_PORT}/tcp")
 
     def rule(name: str, ports: Iterable[str], sources: Iterable[str], targets: Sequence[str]) -> FirewallRule:
-        fields = (fit(name, LONGEST), tuple(sorted(ports)), tuple(sorted(sources)), tuple(targets))
+        fields = (fit(name, MAX_NAME_LENGTH), tuple(sorted(ports)), tuple(sorted(sources)), tuple(targets))
         return FirewallRule(*fields, context=context, network=network_of(cluster))
 
     wanted = [
@@ -124,7 +124,7 @@ def existing_rules(cluster: Cluster, context: GcpContext) -> list[FirewallRule]:
 
 
 def pool_tag(cluster: str, pool: str) -> str:
-    return fit(pool_group(cluster, pool), LONGEST)
+    return fit(pool_group(cluster, pool), MAX_NAME_LENGTH)
 
 
 def _rules_of(network: tuple[str, str]) -> str:

@@ -12,18 +12,25 @@ from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.https import ENTRY_PORTS, HEALTH_PATH, HEALTH_PORT
 from bootstrap.model.resource import Resource
 from bootstrap.providers.cloud import list_in_parallel
-from bootstrap.providers.entry import CHECKS, DRAINING, INTERVAL, TIMEOUT, balanced_pool, describe_check
+from bootstrap.providers.entry import (
+    CHECK_INTERVAL,
+    CHECK_THRESHOLD,
+    CHECK_TIMEOUT,
+    DRAIN_TIMEOUT,
+    balanced_pool,
+    describe_check,
+)
 from bootstrap.providers.gcp.context import API, GcpContext
 
-MONTHLY = 18  # USD in us-central1, for up to five forwarding rules
-PER_GIB = 0.008  # USD
-_NUMBERS = {
-    "checkIntervalSec": INTERVAL,
-    "timeoutSec": TIMEOUT,
-    "healthyThreshold": CHECKS,
-    "unhealthyThreshold": CHECKS,
+MONTHLY_PRICE = 18  # USD in us-central1, for up to five forwarding rules
+GIB_PRICE = 0.008  # USD
+_CHECK_TIMING = {
+    "checkIntervalSec": CHECK_INTERVAL,
+    "timeoutSec": CHECK_TIMEOUT,
+    "healthyThreshold": CHECK_THRESHOLD,
+    "unhealthyThreshold": CHECK_THRESHOLD,
 }
-_CHECK = {"type": "HTTP", "httpHealthCheck": {"port": HEALTH_PORT, "requestPath": HEALTH_PATH}, **_NUMBERS}
+_CHECK = {"type": "HTTP", "httpHealthCheck": {"port": HEALTH_PORT, "requestPath": HEALTH_PATH}, **_CHECK_TIMING}
 
 
 @dataclass(frozen=True)
@@ -85,7 +92,7 @@ class Address(_Part):
     collection = "addresses"
 
     def describe_balancer_cost(self) -> str:
-        return f"about {MONTHLY} USD per month at list prices, and {PER_GIB} USD per GiB"
+        return f"about {MONTHLY_PRICE} USD per month at list prices, and {GIB_PRICE} USD per GiB"
 
     @staticmethod
     def _read(raw: Mapping[str, Any]) -> tuple[Any, ...]:
@@ -115,7 +122,7 @@ class HealthCheck(_Part):
     def _read(raw: Mapping[str, Any]) -> tuple[Any, ...]:
         http = raw.get("httpHealthCheck") or {}
         target = f"{raw.get('type')} {http.get('port', '')} {http.get('requestPath', '')}"
-        return (describe_check(target, *(raw.get(key, 0) for key in _NUMBERS)),)
+        return (describe_check(target, *(raw.get(key, 0) for key in _CHECK_TIMING)),)
 
     @property
     def _settings(self) -> dict[str, Any]:
@@ -203,7 +210,7 @@ def wanted_balancer(cluster: Cluster, context: GcpContext) -> list[Resource]:
     return [
         Address(name, context=context),
         HealthCheck.of(context, {"name": name, **_CHECK}),
-        BackendService(name, DRAINING, context=context),
+        BackendService(name, DRAIN_TIMEOUT, context=context),
         *(ForwardingRule(f"{name}-{protocol}", protocol, ports[protocol], context=context) for protocol in ports),
     ]
 

@@ -18,7 +18,7 @@ NAT = {
     "enableDynamicPortAllocation": True,  # else all containers of a machine share 64 connections to one address
     "minPortsPerVm": 64,
 }
-FIX = "restore gcp.network; for another network, create a new cluster or delete this one with `bootstrap down`"
+RESTORE_HINT = "restore gcp.network; for another network, create a new cluster or delete this one with `bootstrap down`"
 
 
 @dataclass(frozen=True)
@@ -120,7 +120,7 @@ def wanted_network(cluster: Cluster, context: GcpContext) -> Sequence[Resource]:
     if network.name:
         if existing:
             what = "this cluster has its own network, and running machines cannot move to another one"
-            raise BootstrapError(what, where="gcp.network.name", fix=FIX, code="network_moved")
+            raise BootstrapError(what, where="gcp.network.name", fix=RESTORE_HINT, code="network_moved")
         return ()
     wanted = (
         Network(cluster.name, int(network.mtu or 1500), context=context),
@@ -141,7 +141,7 @@ def _refuse_changes(network: Network, subnetwork: Subnetwork, existing: Sequence
             where = "gcp.network.cidr"
         else:
             continue
-        raise BootstrapError(what, where=where, fix=FIX, code="network_moved")
+        raise BootstrapError(what, where=where, fix=RESTORE_HINT, code="network_moved")
 
 
 def existing_network(context: GcpContext) -> list[Resource]:

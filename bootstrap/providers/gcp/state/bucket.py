@@ -38,12 +38,12 @@ from bootstrap.providers.gcp.state.store import (
     GcsBucket,
     create_bucket,
     delete_if_unused,
-    describe_given,
+    describe_user_bucket,
     labels_of,
 )
 from bootstrap.providers.object_store import ObjectControl, read_control
 
-KEPT = 30  # days for the audit trail
+RETENTION_DAYS = 30  # days for the audit trail
 
 
 @dataclass(frozen=True)
@@ -56,7 +56,7 @@ class Bucket(Resource):
     }
 
     private: bool = True  # no public access, and no permissions of single objects
-    expires: tuple[str, ...] = (f"audit after {KEPT} days",)
+    expires: tuple[str, ...] = (f"audit after {RETENTION_DAYS} days",)
     open_to: tuple[str, ...] = ()  # the basic roles, except for owners, that keep Google's bindings
     context: GcpContext = field(compare=False, repr=False, kw_only=True)
     bucket: GcsBucket = field(compare=False, repr=False, kw_only=True)
@@ -72,7 +72,7 @@ class Bucket(Resource):
         remove_default_readers(self.bucket, but=self.open_to)
         rule = {
             "action": {"type": "Delete"},
-            "condition": {"age": KEPT, "matchesPrefix": [f"{self.context.cluster}/audit/"]},
+            "condition": {"age": RETENTION_DAYS, "matchesPrefix": [f"{self.context.cluster}/audit/"]},
         }
         self.bucket.call("PATCH", "", {**SETTINGS, "lifecycle": {"rule": [rule]}, "labels": self.context.new_labels()})
 
@@ -125,7 +125,7 @@ def wanted_bucket(context: GcpContext, bucket: GcsBucket, has_cluster: Callable[
         if open_to := find_needed_readers(bucket):
             context.warn(f"{EDITORS_STAY.what}; {EDITORS_STAY.fix}")
         return [Bucket(bucket.name, open_to=open_to, context=context, bucket=bucket, has_cluster=has_cluster)]
-    if not _is_uniform(describe_given(bucket)):
+    if not _is_uniform(describe_user_bucket(bucket)):
         fix = f"run `gcloud storage buckets update gs://{bucket.name} --uniform-bucket-level-access`"
         what = f"{bucket.name} has no uniform bucket-level access, without which Google cannot limit a role to a folder"
         raise BootstrapError(what, where="gcp.bucket", fix=fix, code="no_bucket")

@@ -8,7 +8,7 @@ from typing import Any, ClassVar
 
 from bootstrap.agent.gcp.doors import secret_id
 from bootstrap.clouds import or_none
-from bootstrap.clouds.gcp.errors import AGAIN, GcpError
+from bootstrap.clouds.gcp.errors import RERUN_HINT, GcpError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.resource import Resource
 from bootstrap.providers.gcp.context import GcpContext, name_taken, settings_of
@@ -81,7 +81,7 @@ def _key_advice(project: str) -> str:
     """What helps if Secret Manager cannot use the key. A new project does not have its service agent."""
     create = f"gcloud beta services identity create --service=secretmanager.googleapis.com --project {project}"
     grant = "grant roles/cloudkms.cryptoKeyEncrypterDecrypter on `gcp.kms_key` to the account that it prints"
-    return f"run `{create}`, {grant}, then {AGAIN}"
+    return f"run `{create}`, {grant}, then {RERUN_HINT}"
 
 
 def wanted_secrets(cluster: Cluster, context: GcpContext) -> list[Secret]:

@@ -21,7 +21,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp.context import CLUSTER, UID, bucket_name, name_taken, settings_of
 from bootstrap.providers.object_lock import StoredLock, lock_key
-from bootstrap.providers.object_store import BucketDoors
+from bootstrap.providers.object_store import BucketStores
 
 SETTINGS: dict[str, Any] = {
     "iamConfiguration": {
@@ -33,7 +33,7 @@ SETTINGS: dict[str, Any] = {
 
 
 @dataclass(frozen=True)
-class GcsBucket(BucketDoors):
+class GcsBucket(BucketStores):
     """A bucket: the cluster's own, or the user's, in which only the cluster's folder is used. See Bucket."""
 
     gcp: Gcp = field(repr=False)
@@ -122,7 +122,7 @@ def bucket_of(cluster: Cluster, gcp: Gcp) -> GcsBucket:
     return GcsBucket(gcp, bucket_name(cluster), cluster.name, own=not settings_of(cluster).bucket)
 
 
-def describe_given(bucket: GcsBucket) -> dict[str, Any]:
+def describe_user_bucket(bucket: GcsBucket) -> dict[str, Any]:
     """The settings of the user's bucket. BootstrapError if it does not exist."""
     if settings := bucket.describe():
         return settings
@@ -203,7 +203,7 @@ class GcsLock:
         if self.bucket.own:
             create_bucket(self.bucket)
         else:
-            describe_given(self.bucket)
+            describe_user_bucket(self.bucket)
 
 
 def lock_file(gcp: Gcp, cluster: Cluster) -> GcsLock:

@@ -11,11 +11,11 @@ STEP_TIMEOUT = (
     30.0  # seconds for each later step: a busy machine still accepts connections, but starts processes slowly
 )
 # The start of an error. A host that boots does this to all users but root.
-CLOSED = "the host closed the connection before all keys were tried"
+CLOSED_DURING_LOGIN = "the host closed the connection before all keys were tried"
 
 
 @dataclass(frozen=True)
-class Keys:
+class LoginKeys:
     """The keys for a login, as in ssh_config(5): IdentityFile, CertificateFile, IdentitiesOnly, IdentityAgent."""
 
     files: tuple[Path, ...] = ()
@@ -25,7 +25,7 @@ class Keys:
 
 
 @dataclass(frozen=True)
-class SshWay:
+class SshTarget:
     """How to reach a machine over ssh.
 
     `key` is the file of a private key. If it is None, `keys` are used, and without these the user's default keys.
@@ -40,10 +40,10 @@ class SshWay:
     port: int
     host_key: str
     key: Path | None
-    jump: SshWay | None = None
+    jump: SshTarget | None = None
     proxy: str = ""
     alias: str = ""
-    keys: Keys | None = None
+    keys: LoginKeys | None = None
     pins: Path | None = None
 
     def __str__(self) -> str:
@@ -58,7 +58,7 @@ class SshWay:
 
 
 # Decides whether the host key (`TYPE BASE64`) of a new machine is accepted.
-AcceptNewKey = Callable[[SshWay, str], bool]
+AcceptNewKey = Callable[[SshTarget, str], bool]
 
 
 def known_hosts_name(address: str, port: int) -> str:
