@@ -188,7 +188,7 @@ def results(options: argparse.Namespace, size: int) -> Iterator[tuple[int, int, 
         # An engine does more work in its first swarm, which would count only for the first tool.
         bench.shell(names, rotate=False)
         for rtt in options.rtt:
-            with delayed(hosts.fabric.subnet, rtt / 1000) if rtt else nullcontext():
+            with delayed(hosts.lan.subnet, rtt / 1000) if rtt else nullcontext():
                 rounds = options.rounds if rtt and size < MANY else 1
                 yield rtt, rounds, measure(bench, options.tools, rounds)
 

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
-from bootstrap.lab import disk, fabric, host, image, network, paths, power, records, state, sysctl
+from bootstrap.lab import disk, host, image, lan, network, paths, power, records, state, sysctl
 from bootstrap.lab.host import HostRunner
 from bootstrap.lab.records import GroupRecord, HostRecord
 
@@ -84,7 +84,7 @@ def up(cluster: str, count: int) -> None:
     """Create a swarm and wait until all nodes are ready and labelled."""
     image.ensure(IMAGE, print)
     sysctl.raise_limits(count, print)
-    fabric.create(cluster, "floor", avoid=["10.200.0.0/16"])
+    lan.create(cluster, "floor", avoid=["10.200.0.0/16"])
     folder = paths.cluster_dir(cluster)
     records.save_group(folder, GroupRecord(f"{cluster}-pool-web", "web", "worker", "", count))
     hosts = everywhere(lambda number: make(cluster, number), range(1, count + 1))
@@ -126,7 +126,7 @@ def down(cluster: str, _: int) -> None:
     folder = paths.cluster_dir(cluster)
     everywhere(host.destroy, records.load_hosts(folder))
     records.remove(folder / "groups")
-    fabric.destroy(cluster)
+    lan.destroy(cluster)
 
 
 if __name__ == "__main__":

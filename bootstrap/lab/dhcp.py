@@ -1,4 +1,4 @@
-"""The DHCP protocol of a fabric (RFC 2131), without I/O. Each host has a fixed address, which depends on its MAC."""
+"""The DHCP protocol of a LAN (RFC 2131), without I/O. Each host has a fixed address, which depends on its MAC."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def parse(packet: bytes) -> Message | None:
 def answer(packet: bytes, network: Network, lease: Callable[[str], str | None]) -> Answer | None:
     """Return the reply to a packet, or None. `lease` returns the address of a MAC, or None if it is unknown."""
     message = parse(packet)
-    if message is None or message.relay != NO_ADDRESS:  # a fabric is one network, so there are no relays
+    if message is None or message.relay != NO_ADDRESS:  # a LAN is one network, so there are no relays
         return None
     leased = lease(message.mac)
     if leased is None:

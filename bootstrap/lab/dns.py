@@ -1,6 +1,6 @@
-"""The DNS service of a fabric, without I/O: packets and times in, packets to send out.
+"""The DNS service of a LAN, without I/O: packets and times in, packets to send out.
 
-Names and addresses of this fabric are answered here. Others are forwarded to the machine's own resolvers, which may also know
+Names and addresses of this LAN are answered here. Others are forwarded to the machine's own resolvers, which may also know
 names of a private network. Single labels are not forwarded: each boot asks for some, and would wait for silent resolvers.
 """
 
@@ -72,7 +72,7 @@ def parse(packet: bytes) -> Query | None:
 def answer(packet: bytes, names: Mapping[str, str], domain: str, subnet: IPv4Network) -> bytes | None:
     """Return the reply to a packet, None if the question must be forwarded, or b"" if there is no reply.
 
-    `names` contains the addresses of this fabric by name, in lower case. `domain` and `subnet` are the fabric's own.
+    `names` contains the addresses of this LAN by name, in lower case. `domain` and `subnet` are the LAN's own.
     """
     query = parse(packet)
     if query is None or query.flags & OPCODE_MASK:
@@ -87,7 +87,7 @@ def answer(packet: bytes, names: Mapping[str, str], domain: str, subnet: IPv4Net
         return reply(query, NOERROR, [(PTR, encoded(known))] if query.kind in {PTR, ANY} else [])
     if _inside(query.name, domain, subnet):
         return reply(query, NXDOMAIN)
-    return reply(query, NOERROR) if query.kind == AAAA else None  # the fabric has no IPv6, so AAAA is not forwarded
+    return reply(query, NOERROR) if query.kind == AAAA else None  # the LAN has no IPv6, so AAAA is not forwarded
 
 
 def reply(query: Query, code: int, answers: list[tuple[int, bytes]] | None = None) -> bytes:
@@ -163,7 +163,7 @@ def _asked_address(name: str) -> IPv4Address | None:
 
 @dataclass(frozen=True)
 class Send:
-    """A packet for a resolver of the machine (`outside`) or for a host of the fabric."""
+    """A packet for a resolver of the machine (`outside`) or for a host of the LAN."""
 
     packet: bytes
     address: Address

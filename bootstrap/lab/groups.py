@@ -1,6 +1,6 @@
 """The controller of a cluster's groups: the swarm's leader asks it for machines, as it asks a cloud's API.
 
-It belongs to the fabric's services, because these run all the time. It writes the records itself. Hosts are started and
+It belongs to the LAN's services, because these run all the time. It writes the records itself. Hosts are started and
 deleted by a process of their own (`bootstrap.lab.launch`), whose modules need more memory than all services together.
 """
 

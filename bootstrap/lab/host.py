@@ -53,7 +53,7 @@ def create(record: HostRecord) -> HostRecord:
 def _make(record: HostRecord) -> HostRecord:
     """Create the host; the caller holds its switch."""
     cluster = paths.cluster_dir(record.cluster)
-    fabric = records.require_fabric(cluster)
+    lan = records.require_lan(cluster)
     home = folder(record)
     new = not (home / IMAGE).exists()  # written last, so without it the host has never booted
     if new:
@@ -66,7 +66,7 @@ def _make(record: HostRecord) -> HostRecord:
     if record.disk:
         disk.make(home, record.disk)
         reach("host.formatted")
-    _settle(home / "settings", record, fabric.gateway)
+    _settle(home / "settings", record, lan.gateway)
     if new:
         _shorten_boot(home)
     reach("host.settled")
@@ -158,7 +158,7 @@ def discard(cluster: str, hostname: str, address: str | None = None) -> None:
     reach("host.ungrouped")
     command.attempt(["ip", "netns", "del", paths.host_namespace(cluster, hostname)])
     if address is not None:
-        command.attempt(["ip", "-n", paths.fabric_namespace(cluster), "link", "del", network.port(address)])
+        command.attempt(["ip", "-n", paths.lan_namespace(cluster), "link", "del", network.port(address)])
     reach("host.unplugged")
     home = paths.host_dir(cluster, hostname)
     command.wait(lambda: not disk.is_in_use(home), timeout=END_TIMEOUT)
@@ -180,8 +180,8 @@ def pick_address(subnet: IPv4Network, taken: Collection[str]) -> str:
 def free_address(cluster: str) -> str:
     """Return the next address that no host record contains. Use `claim_address` if several callers run in parallel."""
     folder = paths.cluster_dir(cluster)
-    fabric = records.require_fabric(folder)
-    return pick_address(IPv4Network(fabric.subnet), {host.address for host in records.load_hosts(folder)})
+    lan = records.require_lan(folder)
+    return pick_address(IPv4Network(lan.subnet), {host.address for host in records.load_hosts(folder)})
 
 
 def change_address(record: HostRecord) -> HostRecord:
@@ -220,7 +220,7 @@ def claim(
 
     def make(address: str) -> HostRecord:
         return records.load_host(folder, hostname) or HostRecord(
-            instance=new_instance(), hostname=hostname, cluster=cluster, uid=records.require_fabric(folder).uid,
+            instance=new_instance(), hostname=hostname, cluster=cluster, uid=records.require_lan(folder).uid,
             group=group, slot=slot, role=role, pool=pool, zone=zone, address=address, mac=network.mac(address),
             image=image, memory=memory, created=records.now(), disk=disk, data=data,
             template="",  # set with the user-data

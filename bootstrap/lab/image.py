@@ -227,7 +227,7 @@ def prune(name: str) -> None:
 
 def clusters_elsewhere() -> bool:
     """Return whether a cluster with another BOOTSTRAP_LOCAL_DIR runs, which may use any image."""
-    known = {paths.fabric_namespace(cluster) for cluster in paths.clusters()}
+    known = {paths.lan_namespace(cluster) for cluster in paths.clusters()}
     return any(namespace.name not in known for namespace in paths.NAMESPACES.glob(f"{paths.PREFIX}*.fabric"))
 
 

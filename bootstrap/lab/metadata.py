@@ -1,8 +1,8 @@
-"""The metadata service of a fabric: what a host can read about itself and its cluster.
+"""The metadata service of a LAN: what a host can read about itself and its cluster.
 
 As in a cloud, it is at 169.254.169.254 and identifies a host by its source address. It consists of route tables
 ("trees"); the tests add one for each simulated cloud. http.server is not used, because it imports ssl and email and so
-doubles the memory of each fabric's process.
+doubles the memory of each LAN's process.
 """
 
 from __future__ import annotations

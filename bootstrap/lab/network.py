@@ -10,11 +10,11 @@ from ipaddress import IPv4Address, IPv4Network
 from bootstrap.checkpoint import reach
 from bootstrap.errors import BootstrapError
 from bootstrap.lab import command, paths, records
-from bootstrap.lab.records import FabricRecord
+from bootstrap.lab.records import LanRecord
 from bootstrap.model.naming import short_hash
 
 BRIDGE = "br0"
-UPLINK = "up0"  # the fabric's end of the link to this machine
+UPLINK = "up0"  # the LAN's end of the link to this machine
 METADATA = "169.254.169.254/32"
 PREFIX_LENGTH = 20  # prefix length of a cluster's subnet, enough for 4,000 hosts
 RANGES = tuple(  # the second part is for networks with a VPN that uses 10.0.0.0/8
@@ -23,7 +23,7 @@ RANGES = tuple(  # the second part is for networks with a VPN that uses 10.0.0.0
     for second in seconds
 )
 PARTITION = "partition.json"  # in the cluster's directory
-TABLE = "bridge partition"  # of nftables, in the fabric's namespace
+TABLE = "bridge partition"  # of nftables, in the LAN's namespace
 Groups = list[list[str]]  # hostnames
 
 
@@ -64,12 +64,12 @@ def parse_addresses(text: str) -> list[IPv4Network]:
 
 
 def cable(cluster: str) -> str:
-    """Return the name of this machine's end of the link to the fabric."""
+    """Return the name of this machine's end of the link to the LAN."""
     return f"bs-{short_hash(cluster)}"
 
 
 def port(address: str) -> str:
-    """Return the name of a host's port in the fabric, for example `h0-11` for 10.91.0.11."""
+    """Return the name of a host's port in the LAN, for example `h0-11` for 10.91.0.11."""
     _, _, third, fourth = address.split(".")
     return f"h{third}-{fourth}"
 
@@ -80,15 +80,15 @@ def mac(address: str) -> str:
 
 
 def has_bridge(cluster: str) -> bool:
-    return _has(["-n", paths.fabric_namespace(cluster), "link", "show", "dev", BRIDGE])
+    return _has(["-n", paths.lan_namespace(cluster), "link", "show", "dev", BRIDGE])
 
 
-def build(record: FabricRecord) -> bool:
+def build(record: LanRecord) -> bool:
     """Create the missing parts of the network. Returns whether the namespace is new."""
-    inside = paths.fabric_namespace(record.cluster)
+    inside = paths.lan_namespace(record.cluster)
     fresh = not has_bridge(record.cluster)
     if fresh:
-        _make_fabric(record, inside)
+        _make_lan(record, inside)
         reach("network.bridge")
     if not _has(["link", "show", "dev", cable(record.cluster)]):
         _make_cable(record, inside)
@@ -98,7 +98,7 @@ def build(record: FabricRecord) -> bool:
     return fresh
 
 
-def _make_fabric(record: FabricRecord, inside: str) -> None:
+def _make_lan(record: LanRecord, inside: str) -> None:
     command.attempt(["ip", "netns", "del", inside])
     # The kernel deletes the former namespace, and with it the link to this machine, only after a delay.
     command.attempt(["ip", "link", "del", cable(record.cluster)])
@@ -117,7 +117,7 @@ link set {BRIDGE} up
     command.run(["ip", "-n", inside, "-batch", "-"], stdin=steps)
 
 
-def _make_cable(record: FabricRecord, inside: str) -> None:
+def _make_cable(record: LanRecord, inside: str) -> None:
     link = cable(record.cluster)
     command.attempt(["ip", "-n", inside, "link", "del", UPLINK])
     peer = ["type", "veth", "peer", "name", UPLINK, "netns", inside]
@@ -126,7 +126,7 @@ def _make_cable(record: FabricRecord, inside: str) -> None:
     command.run(["ip", "link", "set", link, "alias", f"bootstrap cluster {record.cluster}"])
 
 
-def _forward(record: FabricRecord, inside: str) -> None:
+def _forward(record: LanRecord, inside: str) -> None:
     """Connect the link to the bridge, and route the traffic to other networks through this machine."""
     link = cable(record.cluster)
     command.run(["ip", "-n", inside, "link", "set", UPLINK, "master", BRIDGE, "up"])
@@ -140,7 +140,7 @@ def _forward(record: FabricRecord, inside: str) -> None:
     command.run(["ip", "-n", inside, "route", "replace", "default", "via", record.machine])
 
 
-def _prefix(record: FabricRecord) -> int:
+def _prefix(record: LanRecord) -> int:
     return IPv4Network(record.subnet).prefixlen
 
 
@@ -148,9 +148,9 @@ def _has(query: list[str]) -> bool:
     return command.attempt(["ip", *query]).code == 0
 
 
-def is_complete(record: FabricRecord) -> bool:
+def is_complete(record: LanRecord) -> bool:
     """Return whether all parts of the network exist and are up."""
-    inside = paths.fabric_namespace(record.cluster)
+    inside = paths.lan_namespace(record.cluster)
     routes = command.attempt(["ip", "-n", inside, "route", "show", "default"])
     link = command.attempt(["ip", "-o", "-4", "addr", "show", "dev", cable(record.cluster), "up"])
     return f"via {record.machine} " in routes.stdout and f" {record.machine}/" in link.stdout
@@ -213,14 +213,14 @@ def end_partition(cluster: str) -> None:
 
 
 def apply_partition(cluster: str) -> None:
-    """Apply the recorded partition, after a change or when the fabric or a host's port is new.
+    """Apply the recorded partition, after a change or when the LAN or a host's port is new.
 
-    The firewall rules are on the fabric's bridge and match the hosts' ports, so they survive reboots of hosts.
+    The firewall rules are on the LAN's bridge and match the hosts' ports, so they survive reboots of hosts.
     """
-    namespace = paths.NAMESPACES / paths.fabric_namespace(cluster)
+    namespace = paths.NAMESPACES / paths.lan_namespace(cluster)
     groups = current_partition(cluster)
     if not namespace.exists() or (not groups and not command.available("nft")):
-        return  # the rules are applied when the fabric is created
+        return  # the rules are applied when the LAN is created
     command.run(["nsenter", f"--net={namespace}", "nft", "-f", "-"], stdin=partition_script(_ports(cluster, groups)))
 
 

@@ -61,7 +61,7 @@ def lock_file(folder: Path) -> Path:
 
 
 def clusters() -> list[str]:
-    """Return the sorted names of all clusters with a recorded fabric."""
+    """Return the sorted names of all clusters with a recorded LAN."""
     return sorted(record.parent.name for record in root().glob("*/fabric.json"))
 
 
@@ -74,7 +74,7 @@ def namespace_prefix(cluster: str) -> str:
     return f"{PREFIX}{cluster}."
 
 
-def fabric_namespace(cluster: str) -> str:
+def lan_namespace(cluster: str) -> str:
     """Return the name of the network namespace with the cluster's bridge and services."""
     return f"{namespace_prefix(cluster)}fabric"
 

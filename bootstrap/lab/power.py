@@ -71,7 +71,7 @@ def _environment(record: HostRecord) -> dict[str, str]:
     return {
         "FOLDER": str(folder(record)),
         "NAMESPACE": paths.host_namespace(record.cluster, record.hostname),
-        "FABRIC": paths.fabric_namespace(record.cluster),
+        "FABRIC": paths.lan_namespace(record.cluster),
         "PORT": network.port(record.address),
         "MAC": record.mac,
         "DOORS": " ".join(str(door) for door in group(record).procs_files(cgroups.OUTSIDE)),
@@ -151,8 +151,8 @@ def heal(record: HostRecord) -> None:
 
 def _link(record: HostRecord, state: str) -> None:
     # Errors are ignored, because a host that is off has no port.
-    fabric = paths.fabric_namespace(record.cluster)
-    command.attempt(["ip", "-n", fabric, "link", "set", network.port(record.address), state])
+    lan = paths.lan_namespace(record.cluster)
+    command.attempt(["ip", "-n", lan, "link", "set", network.port(record.address), state])
 
 
 def _on(record: HostRecord) -> bool:

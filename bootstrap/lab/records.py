@@ -1,6 +1,6 @@
-"""The records of a local cluster: one JSON file for the fabric, for each group and for each host.
+"""The records of a local cluster: one JSON file for the LAN, for each group and for each host.
 
-Every function takes the cluster's directory (`paths.cluster_dir(cluster)`), because the fabric's services know only
+Every function takes the cluster's directory (`paths.cluster_dir(cluster)`), because the LAN's services know only
 that.
 """
 
@@ -29,7 +29,7 @@ HOSTNAME_LIMIT = 63  # a DNS label
 
 
 @dataclass(frozen=True)
-class FabricRecord:
+class LanRecord:
     """The network of one cluster.
 
     `subnet` is a CIDR; `gateway` and `machine` are addresses in it, without a prefix length.
@@ -120,7 +120,7 @@ def at_places(recorded: GroupRecord, places: Iterable[int]) -> GroupRecord:
     return replace(recorded, size=len(taken), holes=holes)
 
 
-Record = TypeVar("Record", FabricRecord, GroupRecord, HostRecord)
+Record = TypeVar("Record", LanRecord, GroupRecord, HostRecord)
 
 
 def now() -> str:
@@ -139,20 +139,20 @@ def read_or_none(load: Callable[..., T], *arguments: object) -> T | None:
         return None
 
 
-def load_fabric(folder: Path) -> FabricRecord | None:
-    return _load(FabricRecord, folder / "fabric.json")
+def load_lan(folder: Path) -> LanRecord | None:
+    return _load(LanRecord, folder / "fabric.json")
 
 
-def require_fabric(folder: Path) -> FabricRecord:
-    """Return the fabric's record. Raises BootstrapError if the cluster has none."""
-    record = load_fabric(folder)
+def require_lan(folder: Path) -> LanRecord:
+    """Return the LAN's record. Raises BootstrapError if the cluster has none."""
+    record = load_lan(folder)
     if record is None:
         what = "the cluster has no network yet"
         raise BootstrapError(what, where=folder.name, fix="run `bootstrap up`", code="no_fabric")
     return record
 
 
-def save_fabric(folder: Path, record: FabricRecord) -> None:
+def save_lan(folder: Path, record: LanRecord) -> None:
     write(folder / "fabric.json", asdict(record))
 
 

@@ -1,4 +1,4 @@
-"""The present hosts of a cluster and their states, for the services of the fabric."""
+"""The present hosts of a cluster and their states, for the services of the LAN."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 from bootstrap.lab.paths import RECORD
-from bootstrap.lab.records import FabricRecord, HostRecord, load_groups, load_host, require_fabric
+from bootstrap.lab.records import HostRecord, LanRecord, load_groups, load_host, require_lan
 
 Stamp = tuple[tuple[str, int, int, int], ...]  # path, inode, size and modification time (ns) of each record
 
@@ -79,9 +79,9 @@ class Roster:
         self._using = using
         self._snapshot = Snapshot((), (), {})
 
-    def fabric(self) -> FabricRecord:
-        """Return the fabric's record. Raises BootstrapError if it does not exist."""
-        return require_fabric(self.folder)
+    def lan(self) -> LanRecord:
+        """Return the LAN's record. Raises BootstrapError if it does not exist."""
+        return require_lan(self.folder)
 
     def hosts(self) -> tuple[HostRecord, ...]:
         """Return all hosts, sorted by hostname."""
@@ -90,14 +90,14 @@ class Roster:
     def at(self, address: str) -> HostRecord | None:
         """Return the host with an IPv4 address: its own, or an additional one that no other host uses."""
         known = self._now().by_address.get(address)
-        if known is not None or IPv4Address(address) not in IPv4Network(self.fabric().subnet):
+        if known is not None or IPv4Address(address) not in IPv4Network(self.lan().subnet):
             return known
         users = [host for host in self.hosts() if address in self.others(host)]
         return users[0] if len(users) == 1 else None
 
     def others(self, host: HostRecord) -> tuple[str, ...]:
-        """Return the host's additional addresses in the fabric, without those that belong to other hosts."""
-        subnet, owned = IPv4Network(self.fabric().subnet), self._now().by_address
+        """Return the host's additional addresses in the LAN, without those that belong to other hosts."""
+        subnet, owned = IPv4Network(self.lan().subnet), self._now().by_address
         used = self._using(self.folder / "hosts" / host.hostname)
         return tuple(address for address in used if IPv4Address(address) in subnet and address not in owned)
 
@@ -108,7 +108,7 @@ class Roster:
     def names(self) -> dict[str, str]:
         """Return the addresses by host name, both short and with the cluster's domain."""
         short = {host.hostname: host.address for host in self.hosts()}
-        domain = domain_of(self.fabric())
+        domain = domain_of(self.lan())
         return short | {f"{name}.{domain}": address for name, address in short.items()}
 
     def state(self, host: HostRecord) -> str:
@@ -150,9 +150,9 @@ class Roster:
         return self._snapshot
 
 
-def domain_of(fabric: FabricRecord) -> str:
+def domain_of(lan: LanRecord) -> str:
     """Return the domain of the hosts, for example `prod.internal`. This TLD is reserved for private use."""
-    return f"{fabric.cluster}.internal"
+    return f"{lan.cluster}.internal"
 
 
 def _stamp(folder: Path) -> Stamp:

@@ -1,10 +1,10 @@
-"""The services of one fabric in one process: metadata, DHCP, DNS, and the controller of groups.
+"""The services of one LAN in one process: metadata, DHCP, DNS, and the controller of groups.
 
     python -m bootstrap.lab.services CLUSTER_DIR [NETWORK_NAMESPACE]
 
 The process starts in the machine's network namespace, where it opens the sockets for DNS questions to the internet,
-then enters the fabric's namespace. It creates `services.pid` and `services.ready` in the cluster's directory when all
-sockets are bound, and logs to stderr. It ends on SIGTERM, or when the fabric's record is deleted.
+then enters the LAN's namespace. It creates `services.pid` and `services.ready` in the cluster's directory when all
+sockets are bound, and logs to stderr. It ends on SIGTERM, or when the LAN's record is deleted.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ from bootstrap.lab import dhcp, dns
 from bootstrap.lab.dns import Address, Forwarder, Send, resolvers
 from bootstrap.lab.groups import GroupController
 from bootstrap.lab.metadata import MetadataServer
-from bootstrap.lab.records import FabricRecord, write_text
+from bootstrap.lab.records import LanRecord, write_text
 from bootstrap.lab.roster import Roster, domain_of
 
 CLONE_NEWNET = 0x40000000
 STOP_SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT})
-CHECK_INTERVAL = 5.0  # seconds between two checks whether the fabric's record still exists
+CHECK_INTERVAL = 5.0  # seconds between two checks whether the LAN's record still exists
 Outside = Mapping[int, socket.socket]  # by address family
 SIOCGIFADDR = 0x8915
 MAX_DATAGRAM_SIZE = 65535  # bytes of a datagram
@@ -51,16 +51,16 @@ def main(arguments: Sequence[str]) -> int:
     signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
     roster = Roster(Path(arguments[0]))
     try:
-        fabric = roster.fabric()
-        loops = _open(roster, fabric, *arguments[1:])
+        lan = roster.lan()
+        loops = _open(roster, lan, *arguments[1:])
     except (BootstrapError, OSError) as error:
         log(f"cannot start: {error}")
         return 1
     with _recorded(roster.folder):
         for name, loop in loops.items():
             threading.Thread(target=_for_ever, args=(name, loop), name=name, daemon=True).start()
-        log(f"ready: {fabric.cluster} at {fabric.gateway}")
-        _wait(roster, fabric)
+        log(f"ready: {lan.cluster} at {lan.gateway}")
+        _wait(roster, lan)
     return 0
 
 
@@ -86,9 +86,9 @@ def machine_resolvers(path: Path = Path("/etc/resolv.conf")) -> list[str]:
         return []
 
 
-def _open(roster: Roster, fabric: FabricRecord, namespace: str = "") -> dict[str, Callable[[], None]]:
+def _open(roster: Roster, lan: LanRecord, namespace: str = "") -> dict[str, Callable[[], None]]:
     """Bind all sockets, and return the function that runs each service."""
-    network = dhcp.Network(IPv4Network(fabric.subnet), IPv4Address(fabric.gateway), domain_of(fabric))
+    network = dhcp.Network(IPv4Network(lan.subnet), IPv4Address(lan.gateway), domain_of(lan))
     with ExitStack() as opened:
         outside = outside_sockets()
         for sock in outside.values():
@@ -97,8 +97,8 @@ def _open(roster: Roster, fabric: FabricRecord, namespace: str = "") -> dict[str
         threading.Thread(target=_for_ever, args=("groups", groups.serve), name="groups", daemon=True).start()
         if namespace:
             enter(namespace)
-        dhcp_server = opened.enter_context(dhcp_socket(fabric.gateway))
-        dns_server = opened.enter_context(dns_socket(fabric.gateway))
+        dhcp_server = opened.enter_context(dhcp_socket(lan.gateway))
+        dns_server = opened.enter_context(dns_socket(lan.gateway))
         web = MetadataServer(roster, log)
         web.trees = (groups, *web.trees)
         opened.pop_all()  # keep the sockets open
@@ -110,7 +110,7 @@ def _open(roster: Roster, fabric: FabricRecord, namespace: str = "") -> dict[str
 
 
 def _for_ever(name: str, loop: Callable[[], None]) -> None:
-    """Run a service. If it ends unexpectedly, the whole process ends, so that the fabric is repaired."""
+    """Run a service. If it ends unexpectedly, the whole process ends, so that the LAN is repaired."""
     try:
         loop()
     finally:
@@ -137,18 +137,18 @@ def _recorded(folder: Path) -> Iterator[None]:
                     file.unlink()
 
 
-def _wait(roster: Roster, fabric: FabricRecord) -> None:
+def _wait(roster: Roster, lan: LanRecord) -> None:
     while True:
         received = signal.sigtimedwait(STOP_SIGNALS, CHECK_INTERVAL)
         if received is not None:
             return log(f"ended by {signal.Signals(received.si_signo).name}")
-        if not _on_record(roster, fabric):
+        if not _on_record(roster, lan):
             return log("ended: the fabric's record was deleted")
 
 
-def _on_record(roster: Roster, fabric: FabricRecord) -> bool:
+def _on_record(roster: Roster, lan: LanRecord) -> bool:
     try:
-        return roster.fabric().uid == fabric.uid
+        return roster.lan().uid == lan.uid
     except OSError:
         return True  # unknown
     except BootstrapError as error:
@@ -222,8 +222,8 @@ def answer_dns(packet: bytes, client: Address, now: float, roster: Roster, forwa
     """Return the packets to send after a host's DNS question: the answer, or the question for the resolvers."""
     query = dns.parse(packet)
     try:
-        fabric = roster.fabric()
-        answer = dns.answer(packet, roster.names(), domain_of(fabric), IPv4Network(fabric.subnet))
+        lan = roster.lan()
+        answer = dns.answer(packet, roster.names(), domain_of(lan), IPv4Network(lan.subnet))
     except (BootstrapError, OSError):  # unreadable records do not mean that the name does not exist
         answer = dns.reply(query, dns.SERVFAIL) if query else b""
     if answer is None and query is not None:

@@ -85,7 +85,7 @@ def load() -> dict[str, str]:
 
 def restore(keep: Collection[str] = ()) -> None:
     """Restore all changed settings except those in `keep`, if no cluster is left. The caller holds the lock."""
-    # A fabric without a record belongs to a cluster with another BOOTSTRAP_LOCAL_DIR, which needs the settings too.
+    # A LAN without a record belongs to a cluster with another BOOTSTRAP_LOCAL_DIR, which needs the settings too.
     if paths.clusters() or any(paths.NAMESPACES.glob(f"{paths.PREFIX}*.fabric")):
         return
     for name, value in load().items():

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from bootstrap.lab import cgroups, fabric, paths, power, records
+from bootstrap.lab import cgroups, lan, paths, power, records
 from tests.chaos import local_state
 from tests.chaos.cli import CommandLine, Ended, succeeded
 from tests.chaos.crashes import INTERRUPT, Case, Differences, Target, settled
@@ -72,7 +72,7 @@ def kill_host_and_services(cluster: str) -> None:
     """Cut the power of a host, and kill the services of the network."""
     host = next(one for one in records.load_hosts(paths.cluster_dir(cluster)) if one.pool == "web")
     power.kill(host)
-    for pid in cgroups.Group(cluster, fabric.SERVICES).pids():
+    for pid in cgroups.Group(cluster, lan.SERVICES).pids():
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
 

@@ -20,15 +20,15 @@ from bootstrap import checkpoint, inventory
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
 from bootstrap.core.session import Session
-from bootstrap.lab import cgroups, command, fabric, image, network, paths, power, preflight, records, state, sysctl
+from bootstrap.lab import cgroups, command, image, lan, network, paths, power, preflight, records, state, sysctl
 from bootstrap.lab import host as lab_host
 from bootstrap.lab.records import HostRecord
 from bootstrap.model.cluster import Role
 from bootstrap.providers.base import Instance
 from bootstrap.providers.control import change
 from bootstrap.providers.local import control
-from bootstrap.providers.local import fabric as local_fabric
 from bootstrap.providers.local import host as local_host
+from bootstrap.providers.local import lan as local_lan
 from bootstrap.providers.local.provider import LocalProvider
 from bootstrap.remote.runner import Result
 from tests.fakes.clock import FakeClock
@@ -70,10 +70,10 @@ class Kernel:
         assert result.code == 0, argv
         return result.stdout
 
-    def plug(self, namespace: str, fabric: str, port: str) -> None:
-        """Connect a host to its fabric, as its supervisor does."""
+    def plug(self, namespace: str, lan: str, port: str) -> None:
+        """Connect a host to its LAN, as its supervisor does."""
         self._add(namespace)
-        self.links[fabric].add(port)
+        self.links[lan].add(port)
 
     def end(self, cluster: str, name: str) -> None:
         """Kill the processes of a control group, and remove it."""
@@ -159,7 +159,7 @@ class Kernel:
         self.links[namespace].discard(name)
         if name == "br0":
             self.routed.pop(namespace, None)
-        if not namespace:  # the link to a fabric disappears with both ends
+        if not namespace:  # the link to a LAN disappears with both ends
             self.up.discard(name)
             for inside in self.links.values():
                 inside.discard("up0")
@@ -289,14 +289,14 @@ class Machine:
             change(store, "prod", lambda now: {**now, **formed, "holder": now["holder"]})
 
     def serve(self, argv: Sequence[str], log: Path, environment: Mapping[str, str]) -> None:
-        """Start the services of the fabric."""
+        """Start the services of the LAN."""
         self.kernel.groups["prod", "services"].add(1)
         for name in ("services.log", "services.pid", "services.ready"):
             (paths.cluster_dir("prod") / name).touch()
 
     def on(self, record: HostRecord) -> bool:
-        """Return whether the host runs and is connected to the fabric."""
-        ports = self.kernel.links.get(paths.fabric_namespace(record.cluster), ())
+        """Return whether the host runs and is connected to the LAN."""
+        ports = self.kernel.links.get(paths.lan_namespace(record.cluster), ())
         return network.port(record.address) in ports and bool(self.kernel.groups.get((record.cluster, record.hostname)))
 
     def _open(self, path: Path, *, say: Callable[[str], None], name: Path | None = None) -> Session:
@@ -334,8 +334,8 @@ def install(machine: Machine, folder: Path, patch: pytest.MonkeyPatch) -> None:
     patch.setattr(cgroups.Group, "procs_files", lambda one, half: [])
     patch.setattr(cgroups, "names", lambda cluster: {name for one, name in kernel.groups if one == cluster})
     patch.setattr(cgroups, "remove_cluster", lambda cluster: None)
-    patch.setattr(fabric, "docker_manages_firewall", lambda: False)
-    patch.setattr(fabric, "SYSTEMD", folder)
+    patch.setattr(lan, "docker_manages_firewall", lambda: False)
+    patch.setattr(lan, "SYSTEMD", folder)
     patch.setattr(power, "start_supervisor", machine.power)
     patch.setattr(command, "detach", machine.serve)
     patch.setattr(command, "wait", lambda done, timeout: done())
@@ -350,4 +350,4 @@ def install(machine: Machine, folder: Path, patch: pytest.MonkeyPatch) -> None:
     patch.setattr(sysctl, "_set", kernel.settings.__setitem__)
     patch.setattr(preflight, "check", lambda hosts, images: None)
     patch.setattr(preflight, "check_root", lambda: None)
-    patch.setattr(local_fabric, "run", lambda argv: [Path(f"{argv[-1]}{end}").touch() for end in ("", ".pub")])
+    patch.setattr(local_lan, "run", lambda argv: [Path(f"{argv[-1]}{end}").touch() for end in ("", ".pub")])

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from bootstrap.lab import cgroups, network, paths, records, sysctl
-from bootstrap.lab.fabric import table
 from bootstrap.lab.host import HostRunner
+from bootstrap.lab.lan import table
 from bootstrap.lab.records import HostRecord
 from tests.chaos.cli import CommandLine
 
@@ -40,8 +40,8 @@ def of_cluster(cli: CommandLine) -> State:
 def on_the_machine(cluster: str) -> State:
     """Return what exists on this machine. All values are empty if the cluster is deleted."""
     folder = paths.cluster_dir(cluster)
-    fabric = records.load_fabric(folder)
-    subnet = fabric.subnet if fabric else ""
+    lan = records.load_lan(folder)
+    subnet = lan.subnet if lan else ""
     return {
         "hosts": [_host(one, subnet) for one in records.load_hosts(folder)],
         "groups": [vars(one) for one in records.load_groups(folder)],
@@ -123,9 +123,9 @@ def _host(one: HostRecord, subnet: str) -> dict[str, Any]:
 
 
 def _ports(cluster: str) -> list[str]:
-    """Return the hosts' ports in the fabric, by hostname, because the order of addresses may differ."""
+    """Return the hosts' ports in the LAN, by hostname, because the order of addresses may differ."""
     hosts = {network.port(one.address): one.hostname for one in _hosts(cluster)}
-    lines = _lines("ip", "-n", paths.fabric_namespace(cluster), "-br", "link")
+    lines = _lines("ip", "-n", paths.lan_namespace(cluster), "-br", "link")
     names = [line.split()[0].split("@")[0] for line in lines]
     return sorted(hosts.get(name, name) for name in names)
 

@@ -51,7 +51,7 @@ def kept(machine: Machine) -> Machine:
     for one in records.load_hosts(folder):
         records.write_text(paths.host_dir("older", one.hostname) / host.IMAGE, "/nowhere")
         machine.on.add(one.hostname)
-    machine.fabrics.add("older")
+    machine.lans.add("older")
     return machine
 
 

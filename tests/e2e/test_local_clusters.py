@@ -67,7 +67,7 @@ def test_clusters_with_a_common_prefix_are_independent(pair: tuple[Face, Face]) 
     (worker,) = by_role(first, "worker")
     assert worker["address"].endswith(".222")  # the address that it connects from; it is in service nevertheless
     assert (worker["availability"], worker["labels"]["tier"]) == ("active", "web")
-    subnets = [records.load_fabric(paths.cluster_dir(name)).subnet for name in ("pair", "pair-eu")]  # type: ignore[union-attr]
+    subnets = [records.load_lan(paths.cluster_dir(name)).subnet for name in ("pair", "pair-eu")]  # type: ignore[union-attr]
     assert len(set(subnets)) == 2
 
     home.file.write_text(home.file.read_text() + "protect: true\n")

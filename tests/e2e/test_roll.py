@@ -59,7 +59,7 @@ class Probe(Watcher):
 def answers(cluster: str) -> bool:
     """Return whether a node responds."""
     tries = " || ".join(f"curl -sf -m 5 http://{one.address}:{PORT}" for one in overlay.hosts(cluster))
-    argv = ["ip", "netns", "exec", paths.fabric_namespace(cluster), "sh", "-c", tries]
+    argv = ["ip", "netns", "exec", paths.lan_namespace(cluster), "sh", "-c", tries]
     return subprocess.run(argv, capture_output=True, text=True, check=False, timeout=60).stdout == "hello"
 
 

@@ -1,4 +1,4 @@
-"""Cluster directories for the tests of the fabric's services."""
+"""Cluster directories for the tests of the LAN's services."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 from hypothesis import settings
 
-from bootstrap.lab.records import FabricRecord, GroupRecord, HostRecord, save_fabric, save_group, save_host
+from bootstrap.lab.records import GroupRecord, HostRecord, LanRecord, save_group, save_host, save_lan
 from bootstrap.lab.roster import Roster
 
 FEWER = settings(max_examples=settings().max_examples // 4)  # enough for each commit; `make fuzz` uses many more
@@ -40,7 +40,7 @@ MANAGER, WORKER, EXTRA = host(1), host(2, role="worker"), host(3, role="worker",
 
 def cluster(folder: Path) -> Path:
     """Create a cluster with one manager (.11) and two workers (.12, .13), whose pool has the size 1."""
-    save_fabric(folder, FabricRecord("prod", "u-1", "10.91.0.0/20", "10.91.0.1", "10.91.0.2", CREATED))
+    save_lan(folder, LanRecord("prod", "u-1", "10.91.0.0/20", "10.91.0.1", "10.91.0.2", CREATED))
     save_group(folder, GroupRecord("prod-managers-a", "managers", "manager", "a", 1))
     save_group(folder, GroupRecord("prod-pool-web", "web", "worker", "", 1))
     for one in (MANAGER, WORKER, EXTRA):

@@ -12,9 +12,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import disk, fabric, host, image, network, paths, power, records, state
+from bootstrap.lab import disk, host, image, lan, network, paths, power, records, state
 from bootstrap.lab.host import HostRunner
-from bootstrap.lab.records import FabricRecord, GroupRecord, HostRecord
+from bootstrap.lab.records import GroupRecord, HostRecord, LanRecord
 from bootstrap.remote.runner import Result
 from tests.e2e.machine import cgroups
 
@@ -39,7 +39,7 @@ tar -cf - . | docker import - tiny:1
 
 
 class Live:
-    """A cluster with a fabric and hosts of one image, in its own directory."""
+    """A cluster with a LAN and hosts of one image, in its own directory."""
 
     def __init__(self, cluster: str, name: str = "debian-13", *, size: int | None = None) -> None:
         self.cluster = cluster
@@ -47,7 +47,7 @@ class Live:
         self.disk = disk.size(None) if size is None else size
         image.ensure(name, print)
         self.down()  # remains of an interrupted run
-        self.fabric: FabricRecord = fabric.create(cluster, "u-1", avoid=["10.200.0.0/16"])
+        self.lan: LanRecord = lan.create(cluster, "u-1", avoid=["10.200.0.0/16"])
         self.hosts: list[HostRecord] = []
 
     def add(self, slot: int) -> HostRecord:
@@ -71,8 +71,8 @@ class Live:
 
     def down(self) -> None:
         """Delete the cluster, if it exists."""
-        records.remove(paths.cluster_dir(self.cluster) / "groups")  # created by the provider, not by the fabric
-        fabric.destroy(self.cluster)
+        records.remove(paths.cluster_dir(self.cluster) / "groups")  # created by the provider, not by the LAN
+        lan.destroy(self.cluster)
 
 
 def sh(record: HostRecord, script: str, timeout: float = 300.0) -> Result:

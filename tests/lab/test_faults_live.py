@@ -122,8 +122,8 @@ def test_a_partition_lasts_until_it_is_healed(live: Live, faults: Faults) -> Non
     until(lambda: reaches(one, three))
     until(lambda: reaches(three, two))
     for each in (one, two):
-        until(reaches, each, live.fabric.gateway)
-        until(reaches, each, live.fabric.machine)
+        until(reaches, each, live.lan.gateway)
+        until(reaches, each, live.lan.machine)
         until(lambda each=each: sh(each, "timeout 5 bash -c 'echo >/dev/tcp/169.254.169.254/80'").code == 0)
 
     before = boot_id(one)
@@ -138,11 +138,11 @@ def test_a_partition_lasts_until_it_is_healed(live: Live, faults: Faults) -> Non
 
 
 @pytest.mark.sweep
-def test_a_partition_is_restored_with_the_fabric(live: Live, faults: Faults) -> None:
+def test_a_partition_is_restored_with_the_lan(live: Live, faults: Faults) -> None:
     one, two = live.hosts[:2]
     until(lambda: reaches(one, two))
     network.partition(live.cluster, [[one.hostname], [two.hostname]])
-    rules = ["nsenter", f"--net=/run/netns/{paths.fabric_namespace(live.cluster)}", "nft", "list", "ruleset"]
+    rules = ["nsenter", f"--net=/run/netns/{paths.lan_namespace(live.cluster)}", "nft", "list", "ruleset"]
     parted = command.run(rules)
     assert parted.count("drop") == 2
 

@@ -23,7 +23,7 @@ SCALING = {
 }  # fmt: skip
 
 
-class Fabric:
+class Lan:
     """The services of a cluster with one manager and a pool of two workers. `ran` has the jobs of each process."""
 
     def __init__(self, folder: Path) -> None:
@@ -59,22 +59,22 @@ class Fabric:
 
 
 @pytest.fixture
-def fabric(tmp_path: Path) -> Fabric:
-    return Fabric(tmp_path / "prod")
+def lan(tmp_path: Path) -> Lan:
+    return Lan(tmp_path / "prod")
 
 
-def test_a_larger_size_starts_hosts_at_the_new_places(fabric: Fabric) -> None:
-    assert fabric.ask("groups") == (200, {"sizes": {"web": 2}, "busy": False})
-    assert fabric.ask("resize", pool="web", size=4) == (200, {"size": 4})
-    assert fabric.ask("resize", pool="web", size=4) == (200, {"size": 4})
+def test_a_larger_size_starts_hosts_at_the_new_places(lan: Lan) -> None:
+    assert lan.ask("groups") == (200, {"sizes": {"web": 2}, "busy": False})
+    assert lan.ask("resize", pool="web", size=4) == (200, {"size": 4})
+    assert lan.ask("resize", pool="web", size=4) == (200, {"size": 4})
 
-    assert fabric.group.slots == (1, 2, 3, 4)
-    assert fabric.jobs == ["start:prod-pool-web:3", "start:prod-pool-web:4"]
+    assert lan.group.slots == (1, 2, 3, 4)
+    assert lan.jobs == ["start:prod-pool-web:3", "start:prod-pool-web:4"]
 
 
-def test_an_outdated_request_does_not_shrink_the_group(fabric: Fabric) -> None:
-    assert fabric.ask("resize", pool="web", size=1) == (200, {"size": 2})
-    assert (fabric.group.size, fabric.jobs) == (2, [])
+def test_an_outdated_request_does_not_shrink_the_group(lan: Lan) -> None:
+    assert lan.ask("resize", pool="web", size=1) == (200, {"size": 2})
+    assert (lan.group.size, lan.jobs) == (2, [])
 
 
 @pytest.mark.parametrize(("status", "verb", "given"), [
@@ -83,55 +83,55 @@ def test_an_outdated_request_does_not_shrink_the_group(fabric: Fabric) -> None:
     (400, "terminate", {"instance": "i-9"}), (400, "terminate", {"instance": MANAGER.instance}),
     (409, "release", {"instance": WORKER.instance}), (405, "resize", {}), (405, "groups", {"pool": "web"}),
 ])  # fmt: skip
-def test_other_changes_are_refused(fabric: Fabric, status: int, verb: str, given: dict[str, Any]) -> None:
-    assert fabric.ask(verb, **given)[0] == status
-    assert (fabric.group.size, fabric.jobs) == (2, [])
+def test_other_changes_are_refused(lan: Lan, status: int, verb: str, given: dict[str, Any]) -> None:
+    assert lan.ask(verb, **given)[0] == status
+    assert (lan.group.size, lan.jobs) == (2, [])
 
 
-def test_only_managers_may_ask(fabric: Fabric) -> None:
+def test_only_managers_may_ask(lan: Lan) -> None:
     for verb, given in (("groups", {}), ("resize", {"pool": "web", "size": 3})):
-        assert fabric.ask(verb, WORKER.address, **given)[0] == 403
+        assert lan.ask(verb, WORKER.address, **given)[0] == 403
 
 
-def test_a_pool_without_the_rule_is_not_listed(fabric: Fabric) -> None:
-    fabric.rule(None)
+def test_a_pool_without_the_rule_is_not_listed(lan: Lan) -> None:
+    lan.rule(None)
 
-    assert fabric.ask("groups")[1]["sizes"] == {}
-    assert fabric.ask("resize", pool="web", size=3)[0] == 400
+    assert lan.ask("groups")[1]["sizes"] == {}
+    assert lan.ask("resize", pool="web", size=3)[0] == 400
 
 
-def test_a_terminated_host_runs_until_it_is_released(fabric: Fabric) -> None:
-    assert fabric.ask("terminate", instance=WORKER.instance)[0] == 200
-    assert fabric.ask("terminate", instance=WORKER.instance)[0] == 200
+def test_a_terminated_host_runs_until_it_is_released(lan: Lan) -> None:
+    assert lan.ask("terminate", instance=WORKER.instance)[0] == 200
+    assert lan.ask("terminate", instance=WORKER.instance)[0] == 200
 
-    assert (fabric.group.slots, fabric.jobs) == ((2,), [])
-    host = next(one for one in fabric.ask("instances")[1]["instances"] if one["instance"] == WORKER.instance)
+    assert (lan.group.slots, lan.jobs) == ((2,), [])
+    host = next(one for one in lan.ask("instances")[1]["instances"] if one["instance"] == WORKER.instance)
     assert (host["state"], host["taken_by"]) == ("terminating", "its group")
-    assert fabric.ask("release", instance=WORKER.instance)[0] == 200
-    assert fabric.jobs == [f"delete:{WORKER.hostname}:{WORKER.instance}"]
-    assert fabric.ask("terminate", instance=EXTRA.instance) == (409, "the group has at least 1 machines\n")
+    assert lan.ask("release", instance=WORKER.instance)[0] == 200
+    assert lan.jobs == [f"delete:{WORKER.hostname}:{WORKER.instance}"]
+    assert lan.ask("terminate", instance=EXTRA.instance) == (409, "the group has at least 1 machines\n")
 
 
-def test_a_new_host_does_not_get_the_place_of_one_that_still_runs(fabric: Fabric) -> None:
-    fabric.ask("terminate", instance=WORKER.instance)
-    fabric.ask("resize", pool="web", size=2)
+def test_a_new_host_does_not_get_the_place_of_one_that_still_runs(lan: Lan) -> None:
+    lan.ask("terminate", instance=WORKER.instance)
+    lan.ask("resize", pool="web", size=2)
 
-    assert (fabric.group.slots, fabric.jobs) == ((2, 3), ["start:prod-pool-web:3"])
+    assert (lan.group.slots, lan.jobs) == ((2, 3), ["start:prod-pool-web:3"])
 
 
-def test_no_host_is_terminated_while_a_command_runs(fabric: Fabric) -> None:
-    with lock_file(fabric.folder).open("w") as file:
+def test_no_host_is_terminated_while_a_command_runs(lan: Lan) -> None:
+    with lock_file(lan.folder).open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        assert fabric.ask("groups")[1]["busy"] is True
-        assert fabric.ask("terminate", instance=WORKER.instance)[0] == 409
-    assert fabric.ask("groups")[1]["busy"] is False
+        assert lan.ask("groups")[1]["busy"] is True
+        assert lan.ask("terminate", instance=WORKER.instance)[0] == 409
+    assert lan.ask("groups")[1]["busy"] is False
 
 
-def test_failed_jobs_are_repeated(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_jobs_are_repeated(lan: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
     outcomes = [False, True]
 
     def run(jobs: list[str]) -> bool:
-        fabric.ran.append(jobs)
+        lan.ran.append(jobs)
         if not outcomes:
             raise KeyboardInterrupt
         return outcomes.pop(0)
@@ -140,22 +140,22 @@ def test_failed_jobs_are_repeated(fabric: Fabric, monkeypatch: pytest.MonkeyPatc
         def __init__(self, seconds: float, action: Any) -> None:
             self.start = action
 
-    monkeypatch.setattr(fabric.controller, "_run", run)
+    monkeypatch.setattr(lan.controller, "_run", run)
     monkeypatch.setattr(groups.threading, "Timer", Timer)
-    fabric.ask("resize", pool="web", size=3)
-    first = fabric.controller._due.wait
+    lan.ask("resize", pool="web", size=3)
+    first = lan.controller._due.wait
 
     def wait() -> None:
-        if not fabric.jobs:
+        if not lan.jobs:
             raise KeyboardInterrupt
         first()
 
-    monkeypatch.setattr(fabric.controller._due, "wait", wait)
+    monkeypatch.setattr(lan.controller._due, "wait", wait)
     with pytest.raises(KeyboardInterrupt):
-        fabric.controller.serve()
+        lan.controller.serve()
 
-    assert fabric.ran == [["start:prod-pool-web:3"]] * 2
-    assert len(fabric.logged) == 1
+    assert lan.ran == [["start:prod-pool-web:3"]] * 2
+    assert len(lan.logged) == 1
 
 
 @pytest.fixture
@@ -196,8 +196,8 @@ def test_a_failed_job_is_reported(machine: Machine, capsys: pytest.CaptureFixtur
 
 
 @pytest.mark.process
-def test_a_missing_program_is_a_failed_job(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_program_is_a_failed_job(lan: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
     """Such as while bootstrap or Python is being upgraded."""
     monkeypatch.setattr(groups.sys, "executable", "/nonexistent")
-    assert not fabric.controller._run(["start:prod-pool-web:3"])
-    assert "/nonexistent" in fabric.logged[0]
+    assert not lan.controller._run(["start:prod-pool-web:3"])
+    assert "/nonexistent" in lan.logged[0]

@@ -224,7 +224,7 @@ def test_a_full_network_is_an_error() -> None:
         host.pick_address(subnet, {f"10.91.0.{number}" for number in range(11, 15)})
 
 
-def test_an_address_needs_a_fabric(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_address_needs_a_lan(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BOOTSTRAP_LOCAL_DIR", str(tmp_path))
 
     with pytest.raises(BootstrapError, match="no network yet"):

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import cgroups, fabric, host, paths, power, records, state
+from bootstrap.lab import cgroups, host, lan, paths, power, records, state
 from bootstrap.lab.host import HostRunner
 from bootstrap.lab.records import HostRecord
 from tests.lab.live import (
@@ -73,8 +73,8 @@ def test_hosts_reach_each_other_and_the_machine(live: Live) -> None:
     one, two = live.hosts
 
     until(reaches, one, two)
-    until(reaches, one, live.fabric.machine)
-    assert fabric.running(live.cluster)
+    until(reaches, one, live.lan.machine)
+    assert lan.running(live.cluster)
 
 
 def test_hosts_are_isolated(live: Live) -> None:
@@ -308,7 +308,7 @@ def test_a_wiped_host_is_a_new_machine(live: Live) -> None:
 
 def test_hosts_do_not_depend_on_the_process_that_started_them(live: Live) -> None:
     pids = {pid for one in live.hosts for pid in state.group(one).pids(cgroups.OUTSIDE)}
-    pids |= cgroups.Group(live.cluster, fabric.SERVICES).pids()
+    pids |= cgroups.Group(live.cluster, lan.SERVICES).pids()
     assert len(pids) >= 5
 
     for pid in pids:

@@ -83,7 +83,7 @@ def test_addresses_of_disabled_links_are_used_ranges() -> None:
 
 @pytest.fixture
 def scripts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Return the nft scripts that ran, for a cluster with a fabric and three hosts."""
+    """Return the nft scripts that ran, for a cluster with a LAN and three hosts."""
     scripts: list[str] = []
 
     def run(argv: Sequence[str], *, stdin: str = "") -> str:
@@ -163,7 +163,7 @@ def test_the_rules_follow_a_changed_address(scripts: list[str]) -> None:
     assert 'iifname { "h0-11" } oifname { "h0-99" } drop' in scripts[-1]
 
 
-def test_the_rules_are_applied_when_the_fabric_is_created(scripts: list[str], tmp_path: Path) -> None:
+def test_the_rules_are_applied_when_the_lan_is_created(scripts: list[str], tmp_path: Path) -> None:
     (tmp_path / "bs-prod.fabric").unlink()
 
     network.partition("prod", [[ONE], [TWO]])

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap.lab import paths
-from bootstrap.lab.records import FabricRecord, save_fabric
+from bootstrap.lab.records import LanRecord, save_lan
 
 
 def test_the_directories_can_be_changed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -25,15 +25,15 @@ def test_clusters_with_a_common_prefix_share_no_namespace() -> None:
     mine = paths.namespace_prefix("prod")
 
     assert paths.host_namespace("prod", "prod-managers-a-1") == "bs-prod.managers-a-1"
-    assert paths.fabric_namespace("prod").startswith(mine)
-    assert not paths.fabric_namespace("prod-eu").startswith(mine)
+    assert paths.lan_namespace("prod").startswith(mine)
+    assert not paths.lan_namespace("prod-eu").startswith(mine)
     assert not paths.host_namespace("prod-eu", "prod-eu-web-1").startswith(mine)
 
 
-def test_a_directory_without_a_fabric_is_not_a_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_a_directory_without_a_lan_is_not_a_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("BOOTSTRAP_LOCAL_DIR", str(tmp_path))
     (tmp_path / "half").mkdir()
-    save_fabric(tmp_path / "prod", FabricRecord("prod", "u", "10.91.0.0/20", "10.91.0.1", "10.91.0.2", "now"))
+    save_lan(tmp_path / "prod", LanRecord("prod", "u", "10.91.0.0/20", "10.91.0.1", "10.91.0.2", "now"))
 
     assert paths.clusters() == ["prod"]
 

@@ -16,9 +16,9 @@ from tests.lab.folders import EXTRA, MANAGER, WORKER, cluster
 def test_saved_records_can_be_read(tmp_path: Path) -> None:
     folder = cluster(tmp_path)
 
-    fabric = records.load_fabric(folder)
-    assert fabric is not None
-    assert fabric.gateway == "10.91.0.1"
+    lan = records.load_lan(folder)
+    assert lan is not None
+    assert lan.gateway == "10.91.0.1"
     assert [one.name for one in records.load_groups(folder)] == ["prod-managers-a", "prod-pool-web"]
     assert records.load_group(folder, "prod-pool-web") == records.load_groups(folder)[1]
     assert records.load_hosts(folder) == [MANAGER, WORKER, EXTRA]
@@ -28,7 +28,7 @@ def test_saved_records_can_be_read(tmp_path: Path) -> None:
 def test_missing_records_are_none(tmp_path: Path) -> None:
     (tmp_path / "hosts" / "half-made").mkdir(parents=True)
 
-    assert records.load_fabric(tmp_path) is None
+    assert records.load_lan(tmp_path) is None
     assert records.load_groups(tmp_path / "nowhere") == []
     assert records.load_group(tmp_path, "nowhere") is None
     assert records.load_hosts(tmp_path) == []
@@ -45,11 +45,11 @@ def test_unknown_fields_are_ignored(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"cluster": "prod"}', "7"])
 def test_a_broken_record_is_an_error(tmp_path: Path, text: str) -> None:
-    """A missing fabric would be created again."""
+    """A missing LAN would be created again."""
     (tmp_path / "fabric.json").write_text(text)
 
     with pytest.raises(BootstrapError, match="cannot read the record") as caught:
-        records.load_fabric(tmp_path)
+        records.load_lan(tmp_path)
     assert caught.value.code == "record_broken"
     assert str(tmp_path / "fabric.json") in str(caught.value)
 

@@ -82,9 +82,9 @@ def test_a_directory_without_a_record_is_not_a_host(tmp_path: Path) -> None:
     assert len(roster(tmp_path).hosts()) == 3
 
 
-def test_a_missing_fabric_is_an_error(tmp_path: Path) -> None:
+def test_a_missing_lan_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(BootstrapError, match="has no network yet"):
-        Roster(tmp_path).fabric()
+        Roster(tmp_path).lan()
 
 
 def test_dead_and_foreign_processes_are_not_supervisors(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ import pytest
 from bootstrap.lab import dns, services
 from bootstrap.lab.dhcp import Network
 from bootstrap.lab.dns import Forwarder
-from bootstrap.lab.records import FabricRecord, save_fabric
+from bootstrap.lab.records import LanRecord, save_lan
 from bootstrap.lab.roster import Roster
 from tests.lab import test_dhcp
 from tests.lab.folders import CREATED, MANAGER, WORKER, cluster, roster
@@ -31,29 +31,29 @@ def test_wrong_arguments(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.usefixtures("_signals")
-def test_a_fabric_is_required(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_lan_is_required(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert services.main([str(tmp_path)]) == 1
     assert "cannot start" in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.usefixtures("_signals")
-def test_the_fabrics_namespace_is_required(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_lans_namespace_is_required(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert services.main([str(cluster(tmp_path)), str(tmp_path / "gone")]) == 1
     assert str(tmp_path / "gone") in capsys.readouterr().err
 
 
-def test_the_services_end_with_their_fabric(tmp_path: Path) -> None:
+def test_the_services_end_with_their_lan(tmp_path: Path) -> None:
     """An unreadable record does not end them."""
     found = Roster(cluster(tmp_path))
-    fabric = found.fabric()
-    assert services._on_record(found, fabric)
+    lan = found.lan()
+    assert services._on_record(found, lan)
     (tmp_path / "fabric.json").write_text("{")
-    assert services._on_record(found, fabric)
-    save_fabric(tmp_path, FabricRecord("prod", "u-2", "10.91.0.0/20", "10.91.0.1", "10.91.0.2", CREATED))
-    assert not services._on_record(found, fabric)
+    assert services._on_record(found, lan)
+    save_lan(tmp_path, LanRecord("prod", "u-2", "10.91.0.0/20", "10.91.0.1", "10.91.0.2", CREATED))
+    assert not services._on_record(found, lan)
     (tmp_path / "fabric.json").unlink()
-    assert not services._on_record(found, fabric)
+    assert not services._on_record(found, lan)
 
 
 def test_the_files_exist_while_the_services_run(tmp_path: Path) -> None:

@@ -34,7 +34,7 @@ def ip(*words: str, namespace: str = "") -> None:
     subprocess.run(["ip", *where, *words], check=True, capture_output=True)
 
 
-class Fabric:
+class Lan:
     """A bridge in one namespace, one host's namespace connected to it, and the services."""
 
     def __init__(self, folder: Path) -> None:
@@ -101,9 +101,9 @@ class Fabric:
 
 
 @pytest.fixture
-def fabric(tmp_path: Path) -> Iterator[Fabric]:
-    """A fabric with running services, which is deleted afterwards."""
-    created = Fabric(cluster(tmp_path))
+def lan(tmp_path: Path) -> Iterator[Lan]:
+    """A LAN with running services, which is deleted afterwards."""
+    created = Lan(cluster(tmp_path))
     try:
         created.build()
         created.start()
@@ -112,27 +112,27 @@ def fabric(tmp_path: Path) -> Iterator[Fabric]:
         created.remove()
 
 
-def test_a_host_reads_its_identity_and_the_instances(fabric: Fabric) -> None:
+def test_a_host_reads_its_identity_and_the_instances(lan: Lan) -> None:
     header = ("-H", "X-Bootstrap-Metadata: 1")
-    status, body = fabric.curl("/bootstrap/v1/identity", *header)
+    status, body = lan.curl("/bootstrap/v1/identity", *header)
     identity: dict[str, Any] = json.loads(body)
     assert (status, identity["instance"], identity["state"]) == (200, MANAGER.instance, "running")
-    status, body = fabric.curl("/bootstrap/v1/instances", *header)
+    status, body = lan.curl("/bootstrap/v1/instances", *header)
     assert (status, len(json.loads(body)["instances"])) == (200, 3)
-    assert fabric.curl("/bootstrap/v1/identity")[0] == 403
-    assert fabric.curl("/cloud-init/user-data") == (200, "#!/bin/sh\n# managers\n")
-    assert fabric.curl("/cloud-init/meta-data", "-I")[0] == 200
-    assert fabric.curl("/cloud-init/vendor-data", "-X", "PUT", "--data", "x")[0] == 405
-    assert fabric.curl("/nothing")[0] == 404
+    assert lan.curl("/bootstrap/v1/identity")[0] == 403
+    assert lan.curl("/cloud-init/user-data") == (200, "#!/bin/sh\n# managers\n")
+    assert lan.curl("/cloud-init/meta-data", "-I")[0] == 200
+    assert lan.curl("/cloud-init/vendor-data", "-X", "PUT", "--data", "x")[0] == 405
+    assert lan.curl("/nothing")[0] == 404
 
 
-def test_local_names_are_answered_quickly(fabric: Fabric) -> None:
-    packet = fabric.lookup(WORKER.hostname)
+def test_local_names_are_answered_quickly(lan: Lan) -> None:
+    packet = lan.lookup(WORKER.hostname)
     assert result(packet) == (NOERROR, 1)
     assert packet.endswith(socket.inet_aton(WORKER.address))
-    assert result(fabric.lookup("instance-data")) == (NXDOMAIN, 0)
-    assert result(fabric.lookup("nobody.prod.internal")) == (NXDOMAIN, 0)
-    assert quickest(lambda: fabric.lookup("nobody.prod.internal")) < 0.5
+    assert result(lan.lookup("instance-data")) == (NXDOMAIN, 0)
+    assert result(lan.lookup("nobody.prod.internal")) == (NXDOMAIN, 0)
+    assert quickest(lambda: lan.lookup("nobody.prod.internal")) < 0.5
 
 
 def quickest(act: Callable[[], object], times: int = 3) -> float:
@@ -145,13 +145,13 @@ def quickest(act: Callable[[], object], times: int = 3) -> float:
     return min(found)
 
 
-def test_names_of_the_internet_are_answered_or_refused_quickly(fabric: Fabric) -> None:
-    number, flags = struct.unpack_from("!HH", fabric.lookup("deb.debian.org"))
+def test_names_of_the_internet_are_answered_or_refused_quickly(lan: Lan) -> None:
+    number, flags = struct.unpack_from("!HH", lan.lookup("deb.debian.org"))
     assert (number, bool(flags & 0x8000)) == (0x1234, True)
-    assert quickest(lambda: fabric.lookup("deb.debian.org")) < 3
+    assert quickest(lambda: lan.lookup("deb.debian.org")) < 3
 
 
-def test_a_host_gets_its_address_by_dhcp(fabric: Fabric) -> None:
+def test_a_host_gets_its_address_by_dhcp(lan: Lan) -> None:
 
     def client() -> socket.socket:
         connection = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -161,41 +161,41 @@ def test_a_host_gets_its_address_by_dhcp(fabric: Fabric) -> None:
         connection.settimeout(20)
         return connection
 
-    with fabric.inside(client) as asking:
+    with lan.inside(client) as asking:
         asking.sendto(test_dhcp.packet(1, mac=MANAGER.mac, flags=0x8000), ("255.255.255.255", 67))
         packet = asking.recv(4096)
     assert (packet[0], packet[16:20]) == (2, socket.inet_aton(MANAGER.address))
 
 
-def test_memory_sigterm_and_restart(fabric: Fabric) -> None:
-    assert fabric.daemon is not None
-    with fabric.inside(lambda: socket.create_connection(("169.254.169.254", 80), timeout=20)) as rude:
+def test_memory_sigterm_and_restart(lan: Lan) -> None:
+    assert lan.daemon is not None
+    with lan.inside(lambda: socket.create_connection(("169.254.169.254", 80), timeout=20)) as rude:
         rude.sendall(b"\x16\x03\x01\x00\r\n\r\n")
         assert rude.recv(100).startswith(b"HTTP/1.1 400 ")
-    fabric.curl("/cloud-init/meta-data")
-    status = Path(f"/proc/{fabric.daemon.pid}/status").read_text()
+    lan.curl("/cloud-init/meta-data")
+    status = Path(f"/proc/{lan.daemon.pid}/status").read_text()
     fields = dict(line.split(":", 1) for line in status.splitlines())
     assert int(fields["VmRSS"].split()[0]) < MEMORY
-    assert (fabric.folder / "services.pid").read_text() == f"{fabric.daemon.pid}\n"
-    fabric.daemon.send_signal(signal.SIGTERM)
-    assert fabric.daemon.wait(timeout=30) == 0
-    assert not list(fabric.folder.glob("services.[pr]*"))
-    fabric.start()
-    assert fabric.curl("/cloud-init/meta-data")[0] == 200
+    assert (lan.folder / "services.pid").read_text() == f"{lan.daemon.pid}\n"
+    lan.daemon.send_signal(signal.SIGTERM)
+    assert lan.daemon.wait(timeout=30) == 0
+    assert not list(lan.folder.glob("services.[pr]*"))
+    lan.start()
+    assert lan.curl("/cloud-init/meta-data")[0] == 200
 
 
-def test_a_second_process_fails_without_side_effects(fabric: Fabric) -> None:
-    argv = [sys.executable, "-m", "bootstrap.lab.services", str(fabric.folder), f"/run/netns/{fabric.name}"]
+def test_a_second_process_fails_without_side_effects(lan: Lan) -> None:
+    argv = [sys.executable, "-m", "bootstrap.lab.services", str(lan.folder), f"/run/netns/{lan.name}"]
     second = subprocess.run(argv, cwd=ROOT, check=False, capture_output=True, text=True, timeout=200)
     assert (second.returncode, "cannot start" in second.stderr) == (1, True)
-    assert fabric.daemon is not None
-    assert (fabric.folder / "services.pid").read_text() == f"{fabric.daemon.pid}\n"
+    assert lan.daemon is not None
+    assert (lan.folder / "services.pid").read_text() == f"{lan.daemon.pid}\n"
 
 
-def test_the_services_end_with_the_fabric(fabric: Fabric) -> None:
-    assert fabric.daemon is not None
-    (fabric.folder / "fabric.json").unlink()
-    assert fabric.daemon.wait(timeout=12 * services.CHECK_INTERVAL) == 0
+def test_the_services_end_with_the_lan(lan: Lan) -> None:
+    assert lan.daemon is not None
+    (lan.folder / "fabric.json").unlink()
+    assert lan.daemon.wait(timeout=12 * services.CHECK_INTERVAL) == 0
 
 
 def test_no_large_modules_are_imported() -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from bootstrap.errors import BootstrapError
 from bootstrap.lab import paths, sysctl
-from bootstrap.lab.records import FabricRecord, save_fabric
+from bootstrap.lab.records import LanRecord, save_lan
 
 
 @pytest.fixture(autouse=True)
@@ -60,8 +60,8 @@ def test_the_original_value_is_restored() -> None:
 
 def test_settings_are_kept_while_a_cluster_exists() -> None:
     sysctl.change(sysctl.FORWARD, "1")
-    record = FabricRecord("prod", "u", "10.91.0.0/20", "10.91.0.1", "10.91.0.2", "now")
-    save_fabric(paths.cluster_dir("prod"), record)
+    record = LanRecord("prod", "u", "10.91.0.0/20", "10.91.0.1", "10.91.0.2", "now")
+    save_lan(paths.cluster_dir("prod"), record)
 
     sysctl.restore()
     assert sysctl.read(sysctl.FORWARD) == "1"

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import cgroups, command, fabric, network, paths, power, state, sysctl
+from bootstrap.lab import cgroups, command, lan, network, paths, power, state, sysctl
 from tests.lab.live import Live, booted, greets, output_of, slay, stays, traces, until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -17,7 +17,7 @@ def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.setenv("BOOTSTRAP_LOCAL_DIR", str(tmp_path / "local"))
     yield tmp_path / "local"
     for cluster in ("side", "side-eu"):
-        fabric.destroy(cluster)
+        lan.destroy(cluster)
 
 
 def alone() -> bool:
@@ -37,7 +37,7 @@ def test_two_clusters_are_independent(root: Path) -> None:
 
     assert stays(lambda: traces(root / "side", "side") - traces(root / "side-eu", "side-eu")) == set()
     assert not state.running(first)
-    assert fabric.running("side-eu")
+    assert lan.running("side-eu")
     assert output_of(second, "ls /run/same-boot")
     until(greets, second)
 
@@ -78,11 +78,11 @@ def test_a_host_without_its_supervisor_can_be_started(root: Path) -> None:
     until(greets, one)
 
 
-def test_a_broken_fabric_is_detected_and_repaired(root: Path) -> None:
+def test_a_broken_lan_is_detected_and_repaired(root: Path) -> None:
     live = Live("side")
     one = live.add(1)
     until(greets, one)
-    services = cgroups.Group("side", fabric.SERVICES)
+    services = cgroups.Group("side", lan.SERVICES)
 
     harms = (
         ["ip", "link", "del", network.cable("side")],
@@ -92,19 +92,19 @@ def test_a_broken_fabric_is_detected_and_repaired(root: Path) -> None:
 
     for harm in harms:
         command.run(harm)
-        assert command.wait(lambda: not fabric.running("side"), timeout=20)
-        fabric.start("side")
-        assert fabric.running("side")
+        assert command.wait(lambda: not lan.running("side"), timeout=20)
+        lan.start("side")
+        assert lan.running("side")
         until(greets, one)  # ARP comes first on a new link
 
 
 def test_a_second_cluster_gets_another_range(root: Path) -> None:
     first, second = Live("side"), Live("side-eu")
 
-    assert first.fabric.subnet != second.fabric.subnet
-    assert fabric.create("side", "u-1") == first.fabric
+    assert first.lan.subnet != second.lan.subnet
+    assert lan.create("side", "u-1") == first.lan
     with pytest.raises(BootstrapError, match="has the same name"):
-        fabric.create("side", "u-2")
+        lan.create("side", "u-2")
 
 
 def test_the_error_of_a_failed_start_contains_the_console(root: Path) -> None:

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import fabric, host, image, paths, power, preflight, records, state, sysctl
-from bootstrap.lab.records import FabricRecord, HostRecord
-from bootstrap.providers.local import fabric as local_fabric
+from bootstrap.lab import host, image, lan, paths, power, preflight, records, state, sysctl
+from bootstrap.lab.records import HostRecord, LanRecord
+from bootstrap.providers.local import lan as local_lan
 
 
 @dataclass
@@ -18,25 +18,25 @@ class Machine:
     """The hosts that are on, and the calls that the provider made."""
 
     on: set[str] = field(default_factory=set)
-    fabrics: set[str] = field(default_factory=set)
-    old: set[str] = field(default_factory=set)  # fabrics whose services are of the first release
+    lans: set[str] = field(default_factory=set)
+    old: set[str] = field(default_factory=set)  # LANs whose services are of the first release
     binds: dict[str, list[tuple[str, str, bool]]] = field(default_factory=dict)
     no_boot: set[str] = field(default_factory=set)
     rooms: list[int] = field(default_factory=list)  # number of hosts at each call of raise_limits
 
-    def create_fabric(self, name: str, uid: str, avoid: tuple[str, ...]) -> FabricRecord:
-        record = FabricRecord(name, uid, "10.91.0.0/20", "10.91.0.1", "10.91.0.2", records.now())
-        records.save_fabric(paths.cluster_dir(name), record)
-        self.fabrics.add(name)
+    def create_lan(self, name: str, uid: str, avoid: tuple[str, ...]) -> LanRecord:
+        record = LanRecord(name, uid, "10.91.0.0/20", "10.91.0.1", "10.91.0.2", records.now())
+        records.save_lan(paths.cluster_dir(name), record)
+        self.lans.add(name)
         return record
 
-    def start_fabric(self, name: str, *, scales: bool = False) -> None:
-        self.fabrics.add(name)
+    def start_lan(self, name: str, *, scales: bool = False) -> None:
+        self.lans.add(name)
         if scales:
             self.old.discard(name)
 
-    def has_fabric(self, name: str, *, scales: bool = False) -> bool:
-        return name in self.fabrics and not (scales and name in self.old)
+    def has_lan(self, name: str, *, scales: bool = False) -> bool:
+        return name in self.lans and not (scales and name in self.old)
 
     def create(self, record: HostRecord) -> HostRecord:
         mark = paths.host_dir(record.cluster, record.hostname) / host.IMAGE
@@ -62,12 +62,12 @@ def simulate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     one = Machine()
     monkeypatch.setenv("BOOTSTRAP_LOCAL_DIR", str(tmp_path / "local"))
     monkeypatch.setattr(paths, "NAMESPACES", tmp_path / "netns")
-    monkeypatch.setattr(fabric, "create", one.create_fabric)
-    monkeypatch.setattr(fabric, "start", one.start_fabric)
-    monkeypatch.setattr(fabric, "running", one.has_fabric)
-    monkeypatch.setattr(fabric, "connects", one.has_fabric)
-    monkeypatch.setattr(fabric, "power_off_with_machine", lambda cluster: None)
-    monkeypatch.setattr(fabric, "destroy", one.fabrics.discard)
+    monkeypatch.setattr(lan, "create", one.create_lan)
+    monkeypatch.setattr(lan, "start", one.start_lan)
+    monkeypatch.setattr(lan, "running", one.has_lan)
+    monkeypatch.setattr(lan, "connects", one.has_lan)
+    monkeypatch.setattr(lan, "power_off_with_machine", lambda cluster: None)
+    monkeypatch.setattr(lan, "destroy", one.lans.discard)
     monkeypatch.setattr(host, "create", one.create)
     monkeypatch.setattr(power, "boot", one.boot)
     monkeypatch.setattr(host, "discard", one.discard)
@@ -76,5 +76,5 @@ def simulate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setattr(image, "ensure", lambda name, say: Path("/nowhere"))
     monkeypatch.setattr(preflight, "check", lambda hosts, images: None)
     monkeypatch.setattr(preflight, "check_root", lambda: None)
-    monkeypatch.setattr(local_fabric, "make_key", lambda folder: None)
+    monkeypatch.setattr(local_lan, "make_key", lambda folder: None)
     return one

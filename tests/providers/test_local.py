@@ -373,14 +373,14 @@ def test_up_restores_the_lost_record_of_the_network(machine: Machine) -> None:
     one = provider()
     up(one)
     folder = paths.cluster_dir("prod")
-    before = records.load_fabric(folder)
+    before = records.load_lan(folder)
     assert before is not None
 
     (folder / "fabric.json").unlink()
-    machine.fabrics.clear()
+    machine.lans.clear()
     up(one)
 
-    after = records.load_fabric(folder)
+    after = records.load_lan(folder)
     assert after == replace(before, created=after.created if after else "")
     assert not plan_of(one)
 

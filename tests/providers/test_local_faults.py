@@ -124,7 +124,7 @@ def test_hosts_without_the_clusters_network_have_a_fault(machine: Machine) -> No
     one = LocalProvider(cluster(), lambda text: None)
     up(one)
     assert {host.fault for host in one.instances()} == {None}
-    machine.fabrics.clear()
+    machine.lans.clear()
     assert {host.fault and host.fault.fix for host in one.instances()} == {f"bootstrap up {one.cluster.file}"}
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap.lab import paths
-from bootstrap.providers.local import fabric
+from bootstrap.providers.local import lan
 from bootstrap.remote.runner import Result
 from tests.lab.folders import MANAGER
 
@@ -37,11 +37,11 @@ def test_a_new_key_pair_can_log_in(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         Path(argv[-1]).touch()
         Path(f"{argv[-1]}.pub").write_text(f"ssh-ed25519 {len(keys)}\n")
 
-    monkeypatch.setattr(fabric, "run", generate)
+    monkeypatch.setattr(lan, "run", generate)
     folder = paths.cluster_dir(MANAGER.cluster) / "ssh"
     for lost in ("id_ed25519.pub", "id_ed25519", "id_ed25519"):
         for _ in range(2):
-            assert fabric.ssh_way(MANAGER, Host(tmp_path)).host_key == "ssh-ed25519 HOST"
+            assert lan.ssh_way(MANAGER, Host(tmp_path)).host_key == "ssh-ed25519 HOST"
         keys.append((folder / "id_ed25519.pub").read_text())
         (folder / lost).unlink()
     assert own.read_text() == "ssh-rsa MINE\n" + "".join(keys)

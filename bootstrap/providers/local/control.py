@@ -25,7 +25,7 @@ DISK_HINT = "run the command again; if the error persists, check the disk of thi
 
 @dataclass(frozen=True)
 class LocalControl(shared.ControlResource):
-    """The control object, in the cluster's own directory. Its uid is the fabric's."""
+    """The control object, in the cluster's own directory. Its uid is the LAN's."""
 
     advice: ClassVar[str] = DISK_HINT
 
@@ -33,7 +33,7 @@ class LocalControl(shared.ControlResource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The fabric, which creates the directory and the cluster's uid."""
+        """The LAN, which creates the directory and the cluster's uid."""
         return (f"fabric/{self.name}",)
 
     @property
@@ -43,8 +43,8 @@ class LocalControl(shared.ControlResource):
     def create(self) -> None:
         """Write the phase EMPTY. Raises BootstrapError if hosts exist, because then the cluster's object was lost."""
         folder = paths.cluster_dir(self.name)
-        fabric = records.load_fabric(folder)
-        if fabric is None or records.load_hosts(folder):
+        lan = records.load_lan(folder)
+        if lan is None or records.load_hosts(folder):
             raise BootstrapError(
                 "the cluster's control object is missing, but its hosts exist",
                 where=self.name,
@@ -54,7 +54,7 @@ class LocalControl(shared.ControlResource):
         make_store(store_dir(self.name))
         reach("control.folders")
         with shared.translate_store_errors(self.name, advice=DISK_HINT):
-            self.store.swap(self.first(fabric.uid), NO_GENERATION)
+            self.store.swap(self.first(lan.uid), NO_GENERATION)
 
     def delete(self) -> None:
         """Remove the store in one step, because a half-deleted store could show an older version of the object.

@@ -49,13 +49,13 @@ def inspect(cluster: Cluster, hosts: int, images: tuple[str, ...]) -> Machine:
     facts = preflight.inspect(images)
     if facts.platform != "linux":
         return Machine(facts, hosts)
-    fabric = records.load_fabric(paths.cluster_dir(cluster.name)) if facts.root else None
+    lan = records.load_lan(paths.cluster_dir(cluster.name)) if facts.root else None
     return Machine(
         facts,
         hosts,
         hierarchies=cgroups.hierarchies(),
         ranges=network.in_use() if command.available("ip") else (),
-        own=IPv4Network(fabric.subnet) if fabric else None,
+        own=IPv4Network(lan.subnet) if lan else None,
         synchronised=_synchronised(),
         engine=next((path for path in SOCKETS if Path(path).exists()), ""),
     )

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import disk, fabric, host, network, paths, power, preflight, records, state
+from bootstrap.lab import disk, host, lan, network, paths, power, preflight, records, state
 from bootstrap.lab.records import HostRecord, read_or_none
 from bootstrap.lab.state import group
 from bootstrap.providers.base import Fault
@@ -73,7 +73,7 @@ class Faults:
 
 def network_faults(cluster: str, file: str) -> list[Fault]:
     """Return the fault that all hosts have if a part of the cluster's network is missing."""
-    if read_or_none(fabric.connects, cluster):
+    if read_or_none(lan.connects, cluster):
         return []
     what = "the cluster's network on this machine is incomplete"
     return [Fault("without network", what, f"bootstrap up {file}")]

@@ -12,7 +12,7 @@ from typing import ClassVar, Self
 
 from bootstrap.checkpoint import reach
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import cgroups, disk, fabric, host, image, paths, power, records, state, sysctl
+from bootstrap.lab import cgroups, disk, host, image, lan, paths, power, records, state, sysctl
 from bootstrap.lab.records import GroupRecord, HostRecord
 from bootstrap.model.cluster import Role
 from bootstrap.model.resource import Resource
@@ -148,7 +148,7 @@ def switch_on(record: HostRecord, say: Callable[[str], None]) -> None:
     reach("host.room")
     record = host.create(record)
     reach("host.disk")
-    fabric.power_off_with_machine(record.cluster)
+    lan.power_off_with_machine(record.cluster)
     power.boot(record, binds(record))
     reach("host.booted")
 

@@ -23,7 +23,6 @@ from bootstrap.providers.base import Instance, LockInfo, SshTarget
 from bootstrap.providers.disks import Disk, disk_zones, purged_disks, with_former_disks, zones_of
 from bootstrap.providers.local import control, doctor, lock
 from bootstrap.providers.local.disks import LocalDisks
-from bootstrap.providers.local.fabric import Fabric, existing_fabric, run_shell, ssh_way
 from bootstrap.providers.local.faults import combined_fault, network_faults
 from bootstrap.providers.local.group import (
     Slot,
@@ -38,6 +37,7 @@ from bootstrap.providers.local.group import (
     with_template,
 )
 from bootstrap.providers.local.host import STORE, WantedHost, describe, existing_hosts, worker_binds
+from bootstrap.providers.local.lan import Lan, existing_lan, run_shell, ssh_way
 from bootstrap.remote.runner import Runner
 from bootstrap.userdata import NodeTarget, render, settings_hash
 
@@ -65,7 +65,7 @@ class LocalProvider(LocalDisks):
         return {pool.name: render(self.cluster, pool, TARGET) for pool in self.cluster.groups}
 
     def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
-        """Return the fabric, the control object, the groups, and a host for each place in them."""
+        """Return the LAN, the control object, the groups, and a host for each place in them."""
         name = self.cluster.name
         groups = self._with_templates(self._wanted_groups(replacing["zone"] if replacing else None))
         slots = list(all_slots(self.cluster, groups))
@@ -74,7 +74,7 @@ class LocalProvider(LocalDisks):
             preflight.check(len(off), {slot.pool.image or DEFAULT_IMAGE for slot in off})
         origins, disks = {group.name: group for group in groups}, self.disks()
         return [
-            Fabric(name, avoid=self._avoid(), scales=self.cluster.follows_tasks),
+            Lan(name, avoid=self._avoid(), scales=self.cluster.follows_tasks),
             control.wanted_control(self.cluster, replacing),
             *(as_resource(name, group) for group in groups),
             *(as_resource(name, group) for group in empty_removed_groups(groups, self._groups())),
@@ -89,7 +89,7 @@ class LocalProvider(LocalDisks):
             hostname: records.read_or_none(records.load_host, self._folder, hostname) for hostname in hostnames(name)
         }
         return [
-            *existing_fabric(name, scales=self.cluster.follows_tasks),
+            *existing_lan(name, scales=self.cluster.follows_tasks),
             *control.existing_control(name, purge=purge),
             *(as_resource(name, group) for group in self._groups()),
             *existing_hosts(name, hosts),

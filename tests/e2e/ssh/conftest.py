@@ -67,10 +67,10 @@ class Racks(Bare):
         managers = " ".join(
             self.by_name[name].address for name in (*MANAGERS, "full")
         )  # the last one later replaces a manager
-        second = str(IPv4Network(self.fabric.subnet)[-10])
+        second = str(IPv4Network(self.lan.subnet)[-10])
         output_of(self.by_name["w1"], SECOND.format(second=second, managers=managers))
-        output_of(self.by_name["w4"], BEHIND.format(router=self.fabric.gateway, managers=managers))
-        router = ["ip", "netns", "exec", paths.fabric_namespace(CLUSTER), "sh", "-c", ROUTER.format(hidden=hidden)]
+        output_of(self.by_name["w4"], BEHIND.format(router=self.lan.gateway, managers=managers))
+        router = ["ip", "netns", "exec", paths.lan_namespace(CLUSTER), "sh", "-c", ROUTER.format(hidden=hidden)]
         command.run(router)
 
     def know(self, *names: str) -> None:

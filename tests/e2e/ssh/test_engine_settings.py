@@ -57,7 +57,7 @@ class Racks:
             output_of(record, f"ip link set eth0 mtu {MTU}; systemctl enable --quiet --now docker.service")
             output_of(record, TINY)
             port = network.port(record.address)
-            command.run(["ip", "-n", paths.fabric_namespace("settings"), "link", "set", port, "mtu", MTU])
+            command.run(["ip", "-n", paths.lan_namespace("settings"), "link", "set", port, "mtu", MTU])
 
     def write(self, daemon: dict[str, object]) -> None:
         """Write the inventory with these engine settings."""

@@ -14,7 +14,7 @@ from moto.core.models import DEFAULT_ACCOUNT_ID as ACCOUNT
 
 from bootstrap.lab import paths
 from bootstrap.lab.metadata import Handler, Response
-from bootstrap.lab.records import FabricRecord
+from bootstrap.lab.records import LanRecord
 from tests.fakes.authority import issue
 from tests.simulators.aws.cloud import Call, Cloud, Fault, describe_call
 from tests.simulators.aws.ec2 import have_zones
@@ -74,7 +74,7 @@ def services(tree: Ec2Tree, certificate: Path) -> Services:
 
 
 @contextmanager
-def standing(record: FabricRecord, region: str, zones: str) -> Iterator[int]:
+def standing(record: LanRecord, region: str, zones: str) -> Iterator[int]:
     """Run the region and yield its port. Without `zones`, it has the real ones."""
     if zones:
         have_zones(region, zones)

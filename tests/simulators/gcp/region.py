@@ -13,7 +13,7 @@ from urllib.parse import parse_qsl
 
 from bootstrap.lab import host, paths
 from bootstrap.lab.metadata import Request, Response
-from bootstrap.lab.records import FabricRecord, HostRecord
+from bootstrap.lab.records import HostRecord, LanRecord
 from bootstrap.lab.roster import Roster
 from tests.fakes.authority import issue
 from tests.simulators.gcp.faults import Fault
@@ -94,7 +94,7 @@ class Desk:
 
 
 @contextmanager
-def standing(record: FabricRecord, region: str, zones: str) -> Iterator[int]:
+def standing(record: LanRecord, region: str, zones: str) -> Iterator[int]:
     """Run the project and yield its port."""
     guest_agent()
     folder = paths.cluster_dir(record.cluster)

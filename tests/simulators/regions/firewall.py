@@ -34,7 +34,7 @@ class Firewall:
         """Replace the existing rules, if they differ."""
         script = HEAD + "".join(f"    {rule}\n" for rule in dict.fromkeys(rules)) + TAIL
         if script != self._applied:
-            namespace = paths.NAMESPACES / paths.fabric_namespace(self._cluster)
+            namespace = paths.NAMESPACES / paths.lan_namespace(self._cluster)
             command.run(["nsenter", f"--net={namespace}", "nft", "-f", "-"], stdin=script)
             self._applied = script
 

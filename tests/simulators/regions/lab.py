@@ -15,7 +15,7 @@ from unittest.mock import patch
 from urllib.request import Request, urlopen
 
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import fabric, paths, records
+from bootstrap.lab import lan, paths, records
 from bootstrap.lab.records import HostRecord
 
 ROOT = Path(__file__).parents[3]
@@ -42,7 +42,7 @@ class LabRegion:
     def __enter__(self) -> Self:
         """Start the region. BootstrapError with its last output if it does not start."""
         self._open.enter_context(patch.dict(os.environ, BOOTSTRAP_LOCAL_DIR=str(self.folder)))
-        fabric.destroy(self.cluster)  # remove the network of an interrupted run, which uses the address range
+        lan.destroy(self.cluster)  # remove the network of an interrupted run, which uses the address range
         log = self._open.enter_context((self.folder / "region.log").open("w"))
         argv = [sys.executable, "-m", self.module, self.cluster, self.region, self.zones, self.cidr]
         environment = {**os.environ, "PYTHONPATH": str(ROOT)}
@@ -71,7 +71,7 @@ class LabRegion:
         try:
             if self._process is not None:
                 _end(self._process)
-            fabric.destroy(self.cluster)
+            lan.destroy(self.cluster)
         finally:
             self._open.close()
 

@@ -20,16 +20,16 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from socketserver import BaseServer
 
-from bootstrap.lab import cgroups, fabric, image, network, paths, services, sysctl
+from bootstrap.lab import cgroups, image, lan, network, paths, services, sysctl
 from bootstrap.lab.dhcp import Network
 from bootstrap.lab.dns import Forwarder
 from bootstrap.lab.metadata import Handler, MetadataServer, Tree
-from bootstrap.lab.records import FabricRecord, HostRecord
+from bootstrap.lab.records import HostRecord, LanRecord
 from bootstrap.lab.roster import Roster
 from tests.simulators.regions.hosts import IMAGE
 
 HOSTS = 40  # that this machine can run
-Standing = Callable[[FabricRecord, str, str], AbstractContextManager[int]]
+Standing = Callable[[LanRecord, str, str], AbstractContextManager[int]]
 
 
 @dataclass(frozen=True)
@@ -68,20 +68,20 @@ class Directory(Roster):
 
     def names(self) -> dict[str, str]:
         hosts = {self._cloud.full_name(one): one.address for one in self.hosts()}
-        return Names({**super().names(), **hosts, **self._cloud.names}, self._cloud.apis, self.fabric().gateway)
+        return Names({**super().names(), **hosts, **self._cloud.names}, self._cloud.apis, self.lan().gateway)
 
 
-def replace_services(record: FabricRecord, cloud: Services) -> None:
+def replace_services(record: LanRecord, cloud: Services) -> None:
     """Replace the lab's services by those of a cloud."""
-    cgroups.Group(record.cluster, fabric.SERVICES).destroy()
+    cgroups.Group(record.cluster, lan.SERVICES).destroy()
     # A separate thread enters the hosts' network namespace, and so do those that it starts. The others stay outside.
     with ThreadPoolExecutor(1) as inside:
         inside.submit(_serve_hosts, record, cloud).result()
 
 
-def _serve_hosts(record: FabricRecord, cloud: Services) -> None:
+def _serve_hosts(record: LanRecord, cloud: Services) -> None:
     directory, outside = Directory(record.cluster, cloud), services.outside_sockets()
-    services.enter(str(paths.NAMESPACES / paths.fabric_namespace(record.cluster)))
+    services.enter(str(paths.NAMESPACES / paths.lan_namespace(record.cluster)))
     subnet = Network(IPv4Network(record.subnet), IPv4Address(record.gateway), cloud.domain)
     dhcp, dns = services.dhcp_socket(record.gateway), services.dns_socket(record.gateway)
     metadata = MetadataServer(directory, services.log)
@@ -105,14 +105,14 @@ def main(standing: Standing, uid: str, arguments: Sequence[str]) -> None:
         network.RANGES, network.PREFIX_LENGTH = (IPv4Network(cidr),), IPv4Network(cidr).prefixlen
     image.ensure(IMAGE, _log)
     sysctl.raise_limits(HOSTS, _log)
-    record = fabric.create(cluster, uid)
+    record = lan.create(cluster, uid)
     try:
         with standing(record, region, zones) as port:
             sys.stdout.write(json.dumps({"port": port, "cidr": record.subnet}) + "\n")
             sys.stdout.flush()
             ended.wait()
     finally:
-        fabric.destroy(cluster)
+        lan.destroy(cluster)
 
 
 def _watch_for_end() -> threading.Event:

@@ -16,7 +16,7 @@ from typing import ClassVar, Self
 
 from bootstrap.checkpoint import reach
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import fabric, paths, records
+from bootstrap.lab import lan, paths, records
 from bootstrap.lab.command import run
 from bootstrap.lab.records import HostRecord
 from bootstrap.model.resource import Resource
@@ -36,13 +36,13 @@ cat /etc/ssh/ssh_host_ed25519_key.pub
 
 
 @dataclass(frozen=True)
-class Fabric(Resource):
+class Lan(Resource):
     """The network. `running` is false if a part of it is missing, for example after this machine was rebooted.
 
     `scales`: a pool follows its tasks, for which the services of an older version have to be replaced.
     """
 
-    kind: ClassVar[str] = "fabric"
+    kind: ClassVar[str] = "fabric"  # its name in plans and records
 
     running: bool = True
     avoid: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)
@@ -50,38 +50,38 @@ class Fabric(Resource):
 
     def create(self) -> None:
         """Choose a free address range, create the namespace and start the services."""
-        fabric.check_name(self.name)
+        lan.check_name(self.name)
         folder = paths.cluster_dir(self.name)
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         reach("fabric.folder")
-        make_key(folder)  # before the fabric, because a running fabric is not updated any more
-        fabric.create(self.name, secrets.token_hex(8), self.avoid)
+        make_key(folder)  # before the LAN, because a running LAN is not updated any more
+        lan.create(self.name, secrets.token_hex(8), self.avoid)
 
     def update(self, old: Self) -> None:
         """Create the missing parts. The uid stays if it is recorded."""
         del old
         folder = paths.cluster_dir(self.name)
-        if records.load_fabric(folder) is None:
+        if records.load_lan(folder) is None:
             hosts = records.load_hosts(folder)
             if hosts:
-                fabric.restore(hosts[0])
+                lan.restore(hosts[0])
             else:
                 self.create()
         make_key(folder)
-        fabric.start(self.name, scales=self.scales)
+        lan.start(self.name, scales=self.scales)
 
     def delete(self) -> None:
         """Delete the namespace, its firewall rules and the cluster's directory."""
-        fabric.destroy(self.name)
+        lan.destroy(self.name)
         reach("fabric.destroyed")
         records.remove(paths.cluster_dir(self.name))
 
 
-def existing_fabric(cluster: str, *, scales: bool = False) -> list[Fabric]:
-    """Return the fabric if the cluster's directory exists. `scales`: see Fabric."""
+def existing_lan(cluster: str, *, scales: bool = False) -> list[Lan]:
+    """Return the LAN if the cluster's directory exists. `scales`: see LAN."""
     if not paths.cluster_dir(cluster).exists():
         return []
-    return [Fabric(cluster, bool(records.read_or_none(partial(fabric.running, scales=scales), cluster)))]
+    return [Lan(cluster, bool(records.read_or_none(partial(lan.running, scales=scales), cluster)))]
 
 
 def make_key(folder: Path) -> None:

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from bootstrap.errors import BootstrapError
-from bootstrap.lab import cgroups, command, fabric, paths
+from bootstrap.lab import cgroups, command, lan, paths
 from bootstrap.lab.network import cable
-from bootstrap.lab.records import FabricRecord
+from bootstrap.lab.records import LanRecord
 from bootstrap.remote.runner import Result
 
-PROD = FabricRecord("prod", "u", "10.91.0.0/20", "10.91.0.1", "10.91.0.2", "now")
-EU = FabricRecord("prod-eu", "u", "10.91.16.0/20", "10.91.16.1", "10.91.16.2", "now")
+PROD = LanRecord("prod", "u", "10.91.0.0/20", "10.91.0.1", "10.91.0.2", "now")
+EU = LanRecord("prod-eu", "u", "10.91.16.0/20", "10.91.16.1", "10.91.16.2", "now")
 
 
 class Firewall:
@@ -86,13 +86,13 @@ class Firewall:
 
 def test_the_hosts_traffic_is_masqueraded(monkeypatch: pytest.MonkeyPatch) -> None:
     firewall = Firewall("nft").install(monkeypatch)
-    assert not fabric.has_rules(PROD)
+    assert not lan.has_rules(PROD)
 
-    fabric.add_rules(PROD)
+    lan.add_rules(PROD)
     tables = dict(firewall.tables)
-    fabric.add_rules(PROD)
+    lan.add_rules(PROD)
 
-    assert fabric.has_rules(PROD)
+    assert lan.has_rules(PROD)
     assert firewall.tables == tables
     assert "ip saddr 10.91.0.0/20 ip daddr != 10.91.0.0/20" in firewall.tables["bootstrap-prod"]
 
@@ -100,9 +100,9 @@ def test_the_hosts_traffic_is_masqueraded(monkeypatch: pytest.MonkeyPatch) -> No
 def test_a_table_with_another_subnet_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     """It can remain after a cluster's directory was deleted by hand."""
     firewall = Firewall("nft").install(monkeypatch)
-    fabric.add_rules(FabricRecord("prod", "old", "10.99.0.0/20", "10.99.0.1", "10.99.0.2", "then"))
+    lan.add_rules(LanRecord("prod", "old", "10.99.0.0/20", "10.99.0.1", "10.99.0.2", "then"))
 
-    fabric.add_rules(PROD)
+    lan.add_rules(PROD)
 
     assert "10.99.0.0" not in firewall.tables["bootstrap-prod"]
     assert firewall.tables["bootstrap-prod"].index("delete table") < firewall.tables["bootstrap-prod"].index(
@@ -118,15 +118,15 @@ def test_rules_allow_the_traffic_if_the_machine_drops_it(
     before = {name: list(rules) for name, rules in firewall.chains.items()}
 
     for record in (PROD, EU, PROD):
-        fabric.add_rules(record)
+        lan.add_rules(record)
     rules = firewall.chains["filter", chain]
     assert len([one for one in rules if "--comment bootstrap:prod " in one]) == 2
     assert any(f"-i {cable('prod')} " in one and one.endswith("ACCEPT") for one in rules)
 
-    fabric.remove_rules("prod")
-    assert not fabric.has_rules(PROD)
-    assert fabric.has_rules(EU)
-    fabric.remove_rules("prod-eu")
+    lan.remove_rules("prod")
+    assert not lan.has_rules(PROD)
+    assert lan.has_rules(EU)
+    lan.remove_rules("prod-eu")
     assert firewall.chains == before
     assert not firewall.tables
 
@@ -134,7 +134,7 @@ def test_rules_allow_the_traffic_if_the_machine_drops_it(
 def test_no_rules_are_added_if_the_machine_forwards(monkeypatch: pytest.MonkeyPatch) -> None:
     firewall = Firewall("nft", "iptables").install(monkeypatch)
 
-    fabric.add_rules(PROD)
+    lan.add_rules(PROD)
 
     assert firewall.chains["filter", "FORWARD"] == []
 
@@ -142,12 +142,12 @@ def test_no_rules_are_added_if_the_machine_forwards(monkeypatch: pytest.MonkeyPa
 def test_iptables_is_used_without_nft(monkeypatch: pytest.MonkeyPatch) -> None:
     firewall = Firewall("iptables").install(monkeypatch)
 
-    fabric.add_rules(PROD)
-    fabric.add_rules(PROD)
+    lan.add_rules(PROD)
+    lan.add_rules(PROD)
 
     assert len(firewall.chains["nat", "POSTROUTING"]) == 1
     assert "MASQUERADE" in firewall.chains["nat", "POSTROUTING"][0]
-    fabric.remove_rules("prod")
+    lan.remove_rules("prod")
     assert firewall.chains["nat", "POSTROUTING"] == []
 
 
@@ -155,7 +155,7 @@ def test_one_of_the_programs_is_required(monkeypatch: pytest.MonkeyPatch) -> Non
     Firewall().install(monkeypatch)
 
     with pytest.raises(BootstrapError) as caught:
-        fabric.add_rules(PROD)
+        lan.add_rules(PROD)
     assert "nftables" in caught.value.fix
 
 
@@ -167,7 +167,7 @@ def test_rules_of_clusters_with_a_common_prefix_are_different() -> None:
         "-A DOCKER-USER -j RETURN\n"
     )
 
-    assert fabric.select_rules(listing, "prod") == [
+    assert lan.select_rules(listing, "prod") == [
         ["DOCKER-USER", "-i", "bs-1", "-m", "comment", "--comment", "bootstrap:prod", "-j", "ACCEPT"]
     ]
 
@@ -178,12 +178,12 @@ def test_services_of_the_first_release_do_not_start_hosts(
 ) -> None:
     monkeypatch.setenv("BOOTSTRAP_LOCAL_DIR", str(tmp_path))
     monkeypatch.setattr(cgroups.Group, "pids", lambda _: [7])
-    assert not fabric._serving(PROD)
+    assert not lan._serving(PROD)
     paths.cluster_dir("prod").mkdir()
     (paths.cluster_dir("prod") / "services.ready").write_text(ready)
 
-    assert fabric._serving(PROD)
-    assert fabric._serving(PROD, scales=True) is scales
+    assert lan._serving(PROD)
+    assert lan._serving(PROD, scales=True) is scales
 
 
 def test_modules_for_the_engines_are_loaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -197,11 +197,11 @@ def test_modules_for_the_engines_are_loaded(tmp_path: Path, monkeypatch: pytest.
             (tmp_path / "bridge/bridge-nf-call-iptables").write_text("1\n")
         return Result(0)
 
-    monkeypatch.setattr(fabric, "BRIDGES", tmp_path / "bridge")
+    monkeypatch.setattr(lan, "BRIDGES", tmp_path / "bridge")
     monkeypatch.setattr(command, "available", lambda program: True)
     monkeypatch.setattr(command, "attempt", attempt)
-    fabric.load_modules()
-    fabric.load_modules()
+    lan.load_modules()
+    lan.load_modules()
     assert loaded == ["ip_vs", "br_netfilter", "ip_vs"]
     assert (tmp_path / "bridge/bridge-nf-call-iptables").read_text() == "0"
 
@@ -210,7 +210,7 @@ def test_modules_for_the_engines_are_loaded(tmp_path: Path, monkeypatch: pytest.
 def test_other_bridges_need_forwarding(monkeypatch: pytest.MonkeyPatch, bridges: str, needed: bool) -> None:
     monkeypatch.setattr(command, "available", lambda program: False)
     monkeypatch.setattr(command, "attempt", lambda argv: Result(0, bridges))
-    assert fabric.others_forward() is needed
+    assert lan.others_forward() is needed
 
 
 @pytest.mark.process
@@ -223,9 +223,9 @@ def test_a_shutdown_ends_paused_hosts_but_no_other_process(tmp_path: Path, monke
         folder.mkdir(parents=True)
     frozen.write_text("1")
     monkeypatch.setattr(cgroups, "hierarchies", lambda: [cgroups.Hierarchy(tmp_path)])
-    monkeypatch.setattr(fabric, "SYSTEMD", tmp_path)
+    monkeypatch.setattr(lan, "SYSTEMD", tmp_path)
     monkeypatch.setattr(command, "attempt", lambda argv: given.extend(argv) or Result(0))
-    fabric.power_off_with_machine("prod")
+    lan.power_off_with_machine("prod")
     stop = next(one for one in given if "ExecStop=" in one).partition("ExecStop=")[2]
     running = [subprocess.Popen(["sleep", "60"], cwd=folder) for folder in (homes[0], tmp_path)]
     for home, process in zip(homes, running, strict=True):

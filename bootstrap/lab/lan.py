@@ -12,7 +12,7 @@ from pathlib import Path
 from bootstrap.checkpoint import reach
 from bootstrap.errors import BootstrapError
 from bootstrap.lab import cgroups, command, host, network, paths, records, sysctl
-from bootstrap.lab.records import FabricRecord, HostRecord
+from bootstrap.lab.records import HostRecord, LanRecord
 
 PACKAGE_ROOT = Path(__file__).parents[2]  # added to PYTHONPATH, because `bootstrap` may not be installed
 SERVICES = "services"  # name of the services' control group; no host has it, because host names contain a hyphen
@@ -27,7 +27,7 @@ POWER_OFF = (
 )
 
 
-def create(cluster: str, uid: str, avoid: Sequence[str] = ()) -> FabricRecord:
+def create(cluster: str, uid: str, avoid: Sequence[str] = ()) -> LanRecord:
     """Create the network of a cluster with a free subnet, and start its services. Existing parts are kept.
 
     `avoid` contains CIDRs that the subnet must not overlap, such as the swarm's address pool. Raises BootstrapError if
@@ -40,12 +40,12 @@ def create(cluster: str, uid: str, avoid: Sequence[str] = ()) -> FabricRecord:
     return record
 
 
-def _record(cluster: str, uid: str, avoid: Sequence[str]) -> FabricRecord:
+def _record(cluster: str, uid: str, avoid: Sequence[str]) -> LanRecord:
     folder = paths.cluster_dir(cluster)
-    record = records.load_fabric(folder)
+    record = records.load_lan(folder)
     if record is None:
         record = _new(cluster, uid, network.choose(_taken(avoid)))
-        records.save_fabric(folder, record)
+        records.save_lan(folder, record)
     if record.uid != uid:
         what = f"another local cluster has the same name (uid {record.uid})"
         fix = "use another name, or delete that cluster with `bootstrap down`"
@@ -65,19 +65,19 @@ def check_name(cluster: str) -> None:
         )
 
 
-def _new(cluster: str, uid: str, subnet: IPv4Network) -> FabricRecord:
-    return FabricRecord(cluster, uid, str(subnet), str(subnet[1]), str(subnet[2]), records.now())
+def _new(cluster: str, uid: str, subnet: IPv4Network) -> LanRecord:
+    return LanRecord(cluster, uid, str(subnet), str(subnet[1]), str(subnet[2]), records.now())
 
 
 def restore(member: HostRecord) -> None:
     """Write the lost record of a network again, for its existing hosts. `member` is one of them."""
     subnet = IPv4Network(f"{member.address}/{network.PREFIX_LENGTH}", strict=False)
-    records.save_fabric(paths.cluster_dir(member.cluster), _new(member.cluster, member.uid, subnet))
+    records.save_lan(paths.cluster_dir(member.cluster), _new(member.cluster, member.uid, subnet))
 
 
 def _taken(avoid: Sequence[str]) -> list[IPv4Network]:
     """Return the ranges of this machine, of all recorded clusters, and those in `avoid`."""
-    others = (records.load_fabric(paths.cluster_dir(name)) for name in paths.clusters())
+    others = (records.load_lan(paths.cluster_dir(name)) for name in paths.clusters())
     recorded = [record.subnet for record in others if record is not None]
     return [*network.in_use(), *(IPv4Network(subnet, strict=False) for subnet in [*recorded, *avoid])]
 
@@ -87,12 +87,12 @@ def start(cluster: str, *, scales: bool = False) -> None:
 
     `scales`: see `running`. Running hosts are not affected.
     """
-    record = records.require_fabric(paths.cluster_dir(cluster))
+    record = records.require_lan(paths.cluster_dir(cluster))
     with sysctl.locked():
         _start(record, scales=scales)
 
 
-def _start(record: FabricRecord, *, scales: bool = False) -> None:
+def _start(record: LanRecord, *, scales: bool = False) -> None:
     if not network.has_bridge(record.cluster):
         cgroups.Group(record.cluster, SERVICES).destroy()  # they may still run in a deleted namespace
     fresh = network.build(record)
@@ -164,7 +164,7 @@ def running(cluster: str, *, scales: bool = False) -> bool:
 
     With `scales`, the services must also start hosts for waiting tasks. Those of the first release do not.
     """
-    record = records.load_fabric(paths.cluster_dir(cluster))
+    record = records.load_lan(paths.cluster_dir(cluster))
     if record is None or not _serving(record, scales=scales):
         return False
     return network.is_complete(record) and has_rules(record) and sysctl.read(sysctl.FORWARD) == "1"
@@ -172,7 +172,7 @@ def running(cluster: str, *, scales: bool = False) -> bool:
 
 def connects(cluster: str) -> bool:
     """Return whether the hosts can use the network and its services. Faster than `running`, since waits repeat it."""
-    record = records.load_fabric(paths.cluster_dir(cluster))
+    record = records.load_lan(paths.cluster_dir(cluster))
     return record is not None and _serving(record) and network.is_complete(record)
 
 
@@ -209,7 +209,7 @@ def _hostnames(cluster: str) -> list[str]:
     return sorted(path.name for path in (paths.cluster_dir(cluster) / "hosts").glob("*"))
 
 
-def _serving(record: FabricRecord, *, scales: bool = False) -> bool:
+def _serving(record: LanRecord, *, scales: bool = False) -> bool:
     try:
         ready = (paths.cluster_dir(record.cluster) / "services.ready").read_text()
     except FileNotFoundError:
@@ -218,8 +218,8 @@ def _serving(record: FabricRecord, *, scales: bool = False) -> bool:
     return bool(cgroups.Group(record.cluster, SERVICES).pids()) and not (scales and is_old)
 
 
-def _serve(record: FabricRecord) -> None:
-    """Start the services. They enter the fabric's network namespace themselves."""
+def _serve(record: LanRecord) -> None:
+    """Start the services. They enter the LAN's network namespace themselves."""
     folder = paths.cluster_dir(record.cluster)
     group, ready, log = cgroups.Group(record.cluster, SERVICES), folder / "services.ready", folder / "services.log"
     group.destroy()
@@ -227,7 +227,7 @@ def _serve(record: FabricRecord) -> None:
     reach("fabric.grouped")
     ready.unlink(missing_ok=True)
     enter = 'for door in $DOORS; do echo 0 >"$door"; done; exec "$@"'
-    namespace = paths.NAMESPACES / paths.fabric_namespace(record.cluster)
+    namespace = paths.NAMESPACES / paths.lan_namespace(record.cluster)
     daemon = [sys.executable, "-m", "bootstrap.lab.services", str(folder), str(namespace)]
     doors = " ".join(str(door) for door in group.procs_files(cgroups.INSIDE))
     environment = {"DOORS": doors, "PYTHONPATH": str(PACKAGE_ROOT), "BOOTSTRAP_CACHE_DIR": str(paths.images())}
@@ -248,7 +248,7 @@ def comment(cluster: str) -> str:
     return f"bootstrap:{cluster}"
 
 
-def ruleset(record: FabricRecord) -> str:
+def ruleset(record: LanRecord) -> str:
     """Return the nftables script that creates or replaces the table."""
     name = f"ip {table(record.cluster)}"
     hide = (
@@ -268,13 +268,13 @@ def allowed(cluster: str) -> list[list[str]]:
     ]
 
 
-def masquerade(record: FabricRecord) -> list[str]:
+def masquerade(record: LanRecord) -> list[str]:
     """Return the iptables rule that replaces the table on a machine without nft."""
     mark = ["-m", "comment", "--comment", comment(record.cluster)]
     return ["-s", record.subnet, "!", "-d", record.subnet, *mark, "-j", "MASQUERADE"]
 
 
-def add_rules(record: FabricRecord) -> None:
+def add_rules(record: LanRecord) -> None:
     """Create the missing rules. The caller sets the sysctl `ip_forward`."""
     if command.available("nft"):
         if not _has_table(record):
@@ -288,7 +288,7 @@ def add_rules(record: FabricRecord) -> None:
         _insert("filter", chain, rule)
 
 
-def has_rules(record: FabricRecord) -> bool:
+def has_rules(record: LanRecord) -> bool:
     if command.available("nft") and not _has_table(record):
         return False
     chain = _guarded_chain()
@@ -311,7 +311,7 @@ def select_rules(listing: str, cluster: str) -> list[list[str]]:
     return [words[1:] for words in lines if comment(cluster) in words]
 
 
-def _has_table(record: FabricRecord) -> bool:
+def _has_table(record: LanRecord) -> bool:
     result = command.attempt(["nft", "-j", "list", "table", "ip", table(record.cluster)])
     return result.code == 0 and record.subnet.split("/")[0] in json.dumps(json.loads(result.stdout))
 
