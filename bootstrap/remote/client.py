@@ -154,6 +154,8 @@ def open_connection(
     with translate_errors(way):
         if isinstance(through, OSError):
             raise through
+        if isinstance(through, Connection) and not through.fabric.is_connected:  # fabric would log in again by itself
+            raise paramiko.SSHException("the connection to the jump host was lost")
         connection = Connection(way, through or ProxySocket(way.proxy), learn)
         connection.open()
         return connection
@@ -185,7 +187,7 @@ class _NoSshConfig(paramiko.SSHConfig):  # type: ignore[misc] # it has no types
 
 
 def _empty_config() -> fabric.Config:
-    """Return a configuration that reads no files and no variables, because SshWay has all settings."""
+    """Return a configuration that reads no files and no variables, because SshTarget has all settings."""
     try:
         return fabric.Config(ssh_config=_NoSshConfig(), lazy=True)
     except OSError:  # since Python 3.13, fabric's defaults fail for such a user too

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import threading
 import weakref
@@ -64,6 +65,7 @@ class Connections:
     def _connect(self, way: SshTarget) -> Connection:
         gateway = self.connect(way.jump) if way.jump else None
         sock = None if way.jump or way.proxy else _open_socket(way)
+        os.environ.pop("INVOKE_DEBUG", None)  # else the import makes all libraries log their requests
         # The machine starts its sshd process while this imports fabric, which is slow.
         from bootstrap.remote.client import open_connection  # noqa: PLC0415
 

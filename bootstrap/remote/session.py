@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from contextlib import closing, suppress
 from functools import partial
 from typing import NamedTuple
@@ -23,6 +23,7 @@ from bootstrap.remote.shell import ANSWER_END, OUTPUT_START
 
 CONNECTION_ERRORS = (paramiko.SSHException, OSError, EOFError)
 READ_SIZE = 1 << 16  # bytes
+CLOSED_CHECK_INTERVAL = 1.0  # seconds
 # sudo-rs prints its name before our prompt, and PAM's prompt and a line end after it: `[sudo: \x05] Password: \n`.
 OUR_PROMPT = re.compile(rb"(?:\[sudo[^\]\n]*)?\x05(?:\][^\n:]*: ?\n?)?")
 # PAM modules of directory services have prompts of their own: `Password for jane@CORP.EXAMPLE: `.
@@ -49,7 +50,7 @@ class Session:
         """Run a command and close the session. The command's stdin stays open until then."""
 
         def run_with_input() -> Outcome:
-            self.channel.exec_command(command)
+            _execute(self.channel, command)
             return self._communicate(stdin, close_stdin=False)
 
         with closing(self):
@@ -60,7 +61,7 @@ class Session:
         """Start a command for `finish` in the background. The code is 0 once the machine has accepted it."""
 
         def execute() -> Outcome:
-            self.channel.exec_command(command)
+            _execute(self.channel, command)
             return Outcome(0)
 
         return in_background(partial(self._limit, timeout, execute), "ssh-start")
@@ -116,7 +117,7 @@ class Session:
         return Outcome(self.channel.recv_exit_status(), stdout, stderr.result())
 
     def _read_answer(self, command: str) -> Outcome:
-        self.channel.exec_command(command)
+        _execute(self.channel, command)
         started = threading.Event()
         stderr = in_background(partial(self._read_stderr, started), "ssh-errors")
         stdout = self._read_until(OUTPUT_START)
@@ -167,7 +168,7 @@ class _ChannelRunner(fabric.Remote):  # type: ignore[misc] # it has no types
         self.channel = channel
 
     def start(self, command: str, *_: object) -> None:
-        self.channel.exec_command(command)
+        _execute(self.channel, command)
 
     def wait(self) -> None:
         """End the command at Ctrl-C. Otherwise fabric would wait for the end of its output."""
@@ -182,6 +183,15 @@ class _ChannelRunner(fabric.Remote):  # type: ignore[misc] # it has no types
 
     def stop(self) -> None:
         close_channel(self.channel)
+
+
+def _execute(channel: paramiko.Channel, command: str) -> None:
+    """Start a command. paramiko would wait for ever if the connection is lost just before it sends the request."""
+    started = in_background(partial(channel.exec_command, command), "ssh-exec")
+    while not wait([started], CLOSED_CHECK_INTERVAL).done:
+        if channel.closed and not wait([started], CLOSED_CHECK_INTERVAL).done:
+            raise EOFError
+    started.result()
 
 
 def close_channel(channel: paramiko.Channel) -> None:

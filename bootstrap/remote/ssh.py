@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 SUDO_RS_NEEDS_PASSWORD = "interactive authentication is required"  # noqa: S105 - a message
 LINE_HANDLED = ord(".")  # the answer of a script that keeps running to a line that it has handled
 ANSWER_TIMEOUT = 60.0  # seconds to wait for one of its answers
+MAX_COMMAND_LINE = (
+    200  # characters of arguments. Longer ones can be scripts or settings, and sudo logs its command line
+)
 KILL_DELAY = 10  # seconds after our own timeout at which the machine ends the command if the connection is lost
 
 
@@ -114,14 +117,15 @@ class SshRunner:
         Raises BootstrapError if the machine cannot be reached or the command times out.
         """
         way, arguments = self._find(), [stdin, f"{timeout + KILL_DELAY:g}", *argv]
-        command = self._command_line(way, () if stdin else arguments)  # the input must not be in a command line
+        on_stdin = bool(stdin) or sum(map(len, argv)) > MAX_COMMAND_LINE
+        command = self._command_line(way, () if on_stdin else arguments)
         with self._connections.command_slot(way):
             session, until = self._open_stoppable(way, argv), time.monotonic() + timeout
-            outcome = session.run(command, encode_arguments(arguments) if stdin else b"", timeout)
+            outcome = session.run(command, encode_arguments(arguments) if on_stdin else b"", timeout)
         return self._result(argv, way, outcome, _lateness(timeout, until))
 
     def run_early(self, argv: Sequence[str], make_input: Callable[[], str], *, timeout: float = 60.0) -> Result:
-        """See Early. If the connection is lost, the command's input ends, and the command has to end by itself."""
+        """If the connection is lost, the command's input ends, and the command has to end by itself."""
         if self._password is not None:  # sudo would take the input for the password
             return self.run(argv, stdin=make_input(), timeout=timeout)
         way = self._find()

@@ -26,6 +26,7 @@ import pytest
 from bootstrap.errors import BootstrapError
 from bootstrap.model.secret import Secret
 from bootstrap.remote import client
+from bootstrap.remote.background import in_background
 from bootstrap.remote.connections import Connections
 from bootstrap.remote.runner import Result, Stoppable
 from bootstrap.remote.session import Session
@@ -375,6 +376,35 @@ def test_another_thread_can_end_a_command(server: Sshd) -> None:
     assert ends(pid)
     with pytest.raises(BootstrapError, match="was stopped"):
         one.run_early(["cat"], lambda: pytest.fail("the command has started"))
+
+
+def test_long_arguments_are_not_in_the_log_of_sudo(server: Sshd) -> None:
+    """They can be the settings of the engine, with the token of a log driver."""
+    log, settings = server.folder / "sudo.log", "splunk-token " * 20
+    (server.folder / "bin" / "sudo").write_text(SUDO % f'echo "$@" >>{log}; exec "$@"')
+    (server.folder / "bin" / "sudo").chmod(0o755)
+
+    assert runner(server.way(), sudo=True).run(["echo", "short"]) == Result(0, "short\n")
+    assert runner(server.way(), sudo=True).run(["echo", settings]) == Result(0, f"{settings}\n")
+
+    assert ("short" in log.read_text(), "splunk" in log.read_text()) == (True, False)
+
+
+@pytest.mark.parametrize("stdin", ["", "text"])
+def test_a_connection_that_is_lost_while_a_command_starts_ends_it(server: Sshd, monkeypatch, stdin: str) -> None:
+    """paramiko misses the end of a channel between its check and its request, and then waits for ever."""
+    released = threading.Event()
+
+    def miss_the_end(channel: paramiko.Channel, _command: str) -> None:
+        channel.get_transport().close()
+        released.wait(60)
+
+    monkeypatch.setattr(paramiko.Channel, "exec_command", miss_the_end)
+    command = in_background(lambda: runner(server.way()).run(["true"], stdin=stdin), "test")
+    try:
+        assert isinstance(command.exception(30), BootstrapError)
+    finally:
+        released.set()
 
 
 def test_other_users_become_root_with_sudo(server: Sshd) -> None:
