@@ -176,7 +176,8 @@ _ROLE_CACHE = _RoleCache()
 def _share_roles(session: Any) -> None:
     """Give a session of botocore a provider for roles that uses `_ROLE_CACHE` and `_ask_for_code`.
 
-    Only the provider's constructor accepts a function that asks for MFA codes.
+    Only the provider's constructor accepts a function that asks for MFA codes. It needs ProfileProviderBuilder, which
+    botocore calls internal, for a `source_profile` with SSO, web identity or `credential_process`.
     """
     from botocore import credentials  # noqa: PLC0415 - installed with boto3
 

@@ -198,6 +198,20 @@ def test_a_role_can_be_assumed_with_variables_or_with_another_role(
     assert f":assumed-role/{tmp_path.name}-last/" in identity["Arn"]
 
 
+@pytest.mark.process
+def test_a_role_can_be_assumed_with_the_credentials_of_a_process(role: dict[str, str], tmp_path: Path) -> None:
+    """This fails if botocore changes ProfileProviderBuilder, which is not a public interface."""
+    (tmp_path / "keys.json").write_text('{"Version": 1, "AccessKeyId": "AKIAEXAMPLE", "SecretAccessKey": "secret"}')
+    with (tmp_path / ".aws/config").open("a") as config:
+        config.write(f"[profile process]\ncredential_process = cat {tmp_path}/keys.json\n")
+        config.write(f"[profile last]\nsource_profile = process\nrole_arn = {role['RoleArn']}-last\n")
+
+    with mock_aws():
+        identity = Aws("eu-central-1", "last").call("sts", "get_caller_identity")
+
+    assert f":assumed-role/{tmp_path.name}-last/" in identity["Arn"]
+
+
 @pytest.mark.parametrize(
     ("code", "status", "begins"),
     [
