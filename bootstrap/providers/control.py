@@ -34,7 +34,7 @@ class ControlResource(Resource):
     pools: Mapping[str, Any]
     timers: Mapping[str, int]
     rotate_every: int | None = None  # seconds between two rotations of the join tokens; None: never
-    backup: Mapping[str, Any] | None = None  # see bootstrap.agent.recovery.backup.settings; None: the defaults
+    backup: Mapping[str, Any] | None = None  # see BackupSettings; None: the defaults
     surge: Replacement | None = None  # the manager that is being replaced; the name is part of the format
     registry_account: str | None = None  # on gcp: the service account whose tokens are the logins to its registries
     registry_fallback: bool | None = None  # on gcp: whether a login may be the managers' own token instead

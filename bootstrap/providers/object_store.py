@@ -15,9 +15,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from bootstrap.agent.protocol.control import DESTROYED, Control
+from bootstrap.agent.protocol.control import DESTROYED, Control, exists
 from bootstrap.agent.protocol.names import JOIN_TOKEN, UNLOCK_KEY
-from bootstrap.agent.store import NO_GENERATION, StaleWrite, StoreUnavailable
+from bootstrap.agent.store import StaleWrite, StoreUnavailable
 from bootstrap.agent.store.objects import CloudStores, ObjectStore
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
@@ -110,7 +110,7 @@ class ObjectControl(ControlResource):
         self.refuse_machines()
         with translate_store_errors(self.name):
             current, generation = self.store.read()
-            if generation != NO_GENERATION and not current["ended"]:
+            if exists(current) and not current["ended"]:
                 what = "another run has just created this cluster"
                 raise BootstrapError(what, where=self.name, fix=RERUN_HINT, code="stale_write")
             self.store.swap(self.first(self.uid), generation)

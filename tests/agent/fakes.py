@@ -18,7 +18,7 @@ from bootstrap.agent.metadata import RESERVE, Machine, MetadataUnavailable
 from bootstrap.agent.protocol.control import Control, parse_control
 from bootstrap.agent.protocol.report import Generation
 from bootstrap.agent.reconcile import Reconciler
-from bootstrap.agent.store import NO_GENERATION, StaleWrite, Store, StoreUnavailable
+from bootstrap.agent.store import NO_GENERATION, StaleWrite, Store, StoreUnavailable, parse_stored
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import observe
 from tests.agent.fake_engine import FakeEngine
@@ -109,7 +109,7 @@ class MemoryStore(Store):
 
     def read(self) -> tuple[Control, Generation]:
         self._must_answer()
-        return parse_control(copy_of(self.control)), self.generation or NO_GENERATION
+        return parse_stored(copy_of(self.control), "memory"), self.generation or NO_GENERATION
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         self._must_answer()

@@ -80,7 +80,7 @@ def remove(context: Context, node_id: str, timeout: float) -> Emptied:
     if node_id == own_id:
         raise Refused("a node cannot remove itself", where=node_id, fix="run it on another manager", code="self")
     nodes.barrier(context.engine, own_id)
-    control, _ = context.store.read()
+    control = rules.read_existing(context.store)
     watch = Watch(context, control)
     all_nodes = watch.sample()
     node = nodes.find(all_nodes, node_id)

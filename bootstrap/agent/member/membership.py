@@ -239,9 +239,9 @@ class Membership:
             raise enter.Refusal(error, "locked") from None  # the pauses grow, since a command of the user may be asked
 
     def _leave_after(self, seconds: float) -> None:
-        stored = self._context.clock.now()
-        self._pending_since = stored if self._pending_since is None else self._pending_since
-        if stored - self._pending_since >= seconds:
+        now = self._context.clock.now()
+        self._pending_since = now if self._pending_since is None else self._pending_since
+        if now - self._pending_since >= seconds:
             self._context.engine.leave()
 
     def _done(self, observed: Observation) -> None:

@@ -122,7 +122,8 @@ class ServiceSummary(Service):
     holds: dict[str, list[int]]  # by node ID: the billionths of a CPU and the bytes that its tasks reserve
     late: LateService | None
     looping: bool  # its tasks fail again and again, even if they run at this moment
-    piled: dict[str, bool] | None  # `prefers_zones`, if all of its several replicas run in one zone and may be spread
+    # `prefers_zones`, if all of its several replicas run in one zone and may be spread. Earlier releases lack it.
+    piled: NotRequired[dict[str, bool] | None]
     suited: list[str]  # if it is piled or tasks wait: the IDs of the nodes that meet its constraints
 
 

@@ -1,7 +1,8 @@
 """The control object: one JSON document for each cluster, which prevents a second swarm and says how to join the first.
 
 It changes only by compare-and-swap, under the rules in store/control.py. The comment of a key begins with its writer:
-CLI is the command line, founder the manager that creates or recovers the swarm, manager any manager.
+CLI is the command line, creator the manager that creates or recovers the swarm, leader the swarm's leader, manager any
+manager. To restore a backup on ssh, the command line also writes the first values of the creator's keys.
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ if TYPE_CHECKING:
 Phase = Literal["ABSENT", "EMPTY", "CLAIMED", "FORMED", "RECOVERING", "DESTROYED"]
 ABSENT: Final = "ABSENT"  # never stored: there is no control object
 EMPTY: Final = "EMPTY"  # CLI: there is no swarm yet, and a manager may claim the right to create it
-CLAIMED: Final = "CLAIMED"  # founder: `holder` is creating the swarm
-FORMED: Final = "FORMED"  # founder: the swarm is published, and machines may join
-RECOVERING: Final = "RECOVERING"  # founder: the only entry of `managers` continues the swarm alone
+CLAIMED: Final = "CLAIMED"  # creator: `holder` is creating the swarm
+FORMED: Final = "FORMED"  # creator: the swarm is published, and machines may join
+RECOVERING: Final = "RECOVERING"  # creator: the only entry of `managers` continues the swarm alone
 DESTROYED: Final = "DESTROYED"  # CLI: `down` has begun, and no machine joins
 Timer = Literal["stable", "dead", "settle", "takeover"]
 # Seconds until a healthy manager counts as stable, an unhealthy node as dead, a new leader may remove nodes, and another
@@ -33,13 +34,13 @@ class Control(TypedDict):
     schema: int  # CLI: the number of this format, 1
     name: str  # CLI: the name of the cluster
     uid: str  # CLI: random; it distinguishes this cluster from earlier ones of the same name
-    engine: str | None  # CLI: the docker-ce version that the cluster was created with; None means 29.1.3
+    engine: str | None  # CLI: the docker-ce version for machines without one in the inventory; None means 29.1.3
     phase: Phase  # see above
-    epoch: int  # founder: increases with each claim and recovery; a manager of an older one sets its raft log aside
-    holder: Holder | None  # founder: the machine that has claimed the right to create the swarm
-    swarm_id: str | None  # founder: the ID of the published swarm, which is never replaced
-    ca_digest: str | None  # founder, leader: the digest of the root CA, by which a worker recognises the swarm
-    established: bool  # leader: a second node has joined, or the swarm was adopted; it never becomes false again
+    epoch: int  # creator: increases with each claim and recovery; a manager of an older one sets its raft log aside
+    holder: Holder | None  # creator: the machine that has claimed the right to create the swarm
+    swarm_id: str | None  # creator: the ID of the published swarm, which is never replaced
+    ca_digest: str | None  # creator, leader: the digest of the root CA, by which a worker recognises the swarm
+    established: bool  # creator, leader: a second node has joined, or the swarm was adopted; no decision depends on it
     ended: bool  # CLI: `down` has finished, and the object stays only because backups do
     updated_by: str  # each writer: its node ID or instance, or a word such as cli
     updated_at: str  # each writer: the time of its change
@@ -53,21 +54,23 @@ class Control(TypedDict):
     # CLI, on GCP: the service account whose tokens are the logins to registries. If the key is missing, an earlier
     # release has created the cluster.
     registry_account: NotRequired[str | None]
-    registry_fallback: bool | None  # CLI, on GCP: whether the managers may use their own token instead
+    registry_fallback: bool | None  # CLI, on GCP: true if such an older cluster may go on using a manager's own token
 
     # Members
-    managers: list[Manager]  # founder, leader: the raft members, at whose addresses machines join
-    seats: dict[str, Seat]  # manager, before it joins: by instance; the leader frees them
+    managers: list[Manager]  # creator, leader: the raft members, at whose addresses machines join
+    seats: dict[str, Seat]  # manager, on ssh also CLI: by instance; taken before it joins, freed at its removal
     removed: list[str]  # manager: the IDs of the last removed nodes, which must join again as new nodes
-    started: list[str]  # leader: the instances that may join, because they are not for the reserve of their group
-    held: dict[str, Held]  # leader, CLI: by instance, an availability set by hand that a successor must get
+    # leader: the new instances that may join. A group also starts machines only to prepare them and keep them stopped as its
+    # reserve, and on GCP a machine cannot find out which kind it is.
+    started: list[str]
+    held: dict[str, Held]  # manager, CLI: by the instance of a node that leaves, the availability for its successor
     machines: dict[str, HostRecord]  # CLI, on ssh: all hosts, by instance
     founder: str | None  # CLI, on ssh: the instance that creates the swarm
-    adopt: str | None  # CLI, on ssh: the ID of an existing swarm to publish; the founder then clears it
-    adopted: list[str]  # founder: the IDs of the nodes of that swarm, which keep their availability
+    adopt: str | None  # CLI, on ssh: the ID of an existing swarm to publish; the creator then clears it
+    adopted: list[str]  # creator: the IDs of the nodes of that swarm, which keep their availability
 
     # Secrets, of which this object has only pointers
-    secrets: dict[str, SecretPointer]  # founder, manager: worker and manager for the join tokens, and unlock
+    secrets: dict[str, SecretPointer]  # creator, manager: worker and manager for the join tokens, and unlock
     rotated_at: str | None  # manager: when it last published a new join token
     rotation: RotationLease | None  # manager: the lease for rotating secrets
 
@@ -76,13 +79,13 @@ class Control(TypedDict):
     change: ChangeLease | None  # manager: the lease for demoting or restarting a manager
     surge: Replacement | None  # CLI: the manager that is being replaced, for whose successor there is another seat
     enlarged: dict[str, Enlargement]  # CLI: the pools that have additional machines while workers are replaced
-    restoring: str | None  # founder, on ssh also CLI: the name of the backup that is being restored
+    restoring: str | None  # creator, on ssh also CLI: the name of the backup that is being restored
     backup_run: BackupRun | None  # leader, manager: the scheduled backup that is due
     last_backup: LastBackup | None  # manager: the last backup that it has made
 
     # Scaling by tasks, and data disks
-    scaled: dict[str, ScalingDecision]  # leader: the last one of each pool
-    types: dict[str, MachineTypes]  # leader: by pool
+    scaled: dict[str, ScalingDecision]  # leader: by pool, the last change of its size
+    types: dict[str, MachineTypes]  # leader: by pool, to know which nodes show how large a new machine is
     stuck: dict[str, str]  # leader: by service, why no pool can run its tasks
     disks: dict[str, DiskEntry]  # CLI, leader: the data disks, by name
     unattached: dict[str, str]  # leader: by instance, the code with which the cloud refuses to attach its disk
@@ -92,7 +95,7 @@ class Holder(TypedDict):
     """The machine that has the claim."""
 
     instance: str
-    boot: str  # the ID of the boot in which it has claimed
+    boot: str  # the ID of the boot in which it has claimed; only for people
 
 
 class Manager(TypedDict):
@@ -114,7 +117,7 @@ class Seat(TypedDict):
 class Held(TypedDict):
     """An availability that an operator has set."""
 
-    place: str  # the hostname or pool of the successor; empty if only the same machine succeeds
+    place: str  # the hostname or pool of the successor; empty if it is the same machine, as a new node
     availability: str
 
 
@@ -136,11 +139,11 @@ class ScalingRule(TypedDict):
     max: int
     idle: int  # seconds for which a node must be unneeded before it is removed
     boot: int  # seconds in which a new machine must join
-    machines: list[str]  # the machine types; only compared with MachineTypes
+    machines: list[str]  # the types of new machines; if they change, so does MachineTypes
 
 
-# A change of the size of a pool. `machine` has the "facts" for constraints and the "resources" of a new machine, for the time
-# when the pool has none. `failure` is why the provider refuses the change, or empty.
+# A change of a pool `from` one `size` to another, with `why` and `at` which time. `machine` has the "facts" for constraints
+# and the "resources" of a new machine, for the time when the pool has none. `failure` is why the provider refuses the change, or empty.
 ScalingDecision = TypedDict(
     "ScalingDecision",
     {"from": int, "size": int, "why": str, "at": str, "machine": "dict[str, Any] | None", "failure": str},
@@ -201,7 +204,7 @@ class ChangeLease(RotationLease):
 
     node_id: str  # of the manager that is demoted or restarted, or empty
     renewed: NotRequired[int]  # increases while the holder works
-    broken: NotRequired[bool]  # the holder must stop; the leader fences the node, and then ends the lease
+    broken: NotRequired[bool]  # the holder must stop; the leader writes to the node, so that late demotions fail
 
 
 class Replacement(TypedDict):
@@ -250,6 +253,7 @@ class LastBackup(TypedDict):
 
 Change = Callable[[Control], Control]
 DEFAULT_BACKUP: BackupSettings = {"every": None, "keep": 28, "allow_downtime": False}
+# The defaults. A new key belongs in the second table, so that the objects of clusters that do not use it stay as they are.
 _ALWAYS_STORED: dict[str, Any] = {
     **dict.fromkeys(("holder", "swarm_id", "ca_digest", "rotate_every", "rotated_at", "rotation", "change", "surge")),
     **dict.fromkeys(("backup", "registry_fallback")),
@@ -281,7 +285,7 @@ def parse_control(stored: Mapping[str, Any] | None) -> Control:
 
 
 def stored_form(control: Control) -> dict[str, Any]:
-    """The control object as it is written: without the keys that `parse_control` has only filled in."""
+    """The control object as it is written: without the optional keys that have their default."""
     return {key: value for key, value in control.items() if _STORED_IF_SET.get(key, ...) != value}
 
 

@@ -197,7 +197,7 @@ def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _parse_stack(stack: Mapping[str, Any]) -> dict[str, Any]:
-    waiting = [  # the first release does not report the state of the task
+    waiting = [  # earlier releases do not report the state of the task
         {"rejected": "No such image" in late["error"], "paused": False, "ended": [], **late}
         for late in stack["waiting"]
     ]

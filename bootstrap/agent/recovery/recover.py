@@ -141,7 +141,7 @@ def force(context: Context, request: Recover) -> Recovered:
             begin(context, {})
             create_cluster(context, me, request.get("key") or "")
         reach("recover.forced")
-        control = context.store.read()[0]
+        control = rules.read_existing(context.store)
         if control["phase"] != FORMED or isinstance(context.store, SwarmStore):
             control = _publish(context, me, control, request.get("gone", ()))
         reach("recover.published")

@@ -7,7 +7,7 @@ import time
 from typing import Any, Protocol
 
 from bootstrap.agent.errors import AgentError, Unavailable, redact
-from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.control import Control, parse_control
 from bootstrap.agent.protocol.report import Beat, Generation
 
 Event = dict[str, Any]  # see `new_event`
@@ -41,6 +41,13 @@ class StaleWrite(AgentError):  # noqa: N818 - reads as what it is
 
 class StoreUnavailable(Unavailable):
     """No usable answer. After a write, the outcome is unknown: read again to find out."""
+
+
+def parse_stored(stored: dict[str, Any], where: str) -> Control:
+    """Raises StoreUnavailable for a damaged object, which must not count as an absent one."""
+    if stored and "phase" not in stored:
+        raise StoreUnavailable("the control object has no phase", where=where)
+    return parse_control(stored)
 
 
 class ControlStore(Protocol):

@@ -295,6 +295,14 @@ def end_rotation(control: Control, lease_id: str) -> Control:
     return {**control, "rotation": None} if held and held["id"] == lease_id else control
 
 
+def read_existing(store: ControlStore) -> Control:
+    """For work that must not begin without a control object. Raises Refused if there is none."""
+    control, _ = store.read()
+    if not exists(control):
+        raise Refused("the cluster has no control object", fix="see `bootstrap status`")
+    return control
+
+
 def swap(
     store: ControlStore, change: Change, by: str, attempts: int = 20, sleep: Callable[[float], None] = time.sleep
 ) -> tuple[Control, Generation]:

@@ -14,7 +14,7 @@ from bootstrap.agent.protocol.control import Control, parse_control, stored_form
 from bootstrap.agent.protocol.names import BACKUP_SUFFIX
 from bootstrap.agent.protocol.report import Beat, Generation
 
-from . import NO_GENERATION, Event, StaleWrite, Store, StoreUnavailable
+from . import NO_GENERATION, Event, StaleWrite, Store, StoreUnavailable, parse_stored
 
 # Workers have only worker/ mounted, read-only. The modes protect the other folders a second time.
 _FOLDERS = {"control": 0o755, "worker": 0o750, "manager": 0o700, "audit": 0o700, "health": 0o700}
@@ -49,7 +49,7 @@ class DirectoryStore(Store):
             raise StoreUnavailable("the control object is not valid JSON", where=self._path) from None
         if not isinstance(control, dict):
             raise StoreUnavailable("the control object is not a JSON object", where=self._path)
-        return parse_control(control), latest
+        return parse_stored(control, self._path), latest
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         number = int(generation)

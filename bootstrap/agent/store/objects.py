@@ -11,7 +11,7 @@ from bootstrap.agent.protocol.control import Control, parse_control, stored_form
 from bootstrap.agent.protocol.names import BACKUP_SUFFIX
 from bootstrap.agent.protocol.report import Beat, Generation
 
-from . import NO_GENERATION, Event, StaleWrite, Store, StoreUnavailable
+from . import NO_GENERATION, Event, StaleWrite, Store, StoreUnavailable, parse_stored
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _VERSION = re.compile(r"[0-9]{1,9}")
@@ -63,7 +63,7 @@ class ObjectStore(Store):
             raise StoreUnavailable("the control object exists but cannot be read yet", where=key)
         if stored is None:
             return parse_control(None), NO_GENERATION
-        return parse_control(self._mapping(stored[0], "the control object")), stored[1]
+        return parse_stored(self._mapping(stored[0], "the control object"), key), stored[1]
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         text = json.dumps(stored_form(control), indent=1, sort_keys=True).encode()

@@ -23,7 +23,7 @@ from bootstrap.agent.protocol.control import DEFAULT_BACKUP, FORMED, Control, pa
 from bootstrap.agent.protocol.names import CONTROL_COPY, UNLOCK_KEY
 from bootstrap.agent.protocol.report import Beat, Generation
 
-from . import Event, StaleWrite, Store, StoreUnavailable
+from . import Event, StaleWrite, Store, StoreUnavailable, parse_stored
 
 if TYPE_CHECKING:
     from .directory import BackupFolder, DirectoryStore
@@ -81,7 +81,7 @@ class SwarmStore(Store):
         if manager and config is None and self._restore():
             manager, config = self._object(CONTROL, NAME)
         if config is not None:
-            control, generation = parse_control(self._parsed(config)), int(config["Version"]["Index"])
+            control, generation = parse_stored(self._parsed(config), "swarm"), int(config["Version"]["Index"])
             try:
                 self.keep(control, generation)
             except OSError:  # a manager with a full disk must still be able to work; an older copy is good enough

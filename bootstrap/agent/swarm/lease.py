@@ -57,12 +57,12 @@ class Lease:
 
     def renew(self) -> None:
         """Renew the lease if a quarter of its term has passed. Raises Refused if it was ended."""
-        stored = self._context.clock.now()
-        if stored - self._renewed < LEASE_TTL / 4:
+        now = self._context.clock.now()
+        if now - self._renewed < LEASE_TTL / 4:
             self.check()
             return
         self._swap(lambda stored: rules.renew_change(stored, self._id))
-        self._renewed = stored
+        self._renewed = now
 
     def demote(self, version: int) -> bool:
         """Demote the node of the lease if it still has that version. Returns False if it changed."""
@@ -106,10 +106,10 @@ class LeaseBreaker:
 
     def check(self, control: Control, own_id: str) -> None:
         """Check the current lease. Its age is measured with this machine's own clock."""
-        lease, stored = control["change"], self._context.clock.now()
+        lease, now = control["change"], self._context.clock.now()
         if lease != self._seen[0]:
-            self._seen = (lease, stored)
-        if lease and (lease.get("broken") or stored - self._seen[1] >= LEASE_TTL):
+            self._seen = (lease, now)
+        if lease and (lease.get("broken") or now - self._seen[1] >= LEASE_TTL):
             self._end(lease, own_id)
 
     def _end(self, lease: ChangeLease, own_id: str) -> None:

@@ -20,6 +20,7 @@ from ruamel.yaml import YAML
 from ruamel.yaml.error import YAMLError
 
 from bootstrap import __version__
+from bootstrap.agent.protocol.control import stored_form
 from bootstrap.agent.protocol.names import AGENT_CONFIG
 from bootstrap.cli.commands.logs import BOOT_LOGS, JOIN_LOGS
 from bootstrap.cli.new_file import new_file
@@ -175,7 +176,7 @@ def cluster_parts(session: Session) -> Mapping[str, Callable[[], Any]]:
     return {
         "status.json": session.status,
         "plan.json": lambda: plans.document(session.plan_up()),
-        "control.json": lambda: plain(session.control()),
+        "control.json": lambda: plain((control := session.control()) and stored_form(control)),
         "events.json": lambda: plain(session.events()),
         "instances.json": lambda: plain(session.known_instances()[0]),
         "doctor.json": lambda: {"checks": [finding.as_json() for finding in session.examine()]},

@@ -17,7 +17,7 @@ from typing import NamedTuple, TypeVar
 from bootstrap.agent.guard import majority
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import Recovered, Remains
-from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, RECOVERING, Control, timer
+from bootstrap.agent.protocol.control import FORMED, RECOVERING, Control, timer
 from bootstrap.agent.protocol.requests import Recover
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
@@ -365,7 +365,7 @@ def restore_quorum(
         _stop_engines(loss, others)
         _delete_given_up(session, loss)
         reach("quorum.fenced")
-    control = session.control() or NO_CONTROL
+    control = _formed_control(session)
     fenced: Recover = {"epoch": control["epoch"], "removed": control["removed"]}
     if control["phase"] == RECOVERING or not loss.resumes or _is_only_manager(session):
         request: Recover = {"gone": _gone(session, loss, chosen), "key": key.reveal() if key else ""}

@@ -10,6 +10,7 @@ import pytest
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, Refused
 from bootstrap.agent.leader import removal
+from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.lease import Lease
@@ -49,6 +50,16 @@ def test_removing_a_worker_twice_succeeds(cluster: Cluster) -> None:
     assert removal.remove(context, target, 60) == {"removed": True, "emptied": True}
     assert removal.remove(context, target, 60) == {"removed": False, "emptied": True}
     assert target in cluster.control["removed"]
+
+
+def test_no_node_is_removed_without_a_control_object(cluster: Cluster) -> None:
+    target, context = node_id(cluster, "i-05"), cluster.leader.context
+    cluster.store.control = NO_CONTROL
+
+    with pytest.raises(Refused, match="no control object"):
+        removal.remove(context, target, 60)
+
+    assert nodes.find(nodes.read(context.engine), target).availability == "active"
 
 
 def test_parallel_removals_do_not_fail_each_other(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 
@@ -19,6 +20,12 @@ class ControlContract:
     def test_create_then_read(self, store: Store) -> None:
         generation = store.swap(parse_control({"phase": "EMPTY"}), NO_GENERATION)
         assert store.read() == (parse_control({"phase": "EMPTY"}), generation)
+
+    def test_an_object_without_a_phase_is_not_an_absent_one(self, store: Store) -> None:
+        with suppress(StoreUnavailable):  # the swarm's store reads what it has written
+            store.swap({"uid": "u1"}, NO_GENERATION)
+        with pytest.raises(StoreUnavailable, match="no phase"):
+            store.read()
 
     def test_create_only_once(self, store: Store) -> None:
         store.swap(parse_control({"n": 1}), NO_GENERATION)
