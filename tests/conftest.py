@@ -36,6 +36,7 @@ CLOUD_SUBJECTS = ("aws", "gcp")  # parameters of the fixture `subject` in tests/
 SETTINGS = ("AWS_", "AMAZON_", "GOOGLE_", "GCLOUD_", "CLOUDSDK_", "GCE_", "DOCKER_", "BOOTSTRAP_", "STORAGE_EMULATOR_")
 TERMINAL = ("NO_COLOR", "FORCE_COLOR", "COLUMNS", "LINES", "SSH_AUTH_SOCK")
 LAB_KEEPS = ("BOOTSTRAP_CACHE_DIR", "BOOTSTRAP_LOCAL_DIR")  # shared, because an image takes a minute to build
+MEMORY = "/dev/shm"  # has the temporary folders of the agent's tests
 _STARTED = time.monotonic()
 _CLUSTERS: set[str] = set()  # of the tests on real hosts that this process has started
 
@@ -152,7 +153,8 @@ def _unix_only(real: Callable[..., Any]) -> Callable[..., Any]:
     """A `connect` that allows only unix sockets in the test's own folder."""
 
     def connect(self: socket.socket, address: Any) -> Any:
-        if self.family == socket.AF_UNIX and Path(address).is_relative_to(tempfile.gettempdir()):
+        folders = (tempfile.gettempdir(), MEMORY)
+        if self.family == socket.AF_UNIX and any(Path(address).is_relative_to(folder) for folder in folders):
             return real(self, address)
         return _forbid(f"connect to {address}")()
 
