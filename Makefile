@@ -47,18 +47,21 @@ up: $(RUN) ## create a cluster of real Docker engines on this machine
 down: $(RUN) ## delete that cluster
 	$(ROOT) .venv/bin/bootstrap down $(FILE) --yes
 
-# One life cycle per provider on real hosts, all at the same time, since they wait a lot. The quick tests use the time of the
-# processors that they leave. They run as the user, so Python may cache their bytecode, and their output follows at the end.
+# One life cycle per provider on real hosts, all at the same time, since they wait a lot. The unit tests use the time that
+# these leave, and their output follows. Hosts can keep them waiting for minutes, which tests with processes would not survive,
+# so those come afterwards. Only the tests on real hosts run as root; the others may cache their bytecode.
 PARALLEL = .venv/bin/pytest --numprocesses 2 --dist loadfile
-QUICK    = $(PARALLEL) -m 'not lab and not sweep'
+QUICK    = not lab and not sweep
+UNIT     = $(QUICK) and not process and not cloud
 LAB      = $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)
 test: $(DEV) ## run the tests that every change must pass, with real hosts
 	@worst=0; output=$$(mktemp); trap 'rm -f $$output' EXIT; \
-	nice -n 5 $(QUICK) --durations 20 >$$output 2>&1 & quick=$$!; \
+	$(PARALLEL) -m '$(UNIT)' --timeout 900 --durations 10 >$$output 2>&1 & unit=$$!; \
 	$(PYTEST) -m 'lab and not long and not sweep' --numprocesses 4 --dist loadgroup --durations 20 $(LAB) || worst=$$?; \
-	tail -n +1 --follow --pid $$quick $$output; \
-	wait $$quick || worst=$$?; \
-	[ $$worst = 0 ] || echo 'some tests failed: see both summaries above' >&2; \
+	tail -n +1 --follow --pid $$unit $$output; \
+	wait $$unit || worst=$$?; \
+	$(PARALLEL) -m '$(QUICK) and (process or cloud)' --durations 20 || worst=$$?; \
+	[ $$worst = 0 ] || echo 'some tests failed: see the three summaries above' >&2; \
 	exit $$worst
 
 # The files that take longest come first, so that all processes end at about the same time.
@@ -72,10 +75,10 @@ sweep: $(DEV) browser ## run the long random tests, all variants, and rare fault
 	$(PYTEST) -m sweep --numprocesses 3 --dist loadgroup --no-loadscope-reorder --durations 30 $(ARGS)
 
 unit: $(DEV) ## run the tests that need no processes and no simulated clouds
-	$(PARALLEL) -m 'not lab and not sweep and not process and not cloud' $(ARGS)
+	$(PARALLEL) -m '$(UNIT)' $(ARGS)
 
 quick: $(DEV) ## run all tests of `make test` that need no real hosts and no root
-	$(QUICK) $(ARGS)
+	$(PARALLEL) -m '$(QUICK)' $(ARGS)
 
 lint: $(DEV) ## run ruff, mypy, import contracts and shellcheck
 	.venv/bin/ruff check .

@@ -12,8 +12,7 @@ from bootstrap.agent.store.key_commands import CommandFailed, KeyCommands
 
 pytestmark = pytest.mark.process
 
-# Shorter than real keys, since a test on real hosts searches the arguments of all processes for those at the same time.
-ONE, TWO = (f"SWMKEY-1-{letter * 16}" for letter in "ab")
+ONE, TWO = (f"SWMKEY-1-{letter * 43}" for letter in "ab")
 
 
 def commands(file: Path, **changed: list[str]) -> KeyCommands:
