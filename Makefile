@@ -55,8 +55,8 @@ QUICK    = not lab and not sweep
 UNIT     = $(QUICK) and not process and not cloud
 LAB      = $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)
 test: $(DEV) ## run the tests that every change must pass, with real hosts
-	@worst=0; output=$$(mktemp); trap 'rm -f $$output' EXIT; \
-	$(PARALLEL) -m '$(UNIT)' --timeout 900 --durations 10 >$$output 2>&1 & unit=$$!; \
+	@worst=0; output=$$(mktemp); trap 'rm -f $$output' EXIT; trap 'exit 130' INT; trap 'exit 143' TERM HUP; \
+	env --default-signal=INT $(PARALLEL) -m '$(UNIT)' --timeout 900 --durations 10 >$$output 2>&1 & unit=$$!; \
 	$(PYTEST) -m 'lab and not long and not sweep' --numprocesses 4 --dist loadgroup --durations 20 $(LAB) || worst=$$?; \
 	tail -n +1 --follow --pid $$unit $$output; \
 	wait $$unit || worst=$$?; \
