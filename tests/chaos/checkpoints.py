@@ -52,7 +52,7 @@ def literals(part: str = "") -> list[tuple[str, str]]:
             (name,) = call.args
             if isinstance(name, ast.Constant) and isinstance(name.value, str):
                 found.append((name.value, str(path.relative_to(SOURCE))))
-            elif path != SOURCE / "engine" / "apply.py":  # creates names
+            elif path != SOURCE / "core" / "plan" / "apply.py":  # creates names
                 raise AssertionError(f"{path}:{call.lineno}: the name of a checkpoint must be a literal")
     return found
 
