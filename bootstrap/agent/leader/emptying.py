@@ -23,7 +23,7 @@ from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import EMPTYING, Node
 
 from . import moves
-from .layout import describe_update, read_layout
+from .layout import HAS_DATA, describe_update, read_layout
 
 LABEL_TTL = 45.0  # seconds without a renewal of a node's label, after which the leader returns the node to service
 _RENEW_INTERVAL = 10.0
@@ -122,12 +122,14 @@ class Emptying:
         paused = {key for key, raw in layout.nodes.items() if nodes.parse(raw).emptying} | {self._id}
         for service in (service for service in ready if service["ID"] in layout.services):
             key, name = service["ID"], service["Spec"]["Name"]
-            if why := layout.refuse_emptying(key, paused, restart=self._restart):
+            why = layout.refuse_emptying(key, paused, restart=self._restart)
+            # The drain stops a task with data just as a move would, so it also waits for a missing one.
+            if (not why or (why == HAS_DATA and not self._restart)) and self._postpone(service, paused):
+                continue
+            if why:
                 log(f"service {name} is not moved off {node.hostname}: {why}")
                 self._after[key] = math.inf
                 self.interrupted.update({name: why} if describe_update(service) else {})
-                continue
-            if self._postpone(service, paused):
                 continue
             until = self._context.clock.wall() + self._end - self._context.clock.now()
             move = Move(EMPTY, {}, until, tuple(sorted(paused & layout.counts[key].keys() | {self._id})))
@@ -146,7 +148,8 @@ class Emptying:
         if starts_first(spec) or not 0 < running < replicas_of(spec):
             return False
         tasks = moves.read_tasks(engine, service)
-        late = describe_late(engine, service, tasks)
+        relevant = [task for task in tasks if task.get("NodeID") not in paused or state_of(task) not in ENDED]
+        late = describe_late(engine, service, relevant)  # a failure on a node that leaves is no reason to keep it
         if late is None or late["ended"]:
             return False
         waits = not late["error"] and clock.now() < self._patience

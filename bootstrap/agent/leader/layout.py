@@ -33,7 +33,7 @@ SPREAD = "bootstrap.spread"  # label of a service; "false" keeps its tasks where
 _SLOT = re.compile(r"\{\{[^}]*\.Task\.Slot")
 _UPDATES = {"updating": "it is being updated", "rollback_started": "it is being rolled back"}
 _ROOMLESS = "no other node has room for its tasks"
-_DATA = "it has data on this node"
+HAS_DATA = "it has data on this node"
 _TOGETHER = "an update could also stop its tasks on all other nodes"
 _MAX_TARGETS = 10  # nodes that count as the possible places of a new task
 Branch = tuple[str, ...]  # a node's values of the labels that a service prefers to spread over
@@ -210,7 +210,7 @@ class Layout:
         if not replicas_of(service["Spec"]):
             return "it is a job"
         if restart and keeps_data(service["Spec"]["TaskTemplate"]):
-            return _DATA
+            return HAS_DATA
         others = (node for node in self._list_fitting(self.need_of(key)) if node not in nodes)
         return describe_update(service) or (self._find_risk(key, nodes) if any(others) else _ROOMLESS)
 
@@ -222,7 +222,7 @@ class Layout:
         elsewhere = any(count for node, count in counts.items() if node not in nodes)
         together = stops_together(spec, sum(counts.values()))
         if keeps_data(spec["TaskTemplate"]) and (elsewhere or together):
-            return _DATA
+            return HAS_DATA
         return _TOGETHER if elsewhere and together else ""
 
     def find_interruptions(self, nodes: Collection[str], *, restart: bool, successors: bool) -> dict[str, str]:
@@ -249,13 +249,13 @@ class Layout:
         if "Global" in self.services[key]["Spec"]["Mode"]:
             return "it is global, and runs on no other node" if alone and here == sum(self.counts[key].values()) else ""
         why = self.refuse_emptying(key, nodes, restart=restart)
-        return None if why in ("", _ROOMLESS) or (why in (_DATA, _TOGETHER) and not restart) else why
+        return None if why in ("", _ROOMLESS) or (why in (HAS_DATA, _TOGETHER) and not restart) else why
 
     def _foresee_move(self, key: str, here: int, nodes: Collection[str], left: int) -> str:
         if left:
             return _ROOMLESS if left == here else f"other nodes have no room for {left} of its tasks"
-        if self._find_risk(key, nodes) == _DATA:
-            return _DATA
+        if self._find_risk(key, nodes) == HAS_DATA:
+            return HAS_DATA
         if here < sum(self.counts[key].values()) or not stops_together(self.services[key]["Spec"], here):
             return ""
         return f"its {'only task stops' if here == 1 else 'tasks stop together'} first (`update_config`)"

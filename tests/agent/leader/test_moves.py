@@ -257,6 +257,54 @@ def test_a_service_with_data_is_moved_if_a_drain_would_stop_all_its_tasks(world,
     assert min(world.swarm.seen["db"]) == 1
 
 
+def test_a_second_drain_waits_for_the_missing_task_of_a_service_with_data(world, monkeypatch):
+    monkeypatch.setattr(fake_tasks, "START", 20.0)
+    world.swarm.create(spec("db", 2, **VOLUME), A, B)
+    world.drain(A)
+    world.drain(B)
+    assert (min(world.swarm.seen["db"]), world.availability(B)) == (1, "drain")
+
+
+def test_a_second_drain_keeps_the_last_task_of_a_service_with_data_that_fails_elsewhere(world):
+    world.swarm.create(spec("db", 2, **VOLUME), A, B)
+    world.swarm.fails = lambda task: "rejected"
+    for task in world.swarm.running("db"):
+        task["CreatedAt"] = "2020-01-01T00:00:00Z"
+    world.drain(A)
+    world.run(10)
+    with pytest.raises(AgentError, match="tasks failed on other nodes: db"):
+        world.drain(B)
+    assert (min(world.swarm.seen["db"]), world.availability(B)) == (1, "active")
+
+
+@pytest.mark.parametrize("pinned", [False, True])
+@pytest.mark.parametrize("crashes", [False, True])
+def test_the_node_of_a_database_with_one_replica_is_drained_at_once(world, crashes, pinned):
+    wanted = spec("db", 1, **VOLUME)
+    if pinned:
+        wanted["TaskTemplate"]["Placement"] = {"Constraints": [f"node.id=={world.swarm.node(A)}"]}
+    world.swarm.create(wanted, A)
+    if crashes:
+        world.swarm.fails = lambda task: "failed"
+        world.swarm._set(world.swarm.running("db")[0], "failed", Err="exit 1")
+        world.run(20)
+    began = world.cluster.clock.now()
+    world.drain(A)
+    assert world.availability(A) == "drain"
+    assert world.cluster.clock.now() - began < 30
+
+
+def test_a_node_is_drained_although_tasks_fail_on_it(world):
+    world.swarm.create(spec("web", 6), A, A, B, B, C, C)
+    for task in world.swarm.running("web"):
+        task["CreatedAt"] = "2020-01-01T00:00:00Z"
+    world.swarm.fails = lambda task: "rejected" if task["NodeID"] == world.swarm.node(A) else ""
+    world.swarm._set(world.swarm.running("web")[0], "failed", Err="exit 1")
+    world.run(20)
+    world.drain(A)
+    assert (min(world.swarm.seen["web"]), world.availability(A)) == (5, "drain")
+
+
 def test_a_new_login_after_a_drain_does_not_take_a_database_from_its_new_data(world):
     world.swarm.create(spec("db", 1, **VOLUME), A)
     world.drain(A)
