@@ -76,7 +76,7 @@ class Pool:
 
     def assert_replaced(self, size):
         now = ids(self.provider, "web")
-        assert (self.before - now, len(now), self.provider.control().get("enlarged")) == ({self.old.id}, size, None)
+        assert (self.before - now, len(now), self.provider.control()["enlarged"]) == ({self.old.id}, size, {})
 
 
 @pytest.fixture
@@ -115,6 +115,19 @@ def test_a_replacement_continues_if_the_cloud_replaces_the_old_machine_while_its
     with watched(lambda step: one.lose_old_machine() if step == "replace.enlarged" else None):
         one.replace()
     one.assert_replaced(2)
+
+
+@pytest.mark.parametrize("step", ["replace.enlarged", "remove.marked"])
+def test_a_machine_that_an_autoscaler_adds_during_a_replacement_stays(web, step):
+    site = web(Size(1, 9, 2))
+
+    def grow(name):
+        if name == step:
+            site.provider.set_size("web", 4)
+
+    with watched(grow):
+        site.replace()
+    site.assert_replaced(3)
 
 
 @pytest.mark.sweep

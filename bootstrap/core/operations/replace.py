@@ -26,6 +26,7 @@ from bootstrap.core.operations.successors import (
     find_enlarged_pool,
     needs_successors,
     read_enlarged,
+    record_growth,
     refuse_changed_pool,
     wait_for_machines,
 )
@@ -93,6 +94,7 @@ def _replace_workers(session: Session, members: Sequence[Member], parallel: int)
         machines = [machine for machine in session.instances() if machine.id in old]
         plan = partial(_plan_deletions, session, members, None)
         yield from remove_machines(session, machines, plan, shrink=True, parallel=parallel)
+        record_growth(session, pool, len(old) - sum(machine.state != "terminating" for machine in machines))
     elif not _are_succeeded(session, machines):
         yield from end_enlargement(session, parallel, pool)
         yield from _replace_in_group(session, members, None, parallel)

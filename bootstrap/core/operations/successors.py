@@ -119,10 +119,16 @@ def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> It
         first = f"run `bootstrap drain {session.cluster.file} {machines[0].hostname}` first"
         error.fix = "; ".join(filter(None, [error.fix, f"to replace it without an additional machine, {first}"]))
         raise
-    if (grown := session.sizes()[pool] - len(old)) > record["size"]:
-        _write_record(session, pool, {**record, "size": grown})
+    record_growth(session, pool, len(old))
     reach("replace.enlarged")
     yield from wait_for_tasks(session)  # such as the proxy of a new entry node
+
+
+def record_growth(session: Session, pool: str, surplus: int) -> None:
+    """Keep what an autoscaler has added to an enlarged pool. `surplus` machines of its present size must still leave."""
+    record = read_enlarged(session).get(pool)
+    if record and (grown := session.sizes()[pool] - surplus) > record["size"]:
+        _write_record(session, pool, {**record, "size": grown})
 
 
 def _write_record(session: Session, pool: str, record: Enlargement | None) -> None:
