@@ -189,10 +189,11 @@ def test_a_new_machine_gets_time_for_the_checks_of_the_users_service(
     prod: Project, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only if the service is healthy on another machine: `up` must not wait for one that is not deployed yet."""
-    shop = gcp_cluster("shop", {"web": {"count": 2, "target_groups": ["prod-https"]}})
+    shop = gcp_cluster("shop", {"web": {"count": 3, "target_groups": ["prod-https"]}})
     prod.up(shop)
     prod.gcp.settle(60)
-    old, new = (one for key, one in prod.gcp.resources.items() if "/instances/shop-pool-web" in key)
+    old, other, new = (one for key, one in prod.gcp.resources.items() if "/instances/shop-pool-web" in key)
+    other["creationTimestamp"] = other["lastStartTimestamp"] = (datetime.now(UTC) - timedelta(hours=1)).isoformat()
 
     def read_states(age: float, *failing: Any) -> list[str]:
         new["lastStartTimestamp"] = (datetime.now(UTC) - timedelta(seconds=age)).isoformat()
@@ -201,5 +202,6 @@ def test_a_new_machine_gets_time_for_the_checks_of_the_users_service(
         return [by_id[old["id"]], by_id[new["id"]]]
 
     assert read_states(120, new) == ["healthy", "initial"]
-    assert read_states(120, old, new) == ["unhealthy", "unhealthy"]
-    assert read_states(shop.pools[0].timeouts.boot, new) == ["healthy", "unhealthy"]
+    assert read_states(120, old, other, new) == ["unhealthy", "unhealthy"]
+    assert read_states(120, other, new) == ["healthy", "unhealthy"], "the service runs on only some machines"
+    assert read_states(300, new) == ["healthy", "unhealthy"]

@@ -15,12 +15,15 @@ from bootstrap.providers.gcp.machines.backends import find_service
 from bootstrap.providers.gcp.machines.instances import find_machines
 from bootstrap.providers.gcp.network.load_balancer import backends_of
 
+_START_TIMEOUT = 300.0  # seconds for which a new machine may fail the checks of the user's service
+
 
 def find_targets(cluster: Cluster, context: GcpContext) -> Iterator[Target]:
     running = [machine for machine in find_machines(context) if machine.instance.state == "running"]
     for pool in cluster.groups:
         machines = [machine for machine in running if machine.instance.pool == pool.name]
-        young = {machine.instance.id for machine in machines if machine.instance.age < pool.timeouts.boot}
+        limit = min(pool.timeouts.boot, _START_TIMEOUT)
+        young = {machine.instance.id for machine in machines if machine.instance.age < limit}
         for service in backends_of(cluster, pool):
             targets = []
             for group in sorted({machine.group for machine in machines}):
@@ -31,10 +34,11 @@ def find_targets(cluster: Cluster, context: GcpContext) -> Iterator[Target]:
 def _mark_starting(targets: Sequence[Target], young: Collection[str]) -> Sequence[Target]:
     """The targets of one of the user's services, with `young` instances as `initial` while they fail its checks.
 
-    Google reports a booting machine like a broken one. If none is healthy, the service may not be deployed yet, and `up`
-    must not wait for it.
+    Google reports a booting machine like a broken one. If none is healthy, the service may not be deployed yet. If an older
+    one fails too, the service may run on only some machines. In both cases, `up` must not wait for it.
     """
-    if not any(target.state == "healthy" for target in targets):
+    partly = any(target.state == "unhealthy" and target.instance not in young for target in targets)
+    if partly or not any(target.state == "healthy" for target in targets):
         return targets
     return [
         replace(target, state="initial") if target.state == "unhealthy" and target.instance in young else target
