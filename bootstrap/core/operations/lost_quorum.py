@@ -43,6 +43,7 @@ ROTATE_TIMEOUT = 150.0  # seconds
 LEADERLESS_TIMEOUT = 180.0  # seconds for which a step is repeated during an election
 LOOK_INTERVAL = 5.0  # minimum number of seconds between two looks: a machine that reboots is off for a moment
 SETTLE_TIMEOUT = 60.0  # seconds for the effects of the new managers, such as tasks that move
+AGE_MARGIN = 10.0  # seconds by which the age of a machine may lag behind the session's clock
 
 
 @dataclass(frozen=True)
@@ -100,6 +101,7 @@ class Loss:
 
     members: Sequence[FormerMember]
     agents: Mapping[str, Agent] = field(repr=False)  # of all managers that respond, by hostname
+    seen_at: float  # on the session's clock; the members' machines were listed before this time
     begun: str = ""
     resumes: bool = False
     earlier: Sequence[FormerMember] = ()
@@ -190,7 +192,8 @@ def _describe_loss(session: Session, control: Control, look: _Look, given_up: Co
     ]
     begun = str(control["managers"][0]["node_id"]) if control["phase"] == RECOVERING else ""
     earlier = list(_find_earlier_data(look, control))
-    return Loss(sorted(members, key=lambda member: member.name), look.agents, begun, earlier=earlier)
+    members.sort(key=lambda member: member.name)
+    return Loss(members, look.agents, session.clock.now(), begun, earlier=earlier)
 
 
 def _find_earlier_data(look: _Look, control: Control) -> Iterator[FormerMember]:
@@ -470,7 +473,9 @@ def _unmark_successors(session: Session, loss: Loss) -> Sequence[Instance]:
     A group can recreate a machine with its labels, and `_delete_given_up` does not wait for that. The successor has the
     same name, and is younger. The old machine must keep its mark, or it would join shortly before it is deleted.
     """
-    ages = {member.name: member.machine.age for member in loss.members if member.given_up and member.machine}
+    # A host of the inventory has no successor.
+    elapsed = 0.0 if session.cluster.by_hosts else session.clock.now() - loss.seen_at - AGE_MARGIN
+    ages = {member.name: member.machine.age + elapsed for member in loss.members if member.given_up and member.machine}
     machines = session.instances()
     for machine in machines:
         if machine.state == "terminating" and machine.age < ages.get(machine.hostname, 0.0):

@@ -128,23 +128,29 @@ def test_recover_does_not_wait_for_a_machine_in_a_failed_zone(prod: Project, mon
     provider.stay(old)
 
 
-@pytest.mark.parametrize("kept", ["", "kept-id", "kept-marks"])
+@pytest.mark.parametrize(("kept", "age"), [("", 3600), ("kept-id", 3600), ("kept-marks", 3600), ("kept-marks", 0)])
 def test_recover_gets_a_successor_for_a_manager_that_was_given_up(
-    prod: Project, monkeypatch: pytest.MonkeyPatch, kept: str
+    prod: Project, monkeypatch: pytest.MonkeyPatch, kept: str, age: int
 ) -> None:
     """The old machine keeps its mark until it has ended. The swarm is a fake, which every unmarked machine joins."""
     provider, clock = prod.open(PROD), prod.gcp.clock
     session = Session(PROD, provider, SimpleNamespace(now=clock.time, sleep=clock.sleep), say=lambda _: None)
-    clock.sleep(3600)
+    simulated = SimpleNamespace(
+        now=lambda zone: datetime.fromtimestamp(clock.time(), zone), fromisoformat=datetime.fromisoformat
+    )
+    monkeypatch.setattr(instances, "datetime", simulated)
+    raw = next(prod.gcp.resources[path_of(machine)] for machine in provider.instances() if machine.pool == "managers")
+    raw["lastStartTimestamp"] = simulated.now(UTC).isoformat()
+    clock.sleep(age)
     old = next(one for one in provider.instances() if one.pool == "managers")
     serial = prod.gcp.instances.serials[path_of(old)]
-    loss = Loss([FormerMember(old.hostname, "n1", old, {}, "it is given up", given_up=True)], {})
+    loss = Loss([FormerMember(old.hostname, "n1", old, {}, "it is given up", given_up=True)], {}, clock.time())
 
     def status(_: Session) -> dict[str, Any]:
         running = [one for one in provider.instances() if one.state == "running"]
         if prod.gcp.instances.serials.get(path_of(old)) == serial:
             assert old.hostname not in {one.hostname for one in running}
-        return {"nodes": [node(one) for one in running], "problems": []}
+        return {"nodes": [node(one) for one in running], "problems": [], "notes": []}
 
     monkeypatch.setattr(Session, "status", status)
     monkeypatch.setattr(Session, "plan_up", lambda _: Plan(PROD.name, ()))
