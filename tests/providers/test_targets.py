@@ -91,6 +91,18 @@ def test_the_last_healthy_target_stays_while_the_other_machine_has_not_joined(si
         list(wait_for_targets(site.session, [last]))
 
 
+def test_a_new_node_counts_as_a_target_while_it_is_drained_until_the_leader_labels_it(site, monkeypatch):
+    last, new = (machine for machine in site.provider.instances() if machine.pool == "edge")
+    targets = [Target(last.id, "https", "healthy"), Target(new.id, "https", "initial")]
+    monkeypatch.setattr(type(site.provider), "targets", lambda _: targets)
+    monkeypatch.setattr(Session, "nodes", lambda _: [node(last), node(new, availability="drain", labels={})])
+    with pytest.raises(BootstrapError, match="no healthy target left"):
+        list(wait_for_targets(site.session, [last]))
+
+    monkeypatch.setattr(Session, "nodes", lambda _: [node(last), node(new, availability="drain")])
+    assert list(wait_for_targets(site.session, [last])) == []
+
+
 @pytest.mark.sweep
 def test_roll_stops_if_a_successor_never_gets_traffic(site, subject):  # noqa: F811
     subject.clock.sleep(10 * SLOW)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Generator, Iterator, Sequence
 
+from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.core.events import Event, Note
 from bootstrap.core.health import Problem, shorten_list
 from bootstrap.core.health.background import survey_targets
@@ -30,7 +31,7 @@ def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[
     patience = session.patience(pool.timeouts.healthy if entry else min(TARGET_TIMEOUT, pool.timeouts.healthy))
     nodes = session.nodes()
     names = {node["instance"]: node["hostname"] for node in nodes}
-    drained = {node["instance"] for node in nodes if node["availability"] != "active"}
+    drained = {node["instance"] for node in nodes if node["availability"] != "active" and LABEL_POOL in node["labels"]}
     progress = patience.start()
     while others := (yield from _list_others(session, {machine.id for machine in leaving}, drained)):
         late = find_late(others, entry=entry)
