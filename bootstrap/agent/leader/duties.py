@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from bootstrap.agent.metadata import GONE, Machine
-from bootstrap.agent.protocol.control import Control, Held, Manager, timer
+from bootstrap.agent.protocol.control import Control, Held, RaftMember, timer
 from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_HOLD, LABEL_INSTANCE, LABEL_POOL, LABEL_ZONE, is_suspended
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm.nodes import APPLIED, POOL_KEYS, Machines, Node, holders, machine_of, proven_gone
@@ -29,7 +29,7 @@ class LabelChange(NamedTuple):
     availability: str
 
 
-def managers(nodes: list[Node]) -> list[Manager]:
+def managers(nodes: list[Node]) -> list[RaftMember]:
     members = sorted((node for node in nodes if node.member), key=lambda node: node.id)
     return [{"instance": node.instance or "", "node_id": node.id, "address": node.address} for node in members]
 

@@ -12,7 +12,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, log
 from bootstrap.agent.metadata import Machine
-from bootstrap.agent.protocol.control import Control, Manager, SecretPointer
+from bootstrap.agent.protocol.control import Control, RaftMember, SecretPointer
 from bootstrap.agent.protocol.names import JOIN_TOKEN, UNLOCK_KEY
 from bootstrap.agent.protocol.report import FixedSettings, SwarmOptions
 from bootstrap.agent.store import StoreUnavailable
@@ -90,7 +90,7 @@ def _publish(context: Context, control: Control, me: Machine, local: Local) -> N
     reach("form.secrets")
     if control["adopt"]:
         facts["adopted"] = [node["ID"] for node in context.engine.nodes()]
-    member: Manager = {"instance": me.instance, "node_id": local.node_id, "address": me.address}
+    member: RaftMember = {"instance": me.instance, "node_id": local.node_id, "address": me.address}
     epoch = control["epoch"]
     rules.swap(context.store, lambda now: rules.publish(now, member, facts, epoch), me.instance)
     context.record("publish", node=me.hostname, epoch=epoch, detail=f"swarm {swarm['ID']}")

@@ -57,7 +57,7 @@ class Control(TypedDict):
     registry_fallback: bool | None  # CLI, on GCP: true if such an older cluster may go on using a manager's own token
 
     # Members
-    managers: list[Manager]  # creator, leader: the raft members, at whose addresses machines join
+    managers: list[RaftMember]  # creator, leader: the raft members, at whose addresses machines join
     seats: dict[str, Seat]  # manager, on ssh also CLI: by instance; taken before it joins, freed at its removal
     removed: list[str]  # manager: the IDs of the last removed nodes, which must join again as new nodes
     # leader: the new instances that may join. A group also starts machines only to prepare them and keep them stopped as its
@@ -98,7 +98,7 @@ class Holder(TypedDict):
     boot: str  # the ID of the boot in which it has claimed; only for people
 
 
-class Manager(TypedDict):
+class RaftMember(TypedDict):
     """A raft member."""
 
     instance: str  # empty until the leader knows the machine

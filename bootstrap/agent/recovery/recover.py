@@ -36,7 +36,7 @@ from bootstrap.agent.leader import duties
 from bootstrap.agent.member import aside, boot, enter, unlock
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.answers import Done, Recovered, Remains
-from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control, Manager
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control, RaftMember
 from bootstrap.agent.protocol.requests import Recover
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.store.swarm import SwarmStore
@@ -123,7 +123,7 @@ def begin(context: Context, _request: Recover) -> dict[str, int | None]:
     reach("recover.noted")
     if isinstance(context.store, SwarmStore):
         return {"epoch": None}
-    member: Manager = {"instance": me.instance, "node_id": own_id, "address": me.address}
+    member: RaftMember = {"instance": me.instance, "node_id": own_id, "address": me.address}
     control, _ = rules.swap(context.store, partial(rules.begin_recovery, member=member), me.instance)
     this_node.remember(context, epoch=control["epoch"])  # else the next start of the engine would set its log aside
     reach("recover.begun")
@@ -277,7 +277,7 @@ def _publish(context: Context, me: Machine, control: Control, gone: Any) -> Cont
     swarm, local = context.engine.swarm(), observe(context)
     secrets = enter.write_secrets(context, swarm, control["secrets"])
     facts: rules.Published = {"swarm_id": swarm["ID"], "ca_digest": this_node.root_digest(swarm), "secrets": secrets}
-    member: Manager = {"instance": me.instance, "node_id": local.node_id, "address": me.address}
+    member: RaftMember = {"instance": me.instance, "node_id": local.node_id, "address": me.address}
     change = partial(rules.end_recovery, member=member, swarm=facts, gone=gone)
     return rules.swap(context.store, change, me.instance)[0]
 

@@ -30,7 +30,7 @@ from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.member import boot, enter
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.answers import Backup, Restored
-from bootstrap.agent.protocol.control import RECOVERING, Control, Manager, parse_control
+from bootstrap.agent.protocol.control import RECOVERING, Control, RaftMember, parse_control
 from bootstrap.agent.protocol.names import JOIN_TOKEN
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
@@ -98,7 +98,7 @@ def _renew_control(context: Context, fresh: Control, me: Machine, node_id: str) 
 
     `fresh` is the one that the command line wrote for the restoration.
     """
-    member: Manager = {"instance": me.instance, "node_id": node_id, "address": me.address}
+    member: RaftMember = {"instance": me.instance, "node_id": node_id, "address": me.address}
 
     def change(stored: Control) -> Control:
         """All other managers of that time count as removed, so that `force` deletes their nodes."""
@@ -168,7 +168,7 @@ def inherit(context: Context, restored: Restored) -> dict[str, int | None]:
         this_node.remember(context, node_id=observe(context).node_id)
         begun = recover.begin(context, {})
         if isinstance(context.store, SwarmStore):
-            member: Manager = {"instance": me.instance, "node_id": observe(context).node_id, "address": me.address}
+            member: RaftMember = {"instance": me.instance, "node_id": observe(context).node_id, "address": me.address}
             rules.swap(context.store, partial(rules.begin_recovery, member=member), me.instance)
             context.service.begin_upkeep(manager=True)
         _mark(context, None)

@@ -26,8 +26,8 @@ from bootstrap.agent.protocol.control import (
     ChangeLease,
     Control,
     Held,
-    Manager,
     Phase,
+    RaftMember,
     RotationLease,
     Seat,
     SecretPointer,
@@ -109,7 +109,7 @@ def _claimed(control: Control, instance: str, boot: str) -> Control:
     return {**control, "phase": CLAIMED, "epoch": control["epoch"] + 1, "holder": {"instance": instance, "boot": boot}}
 
 
-def publish(control: Control, member: Manager, swarm: Published, epoch: int) -> Control:
+def publish(control: Control, member: RaftMember, swarm: Published, epoch: int) -> Control:
     """CLAIMED in `epoch` -> FORMED. From now on, other machines can join this swarm."""
     if control["phase"] == FORMED and control["swarm_id"] == swarm["swarm_id"]:
         return control
@@ -172,7 +172,7 @@ def drop_seats(control: Control, stale: Mapping[str, Any]) -> Control:
     return {**control, "seats": keep}
 
 
-def refresh(control: Control, managers: Iterable[Manager], facts: Published) -> Control:
+def refresh(control: Control, managers: Iterable[RaftMember], facts: Published) -> Control:
     """Update the managers and other facts as the leader sees them.
 
     This creates no seats, but completes the seat of a manager that joined and failed before it recorded its node ID.
@@ -230,7 +230,7 @@ def end_broken(control: Control, lease_id: str) -> Control:
     return end_change(control, lease_id) if control["change"] and control["change"].get("broken") else control
 
 
-def begin_recovery(control: Control, member: Manager) -> Control:
+def begin_recovery(control: Control, member: RaftMember) -> Control:
     """FORMED -> RECOVERING: `member` alone continues the swarm, in a new epoch.
 
     From then on, all other managers set their raft logs aside before their engines start. Their seats stay in the
@@ -245,7 +245,7 @@ def begin_recovery(control: Control, member: Manager) -> Control:
     return {**control, "phase": RECOVERING, "epoch": epoch, "managers": [member], "removed": removed}
 
 
-def cancel_recovery(control: Control, managers: Iterable[Manager]) -> Control:
+def cancel_recovery(control: Control, managers: Iterable[RaftMember]) -> Control:
     """RECOVERING -> FORMED with the former managers, because they have a quorum again."""
     if control["phase"] != RECOVERING:
         return control
@@ -255,7 +255,7 @@ def cancel_recovery(control: Control, managers: Iterable[Manager]) -> Control:
     return {**control, "phase": FORMED, "managers": known, "removed": removed}
 
 
-def end_recovery(control: Control, member: Manager, swarm: Published, gone: Iterable[str] = ()) -> Control:
+def end_recovery(control: Control, member: RaftMember, swarm: Published, gone: Iterable[str] = ()) -> Control:
     """RECOVERING -> FORMED, with `member` as the only manager. `gone` are node IDs that must join again as new nodes.
 
     A control object that is stored in the swarm itself is FORMED all the time.

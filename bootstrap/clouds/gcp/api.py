@@ -18,7 +18,7 @@ import uuid
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 
 from bootstrap.agent.gcp.metadata import silent_scopes
 from bootstrap.clouds import install_command
@@ -203,16 +203,14 @@ class Gcp:
         session, url, waits = self._authorized(), endpoint(service) + path, path.endswith("/wait")
 
         def send() -> Reply:
-            answer = session.request(
-                method, url, params=query, timeout=WAIT_TIMEOUT if waits else REQUEST_TIMEOUT, **payload
-            )
+            timeout = WAIT_TIMEOUT if waits else REQUEST_TIMEOUT
+            answer = session.request(method, url, params=query, timeout=timeout, **payload)
             if answer.status_code >= 400:
                 raise _rest_error(answer.status_code, answer.content, where, self.project)
             return Reply({name.lower(): value for name, value in answer.headers.items()}, answer.content)
 
         def attempt() -> Reply:
-            reply: Reply = self._attempt(where, send)
-            return reply
+            return cast("Reply", self._attempt(where, send))
 
         if changes:
             with self.reads.changing():
@@ -220,8 +218,7 @@ class Gcp:
         if waits:
             return attempt()
         key = (service, method, path, repr(body), repr(sorted((query or {}).items())))
-        reply: Reply = self.reads.ask(key, attempt)
-        return reply
+        return cast("Reply", self.reads.ask(key, attempt))
 
     def rest_list(self, service: str, path: str, key: str, **query: Any) -> list[dict[str, Any]]:
         """The items under `key` from all pages of a list of any other service. Raises GcpError."""

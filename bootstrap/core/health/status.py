@@ -79,9 +79,12 @@ def status_document(
         "https": None,
         "running": None,
     }
-    facts = Facts(cluster, document, dict(sizes), control, view, drift, instances, lacking, unlisted)
+    return _judge(Facts(cluster, document, dict(sizes), control, view, drift, instances, lacking, unlisted))
+
+
+def _judge(facts: Facts) -> Status:
     problem_entries, note_entries = ([entry.as_json() for entry in check(facts)] for check in (problems, notes))
-    return {**document, "healthy": not problem_entries, "problems": problem_entries, "notes": note_entries}
+    return {**facts.document, "healthy": not problem_entries, "problems": problem_entries, "notes": note_entries}
 
 
 def _list_nodes(view: View | None, instances: Sequence[Instance]) -> list[NodeStatus]:
