@@ -87,7 +87,7 @@ def test_workers_get_the_managers_token_only_in_older_clusters(
 
     monkeypatch.setattr(fetch, "exchange", exchange)
     store = MemoryStore()
-    store.swap({"registry_account": "w@corp.iam", "registry_fallback": fallback}, store.read()[1])
+    store.swap({"phase": "FORMED", "registry_account": "w@corp.iam", "registry_fallback": fallback}, store.read()[1])
     machine = GcpMetadata(Google(), "demo-project", store=store)
 
     if password:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.session import render_scripts
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Docker, Packages
@@ -53,7 +54,12 @@ def opened(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("control", "version"), [(None, NEWEST_ENGINE), ({"engine": "29.9.3"}, "29.9.3"), ({"phase": "FORMED"}, "29.1.3")]
+    ("control", "version"),
+    [
+        (None, NEWEST_ENGINE),
+        (parse_control({"engine": "29.9.3"}), "29.9.3"),
+        (parse_control({"phase": "FORMED"}), "29.1.3"),
+    ],
 )
 def test_the_version_of_the_clusters_creation_is_used(opened, control, version):
     provider = opened(control)

@@ -26,7 +26,7 @@ OBJECTS = {  # the agent's address, and how a request for it is authorized
 }
 ADDRESSES = {  # in the script, and what replaces them
     "aws": (r"Aws\(region\)", 'Aws(region, "{0}", "{0}")'),
-    "gcp": (r"METADATA, STORAGE = .*", 'METADATA = STORAGE = "{0}"'),
+    "gcp": (r"METADATA = .*\nSTORAGE = .*", 'METADATA = STORAGE = "{0}"'),
 }
 ZIPAPP = "/usr/local/lib/bootstrap/agent.pyz"
 ROLE = {"AccessKeyId": "AK", "SecretAccessKey": "sk", "Token": "t", "Expiration": "2999-01-01T00:00:00Z"}

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from bootstrap.agent.engine import dockerd
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, Refused
 from bootstrap.agent.member.configure import configure
@@ -315,14 +316,14 @@ def test_configure_waits_until_the_other_managers_are_stable(with_health_reports
 
 
 def test_the_node_list_has_each_engine_s_settings() -> None:
-    raw = {"ID": "n1", "Description": {"Engine": {"Labels": {nodes.DAEMON: '{"log-driver":"local"}'}}}}
+    raw = {"ID": "n1", "Description": {"Engine": {"Labels": {dockerd.SETTINGS: '{"log-driver":"local"}'}}}}
     assert nodes.parse(raw).daemon == '{"log-driver":"local"}'
     assert nodes.parse({"ID": "n2"}).daemon is None
 
 
 def configure_label(host: Host) -> str:
     """The settings in the engine's label."""
-    return next(one for one in host.engine.labels if one.startswith(nodes.DAEMON)).partition("=")[2]
+    return next(one for one in host.engine.labels if one.startswith(dockerd.SETTINGS)).partition("=")[2]
 
 
 @pytest.mark.parametrize("command", ["leave", "rm"])

@@ -162,7 +162,7 @@ def test_a_disk_in_a_zone_that_is_not_listed_is_not_called_lost(project: Project
     with provider.partial_lists() as unlisted:
         survey = DiskSurvey(prod, (provider.control() or {})["disks"], provider.disks(), complete=not unlisted)
 
-    assert ([one.name for one in survey.found], list(survey.problems())) == (["db-2"], [])
+    assert ([one.name for one in survey.disks], list(survey.problems())) == (["db-2"], [])
 
 
 def test_only_new_disks_count_for_the_quota(project: Project, prod: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:

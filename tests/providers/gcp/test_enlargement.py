@@ -51,4 +51,4 @@ def test_an_enlargement_beyond_the_quota_is_undone_without_deleting_a_machine(pr
 
     assert "bootstrap drain" in caught.value.fix
     assert (ids(web.provider, "web"), web.provider.lacking()) == (web.before, {})
-    assert (plan(web.provider).changes, web.provider.control().get("enlarged")) == ((), None)
+    assert (plan(web.provider).changes, web.provider.control()["enlarged"]) == ((), {})

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from bootstrap.agent.gcp.metadata import GcpMetadata
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.operations import lost_quorum
 from bootstrap.core.operations.lost_quorum import FormerMember, Loss
 from bootstrap.core.session import Session
@@ -121,7 +122,7 @@ def test_recover_does_not_wait_for_a_machine_in_a_failed_zone(prod: Project, mon
     monkeypatch.setattr(instances, "POLL_INTERVAL", 200.0)
     old, provider = machine(prod, "web"), prod.open(PROD)
     for phase, warnings in (("RECOVERING", 0), ("FORMED", 1)):
-        monkeypatch.setattr(type(provider), "control", lambda _, phase=phase: {"phase": phase})
+        monkeypatch.setattr(type(provider), "control", lambda _, phase=phase: parse_control({"phase": phase}))
         prod.said.clear()
         remove(prod, old, shrink=False)
         assert sum("has not recreated" in one for one in prod.said) == warnings

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.ssh_scale import address, measure, open_cluster, state
-from bootstrap.agent.protocol.control import parse_control
+from bootstrap.agent.protocol.control import NO_CONTROL, parse_control
 from bootstrap.core.session import Session, open_session
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.ssh import SshSettings
@@ -70,7 +70,7 @@ def test_the_script_runs_on_this_machine() -> None:
     assert facts.machine == Path("/etc/machine-id").read_text().strip()
     assert facts.hostname
     assert facts.age > 0
-    assert (facts.applied, facts.control) == ("", {})
+    assert (facts.applied, facts.control) == ("", NO_CONTROL)
 
 
 @pytest.mark.process

@@ -26,7 +26,7 @@ from moto.moto_api._internal.models import moto_api_backend
 from moto.s3.exceptions import MissingBucket
 from moto.s3.models import s3_backends
 
-from bootstrap.agent.protocol.control import DESTROYED, EMPTY, FORMED
+from bootstrap.agent.protocol.control import EMPTY, FORMED, Control, parse_control, stored_form
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.store import control
 from bootstrap.model.cluster import Role
@@ -69,7 +69,7 @@ class Members(Imagined):
             world.machines = {one.id: one for one in found}
             world.nodes = {name: one for name, one in world.nodes.items() if name in world.machines}
             now = self._control(tags, found)
-            new = [one for one in found if one.id not in self._members and one.pool in now.get("pools", ())]
+            new = [one for one in found if one.id not in self._members and one.pool in now["pools"]]
             if now["phase"] == FORMED:
                 world.nodes |= {one.id: _joined(one, now["pools"]) for one in new}
                 self._members |= {one.id for one in new}
@@ -85,21 +85,21 @@ class Members(Imagined):
                 clusters.setdefault(tags[UID], (tags, []))[1].append(_instance(one, tags))
         yield from clusters.values()
 
-    def _control(self, tags: dict[str, str], found: list[Instance]) -> dict[str, Any]:
+    def _control(self, tags: dict[str, str], found: list[Instance]) -> Control:
         """The current control object. The first manager creates a swarm if the object allows it."""
         bucket, key = s3_backends[ACCOUNT]["aws"], f"{tags[CLUSTER]}/control/cluster.json"
         try:
             stored = bucket.get_object(tags[STORE], key)
         except MissingBucket:
             stored = None
-        now: dict[str, Any] = json.loads(stored.value) if stored else {"phase": DESTROYED}
+        now = parse_control(json.loads(stored.value) if stored else None)
         first = next((one for one in found if one.role is Role.MANAGER), None)
         if now["phase"] == EMPTY and first is not None:
             member = {"instance": first.id, "node_id": f"n-{first.id}", "address": first.address}
             swarm = {"swarm_id": f"swarm-{tags[UID]}", "ca_digest": "sha256:0", "secrets": {}}
             claimed = control.claim(now, first.id, "boot")
             now = control.publish(claimed, member, swarm, claimed["epoch"])
-            bucket.put_object(tags[STORE], key, json.dumps(now).encode())
+            bucket.put_object(tags[STORE], key, json.dumps(stored_form(now)).encode())
         return now
 
     def _answered(self, instance: str, script: str) -> tuple[int, str, str]:
