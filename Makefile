@@ -52,11 +52,12 @@ down: $(RUN) ## delete that cluster
 # so those come afterwards. Only the tests on real hosts run as root; the others may cache their bytecode.
 PARALLEL = .venv/bin/pytest --numprocesses 2 --dist loadfile
 QUICK    = not lab and not sweep
-UNIT     = $(QUICK) and not process and not cloud
+# The folders of the clouds have no unit tests, and their imports take seconds.
+UNIT     = -m '$(QUICK) and not process and not cloud' $(addprefix --ignore=tests/,simulators providers/aws providers/gcp agent/aws)
 LAB      = $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)
 test: $(DEV) ## run the tests that every change must pass, with real hosts
 	@worst=0; output=$$(mktemp); trap 'rm -f $$output' EXIT; trap 'exit 130' INT; trap 'exit 143' TERM HUP; \
-	env --default-signal=INT $(PARALLEL) -m '$(UNIT)' --timeout 900 --durations 10 >$$output 2>&1 & unit=$$!; \
+	env --default-signal=INT $(PARALLEL) $(UNIT) --timeout 900 --durations 10 >$$output 2>&1 & unit=$$!; \
 	$(PYTEST) -m 'lab and not long and not sweep' --numprocesses 4 --dist loadgroup --durations 20 $(LAB) || worst=$$?; \
 	tail -n +1 --follow --pid $$unit $$output; \
 	wait $$unit || worst=$$?; \
@@ -75,7 +76,7 @@ sweep: $(DEV) browser ## run the long random tests, all variants, and rare fault
 	$(PYTEST) -m sweep --numprocesses 3 --dist loadgroup --no-loadscope-reorder --durations 30 $(ARGS)
 
 unit: $(DEV) ## run the tests that need no processes and no simulated clouds
-	$(PARALLEL) -m '$(UNIT)' $(ARGS)
+	$(PARALLEL) $(UNIT) $(ARGS)
 
 quick: $(DEV) ## run all tests of `make test` that need no real hosts and no root
 	$(PARALLEL) -m '$(QUICK)' $(ARGS)

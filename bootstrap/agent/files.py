@@ -70,7 +70,7 @@ def read_file(path: str) -> str:
 def read_json(path: str) -> dict[str, Any]:
     """The JSON object in a file; {} if there is none."""
     try:
-        document = json.loads(read_file(path))
+        document = json.loads(read_file(path) or "{}")
     except ValueError:
         return {}
     return document if isinstance(document, dict) else {}

@@ -40,7 +40,6 @@ class Sink(Protocol):
 
     def send(self, batch: Batch) -> int:
         """Return the number of messages that the store rejects for good. Raises OSError unless it confirms the batch."""
-        ...
 
 
 def parse_time(text: str) -> int:

@@ -13,6 +13,7 @@ from typing import Any
 from bootstrap import inventory
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.control import Control, Replacement
+from bootstrap.core.doctor.checks import examine
 from bootstrap.core.events import Event
 from bootstrap.core.health import Facts
 from bootstrap.core.health.features import When, add_features
@@ -304,8 +305,6 @@ class Session:
 
     def examine(self) -> Iterator[Finding]:
         """The results of `doctor`, for this machine and every node."""
-        from bootstrap.core.doctor.checks import examine  # noqa: PLC0415 - only two commands need it
-
         return examine(self.cluster, self.provider, self.survey)
 
     def control(self) -> Control | None:

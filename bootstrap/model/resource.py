@@ -81,7 +81,6 @@ class Billed(Protocol):
 
     def describe_added_cost(self, old: Any) -> tuple[str, str] | None:
         """What the change from `old`, or None, costs, and why it is needed; None if it adds no cost."""
-        ...
 
 
 @dataclass(frozen=True)

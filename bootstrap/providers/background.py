@@ -48,11 +48,9 @@ class ReportsBackground(Protocol):
 
     def targets(self) -> Sequence[Target]:
         """The running machines of pools behind load balancers, once for each of the cluster's own and the user's groups."""
-        ...
 
     def setbacks(self) -> Sequence[Setback]:
         """What has failed and does not pass by itself. For machines that a group cannot start, see `Provider.lacking`."""
-        ...
 
 
 def find_late_snapshot(disk: Disk, interval: int, scheduled: datetime, why: str, fix: str) -> list[Setback]:

@@ -86,7 +86,6 @@ class CanEject(Protocol):
 
     def ejected(self) -> Sequence[Resource]:
         """What bootstrap installed on the machines. Deleting these resources does not change the swarm."""
-        ...
 
 
 @runtime_checkable
@@ -95,7 +94,6 @@ class HasPendingHosts(Protocol):
 
     def expected(self) -> Mapping[Instance, Runner]:
         """The inventory's machines that respond but have not joined, with state `pending`, and a runner for each."""
-        ...
 
 
 @runtime_checkable
@@ -104,15 +102,12 @@ class RestoresControl(Protocol):
 
     def former_uid(self) -> str:
         """The UID of the cluster to which the remaining machines belong, or "" if there are none."""
-        ...
 
     def begin_restoration(self, described: answers.Backup) -> None:
         """Record on the new managers that they restore this backup. BootstrapError if they belong to another cluster."""
-        ...
 
     def admit_workers(self) -> None:
         """Let the workers join the restored swarm if they do not find its managers."""
-        ...
 
 
 @runtime_checkable
@@ -121,7 +116,6 @@ class ChoosesZones(Protocol):
 
     def placed(self) -> Cluster:
         """The cluster with its current zones, or with the zones chosen for a new cluster."""
-        ...
 
 
 @runtime_checkable
@@ -130,7 +124,6 @@ class HasTemplates(Protocol):
 
     def update_template(self, pool: str) -> None:
         """Let the pool's groups create machines with the current image and boot script."""
-        ...
 
 
 @runtime_checkable
@@ -143,7 +136,6 @@ class EnlargesPools(Protocol):
         New machines have the present template. Returns those that the caller has to create. The next plan restores the
         settings of the pool's group.
         """
-        ...
 
 
 @runtime_checkable
@@ -152,7 +144,6 @@ class HasReserve(Protocol):
 
     def reserve(self) -> Mapping[str, Mapping[str, int]]:
         """By pool that has a reserve: how many machines are `wanted` there, and how many are `ready` to be started."""
-        ...
 
 
 @runtime_checkable
@@ -161,7 +152,6 @@ class HasPolicies(Protocol):
 
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
         """The cluster's account or project, and the least privileges of `operator`, `manager` and `worker`."""
-        ...
 
 
 @runtime_checkable
@@ -170,7 +160,6 @@ class CachesReads(Protocol):
 
     def one_pass(self) -> AbstractContextManager[None]:
         """While the block runs, each of the cloud's lists is read only once, unless this provider changes something."""
-        ...
 
 
 @runtime_checkable
@@ -179,7 +168,6 @@ class ListsPartially(Protocol):
 
     def partial_lists(self) -> AbstractContextManager[Collection[str]]:
         """While the block runs, calls return what is listed instead of raising. Yields the missing zones, once known."""
-        ...
 
 
 @runtime_checkable
@@ -191,7 +179,6 @@ class StartsEarly(Protocol):
 
         The returned runner has the result when `run` is called with the same arguments.
         """
-        ...
 
 
 @runtime_checkable
@@ -203,7 +190,6 @@ class ReadsFromHosts(Protocol):
 
         If none of them knows the cluster, the workers are asked too.
         """
-        ...
 
 
 @dataclass(frozen=True)
@@ -221,7 +207,6 @@ class ReportsRefusals(Protocol):
 
     def refused(self) -> Mapping[str, Refusal]:
         """The reason by pool, for missing machines that will not start without a change."""
-        ...
 
 
 class Provider(Protocol):
@@ -230,20 +215,16 @@ class Provider(Protocol):
     @property
     def places(self) -> bool:
         """Whether a replaced machine keeps its zone and name. If false, its group names the new machine."""
-        ...
 
     @property
     def patience(self) -> float:
         """Seconds in which a healthy manager responds. After that, the other managers are asked too."""
-        ...
 
     def checks(self) -> Iterable[Finding]:
         """The checks of `doctor` for a cluster that does not exist yet. They change nothing and do not raise."""
-        ...
 
     def scripts(self) -> Mapping[str, str]:
         """The user-data by pool name, exactly as a machine of that pool receives it."""
-        ...
 
     def desired(self, replacing: Replacement | None = None) -> Sequence[Resource]:
         """The resources that should exist. Changes nothing. A machine has the kind `host`.
@@ -251,7 +232,6 @@ class Provider(Protocol):
         `replacing` describes a manager that is being replaced: {"instance", "hostname", "zone", "since"}. Until the
         replacement is finished, its zone has an additional manager, and the control object records the replacement.
         """
-        ...
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """The resources that exist and belong to exactly this cluster.
@@ -259,87 +239,66 @@ class Provider(Protocol):
         A machine marked by `leave` is listed as a `host`. With `purge`, the list includes what `down` keeps, such as
         backups and data disks, and deleting the other resources does not spare them.
         """
-        ...
 
     def outdated(self) -> Iterable[Outdated]:
         """Running machines that differ from what a new machine of their pool would be."""
-        ...
 
     def instances(self) -> Sequence[Instance]:
         """All machines of the cluster, sorted by hostname."""
-        ...
 
     def sizes(self) -> Mapping[str, int]:
         """The number of machines that each pool should have now, managers included. Autoscaling changes it."""
-        ...
 
     def lacking(self) -> Mapping[str, str]:
         """By pool, the cloud's reason why machines are missing. Machines that are still starting are not missing."""
-        ...
 
     def set_size(self, pool: str, size: int) -> None:
         """Set the size of an autoscaled pool. Its group keeps this size until the next call."""
-        ...
 
     def leave(self, instance: Instance, *, shrink: bool) -> None:
         """Mark the machine for deletion: it is *terminating*, does not join again, and the next plan deletes it.
 
         With `shrink`, its group is then smaller by one machine. Without it, the same plan creates a replacement.
         """
-        ...
 
     def stay(self, instance: Instance) -> None:
         """Undo `leave`, including the change of the group's size."""
-        ...
 
     def control(self) -> Control | None:
         """The control object, or None if the cluster was never created."""
-        ...
 
     def retire(self) -> None:
         """Set the cluster's phase to DESTROYED. From then on no machine joins, and `up` is refused."""
-        ...
 
     def change_control(self, how: Change) -> None:
         """Replace the control object by `how(object)`. BootstrapError if there is no cluster."""
-        ...
 
     def record(self, event: Mapping[str, Any]) -> bool:
         """Append an event to the audit trail. False if the cluster has no store yet; none is created for it."""
-        ...
 
     def events(self, since: str = "") -> Sequence[Mapping[str, Any]]:
         """The audit trail, oldest first. With `since`, such as `2026-01-01T00:00:00`, only events from then on."""
-        ...
 
     def backups(self) -> Sequence[str]:
         """The names of the cluster's backups, oldest first. They begin with the time."""
-        ...
 
     def read_backup(self, name: str) -> bytes:
         """The content of a backup. BootstrapError if it does not exist or may not be read."""
-        ...
 
     def runner(self, instance: Instance) -> Runner:
         """A runner that executes commands on that machine."""
-        ...
 
     def way(self, instance: Instance) -> SshTarget:
         """How docker's client connects to that machine over SSH."""
-        ...
 
     def shell(self, instance: Instance, argv: Sequence[str]) -> int:
         """Run `argv`, or a login shell if it is empty, on the user's terminal. Returns the exit code."""
-        ...
 
     def locked(self, what: str, *, timeout: float = 0.0) -> AbstractContextManager[LockInfo]:
         """Hold the operator lock. LockedError names the holder if it is still held after `timeout` seconds."""
-        ...
 
     def holder(self) -> LockInfo | None:
         """The current holder of the operator lock, or None. Reading does not take the lock."""
-        ...
 
     def force_unlock(self, lock_id: str) -> LockInfo:
         """Delete the lock with that ID. BootstrapError if there is none, its ID differs, or its holder still runs."""
-        ...

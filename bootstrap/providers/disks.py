@@ -52,31 +52,24 @@ class HasDataDisks(Protocol):
     @property
     def disk_type(self) -> str:
         """The type of a disk if the inventory sets none; "" if the provider has no types."""
-        ...
 
     def disks(self) -> Sequence[Disk]:
         """All data disks of clusters with exactly this name, also of deleted ones."""
-        ...
 
     def create_disk(self, disk: Disk) -> str:
         """Create a blank disk, or one from its `source`, and return its ID."""
-        ...
 
     def change_disk(self, old: Disk, new: Disk) -> None:
         """Change the size, type or owner of a disk, also while it is attached."""
-        ...
 
     def refuse_disk(self, old: Disk | None, new: Disk) -> tuple[str, str] | None:
         """Why this disk cannot be created or changed, and what to do; None if it can."""
-        ...
 
     def delete_disk(self, disk: Disk) -> None:
         """Delete a disk with its scheduled snapshots, as soon as its machine has ended. It is never detached by force."""
-        ...
 
     def describe_disk_cost(self, kind: str, size: int) -> str:
         """What `size` GiB of this type cost, such as `about 4 USD per month at list prices`."""
-        ...
 
     def control(self) -> Control | None: ...
     def change_control(self, how: Change) -> None: ...

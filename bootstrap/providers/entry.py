@@ -25,7 +25,6 @@ class HasDnsTargets(Protocol):
         With `https.load_balancer`, this is the load balancer's DNS name (for a CNAME record) or its IP address. Otherwise
         these are the public IP addresses of the entry nodes.
         """
-        ...
 
 
 @runtime_checkable
@@ -34,7 +33,6 @@ class OpensPorts(Protocol):
 
     def public_ports(self, pool: str) -> Collection[str]:
         """The ports of this pool that it opens to the whole internet, such as `443/tcp`."""
-        ...
 
 
 @runtime_checkable
@@ -43,7 +41,6 @@ class HasBalancerCost(Protocol):
 
     def describe_balancer_cost(self) -> str:
         """Such as `about 18 USD per month at list prices, and 0.008 USD per GiB`."""
-        ...
 
 
 def open_ports(cluster: Cluster, pool: Pool) -> tuple[Mapping[str, Any], ...]:

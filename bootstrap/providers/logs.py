@@ -17,8 +17,6 @@ class StoresLogs(Protocol):
 
     def plan_logs(self) -> tuple[Sequence[Resource], Sequence[Resource]]:
         """(wanted, existing) for `up`."""
-        ...
 
     def read_logs(self, query: Query) -> Iterator[Sequence[Line]]:
         """Pages of lines, oldest first to the millisecond. They can have duplicates and lines that `grep` does not match."""
-        ...

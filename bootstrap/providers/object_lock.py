@@ -69,15 +69,12 @@ class LockFile(Protocol):
 
         StaleWrite if the object has changed since, or if the bucket was deleted; StoreUnavailable without an answer.
         """
-        ...
 
     def delete(self, tag: str) -> bool:
         """Delete this version, and the bucket if it is unused. False if the object has changed since."""
-        ...
 
     def prepare(self, sleep: Callable[[float], None]) -> None:
         """Create the bucket, unless it exists or belongs to the user."""
-        ...
 
 
 @dataclass(frozen=True)

@@ -38,24 +38,19 @@ class Bucket(CloudStores, Protocol):
     @property
     def own(self) -> bool:
         """Whether it was created for this cluster."""
-        ...
 
     @property
     def without_lock(self) -> Bucket:
         """The same bucket, for changes that a run may make after it has lost the lock."""
-        ...
 
     def contains(self, prefix: str) -> bool:
         """Whether a key begins with the prefix."""
-        ...
 
     def delete_all(self, prefix: str, *, but: tuple[str, ...] = ()) -> None:
         """Delete all objects with the prefix, except those that begin with one of `but`."""
-        ...
 
     def mark(self) -> tuple[str, str] | None:
         """The name and UID of the cluster in its tags or labels; None if it has none, or does not exist."""
-        ...
 
 
 class BucketStores(CloudStores):

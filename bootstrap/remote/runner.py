@@ -45,7 +45,6 @@ class Runner(Protocol):
 
         Raises BootstrapError if the node cannot be reached or the command times out.
         """
-        ...
 
 
 @runtime_checkable
@@ -57,7 +56,6 @@ class StartsBeforeInput(Protocol):
 
         Errors are those of `run` and of `make_input`.
         """
-        ...
 
 
 @runtime_checkable
@@ -66,4 +64,3 @@ class Stoppable(Protocol):
 
     def stop(self) -> None:
         """End the command; `run` then returns or raises."""
-        ...

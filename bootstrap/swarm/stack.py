@@ -22,6 +22,7 @@ from bootstrap.model.cluster import Cluster, Stack, StackFile
 from bootstrap.model.resource import Resource
 from bootstrap.model.secret import Secret
 from bootstrap.remote.agent import Agent
+from bootstrap.swarm.https import create_link
 from bootstrap.swarm.view import View
 
 HASH_ROUNDS = 100_000
@@ -110,8 +111,6 @@ class SwarmStack(Resource):
             raise error
         document = deployment(self.stack, self.logins)
         if self.served is not None:
-            from bootstrap.swarm.https import create_link  # noqa: PLC0415 - not always needed
-
             document["https"] = create_link()
         answer = self.agent.call(verbs.DEPLOY_STACK, self.name, document=document, timeout=DEPLOY_TIMEOUT)
         for remark in answer.get("remarks") or ():

@@ -20,6 +20,7 @@ from bootstrap.agent.protocol.names import HOOKS_FOLDER
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Hook, Hooks, OperatingSystem, Pool, Proxy, Role
 from bootstrap.model.naming import fit
+from bootstrap.userdata.agent_zip import agent_zipapp, fetching_program
 from bootstrap.userdata.template import Shell, render_template
 
 DOCKER_REPOSITORY = "https://download.docker.com"
@@ -160,8 +161,6 @@ def _engine(cluster: Cluster, pool: Pool) -> dict[str, Any]:
 def _agent(zipapp: bytes | None) -> Mapping[str, Any]:
     """The agent's hash and its content in base64."""
     if zipapp is None:
-        from bootstrap.userdata.agent_zip import agent_zipapp  # noqa: PLC0415 - not always needed
-
         zipapp = agent_zipapp()
     text = base64.b64encode(zipapp).decode()
     lines = [text[start : start + 120] for start in range(0, len(text), 120)]
@@ -171,8 +170,6 @@ def _agent(zipapp: bytes | None) -> Mapping[str, Any]:
 
 def _fetch_context(cluster: Cluster, download: Download) -> dict[str, Any]:
     """The program that downloads the agent, its arguments, and the steps after it."""
-    from bootstrap.userdata.agent_zip import fetching_program  # noqa: PLC0415 - not always needed
-
     return {
         "program": fetching_program(download.folder),
         "cluster": cluster.name,

@@ -35,51 +35,39 @@ class Service(Protocol):
 
     def state(self) -> str:
         """systemd's state: active, activating, deactivating, inactive (an operator stopped it) or failed."""
-        ...
 
     def restart(self) -> None:
         """Restart the engine and wait until it is ready. This also resets its count of failures."""
-        ...
 
     def stop(self) -> None:
         """Stop the engine and its socket, which would start it again."""
-        ...
 
     def reload(self) -> None:
         """Reload the settings that need no restart."""
-        ...
 
     def begin_upkeep(self, *, manager: bool) -> None:
         """Let the resident agent maintain this node, which has just joined."""
-        ...
 
     def restart_agent(self, version: str, units: Sequence[str]) -> None:
         """Restart the resident agent and wait until it takes commands. `units` are the paths of its changed units."""
-        ...
 
     def check(self, text: str) -> str:
         """Why the engine refuses this daemon.json with the flags of its unit, or ""."""
-        ...
 
     def program(self) -> str:
         """Identifies the installed dockerd and changes with each upgrade; "" if there is none."""
-        ...
 
     def failure(self) -> str:
         """Why the engine failed to start several times in a row, or ""."""
-        ...
 
     def fails_to_start(self) -> bool:
         """Whether the engine fails at each start. Its socket then still accepts requests, which time out."""
-        ...
 
     def is_refused(self, node_id: str) -> bool:
         """Whether managers answer the engine that this node was removed from the swarm."""
-        ...
 
     def reaches(self, address: str, port: int) -> bool:
         """Whether another machine accepts connections on this port."""
-        ...
 
 
 class SystemdService:

@@ -7,7 +7,6 @@ manager. To restore a backup on ssh, the command line also writes the first valu
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, cast
 
@@ -273,11 +272,12 @@ _STORED_IF_SET: dict[str, Any] = {
     **{key: [] for key in ("started", "adopted")},
     "ended": False,
 }
+_DEFAULTS = {**_ALWAYS_STORED, **_STORED_IF_SET}
 
 
 def parse_control(stored: Mapping[str, Any] | None) -> Control:
     """The control object with all its keys. Without a stored one, its phase is ABSENT."""
-    defaults = copy.deepcopy({**_ALWAYS_STORED, **_STORED_IF_SET})
+    defaults = {key: value.copy() if isinstance(value, (dict, list)) else value for key, value in _DEFAULTS.items()}
     known = {key: value for key, value in (stored or {}).items() if value is not None or key not in defaults}
     if known.get("backup"):
         known["backup"] = {**DEFAULT_BACKUP, **known["backup"]}

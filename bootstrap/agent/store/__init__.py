@@ -55,14 +55,12 @@ class ControlStore(Protocol):
 
     def read(self) -> tuple[Control, Generation]:
         """The control object and its generation; if there is none, its phase is ABSENT. Raises StoreUnavailable."""
-        ...
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         """Replace the control object if it still has this generation (NO_GENERATION: create it). Returns the new generation.
 
         Raises StaleWrite if it has another one, StoreUnavailable if the outcome is unknown.
         """
-        ...
 
 
 class Store(ControlStore, Protocol):
@@ -93,48 +91,36 @@ class Store(ControlStore, Protocol):
 
     def read_secret(self, role: str, name: str, version: str) -> str:
         """The value of one version. Raises StoreUnavailable, also if it is missing or this machine must not read it."""
-        ...
 
     def write_secret(self, role: str, name: str, value: str) -> str:
         """Store a new version. Returns its number. Raises StoreUnavailable."""
-        ...
 
     def record(self, event: Event) -> None:
         """Append an event, which has a `time` and an `id`, to the audit trail. Raises StoreUnavailable."""
-        ...
 
     def events(self) -> list[Event]:
         """The audit trail, oldest event first. Only managers may call this. Raises StoreUnavailable."""
-        ...
 
     def beat(self, instance: str, facts: Beat) -> None:
         """Replace this machine's health report. Raises StoreUnavailable."""
-        ...
 
     def beats(self) -> dict[str, Beat]:
         """The last health report of each machine, by instance. Only managers may call this. Raises StoreUnavailable."""
-        ...
 
     def forget_beat(self, instance: str) -> None:
         """Delete the health report of a machine, if there is one. Raises StoreUnavailable."""
-        ...
 
     def keeps_backups(self) -> bool:
         """Whether backups can be stored. On ssh, the inventory has to name a folder for them."""
-        ...
 
     def save_backup(self, name: str, content: bytes) -> None:
         """Store a new backup, outside the cluster. Raises StoreUnavailable."""
-        ...
 
     def backups(self) -> list[str]:
         """The names of all backups, oldest first. Raises StoreUnavailable."""
-        ...
 
     def read_backup(self, name: str) -> bytes:
         """The content of a backup. On clouds, only operators may read it. Raises StoreUnavailable."""
-        ...
 
     def delete_backup(self, name: str) -> None:
         """Delete a backup, if it exists. Raises StoreUnavailable."""
-        ...

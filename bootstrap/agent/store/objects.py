@@ -26,27 +26,21 @@ class CloudStores(Protocol):
 
     def get(self, key: str) -> tuple[bytes, str] | None:
         """An object and its tag; None if it does not exist."""
-        ...
 
     def put(self, key: str, body: bytes, *, match: str | None = None, absent: bool = False) -> str:
         """Write an object, return its tag. StaleWrite if its tag was not `match`, or if it existed despite `absent`."""
-        ...
 
     def delete(self, key: str) -> None:
         """Delete an object, if it exists."""
-        ...
 
     def keys(self, prefix: str) -> list[str]:
         """All keys with this prefix, sorted."""
-        ...
 
     def secret(self, role: str, name: str, version: str) -> str:
         """One version of a secret that only machines of this role, or managers, can read."""
-        ...
 
     def set_secret(self, role: str, name: str, value: str) -> str:
         """Write a new version of a secret. Returns its number."""
-        ...
 
 
 class ObjectStore(Store):

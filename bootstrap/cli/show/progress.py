@@ -28,11 +28,9 @@ class Display(Protocol):
 
     def finish(self) -> None:
         """The run succeeded: keep a summary on the screen."""
-        ...
 
     def stopping(self) -> None:
         """Show that the run is stopping. Called in a signal handler."""
-        ...
 
 
 class Progress:

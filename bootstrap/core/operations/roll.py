@@ -61,18 +61,15 @@ class Renewer(Protocol):
 
     def find(self, session: Session, pool: str | None) -> list[OutdatedMember]:
         """The outdated machines by name, of all pools or only one. BootstrapError if no manager responds."""
-        ...
 
     def check(self, session: Session, left: Sequence[OutdatedMember], pool: str | None) -> None:
         """Raise BootstrapError if these machines must not be renewed now, for example because of their engines."""
-        ...
 
     def renew(self, session: Session, step: Step, parallel: int, *, leader_stays: bool) -> Generator[Event, None, Step]:
         """Renew the machines of a step, and return them when they are in service.
 
         With `leader_stays`, a manager that is elected as the leader meanwhile is left out.
         """
-        ...
 
 
 def next_step(left: Sequence[OutdatedMember], batches: Mapping[str, int], *, first: bool) -> Step:

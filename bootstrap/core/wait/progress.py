@@ -22,7 +22,6 @@ class Clock(Protocol):
 
     def now(self) -> float:
         """Seconds that never decrease, from an arbitrary start."""
-        ...
 
     def sleep(self, seconds: float) -> None: ...
 

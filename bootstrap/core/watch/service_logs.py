@@ -34,7 +34,6 @@ class Reader(Protocol):
 
     def read(self) -> Iterator[Sequence[Line]]:
         """Groups of lines that are new since the last call, the oldest group first. Lines may be repeated."""
-        ...
 
 
 def open_reader(session: Session, query: Query, warn: Callable[[str], None]) -> Reader:
