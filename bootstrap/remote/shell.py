@@ -18,6 +18,7 @@ ANSWER_END = b"\x04"  # ends the first answer of a script that keeps running
 # the command. Without arguments, it reads them from stdin, quoted for the shell, so the input stays secret. Without
 # a maximum run time, the command replaces the script and reads what follows on stdin. bash would end each `read` after
 # TMOUT seconds, which hardened hosts set. On Red Hat's systems, sudo does not search /usr/local, where an engine can be.
+# The process group is killed too, because `timeout` can end without its command if the signal comes right after the fork.
 SCRIPT = """\
 unset TMOUT
 export PATH="$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -31,7 +32,7 @@ input=$1; limit=$2; shift 2
 exec 3<&0
 printf %s "$input" | timeout -k 5 "$limit" "$@" 3<&- &
 job=$!
-{ read -r _ <&3; kill "$job"; } >/dev/null 2>&1 &
+{ read -r _ <&3; kill "$job"; kill -s TERM -- "-$job"; } >/dev/null 2>&1 &
 wait "$job"; code=$?; kill "$!" 2>/dev/null; exit "$code"
 """
 

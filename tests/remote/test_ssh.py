@@ -358,6 +358,21 @@ def test_a_timeout_ends_the_command_on_the_machine(server: Sshd) -> None:
     assert connections.alive(server.way())
 
 
+def test_a_command_ends_even_if_timeout_does_not_pass_the_signal_on(server: Sshd) -> None:
+    """That of coreutils 9.1 does not if it gets the signal before its fork has returned."""
+    pid, stoppable = server.folder / "pid", runner(server.way())
+    forgetful = f"#!{sys.executable}\nimport os, subprocess, sys\nos.setpgid(0, 0)\nsubprocess.run(sys.argv[4:])\n"
+    (server.folder / "bin" / "timeout").write_text(forgetful)
+    (server.folder / "bin" / "timeout").chmod(0o755)
+    command = in_background(lambda: stoppable.run(["sh", "-c", f"echo $$ >{pid}; exec sleep 60"]), "test")
+    while not (command.done() or (pid.exists() and pid.read_text())):
+        time.sleep(0.02)
+
+    stoppable.stop()
+
+    assert ends(pid)
+
+
 def test_another_thread_can_end_a_command(server: Sshd) -> None:
     """Even before it starts."""
     pid, one = server.folder / "pid", runner(server.way())
