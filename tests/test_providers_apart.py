@@ -56,7 +56,7 @@ def test_only_its_own_modules_and_the_tables_name_a_provider() -> None:
 @pytest.mark.parametrize(
     ("code", "provider"),
     [
-        ("from bootstrap.agent.aws.fetch import Ask", "aws"),
+        ("from bootstrap.agent.aws.fetch import Request", "aws"),
         ("from bootstrap.providers import base, ssh", "ssh"),
         ("from bootstrap.providers.local.faults import Faults", "local"),
         ("GCP_LIMIT = 1", "gcp"),
