@@ -141,7 +141,7 @@ class NetworkReport(Network):
 
 
 class StackReport(TypedDict):
-    """A stack, whoever has deployed it."""
+    """A stack in the swarm. It need not be one of the inventory."""
 
     name: str
     ours: bool  # bootstrap has deployed it
