@@ -18,15 +18,15 @@ from bootstrap.agent.protocol.requests import Deployment
 from bootstrap.agent.stacks import objects, record
 from bootstrap.agent.stacks.differences import container_of
 from bootstrap.agent.stacks.rehearsal import rehearse
-from bootstrap.agent.stacks.tasks import ENDED, Task, describe_failure, read_tasks, state_of
+from bootstrap.agent.stacks.tasks import Task, describe_failure, list_tasks, state_of
 from bootstrap.agent.swarm import nodes
-
-from .channel import find_entries
 
 TRIAL = "https_trial"  # the service; a deployment removes one that was left behind
 _TIMEOUT = 300.0  # seconds, including the pull
+_NODE_TIMEOUT = 30.0  # seconds in which a node that has just joined gets its labels
 _FAILED = "correct `https.image` or the Caddyfile"
 _REJECTED = "check that the node can pull `https.image`, and that its agent runs and is up to date"
+_SECRETS = ("Caddyfile", "link.pem")
 _SCRIPT = """\
 for program in wget tar find sha256sum timeout; do
   command -v $program >/dev/null || { echo "the image has no program $program"; exit 1; }
@@ -36,34 +36,47 @@ exec caddy validate --adapter caddyfile --config /run/secrets/Caddyfile
 
 
 def run_trial(context: Context, wanted: Deployment) -> None:
-    """Raise AgentError unless each node with a proxy can pull the image, and load the Caddyfile with it."""
+    """Raise AgentError unless each entry node can pull the image, and load the Caddyfile with it."""
     engine = context.engine
-    if record.find_config(engine, "https") is None or not (entries := find_entries(engine)):
+    if record.find_config(engine, "https") is None or not (serving := find_serving(engine)):
         return
     placed = objects.create_missing(engine, "https", wanted.get("objects") or [])
     services = rehearse(context, "https", {**wanted, "env": {**wanted["env"], **placed}})
     spec = build_spec(engine.request("GET", f"/services/{PROXY}")["Spec"], services[PROXY].spec, services[CERTS].spec)
-    serving = [node for node in nodes.read(engine) if (node.hostname, node.address) in entries]
-    refuse_paused(serving, spec["TaskTemplate"]["Placement"]["Constraints"])
+    constraints = spec["TaskTemplate"]["Placement"]["Constraints"]
+    refuse_paused(serving, constraints)
     for secret in container_of(spec)["Secrets"]:
         secret["SecretID"] = engine.request("GET", f"/secrets/{secret['SecretName']}")["ID"]
     engine.delete("services", TRIAL)
     created = engine.request("POST", "/services/create", spec, login=services[PROXY].login)
     try:
-        _await_success(context, created["ID"])
+        await_success(context, created["ID"], constraints, {node.id for node in serving})
     finally:
         engine.delete("services", TRIAL)
 
 
+def find_serving(engine: Engine) -> list[nodes.Node]:
+    """The nodes whose proxy may serve. A new leader lists each node as `unknown` until it has connected again."""
+    running = {task.get("NodeID") for task in list_tasks(engine, PROXY) if state_of(task) == "running"}
+    return [node for node in nodes.read(engine) if node.id in running and node.state != "down"]
+
+
 def refuse_paused(serving: Iterable[nodes.Node], constraints: Sequence[str]) -> None:
     """Swarm starts no task on a paused node, so a proxy that stays there would be neither tried nor replaced."""
-    for node in serving:
-        facts = {"node.role": node.role, **{f"node.labels.{key}": value for key, value in node.labels.items()}}
-        if node.availability == "pause" and all(holds(constraint, facts) for constraint in constraints):
-            fix = (
-                f"activate it with `bootstrap docker FILE -- node update --availability active {node.id}`, or drain it"
-            )
-            raise AgentError(f"the entry node {node.hostname} is paused", where="https", fix=fix, code="stack_failed")
+    for node in (node for node in serving if _is_entry(node, constraints)):
+        if node.emptying:
+            what, fix = "is being emptied", "run the same command again when its tasks have moved"
+        elif node.availability == "pause":
+            command = f"bootstrap docker FILE -- node update --availability active {node.id}"
+            what, fix = "is paused", f"activate it with `{command}`, or drain it"
+        else:
+            continue
+        raise AgentError(f"the entry node {node.hostname} {what}", where="https", fix=fix, code="stack_failed")
+
+
+def _is_entry(node: nodes.Node, constraints: Sequence[str]) -> bool:
+    facts = {"node.role": node.role, **{f"node.labels.{key}": value for key, value in node.labels.items()}}
+    return node.state != "down" and node.availability != "drain" and all(holds(rule, facts) for rule in constraints)
 
 
 def build_spec(present: dict[str, Any], proxy: dict[str, Any], certs: dict[str, Any]) -> dict[str, Any]:
@@ -72,7 +85,7 @@ def build_spec(present: dict[str, Any], proxy: dict[str, Any], certs: dict[str, 
     container = {
         "Image": container_of(present if same else proxy)["Image"], "Command": ["sh", "-c", _SCRIPT],
         "Mounts": container_of(proxy)["Mounts"], "Healthcheck": {"Test": ["NONE"]},
-        "Secrets": [one for one in container_of(certs)["Secrets"] if one["File"]["Name"] in ("Caddyfile", "link.pem")],
+        "Secrets": [secret for secret in container_of(certs)["Secrets"] if secret["File"]["Name"] in _SECRETS],
     }  # fmt: skip
     task = {
         "ContainerSpec": container,
@@ -82,23 +95,30 @@ def build_spec(present: dict[str, Any], proxy: dict[str, Any], certs: dict[str, 
     return {"Name": TRIAL, "Labels": {record.NAMESPACE: "https"}, "Mode": {"Global": {}}, "TaskTemplate": task}
 
 
-def _await_success(context: Context, service: str) -> None:
-    """The nodes are those that get a task, which differ from the present ones if the pool is changed."""
-    engine, end = context.engine, context.clock.now() + _TIMEOUT
+def await_success(context: Context, service: str, constraints: Sequence[str], serving: set[str]) -> None:
+    """Wait until the task is complete on each entry node. These differ from the `serving` ones if the pool changes."""
+    engine, begin = context.engine, context.clock.now()
     while True:
         context.clock.sleep(0.3)
-        names = {
-            node["ID"]: node["Description"]["Hostname"] for node in engine.nodes() if node["Status"]["State"] == "ready"
-        }
-        tasks = [task for task in read_tasks(engine, service) if task.get("NodeID") in names]
+        entries = (node for node in nodes.read(engine) if _is_entry(node, constraints))
+        names = {node.id: node.hostname for node in entries if node.id in serving or _accepts_tasks(node)}
+        tasks = [task for task in list_tasks(engine, service) if task.get("NodeID") in names]
         if failed := next((task for task in tasks if state_of(task) in ("failed", "rejected")), None):
             reason = _read_last_line(engine, failed) or describe_failure(failed, None)
             raise _refuse(names[failed["NodeID"]], reason, _REJECTED if state_of(failed) == "rejected" else _FAILED)
-        waiting = sorted(names[task["NodeID"]] for task in tasks if state_of(task) not in ENDED)
-        if tasks and not waiting:
+        complete = {task["NodeID"] for task in tasks if state_of(task) == "complete"}
+        waiting, waited = sorted(names[node] for node in names.keys() - complete), context.clock.now() - begin
+        if names and not waiting:
             return
-        if context.clock.now() >= end:
-            raise _refuse(", ".join(waiting) or "any node", f"it has not ended within {_TIMEOUT:g} s", _REJECTED)
+        if not names and waited >= _NODE_TIMEOUT:
+            fix = "the proxies are unchanged; add or activate a node of `https.pool`, then run the same command again"
+            raise AgentError("the entry pool has no active node", where="https", fix=fix, code="stack_failed")
+        if waited >= _TIMEOUT:
+            raise _refuse(", ".join(waiting), f"it has not ended within {_TIMEOUT:g} s", _REJECTED)
+
+
+def _accepts_tasks(node: nodes.Node) -> bool:
+    return node.availability == "active" and not node.emptying
 
 
 def _read_last_line(engine: Engine, task: Task) -> str:

@@ -45,7 +45,7 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
     running, desired = int(counts.get("RunningTasks") or 0), int(counts.get("DesiredTasks") or 0)
     is_global, paused = "Global" in (service["Spec"].get("Mode") or {}), update_state(service) in _PAUSED
     needs_tasks = is_global or running < desired or paused or update_state(service) in UPDATING
-    listed = _list_tasks(engine, name) if tasks is None and needs_tasks else tasks or []
+    listed = list_tasks(engine, name) if tasks is None and needs_tasks else tasks or []
     if is_global:
         running, desired = _count_nodes(engine, service, listed)
     elif running + len(complete := _find_complete(listed)) >= desired and not (paused and running):
@@ -224,12 +224,13 @@ def _find_complete(tasks: list[Task]) -> list[str]:
 def read_tasks(engine: Engine, service: str) -> list[dict[str, Any]]:
     """The tasks of a service, also those that have ended; [] if the engine does not answer."""
     try:
-        return _list_tasks(engine, service)
+        return list_tasks(engine, service)
     except EngineError:
         return []
 
 
-def _list_tasks(engine: Engine, service: str) -> list[Task]:
+def list_tasks(engine: Engine, service: str) -> list[Task]:
+    """Like `read_tasks`, but raises EngineError."""
     try:
         return engine.request("GET", "/tasks", filters=json.dumps({"service": [service]})) or []
     except EngineError as error:
