@@ -117,8 +117,8 @@ def test_only_the_guard_decides_from_the_margin_of_the_quorum() -> None:
 
     assert users == {
         "agent/guard.py",
-        "core/health/status.py",
+        "agent/health/status.py",
         "cli/show/status.py",
         "cli/show/graph.py",
-        "model/status.py",
+        "agent/protocol/status.py",
     }

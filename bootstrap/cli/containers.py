@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from difflib import get_close_matches
 from typing import NamedTuple
 
+from bootstrap.agent.health import may_respond, service_command
+from bootstrap.agent.health.status import describe_nodes
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.requests import ServiceName
-from bootstrap.core.health import may_respond, service_command
-from bootstrap.core.health.status import describe_nodes
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Instance

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import shlex
 
+from bootstrap.agent.health.stacks import SERVICE_CODES
+from bootstrap.agent.protocol.status import Status
 from bootstrap.cli.run import Run
-from bootstrap.core.health.stacks import SERVICE_CODES
 from bootstrap.core.session import Session
 from bootstrap.core.wait.failed_tasks import read_failed_tasks
-from bootstrap.model.status import Status
 
 
 def show_failed_tasks(run: Run, session: Session, document: Status) -> None:

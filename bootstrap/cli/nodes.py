@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from bootstrap.agent.health import may_respond
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
-from bootstrap.core.health import may_respond
+from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.core.operations.remove import Member
 from bootstrap.core.operations.successors import read_enlarged
 from bootstrap.core.session import Session, no_cluster_error
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.model.cluster import Cluster, Pool
-from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 
 

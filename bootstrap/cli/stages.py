@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.protocol.status import NodeStatus, Status
 from bootstrap.checkpoint import reach
 from bootstrap.cli.failed_tasks import show_failed_tasks
 from bootstrap.cli.run import Run
@@ -34,7 +35,6 @@ from bootstrap.core.wait.ready import (
 )
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.resource import Action, Plan
-from bootstrap.model.status import NodeStatus, Status
 from bootstrap.providers.base import Instance
 
 SETTLE_TIMEOUT = 15.0  # seconds for the effects of new nodes, such as more tasks of a stack

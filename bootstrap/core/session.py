@@ -12,23 +12,16 @@ from pathlib import Path
 from typing import Any
 
 from bootstrap import inventory
+from bootstrap.agent.health.nodes import describe_unlisted
+from bootstrap.agent.health.status import describe_nodes, unlisted_machines
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.control import Control, Replacement
+from bootstrap.agent.protocol.status import NodeStatus, Status
 from bootstrap.core.doctor.checks import examine
 from bootstrap.core.events import Event
 from bootstrap.core.health.features import When, add_features
-from bootstrap.core.health.nodes import describe_unlisted
 from bootstrap.core.health.services import with_service_findings
-from bootstrap.core.health.status import (
-    Cause,
-    CauseCache,
-    Survey,
-    add_causes,
-    describe_nodes,
-    find_cause,
-    status_document,
-    unlisted_machines,
-)
+from bootstrap.core.health.status import Cause, CauseCache, Survey, add_causes, find_cause, status_document
 from bootstrap.core.health.volumes import interruption_notes, volume_notes
 from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.engine_versions import outdated_engines
@@ -42,7 +35,6 @@ from bootstrap.model.cluster import Cluster, KeptDisks
 from bootstrap.model.engines import NEWEST_ENGINE
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Plan
-from bootstrap.model.status import NodeStatus, Status
 from bootstrap.providers import open_provider
 from bootstrap.providers.base import (
     CachesReads,

@@ -6,9 +6,15 @@ import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from bootstrap.agent.protocol.outline import MANAGERS as MANAGERS  # noqa: PLC0414 - part of the model
+from bootstrap.agent.protocol.outline import Outline, PoolOutline
+from bootstrap.agent.protocol.outline import Role as Role  # noqa: PLC0414 - likewise
+from bootstrap.agent.protocol.outline import Size as Size  # noqa: PLC0414 - likewise
+from bootstrap.agent.protocol.outline import Timeouts as Timeouts  # noqa: PLC0414 - likewise
 from bootstrap.model.engines import engine_of
 from bootstrap.model.logs import Logs
 from bootstrap.model.naming import disk_name
@@ -19,14 +25,6 @@ if TYPE_CHECKING:
 
 METRICS_PORT = 9323
 METRICS_ADDRESS = f"private-address:{METRICS_PORT}"  # each agent replaces the first part with its node's address
-MANAGERS = "managers"  # the reserved pool name of the managers
-
-
-class Role(StrEnum):
-    """The role of a node in the swarm."""
-
-    MANAGER = "manager"
-    WORKER = "worker"
 
 
 class Availability(StrEnum):
@@ -101,16 +99,6 @@ class Hooks:
 
 
 @dataclass(frozen=True)
-class Timeouts:
-    """Timeouts in seconds."""
-
-    boot: int = 900
-    healthy: int = 600
-    drain: int = 900
-    command: int = 600
-
-
-@dataclass(frozen=True)
 class Disk:
     """The root disk: size in GiB, and the provider's disk type."""
 
@@ -159,24 +147,6 @@ class Host:
 
 
 @dataclass(frozen=True)
-class Size:
-    """The number of machines: a fixed one, or a range with the number for a new group, `desired`."""
-
-    minimum: int
-    maximum: int
-    desired: int
-
-    @property
-    def fixed(self) -> bool:
-        """Whether only the inventory changes the size."""
-        return self.minimum == self.maximum
-
-    @classmethod
-    def of(cls, count: int) -> Size:
-        return cls(count, count, count)
-
-
-@dataclass(frozen=True)
 class Pool:
     """A group of identical machines: the managers or a worker pool, with merged settings."""
 
@@ -186,7 +156,7 @@ class Pool:
     docker: Docker
     os: OperatingSystem = OperatingSystem()
     hooks: Hooks = Hooks()
-    timeouts: Timeouts = Timeouts()
+    timeouts: Timeouts = field(default_factory=Timeouts)
     disk: Disk = Disk()
     image: str | None = None
     labels: Mapping[str, str] = field(default_factory=dict)
@@ -214,6 +184,13 @@ class Pool:
     def follows_tasks(self) -> bool:
         """Whether the swarm's leader changes its size."""
         return bool((self.autoscale or {}).get("tasks"))
+
+    @property
+    def outline(self) -> PoolOutline:
+        return PoolOutline(
+            self.name, self.size, self.timeouts, str(self.availability), dict(self.labels), self.follows_tasks,
+            has_data=self.data is not None, disks=self.disks,
+        )  # fmt: skip
 
     def batch(self, size: int) -> int:
         """The number of machines that `roll` replaces at the same time if the pool has `size`; at least 1."""
@@ -364,6 +341,15 @@ class Cluster:
     def by_hosts(self) -> bool:
         """Whether the inventory lists existing hosts, which bootstrap never creates or deletes."""
         return bool(self.managers.hosts)
+
+    @cached_property
+    def outline(self) -> Outline:
+        return Outline(
+            self.name, self.file, tuple(pool.outline for pool in self.groups), self.zones,
+            by_hosts=self.by_hosts, on_cloud=bool(self.managers.machines), stacks=tuple(stack.name for stack in self.stacks),
+            https=self.https.outline if self.https else None, has_logs=self.logs is not None, rotate_every=self.rotate_every,
+            backup_every=self.backup.every if self.backup.folder or not self.by_hosts else None,
+        )  # fmt: skip
 
     def taking(self, foreign: str) -> Cluster:
         return replace(self, foreign=foreign)

@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from bootstrap.agent.protocol.https import ACME
+from bootstrap.agent.protocol.https import STACK as STACK  # noqa: PLC0414 - part of the model
+from bootstrap.agent.protocol.outline import HttpsOutline, SiteOutline
 
-STACK = "https"
 Protocol = Literal["http", "https", "grpc"]  # what a service speaks on its port; grpc is HTTP/2 without TLS
 
 
@@ -48,6 +49,11 @@ class Https:
     pool: str
     load_balancer: bool = False
     sites: tuple[Site, ...] = ()
+
+    @property
+    def outline(self) -> HttpsOutline:
+        sites = (SiteOutline(site.name, site.tls, tuple(to.address for to in site.backends)) for site in self.sites)
+        return HttpsOutline(self.pool, tuple(sites))
 
     def time_to_update(self, nodes: int) -> float:
         """The seconds that an update of this many proxies needs in addition, so that a load balancer loses no request."""

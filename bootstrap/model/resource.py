@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, fields
 from enum import StrEnum
 from typing import Any, ClassVar, Protocol, Self, runtime_checkable
 
+from bootstrap.agent.protocol.status import ProblemEntry
 from bootstrap.errors import BootstrapError
-from bootstrap.model.status import ProblemEntry
 
 
 class Action(StrEnum):

@@ -8,58 +8,21 @@ import secrets
 import socket
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Protocol, Self, runtime_checkable
 
+from bootstrap.agent.health.observed import Fault as Fault  # noqa: PLC0414 - part of this interface
+from bootstrap.agent.health.observed import Instance as Instance  # noqa: PLC0414 - likewise
 from bootstrap.agent.protocol import answers
 from bootstrap.agent.protocol.control import Change, Control, Replacement
-from bootstrap.model.cluster import Cluster, Role
+from bootstrap.model.cluster import Cluster
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.remote.runner import Runner, Terminal
 from bootstrap.remote.target import SshTarget as SshTarget  # noqa: PLC0414 - part of this interface
 
 RECOVER = "recover"  # the command that holds the lock although most managers may not respond
-
-
-@dataclass(frozen=True)
-class Fault:
-    """A manual change that stops a machine from working, and the command that reverts it.
-
-    `word` is shown in tables (`paused`), `what` is a sentence.
-    """
-
-    word: str
-    what: str
-    fix: str
-    full: bool = False  # its disk is full
-    silent: bool = False  # nothing runs on it, so it cannot respond
-    alone: bool = False  # it is cut off from all other machines
-
-
-@dataclass(frozen=True)
-class Instance:
-    """A machine of the cluster as the provider reports it, whether or not it is a node of the swarm.
-
-    `state` is one of pending, running, stopped, terminating, and `unknown` in a zone that the provider does not list (see
-    ListsPartially). `step` is the progress of its first boot: boot, engine, joining, joined, or "" if the provider cannot see
-    it. `age` is in seconds. `disk` is the name of the data disk that belongs to it, attached or not. `uptime` is
-    only set if `age` does not begin again when the machine is started.
-    """
-
-    id: str
-    hostname: str
-    role: Role
-    pool: str
-    zone: str
-    address: str
-    state: str
-    age: float
-    step: str = ""
-    fault: Fault | None = None
-    disk: str = ""
-    uptime: float | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)

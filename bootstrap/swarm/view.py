@@ -12,8 +12,10 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from bootstrap.agent.guard import majority
+from bootstrap.agent.health.observed import Silence as Silence  # noqa: PLC0414 - the other result of `observe`
+from bootstrap.agent.health.observed import SwarmView, known_managers
 from bootstrap.agent.protocol.control import NO_CONTROL, Control
-from bootstrap.agent.protocol.report import NetworkReport, NodeReport, Report, ServiceReport, StackReport, SwarmReport
+from bootstrap.agent.protocol.report import Report
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.base import Instance, Provider, StartsEarly
@@ -34,72 +36,24 @@ SEND_TIMEOUT = 1.0  # seconds to wait until an early command is sent. It is late
 
 
 @dataclass(frozen=True)
-class View:
-    """The answer of a manager with a quorum: its status document, in which `swarm` is not null, and its agent."""
+class View(SwarmView):
+    """The answer of a manager with a quorum, and its agent."""
 
-    document: Report
     agent: Agent = field(compare=False)
     received: float = field(default_factory=time.time, compare=False)
 
     @property
+    def where(self) -> str:
+        return self.agent.where
+
+    @property
     def now(self) -> float:
-        """The present Unix time by the manager's clock, which has written the swarm's times."""
         return time.time() - self.received + (self.document["now"] or self.received)
 
     @property
     def current_agent(self) -> Agent:
         """The agent of the manager that answered, in this version."""
         return self.agent.up_to_date(self.document["agent"])
-
-    @property
-    def swarm(self) -> SwarmReport:
-        assert self.document["swarm"] is not None  # noqa: S101 - other reports do not become views
-        return self.document["swarm"]
-
-    @property
-    def nodes(self) -> list[NodeReport]:
-        """All nodes of the swarm, including those whose machine does not exist any more."""
-        return list(self.swarm["nodes"])
-
-    @property
-    def networks(self) -> list[NetworkReport]:
-        """All overlay networks except Docker's own."""
-        return list(self.swarm["networks"])
-
-    @property
-    def stacks(self) -> list[StackReport]:
-        """All stacks. Those that bootstrap deployed have the digest of their files and variables."""
-        return list(self.swarm["stacks"])
-
-    @property
-    def services(self) -> list[ServiceReport]:
-        """The services that publish ports or use networks of ours. Older agents do not report them."""
-        return list(self.swarm["services"])
-
-
-@dataclass(frozen=True)
-class Silence:
-    """No manager with a quorum responded. `reasons` has each manager's problem, by hostname.
-
-    `broken` are managers whose engine reports the swarm state `error`, `down` those whose engine does not run; waiting
-    helps in neither case. `outside` are those that are in no swarm, `locked` those whose engine waits for the unlock key.
-    `electing` is true if the managers are probably electing a leader: a member sees no quorum, and enough engines run.
-    `lost_s` is how many seconds ago a manager last saw a quorum, if that is known.
-    """
-
-    reasons: Mapping[str, str] = field(default_factory=dict)
-    broken: frozenset[str] = frozenset()
-    electing: bool = False
-    down: frozenset[str] = frozenset()
-    outside: frozenset[str] = frozenset()
-    locked: frozenset[str] = frozenset()
-    lost_s: float | None = None
-
-    def __str__(self) -> str:
-        alike: dict[str, list[str]] = {}
-        for name, why in sorted(self.reasons.items()):
-            alike.setdefault(why, []).append(name)
-        return "; ".join(f"{', '.join(names)}: {why}" for why, names in alike.items()) or "no manager is running"
 
 
 class _Refusal(NamedTuple):
@@ -192,14 +146,6 @@ def find_leader(provider: Provider, view: View, instances: Iterable[Instance]) -
     with suppress(BootstrapError):
         return Agent(provider.runner(machine), machine.hostname) if machine else view.agent
     return view.agent
-
-
-def known_managers(control: Control | None) -> set[str]:
-    """Return the node IDs of all managers in the control object, published or joined since then."""
-    known = control or NO_CONTROL
-    published = {manager["node_id"] for manager in known["managers"]}
-    seated = {seat["node_id"] for seat in known["seats"].values() if not seat.get("lost")}
-    return {node_id for node_id in published | seated if node_id is not None} - set(known["removed"])
 
 
 def _cannot_answer(manager: Instance, needed: int) -> bool:

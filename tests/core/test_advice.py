@@ -7,14 +7,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from bootstrap.agent.health import Problem, nodes
+from bootstrap.agent.health.advice import advise
+from bootstrap.agent.health.https import HttpsSurvey
 from bootstrap.agent.protocol.answers import parse_workload
 from bootstrap.agent.protocol.control import DESTROYED, parse_control
 from bootstrap.agent.protocol.https import CERTS, PROXY
 from bootstrap.cli.commands import status as status_command
 from bootstrap.cli.show import services as service_tables
-from bootstrap.core.health import Problem, nodes
-from bootstrap.core.health.advice import advise
-from bootstrap.core.health.https import HttpsSurvey
 from bootstrap.core.health.services import with_services
 from bootstrap.core.health.status import Survey, status_document
 from bootstrap.errors import BootstrapError
@@ -333,7 +333,9 @@ def judge_site(scene, seconds, *, entry="", backend="answers", current=True):
         "tasks": dict.fromkeys((PROXY, CERTS, "app_db"), tasks),
     }  # fmt: skip
     facts = scene.survey().facts(SPEC)
-    found = HttpsSurvey(Https("web", sites=(Site("a.com", backend=Backend("app_db", 80)),)), [], state).problems(facts)
+    found = HttpsSurvey(
+        Https("web", sites=(Site("a.com", backend=Backend("app_db", 80)),)).outline, [], state
+    ).problems(facts)
     (problem,) = (advise(facts, one) for one in found)
     return problem["needs_action"] and problem["fix"]
 

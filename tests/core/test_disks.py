@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from bootstrap.agent.protocol.control import parse_control
-from bootstrap.core.health import Facts
+from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.disks import DiskSurvey, check_disks
 from bootstrap.core.health.volumes import _find_emptied
 from bootstrap.core.plan.disks import plan_disks
@@ -274,6 +274,16 @@ def test_a_machine_is_asked_unless_it_reports_a_sound_disk(monkeypatch, for_wait
     document = {"nodes": [{"id": "n1", "instance": "i-1", "state": "ready"}], "problems": []}
     control = parse_control({"disks": {"old-1": {"id": "gone"}}})
     view = View(report({"machines": reports}), SimpleNamespace(where="m1"))
-    facts = Facts(cluster(), document, {}, control, view, Plan("prod"), [machine], for_wait=for_wait)
+    facts = InventoryFacts(
+        cluster().outline,
+        document,
+        {},
+        control,
+        view,
+        [machine],
+        for_wait=for_wait,
+        cluster=cluster(),
+        drift=Plan("prod"),
+    )
 
     assert [problem.code for problem in check_disks(facts, provider).problems] == codes

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bootstrap.core.health.faults import SETUP_CODES
+from bootstrap.agent.health.faults import SETUP_CODES
 from bootstrap.model.cluster import Size
 from tests.core.formed import formed
 from tests.fakes.machine_report import GIB, machine_state

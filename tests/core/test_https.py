@@ -5,10 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from bootstrap.agent.health.https import HttpsSurvey
 from bootstrap.agent.protocol.control import NO_CONTROL
-from bootstrap.core.health import Facts
+from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.exposure import describe_removal
-from bootstrap.core.health.https import HttpsSurvey, check_https
+from bootstrap.core.health.https import check_https
 from bootstrap.model.cluster import Role
 from bootstrap.model.https import Backend, Https, Site
 from bootstrap.model.resource import Plan
@@ -20,7 +21,7 @@ from tests.fakes.report import report as agent_report
 DAY = 86400
 HTTPS = Https("edge", sites=(Site("a.com", backend=Backend("shop_web", 80)),))
 VIEW = View(agent_report(swarm={"stacks": [{"name": "https", "waiting": []}]}), SimpleNamespace(where="m1"))
-FACTS = Facts(cluster(pool("edge", 1)), {"nodes": [], "running": None}, {}, {}, VIEW, Plan("prod"))
+FACTS = InventoryFacts.of_plan(cluster(pool("edge", 1)), {}, VIEW, Plan("prod"))
 
 
 def leaf(begins=-1, expires=89):
@@ -37,7 +38,7 @@ def survey(*served, stopped=(), entry=None, **site):
     }
     entries["e1"] |= entry or {}
     sites = {"a.com": {"tls": "acme", "issued": served[0], "stored": -DAY, "failure": "", **site}}
-    return HttpsSurvey(HTTPS, ["192.0.2.1"], {"entries": entries, "sites": sites, "stopped": stopped, "now": 0})
+    return HttpsSurvey(HTTPS.outline, ["192.0.2.1"], {"entries": entries, "sites": sites, "stopped": stopped, "now": 0})
 
 
 def codes(found, facts=FACTS):
@@ -105,9 +106,9 @@ def test_entry_nodes_and_services_that_do_not_serve():
     assert codes(survey(entry={"failing": {"a.com": "shop_web:80"}})) == (["site_down"], [])
     assert codes(survey(entry=unreached)) == (["site_down"], [])
     assert codes(survey(entry=unreached, stopped=["shop_web"])) == ([], ["site_stopped"])
-    assert codes(HttpsSurvey(HTTPS, [], {"entries": {}})) == (["entry_down"], [])
+    assert codes(HttpsSurvey(HTTPS.outline, [], {"entries": {}})) == (["entry_down"], [])
     on_another_port = {"entries": {"e1": {"error": "", "current": False}}, "sites": {}}
-    assert codes(HttpsSurvey(HTTPS, [], on_another_port)) == (["https_starting"], [])
+    assert codes(HttpsSurvey(HTTPS.outline, [], on_another_port)) == (["https_starting"], [])
     assert (
         "answers other entry nodes, but not e1" in next(survey(leaf(), leaf(), entry=unreached).problems(FACTS)).message
     )

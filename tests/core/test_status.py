@@ -9,11 +9,10 @@ from typing import Any
 
 import pytest
 
-from bootstrap.core.health import Facts
+from bootstrap.agent.health import Facts
 from bootstrap.core.health.status import CAUSE_CACHE_TTL, add_causes, find_cause
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
-from bootstrap.model.resource import Plan
 from bootstrap.providers.base import Fault, Instance
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import Result
@@ -96,7 +95,7 @@ EXPIRED = "the swarm certificate of this node has expired"
 
 
 def facts_of(machine: Instance) -> Facts:
-    return Facts(MADE, {"problems": [DOWN], "running": None}, {}, None, Silence(), Plan("prod"), [machine])
+    return Facts(MADE.outline, {"problems": [DOWN], "running": None}, {}, None, Silence(), [machine])
 
 
 @dataclass

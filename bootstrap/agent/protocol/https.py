@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Any, TypedDict, cast
 
 PROXY = "https_entry-proxy"  # the two services
+STACK = "https"
 CERTS = "https_certs"
 MANAGERS_SITE = "managers.bootstrap.invalid"  # see agent/https/channel.py
 ACME = "acme"  # this and the next two are the sources of a certificate

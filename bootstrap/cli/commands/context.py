@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 import click
 
+from bootstrap.agent.protocol.status import NodeStatus, Status
 from bootstrap.cli.docker_context import (
     Contexts,
     config_folder,
@@ -25,7 +26,6 @@ from bootstrap.cli.run import Run
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
-from bootstrap.model.status import NodeStatus, Status
 from bootstrap.providers.base import Instance, SshTarget
 
 CONNECT_TIMEOUT = 3.0  # seconds for a manager's sshd to accept a connection

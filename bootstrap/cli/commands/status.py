@@ -10,19 +10,19 @@ from pathlib import Path
 
 import click
 
+from bootstrap.agent.health import UNSEEN
+from bootstrap.agent.protocol.status import Status
 from bootstrap.cli import errors
 from bootstrap.cli.options import Duration, file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import services as service_tables
 from bootstrap.cli.show import status
 from bootstrap.cli.show.tables import width
-from bootstrap.core.health import UNSEEN
 from bootstrap.core.health.services import read_workload, with_service_findings, with_services
 from bootstrap.core.health.status import Survey
 from bootstrap.core.log_output import escape_controls
 from bootstrap.core.session import Session
 from bootstrap.errors import EXIT_DIFFERENT, BootstrapError
-from bootstrap.model.status import Status
 
 POLL_INTERVAL = 1.0  # seconds between two checks with --wait
 WATCH_INTERVAL = 2.0  # seconds between two refreshes with --watch

@@ -7,19 +7,19 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from bootstrap.agent.health import service_command
+from bootstrap.agent.health.causes import logs_command
+from bootstrap.agent.health.status import describe_machine
 from bootstrap.agent.protocol.https import ACME, INTERNAL, OWN
+from bootstrap.agent.protocol.status import Status
 from bootstrap.cli.run import complete_commands
 from bootstrap.cli.show.plan import ROLL_HINT
 from bootstrap.cli.show.services import format_ports, without_repeats
-from bootstrap.core.health import service_command
-from bootstrap.core.health.causes import logs_command
 from bootstrap.core.health.services import describe_reservation
-from bootstrap.core.health.status import describe_machine
 from bootstrap.core.log_output import redact
 from bootstrap.core.watch.follow import Snapshot
 from bootstrap.core.watch.history import format_time
 from bootstrap.errors import BootstrapError
-from bootstrap.model.status import Status
 from bootstrap.providers.base import Instance
 
 # What ends an entry: a person, the cluster itself, or it only informs.

@@ -10,10 +10,10 @@ from typing import Any
 
 import click
 
+from bootstrap.agent.protocol.status import Quorum, Status
 from bootstrap.cli.show.status import headline
 from bootstrap.cli.show.tables import cut
 from bootstrap.model.cluster import MANAGERS
-from bootstrap.model.status import Quorum, Status
 from bootstrap.providers.base import Instance
 
 STEPS = {"boot": "boots", "engine": "starts engine", "joining": "joins"}  # of a machine that has not joined yet

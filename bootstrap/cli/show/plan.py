@@ -11,8 +11,8 @@ from typing import Any
 
 import click
 
+from bootstrap.agent.health import shorten_list
 from bootstrap.cli.show.tables import cut
-from bootstrap.core.health import shorten_list
 from bootstrap.model.resource import Action, Change, Disruption, FieldChange, Plan, ServiceChange
 
 SIGNS = {

@@ -8,10 +8,10 @@ from queue import Empty, SimpleQueue
 from types import TracebackType
 from typing import Protocol, Self
 
+from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.lines import Lines
 from bootstrap.core.events import Event, NodeProgress, Note, Shown, Waiting
-from bootstrap.model.status import NodeStatus
 
 NOTE_INTERVAL = 60.0  # seconds until the same note is shown again: two alternating notes would flood the output
 SIGNAL_INTERVAL = 0.1  # seconds between two checks for a signal

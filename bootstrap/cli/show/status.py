@@ -8,9 +8,9 @@ from typing import Any
 import click
 
 from bootstrap.agent.protocol.names import LABEL_INSTANCE
+from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status, StatusProblem
 from bootstrap.cli.show.plan import ROLL_HINT
 from bootstrap.cli.show.tables import Column, table
-from bootstrap.model.status import NodeStatus, ProblemEntry, Status, StatusProblem
 
 COLUMNS = (
     Column("NODE"),

@@ -15,18 +15,18 @@ from datetime import UTC, datetime
 from functools import cached_property, partial
 from typing import Any
 
+from bootstrap.agent.health import may_respond
+from bootstrap.agent.health.faults import SETUP_CODES, advise_restart
 from bootstrap.agent.protocol.machine import REPORT_PORT
 from bootstrap.agent.protocol.names import GOSSIP_PORT
+from bootstrap.agent.protocol.status import Status
 from bootstrap.core.doctor.name_check import AskNodes, check_names
-from bootstrap.core.health import may_respond
-from bootstrap.core.health.faults import SETUP_CODES, advise_restart
 from bootstrap.core.health.notes import incompatible_engines
 from bootstrap.core.health.status import Survey
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.engines import NEWEST_ENGINE, flaws
 from bootstrap.model.finding import Finding, Outcome, fail, find_duplicates, ok, warn
-from bootstrap.model.status import Status
 from bootstrap.providers.base import HasPendingHosts, Instance, Provider
 from bootstrap.remote.agent import ask_dockerd, parse_answer, run_script
 from bootstrap.remote.background import ask_all

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from bootstrap.core.health import shorten_list
+from bootstrap.agent.health import shorten_list
 from bootstrap.model.finding import Finding, fail, ok
 
 MAX_LOOKUPS = 40  # tasks that one node looks up

@@ -1,273 +1,31 @@
-"""What the checks of `status` know about a cluster, and the form of a problem. The modules here contain the checks."""
+"""The checks of `status` that need the whole inventory or the provider. All other rules are in agent/health."""
 
 from __future__ import annotations
 
-import math
-import shlex
-import time
-from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
-from dataclasses import astuple, dataclass
-from datetime import datetime
-from functools import cached_property
-from typing import Any, NamedTuple, TypeVar, TypeVarTuple, cast
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any, NamedTuple, cast
 
-from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, Control
-from bootstrap.agent.protocol.machine import MachineState
-from bootstrap.agent.protocol.report import NodeReport, Report, StackReport
-from bootstrap.model.cluster import Cluster, Timeouts
+from bootstrap.agent.health import Facts, Note, Problem
+from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.status import Status
+from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
-from bootstrap.model.status import NodeStatus, ProblemEntry, Status
-from bootstrap.providers.base import Instance
 from bootstrap.swarm.view import Silence, View
 
-MAX_LISTED = 3  # items in one sentence
-UNSEEN = "unseen"  # the code of what could not be read
-RESTART_TIME = 180.0  # seconds in which a machine that was started again is back in service
-SETTLE_TIME = 60.0  # seconds in which the swarm, its networks and tasks adapt to a change of a node
-_Args = TypeVarTuple("_Args")
-_Result = TypeVar("_Result")
-_STEP_PHRASES = {"boot": "boots", "engine": "starts its engine", "joining": "joins the swarm", "joined": "joined"}
 
-
-def shorten_list(items: Iterable[str], between: str = ", ") -> str:
-    """The first items and the number of the others: `a, b, c, and 4 more`."""
-    texts = list(items)
-    more = [f"and {len(texts) - MAX_LISTED} more"] if len(texts) > MAX_LISTED else []
-    return between.join([*texts[:MAX_LISTED], *more])
-
-
-def may_respond(machine: Instance) -> bool:
-    return machine.state == "running" and not (machine.fault and machine.fault.silent)
-
-
-def doing(machine: Instance) -> str:
-    """The step of the machine's first boot in words, or its state if the step is unknown."""
-    return _STEP_PHRASES.get(machine.step) or machine.state
-
-
-def uptime(machine: Instance) -> float:
-    """The seconds since the machine was last started; infinite if that is unknown."""
-    if machine.state == "unknown" or (machine.fault is not None and machine.fault.silent):  # their `age` can be 0
-        return math.inf
-    return machine.age if machine.uptime is None else machine.uptime
-
-
-class Passing(NamedTuple):
-    """Says that a problem can end without a person: within `left` seconds, or through a run that holds the lock.
-
-    `advice` begins with "wait"; the default is `Facts.wait`. `usual` means that the problem normally ends by itself.
-    """
-
-    left: float
-    advice: str = ""
-    usual: bool = True
-
-
-DURING_RUN = Passing(0.0, usual=False)  # a run such as `up` or `roll` causes or ends it; else it needs a person
-
-
-def time_left(limit: float, *ages: float | None) -> float:
-    """The rest of `limit` seconds after the most recent of some events. Older agents report no times: then it is infinite."""
-    return limit - min((age for age in ages if age is not None), default=-math.inf)
-
-
-def grace(limit: float, *ages: float | None, advice: str = "") -> Passing:
-    """For a fault that is normal for `limit` seconds after one of these events, and needs a person at other times."""
-    known = [age for age in ages if age is not None]
-    return Passing(time_left(limit, *known) if known else 0.0, advice, usual=False)
-
-
-def longest(*chances: Passing) -> Passing:
-    return max(chances, key=lambda passing: passing.left)
-
-
-@dataclass(frozen=True)
-class Problem:
-    """One problem: a stable code, the node if it is about one, a sentence with the cause, and what to do.
-
-    `fix` is either a single command that can be pasted, or a sentence with every command in backticks. It is the
-    cure, never the advice to wait: advice.py replaces it while the problem is `passing`.
-    """
-
-    code: str
-    node: str | None
-    message: str
-    fix: str
-    passing: Passing | None = None
-
-    def as_json(self) -> ProblemEntry:
-        return {"code": self.code, "node": self.node, "message": self.message, "fix": self.fix}
-
-
-Note = Problem  # the same form, for information that does not affect the health
-
-
-@dataclass(frozen=True)
-class Facts:
-    """Everything that is known about the cluster. `document` is the status document as far as it is filled."""
+@dataclass(frozen=True, kw_only=True)
+class InventoryFacts(Facts):
+    """The facts with what only the command line knows."""
 
     cluster: Cluster
-    document: Status
-    sizes: dict[str, int]
-    control: Control | None
-    view: View | Silence
     drift: Plan  # what `up` would change inside the swarm
-    instances: Sequence[Instance] = ()
-    lacking: Callable[[], Mapping[str, str]] = dict  # see Provider: called only if machines are missing
-    unlisted: Collection[str] = ()  # zones whose machines the provider does not list at the moment
-    for_wait: bool = False  # of `up` or `roll`
 
     @classmethod
-    def of_plan(cls, cluster: Cluster, control: Control | None, view: View | Silence, plan: Plan) -> Facts:
+    def of_plan(cls, cluster: Cluster, control: Control | None, view: View | Silence, plan: Plan) -> InventoryFacts:
         """The facts for the notes of a plan, which has no status."""
-        return cls(cluster, cast("Status", {"nodes": [], "running": None}), {}, control, view, plan)
-
-    @property
-    def up(self) -> str:
-        """The command that repairs most problems. If a `down` has started, this is `down`."""
-        return self.command("down" if (self.control or NO_CONTROL)["phase"] == DESTROYED else "up")
-
-    @property
-    def wait(self) -> str:
-        """How to wait for something that the cluster does by itself."""
-        return f"wait with `{self.command('status')} --wait 5m`"
-
-    @property
-    def upkeep(self) -> bool:
-        """Whether the leader repairs the cluster automatically. `bootstrap reconcile FILE off` pauses that."""
-        return (self.control or NO_CONTROL)["reconcile"] is not False
-
-    def by_leader(self, does: str, left: float) -> tuple[str, str, Passing | None]:
-        """The end of a message, the fix and `passing`, for a problem that the leader solves: `does` says how."""
-        if not self.upkeep:
-            return "this is not repaired while automatic upkeep is paused", self.command("reconcile", "on"), None
-        logs = self.command("logs", self.leader)
-        restart = self.command("ssh", self.leader, "--", "systemctl", "restart", "bootstrap-agent")
-        fix = f"run `{logs}` to see what stops the leader; if its agent hangs, run `{restart}`"
-        return f"the leader {does}", fix, Passing(left, self.wait_or(logs))
-
-    def unseen(self, message: str) -> Problem:
-        """The problem that the manager has not answered a later question, as when the leader changes."""
-        name = self.view.agent.where if isinstance(self.view, View) else None
-        fix = f"run `{self.command('doctor')}` to check the managers"
-        return Problem("unseen", name, message, fix, grace(SETTLE_TIME, self.last_change))
-
-    def wait_or(self, command: str) -> str:
-        """Wait first; if that does not help, run the command."""
-        return f"{self.wait}; if the problem remains, run `{command}`"
-
-    def command(self, verb: str, *words: str) -> str:
-        """`bootstrap VERB FILE …`."""
-        return " ".join(("bootstrap", verb, self.cluster.file, *map(shlex.quote, words)))
-
-    @property
-    def nodes(self) -> list[NodeStatus]:
-        return self.document["nodes"]
-
-    @property
-    def leader(self) -> str:
-        """The leader's hostname, or NODE if it is unknown."""
-        return next((str(node["hostname"]) for node in self.nodes if node["leader"]), "NODE")
-
-    @property
-    def agent(self) -> Report | None:
-        """The answer of the manager's agent; None if no manager responds."""
-        return self.view.document if isinstance(self.view, View) else None
-
-    @property
-    def stacks(self) -> list[StackReport]:
-        """The deployed stacks that the inventory names."""
-        names = {stack.name for stack in self.cluster.stacks}
-        return [stack for stack in self.view.stacks if stack["name"] in names] if isinstance(self.view, View) else []
-
-    def machine(self, instance: str | None) -> Instance | None:
-        return self._machines.get(instance or "")
-
-    def timeouts(self, pool: str | None = None) -> Timeouts:
-        """Those of a pool. For an unknown one, each is the longest of all pools."""
-        if known := self.cluster.pool(pool or ""):
-            return known.timeouts
-        return self._longest_timeouts
-
-    def age(self, stamp: str | None) -> float | None:
-        """The seconds since a time stamp; None if it is unknown, or if a wrong clock has put it in the future."""
-        now = self.view.now if isinstance(self.view, View) else time.time()
-        try:
-            seconds = now - datetime.fromisoformat(stamp or "").timestamp()
-        except ValueError:
-            return None
-        return seconds if seconds > -SETTLE_TIME else None
-
-    def report_of(self, node: NodeStatus) -> NodeReport | None:
-        return self._raw_nodes.get(node["id"])
-
-    def node_age(self, node: NodeStatus) -> float | None:
-        """The seconds since the node last connected to a leader or was changed."""
-        return self._node_ages.get(node["id"])
-
-    def settling(self, node: NodeStatus, advice: str = "") -> Passing:
-        """For faults that are normal just after the node's machine has started, or the node has changed."""
-        machine = self.machine(node["instance"])
-        started = grace(RESTART_TIME, uptime(machine) if machine else None, advice=advice)
-        return longest(started, grace(SETTLE_TIME, self.node_age(node), advice=advice))
-
-    @property
-    def control_age(self) -> float | None:
-        """The seconds since the control object was written, as by `up` or by the removal of a node."""
-        return self.age((self.control or NO_CONTROL)["updated_at"])
-
-    @cached_property
-    def last_change(self) -> float | None:
-        """The seconds since a machine has started or a node has changed.
-
-        Autoscaled pools can change all day, which would excuse a fault forever. They count only during a `roll`.
-        """
-        run = (self.document["running"] or {}).get("what", "")
-        rolls = run.partition(" ")[0] == "roll" or run == "up --roll"
-        scaled = {pool.name for pool in self.cluster.pools if pool.size.minimum < pool.size.maximum and not rolls}
-        ages = [uptime(machine) for machine in self.instances if machine.pool not in scaled]
-        changes = (self.node_age(node) for node in self.nodes if node["pool"] and node["pool"] not in scaled)
-        return min((age for age in (*ages, *changes) if age is not None), default=None)
-
-    @cached_property
-    def reports(self) -> dict[str | None, MachineState]:
-        """What the nodes report, by instance. A wait gets nothing: a report can be older than the change that it follows."""
-        states = self.view.swarm["machines"] if isinstance(self.view, View) and not self.for_wait else {}
-        return {
-            node["instance"]: states[node["id"]] for node in self.nodes if node["instance"] and node["id"] in states
-        }
-
-    @cached_property
-    def results(self) -> dict[Hashable, Any]:
-        """See `once`."""
-        return {}
-
-    @cached_property
-    def _longest_timeouts(self) -> Timeouts:
-        return Timeouts(*map(max, zip(*(astuple(group.timeouts) for group in self.cluster.groups), strict=True)))
-
-    @cached_property
-    def _node_ages(self) -> dict[str, float | None]:
-        return {key: self.age(node["changed_at"]) for key, node in self._raw_nodes.items()}
-
-    @cached_property
-    def _machines(self) -> dict[str, Instance]:
-        return {machine.id: machine for machine in self.instances}
-
-    @cached_property
-    def _raw_nodes(self) -> dict[str, NodeReport]:
-        return {node["id"]: node for node in self.view.nodes} if isinstance(self.view, View) else {}
-
-
-def once(function: Callable[[Facts, *_Args], _Result]) -> Callable[[Facts, *_Args], _Result]:
-    """Keep the results of a function with the facts. For what reads all nodes, and is needed for each service."""
-
-    def remember(facts: Facts, *args: *_Args) -> _Result:
-        if (function, args) not in facts.results:
-            facts.results[function, args] = function(facts, *args)
-        return cast("_Result", facts.results[function, args])
-
-    return remember
+        document = cast("Status", {"nodes": [], "running": None})
+        return cls(cluster.outline, document, {}, control, view, cluster=cluster, drift=plan)
 
 
 class FeatureHealth(NamedTuple):
@@ -276,8 +34,3 @@ class FeatureHealth(NamedTuple):
     problems: Iterable[Problem] = ()
     notes: Iterable[Note] = ()
     document: Any = None  # its part of the status, if it has a key there
-
-
-def service_command(cluster: Cluster, *words: str) -> str:
-    """The command that runs `docker service WORDS…` on the leader."""
-    return f"bootstrap docker {cluster.file} -- service {shlex.join(words)}"

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from bootstrap.core.health import Facts, FeatureHealth, Note, Problem, longest
-from bootstrap.core.health.https import proxies_changing
+from bootstrap.agent.health import Note, Problem, longest
+from bootstrap.agent.health.https import proxies_changing
+from bootstrap.agent.protocol.status import NodeStatus
+from bootstrap.core.health import FeatureHealth, InventoryFacts
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.status import NodeStatus
 from bootstrap.providers.background import ReportsBackground, Setback, Target
 from bootstrap.providers.base import Provider
 from bootstrap.providers.entry import balanced_pool
@@ -25,7 +26,7 @@ class TargetSurvey:
     targets: Sequence[Target] = ()
     error: BootstrapError | None = None
 
-    def problems(self, facts: Facts) -> Iterator[Problem]:
+    def problems(self, facts: InventoryFacts) -> Iterator[Problem]:
         """Entry nodes that fail the checks of the cluster's own load balancer."""
         for node, target in self._of_active_nodes(facts, "unhealthy"):
             if _is_own(facts.cluster, node, target):
@@ -35,7 +36,7 @@ class TargetSurvey:
                     "target_unhealthy", node["hostname"], _describe(target, "fails the checks of"), fix, passing
                 )
 
-    def notes(self, facts: Facts) -> Iterator[Note]:
+    def notes(self, facts: InventoryFacts) -> Iterator[Note]:
         """New targets, and those that fail the user's own checks. Their service need not run on every node."""
         if self.error:
             yield _unseen("the health of the load balancers' targets", self.error)
@@ -49,7 +50,7 @@ class TargetSurvey:
                 fix = "if it should get traffic, check the port and path of this health check, and the pool's `open`"
                 yield Note("target_unhealthy", node["hostname"], _describe(target, "fails the checks of"), fix)
 
-    def _of_active_nodes(self, facts: Facts, state: str) -> Iterator[tuple[NodeStatus, Target]]:
+    def _of_active_nodes(self, facts: InventoryFacts, state: str) -> Iterator[tuple[NodeStatus, Target]]:
         """Each node once, with its first target in this state."""
         targets = {target.instance: target for target in reversed(self.targets) if target.state == state}
         for node in facts.nodes:
@@ -78,14 +79,14 @@ def survey_targets(provider: Provider) -> TargetSurvey:
         return TargetSurvey(error=error)
 
 
-def check_targets(facts: Facts, provider: Provider) -> FeatureHealth | None:
+def check_targets(facts: InventoryFacts, provider: Provider) -> FeatureHealth | None:
     if not isinstance(facts.view, View):
         return None
     survey = survey_targets(provider)
     return FeatureHealth(survey.problems(facts), survey.notes(facts))
 
 
-def check_setbacks(facts: Facts, provider: Provider) -> FeatureHealth | None:
+def check_setbacks(facts: InventoryFacts, provider: Provider) -> FeatureHealth | None:
     """What the cloud has given up or is late with."""
     if not facts.control or not isinstance(provider, ReportsBackground):
         return None

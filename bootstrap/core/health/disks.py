@@ -2,26 +2,17 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
+from bootstrap.agent.health import DURING_RUN, Note, Problem, may_respond
+from bootstrap.agent.health.disks import NOT_GROWN, judge_disk, shows_fault
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.control import NO_CONTROL, DiskEntry
 from bootstrap.agent.protocol.machine import DataDiskState
-from bootstrap.core.health import (
-    DURING_RUN,
-    Facts,
-    FeatureHealth,
-    Note,
-    Passing,
-    Problem,
-    may_respond,
-    time_left,
-    uptime,
-)
+from bootstrap.core.health import FeatureHealth, InventoryFacts
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance, Provider
@@ -29,10 +20,7 @@ from bootstrap.providers.disks import Disk, HasDataDisks, current_disks
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 
-UNUSABLE = "disk_unusable"  # the code of a problem that only a person can solve
-_NOT_GROWN = "disk_not_grown"
 _ANSWER_TIMEOUT = 20.0  # seconds
-_MIN_FREE_BYTES = 1 << 30  # bytes of free space, or a twentieth of a small disk
 
 
 @dataclass(frozen=True)
@@ -80,53 +68,21 @@ class DiskSurvey:
                     "disk_waiting", None, what, f"when the disk is free, run `bootstrap up {file}`", DURING_RUN
                 )
         for machine in self.instances:
-            yield from self._machine_problems(machine, self.reports.get(machine.id, {}))
-
-    def _machine_problems(self, machine: Instance, report: DataDiskState) -> Iterator[Problem]:
-        name, disk, problem = machine.hostname, machine.disk, report.get("problem")
-        logs = f"bootstrap logs {self.cluster.file} {name}"
-        waits = f"its engine waits for disk {disk}: {problem['what']}" if problem else ""
-        if machine.id in self.unattached and all(other.machine != machine.id for other in self.disks):
-            what = f"the cloud refuses to attach disk {disk}: {self.unattached[machine.id]}"
-            fix = "check the disk's state and key, and the managers' policy; the leader keeps trying"
-            yield Problem("disk_unusable", name, what, fix)
-        elif problem and problem["code"] == UNUSABLE:
-            yield Problem("disk_unusable", name, waits, problem["fix"])
-        elif problem and problem["code"] != _NOT_GROWN:
-            left = time_left((self.cluster.pool(machine.pool) or self.cluster.managers).timeouts.boot, uptime(machine))
-            fix = f"check that no other machine has the disk; `{logs} --boot` shows the attempts"
-            yield Problem("disk_waiting", name, waits, fix, Passing(left))
-        elif report.get("writable") is False:
-            fix = "reboot the machine, which checks and repairs the file system"
-            yield Problem("disk_failed", name, f"disk {disk} is read-only after an error", fix)
-        elif not problem and report.get("growing"):  # a failure is reported as a problem of the disk
-            yield Problem(
-                "disk_growing", name, f"the file system of disk {disk} is being enlarged", logs, Passing(math.inf)
-            )
-        elif _is_full(report):
-            fix = f"increase `data` of pool {machine.pool}, then run `bootstrap up {self.cluster.file}`"
-            what = f"disk {disk} is nearly full ({report['free'] >> 20} MiB free)"
-            yield Problem("disk_full", name, what, problem["fix"] if problem else fix)
+            attached = any(disk.machine == machine.id for disk in self.disks)
+            refusal = "" if attached else self.unattached.get(machine.id, "")
+            yield from judge_disk(self.cluster.outline, machine, self.reports.get(machine.id, {}), refusal)
 
     def notes(self) -> Iterator[Note]:
         """The disks that are larger than their file system can become while it is in use."""
         for machine in self.instances:
             problem = self.reports.get(machine.id, {}).get("problem")
-            if problem and problem["code"] == _NOT_GROWN:
+            if problem and problem["code"] == NOT_GROWN:
                 yield Note(
                     "disk_not_grown", machine.hostname, f"disk {machine.disk}: {problem['what']}", problem["fix"]
                 )
 
 
-def _is_full(report: DataDiskState) -> bool:
-    return "free" in report and report["free"] < min(_MIN_FREE_BYTES, report["total"] // 20)
-
-
-def _shows_fault(report: DataDiskState) -> bool:
-    return bool(report.get("problem") or report.get("growing")) or report.get("writable") is False or _is_full(report)
-
-
-def check_disks(facts: Facts, provider: Provider) -> FeatureHealth | None:
+def check_disks(facts: InventoryFacts, provider: Provider) -> FeatureHealth | None:
     """Ask the provider, and the machines with a disk that do not report. A cluster that never had one causes no call.
 
     A machine that reports a fault is asked too, because `up` may have cured it since its last report.
@@ -145,7 +101,7 @@ def check_disks(facts: Facts, provider: Provider) -> FeatureHealth | None:
         machine.id: facts.reports[machine.id]["data_disk"] or {} for machine in on if machine.id in facts.reports
     }
     silent = [machine for machine in on if machine.id not in reports]
-    asked = [machine for machine in on if machine in silent or _shows_fault(reports[machine.id])]
+    asked = [machine for machine in on if machine in silent or shows_fault(reports[machine.id])]
     for machine, answer in zip(asked, ask_all(ask, asked), strict=True):
         reports[machine.id] = answer or reports.get(machine.id, {})
     disks, complete = provider.disks(), not facts.unlisted
@@ -154,7 +110,7 @@ def check_disks(facts: Facts, provider: Provider) -> FeatureHealth | None:
     return FeatureHealth([*survey.problems(), *unseen], survey.notes(), survey.document())
 
 
-def _find_unseen(facts: Facts, machines: Sequence[Instance]) -> Iterator[Problem]:
+def _find_unseen(facts: InventoryFacts, machines: Sequence[Instance]) -> Iterator[Problem]:
     """The disks of machines that neither report nor answer, unless that is explained already. A wait does without them."""
     explained = {problem["node"] for problem in facts.document["problems"]}
     ready = {node["instance"]: node for node in facts.nodes if node["state"] == "ready" and not facts.for_wait}

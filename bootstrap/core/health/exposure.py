@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from bootstrap.agent.health import Note
 from bootstrap.agent.protocol.https import ACME, INTERNAL, OWN
-from bootstrap.core.health import Note
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.https import ENTRY_PORTS, STACK
 from bootstrap.model.resource import Action, Change, Plan

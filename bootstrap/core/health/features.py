@@ -6,9 +6,10 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Literal, NamedTuple
 
-from bootstrap.core.health import Facts, FeatureHealth, background, disks, faults, https, logs, unapplied
-from bootstrap.core.health.advice import advise, advise_note
-from bootstrap.model.status import Status
+from bootstrap.agent.health import faults
+from bootstrap.agent.health.advice import advise, advise_note
+from bootstrap.agent.protocol.status import Status
+from bootstrap.core.health import FeatureHealth, InventoryFacts, background, disks, https, logs, unapplied
 from bootstrap.providers.base import Provider
 
 
@@ -23,24 +24,28 @@ class When(Enum):
 class Feature(NamedTuple):
     """`check` asks the provider and the nodes. It returns None if the cluster lacks the feature."""
 
-    check: Callable[[Facts, Provider], FeatureHealth | None]
+    check: Callable[[InventoryFacts, Provider], FeatureHealth | None]
     when: When
     key: Literal["disks", "https"] | None = None  # of its document in the status
     causes_others: bool = False  # its problems are listed first
+
+
+def _check_faults(facts: InventoryFacts, _: Provider) -> FeatureHealth:
+    return FeatureHealth(faults.find_faults(facts), faults.note_kills(facts))
 
 
 FEATURES = (
     Feature(disks.check_disks, When.ALWAYS, "disks", causes_others=True),
     Feature(https.check_https, When.ALWAYS, "https"),
     Feature(background.check_targets, When.ALWAYS),
-    Feature(faults.check_faults, When.REPORT, causes_others=True),
+    Feature(_check_faults, When.REPORT, causes_others=True),
     Feature(background.check_setbacks, When.REPORT),
     Feature(unapplied.check_networks, When.REPORT),
     Feature(logs.check_logs, When.REQUEST),
 )
 
 
-def add_features(facts: Facts, provider: Provider, when: When) -> Status:
+def add_features(facts: InventoryFacts, provider: Provider, when: When) -> Status:
     """The status with the documents, problems and notes of these features. Without a cluster, they have no problems."""
     status = facts.document.copy()
     for feature in FEATURES:

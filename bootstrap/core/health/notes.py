@@ -4,38 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
-from typing import Any
 
-from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control, last_backup_time
+from bootstrap.agent.health import DURING_RUN, Note, placement, shorten_list, upkeep
+from bootstrap.agent.health.stacks import missing_ipsec, stack_notes
+from bootstrap.agent.health.swarm import quorum_returning
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control
 from bootstrap.agent.protocol.names import is_suspended
 from bootstrap.agent.protocol.report import ANYWHERE
-from bootstrap.core.health import DURING_RUN, Facts, Note, placement, shorten_list
+from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry
+from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.exposure import exposure_notes
 from bootstrap.core.health.spread import move_notes, pool_notes
-from bootstrap.core.health.stacks import find_late, missing_ipsec, stack_notes
-from bootstrap.core.health.swarm import quorum_returning
 from bootstrap.model.cluster import Cluster, Packages
 from bootstrap.model.engines import NEWEST_ENGINE, engine_of, flaws, oldest_api, split_incompatible
 from bootstrap.model.resource import Action, Billed, Plan, Resource
-from bootstrap.model.status import NodeStatus, ProblemEntry
 from bootstrap.swarm.agents import is_superseded
 from bootstrap.swarm.view import Silence, View
 
-_SCALING_NOTE_TTL = timedelta(hours=1)  # how long a status explains a changed size
-_BACKUP_GRACE = 1200.0  # seconds after which a scheduled backup should be complete
 _NEW_MANAGER_GRACE = 60.0  # seconds after which a new manager should have booted, joined and reported its health
 
 
-def notes(facts: Facts) -> Iterator[Note]:
+def notes(facts: InventoryFacts) -> Iterator[Note]:
     yield from configuration_notes(facts)
     yield from _unknown(facts)
     yield from _misdescribed(facts)
     yield from _upgrade_notes(facts)
-    yield from _late_rotation(facts)
-    yield from _missing_backup(facts)
+    yield from upkeep.late_rotation(facts)
+    yield from upkeep.missing_backup(facts)
     yield from _idle(facts)
-    yield from _scaled(facts)
+    yield from upkeep.scaling(facts)
     yield from _reserve(facts)
     yield from stack_notes(facts)
     yield from move_notes(facts)
@@ -43,7 +40,7 @@ def notes(facts: Facts) -> Iterator[Note]:
     yield from incompatible_engines({node["hostname"]: node["engine"] for node in facts.nodes})
 
 
-def configuration_notes(facts: Facts) -> Iterator[Note]:
+def configuration_notes(facts: InventoryFacts) -> Iterator[Note]:
     """Notes from the control object and the inventory. A plan shows them too."""
     control = facts.control or NO_CONTROL
     if control["reconcile"] is False:
@@ -73,7 +70,7 @@ def costs(cluster: Cluster, plan: Plan) -> Iterator[Note]:
         yield Note("cost", None, f"{group}: {cost} per month", what)
 
 
-def _unknown(facts: Facts) -> Iterator[Note]:
+def _unknown(facts: InventoryFacts) -> Iterator[Note]:
     if (facts.control or NO_CONTROL)["phase"] != FORMED:
         return
     if not isinstance(facts.view, View):
@@ -93,7 +90,7 @@ def _unknown(facts: Facts) -> Iterator[Note]:
         yield Note("unseen", None, "it is unknown whether the published join token is valid", facts.wait)
 
 
-def _idle(facts: Facts) -> Iterator[Note]:
+def _idle(facts: InventoryFacts) -> Iterator[Note]:
     """A healthy swarm in which no task can start, also not on machines that are started for it."""
     grows = any(pool.follows_tasks for pool in facts.cluster.pools)
     if facts.nodes and not grows and not any(node["availability"] == "active" for node in facts.nodes):
@@ -108,38 +105,7 @@ def _idle(facts: Facts) -> Iterator[Note]:
         )
 
 
-def _scaled(facts: Facts) -> Iterator[Note]:
-    """Why the leader has changed the size of a pool, and services whose tasks no pool can run."""
-    control, events = facts.control or NO_CONTROL, f"`{facts.command('events')}` lists all changes"
-    pools = control["pools"]
-    following = {name for name, pool in pools.items() if pool.get("scale")}  # what the leader recorded of others is old
-    for pool in facts.cluster.pools:
-        if pool.follows_tasks and pool.name in pools and pool.name not in following:
-            message = f"pool {pool.name} does not follow its tasks: the cluster does not have this rule yet, or an older version of bootstrap has removed it"
-            yield Note("scaling_off", None, message, facts.up, DURING_RUN)
-    oldest = (datetime.now(UTC) - _SCALING_NOTE_TTL).strftime("%Y-%m-%dT%H:%M:%SZ")
-    for name, decision in control["scaled"].items():
-        if decision.get("failure") and name in following:
-            fix = "correct the cause, such as a missing permission of the managers; the leader tries again every 15 seconds"
-            message = f"pool {name} should have {decision['size']} machines, but its size cannot be changed: {decision['failure']}"
-            yield Note("scaling_failed", None, message, fix)
-        elif decision["at"] >= oldest and not decision.get("failure"):
-            message = f"pool {name} was changed from {decision['from']} to {decision['size']} machines at {decision['at'][11:16]} UTC"
-            yield Note("scaled", None, f"{message}: {decision['why']}", events)
-    for service, why in control["stuck"].items() if following else ():
-        yield from _stuck(facts, service, why)
-
-
-def _stuck(facts: Facts, service: str, why: str) -> Iterator[Note]:
-    """The leader only knows the pools that it can enlarge, and its record is some seconds old."""
-    late = find_late(facts, service)
-    unplaced = late["unplaced"] if late else ANYWHERE
-    if unplaced and not placement.find_cause(facts, unplaced):
-        passing = placement.room_coming(facts, service, unplaced)
-        yield Note("tasks_wait", None, f"tasks of service {service} wait: {why}", placement.CHANGE_SERVICE, passing)
-
-
-def _reserve(facts: Facts) -> Iterator[Note]:
+def _reserve(facts: InventoryFacts) -> Iterator[Note]:
     """The stopped machines that a pool starts first."""
     for pool, counts in (facts.document["reserve"] or {}).items():
         late = "" if counts["ready"] >= counts["wanted"] else "; the others are being prepared"
@@ -158,12 +124,12 @@ def scaling_rules(cluster: Cluster) -> Iterator[Note]:
             )
 
 
-def _is_settled(facts: Facts, node: NodeStatus) -> bool:
+def _is_settled(facts: InventoryFacts, node: NodeStatus) -> bool:
     machine = facts.machine(node["instance"])
     return machine is not None and machine.age >= _NEW_MANAGER_GRACE
 
 
-def _misdescribed(facts: Facts) -> Iterator[Note]:
+def _misdescribed(facts: InventoryFacts) -> Iterator[Note]:
     """Nodes that the swarm shows with another node's description. Placement by hostname relies on it; we do not."""
     names = {node["id"]: node["hostname"] for node in facts.nodes}
     for raw in facts.view.nodes if isinstance(facts.view, View) else ():
@@ -173,47 +139,16 @@ def _misdescribed(facts: Facts) -> Iterator[Note]:
             yield Note("misdescribed", names.get(raw["id"], raw["hostname"]), message, fix)
 
 
-def _upgrade_notes(facts: Facts) -> Iterator[Note]:
+def _upgrade_notes(facts: InventoryFacts) -> Iterator[Note]:
     for node in facts.nodes:
         if is_suspended(node["labels"]):
             fix = f"if that run was interrupted, continue it with `{facts.command('roll', '--in-place')}`"
             yield Note("upgrading", node["hostname"], "it is drained while its engine is upgraded", fix)
 
 
-def _late_rotation(facts: Facts) -> Iterator[Note]:
-    """The join tokens are more than twice as old as `tokens.rotate_every`."""
-    interval, age = facts.cluster.rotate_every, _age((facts.control or NO_CONTROL)["rotated_at"])
-    if interval and age > 2 * interval:
-        message = f"the join tokens are {age / 3600:.0f} h old and should be rotated every {interval / 3600:.0f} h"
-        yield Note("rotation_late", None, message, f"run `{facts.command('logs', facts.leader)}` to see the cause")
-
-
-def _age(stamp: Any) -> float:
-    """The seconds since a time stamp; 0 if it is unknown."""
-    try:
-        return (datetime.now(UTC) - datetime.fromisoformat(stamp)).total_seconds()
-    except (TypeError, ValueError):
-        return 0.0
-
-
-def _missing_backup(facts: Facts) -> Iterator[Note]:
-    """The managers wanted to make a scheduled backup, and had a reason not to, or did not finish it."""
-    control, backup = facts.control or NO_CONTROL, facts.cluster.backup
-    interval = backup.every if backup.folder or not facts.cluster.by_hosts else None
-    run, last = control["backup_run"] or {}, last_backup_time(control)
-    why = run.get("why")
-    if not why and _age(run.get("at")) > _BACKUP_GRACE:
-        why = f"a manager was chosen for it at {run['at']}, and has not finished"
-    elif not why and interval and _age(last) > 2 * interval:
-        why = f"the last one is of {last}"
-    if interval and why:
-        fix = f"run `{facts.command('backup')}`; `backup.allow_downtime: true` lets the schedule interrupt services"
-        yield Note("backup_late", None, f"the scheduled backup was not made: {why}", fix)
-
-
 def with_notes(plan: Plan, cluster: Cluster, control: Control | None) -> Plan:
     """The plan with notes about what `up` does after its changes, what it does not do, and prices."""
-    facts = Facts.of_plan(cluster, control, Silence(), plan)
+    facts = InventoryFacts.of_plan(cluster, control, Silence(), plan)
     added = (
         *configuration_notes(facts),
         *scaling_rules(cluster),

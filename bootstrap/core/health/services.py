@@ -10,15 +10,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, cast
 
-from bootstrap.agent.protocol import verbs
-from bootstrap.agent.protocol.answers import Service, ServiceSummary, Workload, parse_workload
-from bootstrap.agent.protocol.control import NO_CONTROL
-from bootstrap.agent.protocol.report import ANYWHERE
-from bootstrap.agent.protocol.verbs import Answer, Verb
-from bootstrap.core.health import (
+from bootstrap.agent.health import (
     DURING_RUN,
     SETTLE_TIME,
-    Facts,
     Note,
     Passing,
     Problem,
@@ -26,14 +20,20 @@ from bootstrap.core.health import (
     placement,
     service_command,
 )
-from bootstrap.core.health.advice import advise, advise_note
-from bootstrap.core.health.causes import describe_series, find_cure, limit_passing, rare_failures, repeated_failures
+from bootstrap.agent.health.advice import advise, advise_note
+from bootstrap.agent.health.causes import describe_series, find_cure, limit_passing, rare_failures, repeated_failures
+from bootstrap.agent.health.stacks import starting
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import Service, ServiceSummary, Workload, parse_workload
+from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.agent.protocol.report import ANYWHERE
+from bootstrap.agent.protocol.status import NodeStatus, ServiceStatus, Status
+from bootstrap.agent.protocol.verbs import Answer, Verb
+from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.spread import pile_notes
-from bootstrap.core.health.stacks import starting
 from bootstrap.core.health.status import Survey
 from bootstrap.errors import EXIT_USAGE, BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.status import NodeStatus, ServiceStatus, Status
 from bootstrap.remote.agent import STATUS_TIMEOUT, Agent
 from bootstrap.remote.runner import CommandFailed
 from bootstrap.swarm.moves import has_services
@@ -106,7 +106,7 @@ def with_services(cluster: Cluster, survey: Survey, workload: Workload | Bootstr
     }
 
 
-def _without_services(facts: Facts, error: BootstrapError) -> Status:
+def _without_services(facts: InventoryFacts, error: BootstrapError) -> Status:
     """The status with the reason, unless it already says it. A manager that stops responding may have failed."""
     document, message = facts.document, f"services and tasks are unknown: {error.what}"
     if not isinstance(facts.view, View):
@@ -117,7 +117,7 @@ def _without_services(facts: Facts, error: BootstrapError) -> Status:
     return {**document, "healthy": False, "problems": [*document["problems"], advise(facts, facts.unseen(message))]}
 
 
-def _pile_notes(facts: Facts, services: list[ServiceSummary]) -> Iterator[Note]:
+def _pile_notes(facts: InventoryFacts, services: list[ServiceSummary]) -> Iterator[Note]:
     """The leader spreads the tasks of a pool with `spread` by itself, and empties the nodes that leave."""
     pools = {pool.name for pool in facts.cluster.pools if pool.spread and facts.upkeep}
     staying = [node for node in facts.nodes if not placement.is_out(facts, node)]
@@ -128,7 +128,7 @@ def _pile_notes(facts: Facts, services: list[ServiceSummary]) -> Iterator[Note]:
             yield from (replace(note, passing=passing) for note in pile_notes(facts.cluster, staying, [service]))
 
 
-def _list_suited(facts: Facts, service: ServiceSummary) -> list[NodeStatus]:
+def _list_suited(facts: InventoryFacts, service: ServiceSummary) -> list[NodeStatus]:
     ids = set(service["suited"])
     return [node for node in facts.nodes if node["id"] in ids]
 
@@ -181,7 +181,7 @@ def describe_reservation(reserved: Mapping[str, float]) -> str:
 class _Judge:
     """Finds the state of each service. The nodes of the facts have their resources."""
 
-    def __init__(self, facts: Facts) -> None:
+    def __init__(self, facts: InventoryFacts) -> None:
         self._facts, self._cluster, self._document = facts, facts.cluster, facts.document
 
     def describe(self, service: ServiceSummary) -> dict[str, Any]:

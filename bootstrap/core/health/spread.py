@@ -6,9 +6,10 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from bootstrap.agent.health import Note, service_command, shorten_list
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.protocol.names import LABEL_ZONE
-from bootstrap.core.health import Facts, Note, service_command, shorten_list
+from bootstrap.core.health import InventoryFacts
 from bootstrap.model.cluster import Cluster
 from bootstrap.swarm.view import View
 
@@ -16,7 +17,7 @@ ENLARGED = "enlarged"  # the code of a note
 _Document = Mapping[str, Any]
 
 
-def move_notes(facts: Facts) -> Iterator[Note]:
+def move_notes(facts: InventoryFacts) -> Iterator[Note]:
     """Services whose tasks are being moved, and the nodes that are paused for that."""
     if not isinstance(facts.view, View):
         return
@@ -28,7 +29,7 @@ def move_notes(facts: Facts) -> Iterator[Note]:
         yield Note("emptying", node["hostname"], "it is paused while its tasks are moved to other nodes", fix)
 
 
-def pool_notes(facts: Facts) -> Iterator[Note]:
+def pool_notes(facts: InventoryFacts) -> Iterator[Note]:
     """Pools whose new machines get no work, and those that a replacement has enlarged."""
     for pool in facts.cluster.pools:
         if pool.spread is None and (pool.autoscale or {}).get("cpu"):

@@ -6,10 +6,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_network
 from typing import Any
 
+from bootstrap.agent.health import Note, Problem, shorten_list
 from bootstrap.agent.protocol.answers import Preview
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.protocol.report import NetworkReport
-from bootstrap.core.health import Facts, FeatureHealth, Note, Problem, shorten_list
+from bootstrap.core.health import FeatureHealth, InventoryFacts
 from bootstrap.model.cluster import Cluster, Declaration
 from bootstrap.model.resource import PartlyApplied, Resource
 from bootstrap.providers.base import Provider
@@ -18,7 +19,7 @@ from bootstrap.swarm.view import View
 UNAPPLIED_CODES = frozenset({"no_effect", "network_differs", "tag_moved"})  # of the notes that `up` repeats at its end
 
 
-def check_networks(facts: Facts, _: Provider) -> FeatureHealth | None:
+def check_networks(facts: InventoryFacts, _: Provider) -> FeatureHealth | None:
     return FeatureHealth(list(differing_networks(facts.cluster, facts.view))) if isinstance(facts.view, View) else None
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
+from bootstrap.agent.health import Note
 from bootstrap.agent.protocol.names import LABEL_DISK
-from bootstrap.core.health import Note
+from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.model.cluster import Availability, Cluster
 from bootstrap.model.resource import Plan
-from bootstrap.model.status import NodeStatus
 from bootstrap.swarm.moves import Absence, describe_interruptions
 from bootstrap.swarm.node import Node
 from bootstrap.swarm.settings import NodeSettings

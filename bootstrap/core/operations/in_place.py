@@ -13,13 +13,14 @@ from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, NamedTuple, Self
 
 from bootstrap.agent.guard import is_pair
+from bootstrap.agent.health import may_respond
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, timer
 from bootstrap.agent.protocol.names import is_suspended
+from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.agent.protocol.verbs import Verb
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
-from bootstrap.core.health import may_respond
 from bootstrap.core.operations.remove import apply_single, leads
 from bootstrap.core.operations.roll import OutdatedMember, Step
 from bootstrap.core.operations.targets import wait_for_targets
@@ -31,7 +32,6 @@ from bootstrap.errors import BootstrapError, FailedTogether, LockedError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.engines import engine_of, parsed
 from bootstrap.model.resource import Action, Change, Disruption, FieldChange, OnlyUpdated, Plan
-from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent, run_upgrade
 from bootstrap.remote.runner import CommandFailed, Result, Runner

@@ -15,13 +15,13 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from bootstrap.agent.guard import majority
+from bootstrap.agent.health import may_respond
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import Recovered, Remains
 from bootstrap.agent.protocol.control import FORMED, RECOVERING, Control, timer
 from bootstrap.agent.protocol.requests import Recover
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
-from bootstrap.core.health import may_respond
 from bootstrap.core.operations.replace import manager_changes
 from bootstrap.core.session import Session
 from bootstrap.core.wait.ready import ELECTION_TIMEOUT, POLL_INTERVAL, grouped, wait_in_service

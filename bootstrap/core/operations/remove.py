@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from bootstrap.agent.protocol.names import LABEL_HOLD
 from bootstrap.agent.protocol.report import NodeFacts, NodeName, NodeReport
+from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event
 from bootstrap.core.operations.targets import wait_for_targets
@@ -16,7 +17,6 @@ from bootstrap.core.wait.ready import responds
 from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun
 from bootstrap.model.cluster import MANAGERS
 from bootstrap.model.resource import Action, Change, Plan
-from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 from bootstrap.swarm.node import read_timer, single_node
 

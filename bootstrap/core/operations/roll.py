@@ -12,6 +12,7 @@ from typing import Any, Protocol
 
 from bootstrap.agent.protocol.control import NO_CONTROL, Held
 from bootstrap.agent.protocol.names import LABEL_HOLD, is_suspended
+from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.remove import Member
@@ -22,7 +23,6 @@ from bootstrap.core.session import Session, no_cluster_error
 from bootstrap.core.wait.ready import healthy_timeout
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS
-from bootstrap.model.status import NodeStatus
 from bootstrap.providers.base import Instance
 
 BROKEN_MACHINE_GRACE = 60.0  # seconds for outdated machines that seem not to work; then they are replaced

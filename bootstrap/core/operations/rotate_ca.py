@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import CaRotation
+from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.core.events import Event, Note
-from bootstrap.core.health import shorten_list
 from bootstrap.core.session import Session
 from bootstrap.core.wait.ready import POLL_INTERVAL
 from bootstrap.errors import BootstrapError
-from bootstrap.model.status import NodeStatus
 from bootstrap.remote.agent import ANSWER_MARGIN
 
 DOWN_GRACE = 60.0  # seconds in which a node that is down may respond again, for example after a reboot

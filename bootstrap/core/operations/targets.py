@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Generator, Iterator, Sequence
 
+from bootstrap.agent.health import Problem, shorten_list
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.core.events import Event, Note
-from bootstrap.core.health import Problem, shorten_list
 from bootstrap.core.health.background import survey_targets
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, Self
 
+from bootstrap.agent.health import Note, shorten_list
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, DiskEntry
-from bootstrap.core.health import Note, shorten_list
 from bootstrap.core.health.disks import note_successor
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Data, KeptDisks, Pool

@@ -6,13 +6,14 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, replace
 from graphlib import TopologicalSorter
 
+from bootstrap.agent.health import Note
+from bootstrap.agent.health.status import describe_nodes
 from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, RECOVERING, Control, Replacement
-from bootstrap.core.health import Facts, Note
+from bootstrap.core.health import InventoryFacts
+from bootstrap.core.health.drift import repeated_versions
 from bootstrap.core.health.exposure import removed_sites
 from bootstrap.core.health.logs import note_new_containers
 from bootstrap.core.health.notes import mixed_engines, newer_agent, with_notes
-from bootstrap.core.health.stacks import repeated_versions
-from bootstrap.core.health.status import describe_nodes
 from bootstrap.core.health.unapplied import (
     differing_networks,
     ignored_sizes,
@@ -144,7 +145,7 @@ def _consequences(cluster: Cluster, view: View | Silence, plan: Plan, instances:
         yield from kept_options(cluster, view)
     if not isinstance(view, View) or not plan:
         return
-    yield from repeated_versions(Facts.of_plan(cluster, None, view, plan))
+    yield from repeated_versions(InventoryFacts.of_plan(cluster, None, view, plan))
     yield from note_new_containers(plan)
     yield from removed_sites(cluster, view, plan)
     nodes = describe_nodes(view.nodes, instances)

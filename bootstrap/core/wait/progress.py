@@ -6,9 +6,9 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
+from bootstrap.agent.health import shorten_list
+from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry
 from bootstrap.core.events import NodeProgress, Note
-from bootstrap.core.health import shorten_list
-from bootstrap.model.status import NodeStatus, ProblemEntry
 from bootstrap.providers.base import Instance
 
 BOOT_GRACE = 15.0  # seconds: a first boot or an election takes this long and needs no message

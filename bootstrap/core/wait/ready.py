@@ -11,23 +11,24 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from bootstrap.agent.guard import majority
+from bootstrap.agent.health import Problem, shorten_list
+from bootstrap.agent.health.disks import UNUSABLE
+from bootstrap.agent.health.observed import known_managers
+from bootstrap.agent.health.stacks import SERVICE_CODES, STUCK_CODES, UPDATING
+from bootstrap.agent.health.swarm import PHASES, describe_refusals
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.protocol.report import NodeFacts
+from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Waiting
-from bootstrap.core.health import Problem, shorten_list
 from bootstrap.core.health.background import STARTING
-from bootstrap.core.health.disks import UNUSABLE
-from bootstrap.core.health.stacks import SERVICE_CODES, STUCK_CODES, UPDATING
-from bootstrap.core.health.swarm import PHASES, describe_refusals
 from bootstrap.core.wait.progress import Clock, WaitProgress, in_words, step, steps
 from bootstrap.core.wait.repair import MachineRepair
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Role
-from bootstrap.model.status import NodeStatus, ProblemEntry, Status
 from bootstrap.providers.base import Instance, Provider, ReportsRefusals
-from bootstrap.swarm.view import Silence, View, known_managers, observe
+from bootstrap.swarm.view import Silence, View, observe
 
 POLL_INTERVAL = 1.0  # seconds; a poll costs a manager about 0.1 s of one core
 WantedHosts = Callable[[Sequence[Instance]], Collection[str]]  # from the present machines to the hostnames to wait for

@@ -7,9 +7,9 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.core.events import Event, Note
-from bootstrap.core.health import shorten_list
 from bootstrap.core.plan.planning import diff
 from bootstrap.core.wait.progress import BOOT_GRACE, SHORT_GRACE, Clock
 from bootstrap.errors import BootstrapError, InterruptedRun

@@ -17,13 +17,13 @@ from typing import Any, NamedTuple
 
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import Workload
+from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status
 from bootstrap.core.health.services import OLD_AGENT, ask_workload, call_if_known, read_workload, with_services
 from bootstrap.core.health.status import Survey
 from bootstrap.core.session import Session
 from bootstrap.core.watch.history import HISTORY_WINDOW, Change, History, format_time
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.status import NodeStatus, ProblemEntry, Status
 from bootstrap.providers.base import CachesReads, Instance, Provider, ReadsFromHosts, StartsEarly
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import View

@@ -11,10 +11,10 @@ from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import Protocol
 
+from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import LogPage
 from bootstrap.agent.protocol.requests import LogQuery
-from bootstrap.core.health import shorten_list
 from bootstrap.core.session import Session, no_cluster_error
 from bootstrap.errors import BootstrapError
 from bootstrap.model.logs import Line, Query, format_time

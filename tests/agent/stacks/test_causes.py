@@ -5,10 +5,9 @@ import json
 import pytest
 
 from bootstrap.agent.commands import workload
+from bootstrap.agent.health import Facts
+from bootstrap.agent.health.causes import rare_failures, repeated_failures
 from bootstrap.agent.reports.inbox import INBOX
-from bootstrap.core.health import Facts
-from bootstrap.core.health.causes import rare_failures, repeated_failures
-from bootstrap.model.resource import Plan
 from bootstrap.swarm.view import Silence
 from tests.dashboard.cluster import WallClock, agent_context
 from tests.dashboard.engine import SimulatedEngine
@@ -48,7 +47,7 @@ def fail(engine, *ages, state="failed", code=137):
 
 def findings(engine):
     services = read(engine)["services"]
-    facts = Facts.of_plan(cluster(), None, Silence(), Plan("prod"))
+    facts = Facts(cluster().outline, {"nodes": [], "running": None}, {}, None, Silence())
     entries = (*repeated_failures(facts, services), *rare_failures(facts, services))
     return [f"{entry.code}: {entry.message}. {entry.fix}" for entry in entries]
 

@@ -10,11 +10,11 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
+from bootstrap.agent.health.logs import log_notes
 from bootstrap.agent.log_entry import parse_time
 from bootstrap.agent.logs import containers, volume
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from bootstrap.core.health.logs import log_notes
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.model.logs import Line, Logs

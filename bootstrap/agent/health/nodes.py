@@ -6,9 +6,7 @@ import math
 from collections.abc import Collection, Iterator
 from typing import Any
 
-from bootstrap.agent.protocol.control import NO_CONTROL, HostRecord, timer
-from bootstrap.agent.protocol.names import LABEL_INSTANCE, is_suspended
-from bootstrap.core.health import (
+from bootstrap.agent.health import (
     DURING_RUN,
     RESTART_TIME,
     SETTLE_TIME,
@@ -22,9 +20,11 @@ from bootstrap.core.health import (
     time_left,
     uptime,
 )
-from bootstrap.model.cluster import Pool, Role
-from bootstrap.model.status import NodeStatus
-from bootstrap.providers.base import Instance
+from bootstrap.agent.health.observed import Instance
+from bootstrap.agent.protocol.control import NO_CONTROL, HostRecord, timer
+from bootstrap.agent.protocol.names import LABEL_INSTANCE, is_suspended
+from bootstrap.agent.protocol.outline import PoolOutline, Role
+from bootstrap.agent.protocol.status import NodeStatus
 
 _BOOT_STEPS = {"boot", "engine", "joining"}
 # The engine is in no swarm; the managers notice some seconds later that it has left.
@@ -59,7 +59,7 @@ def machines(facts: Facts) -> Iterator[Problem]:
         elif machine.fault is not None:
             # An upgrade in place reboots a host.
             upgraded = any(node["instance"] == machine.id and is_suspended(node["labels"]) for node in facts.nodes)
-            passing = DURING_RUN if (upgraded and facts.cluster.by_hosts) or machine.fault.fix == facts.up else None
+            passing = DURING_RUN if (upgraded and facts.outline.by_hosts) or machine.fault.fix == facts.up else None
             yield Problem("machine_fault", machine.hostname, machine.fault.what, machine.fault.fix, passing)
 
 
@@ -146,7 +146,7 @@ def _not_ready(facts: Facts, node: NodeStatus, machine: Instance) -> Problem:
 
 def cure_late_machine(facts: Facts, machine: Instance, *options: str) -> str:
     """What to do about a machine that does not join. `options` are those of `logs`."""
-    again = facts.up if facts.cluster.by_hosts else facts.command("replace", machine.hostname)
+    again = facts.up if facts.outline.by_hosts else facts.command("replace", machine.hostname)
     return f"run `{facts.command('logs', machine.hostname, *options)}` to see the cause; if correcting it is not enough, run `{again}`"
 
 
@@ -253,7 +253,7 @@ def _unrecognised(facts: Facts, node: NodeStatus) -> Instance | None:
 def availability(facts: Facts) -> Iterator[Problem]:
     """Every node has the availability of its pool, unless a person drained it."""
     for node in facts.nodes:
-        pool, own = facts.cluster.pool(node["pool"] or ""), _host_settings(facts, node).get("availability")
+        pool, own = facts.outline.pool(node["pool"] or ""), _host_settings(facts, node).get("availability")
         if pool is None or node["hold"] or node["availability"] == (own or pool.availability) or not node["instance"]:
             continue
         machine = facts.machine(node["instance"])
@@ -268,7 +268,7 @@ def availability(facts: Facts) -> Iterator[Problem]:
 
 def labels(facts: Facts) -> Iterator[Problem]:
     for node in facts.nodes:
-        pool = facts.cluster.pool(node["pool"]) if node["pool"] else None
+        pool = facts.outline.pool(node["pool"]) if node["pool"] else None
         if pool is None or not node["instance"] or _unrecognised(facts, node):
             continue
         wanted = {**pool.labels, **(_host_settings(facts, node).get("labels") or {})}
@@ -282,7 +282,7 @@ def labels(facts: Facts) -> Iterator[Problem]:
         yield Problem("labels", node["hostname"], message, fix, passing)
 
 
-def _applied(facts: Facts, pool: Pool, key: str) -> Any:
+def _applied(facts: Facts, pool: PoolOutline, key: str) -> Any:
     """A pool's setting as of the last `up`, which the leader applies to nodes."""
     return (facts.control or NO_CONTROL)["pools"].get(pool.name, {}).get(key, getattr(pool, key))
 

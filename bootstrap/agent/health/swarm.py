@@ -5,8 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping, Sequence
 
-from bootstrap.agent.protocol.control import CLAIMED, DESTROYED, EMPTY, FORMED, NO_CONTROL, RECOVERING
-from bootstrap.core.health import (
+from bootstrap.agent.health import (
     DURING_RUN,
     RESTART_TIME,
     SETTLE_TIME,
@@ -21,11 +20,11 @@ from bootstrap.core.health import (
     time_left,
     uptime,
 )
-from bootstrap.core.health.nodes import UPKEEP_TIME, cure_late_machine
-from bootstrap.model.cluster import MANAGERS, Role
-from bootstrap.model.status import NodeStatus
-from bootstrap.providers.base import Instance
-from bootstrap.swarm.view import Silence, View
+from bootstrap.agent.health.nodes import UPKEEP_TIME, cure_late_machine
+from bootstrap.agent.health.observed import Instance, Silence, SwarmView
+from bootstrap.agent.protocol.control import CLAIMED, DESTROYED, EMPTY, FORMED, NO_CONTROL, RECOVERING
+from bootstrap.agent.protocol.outline import MANAGERS, Role
+from bootstrap.agent.protocol.status import NodeStatus
 
 ELECTION_TIME = 90.0  # seconds in which managers that reach each other have a leader again
 STEPS = ("boot", "engine", "joining", "joined")
@@ -128,7 +127,7 @@ def _restore_quorum(facts: Facts) -> str:
     if isinstance(facts.view, Silence) and facts.view.locked and (not lifts or _enough(facts, managers)):
         return facts.command("unlock")
     if lifts:
-        by_itself = all(machine.state != "stopped" for machine in managers) and not facts.cluster.by_hosts
+        by_itself = all(machine.state != "stopped" for machine in managers) and not facts.outline.by_hosts
         return "; ".join(lifts) if by_itself else f"run {commands}; {lost}"
     look = f"run `{facts.command('logs', managers[0].hostname if managers else 'NODE')}` to see the cause"
     if _all_broken(facts, managers):
@@ -161,7 +160,7 @@ def _forming_problem(facts: Facts, phase: str) -> Problem:
     steps = ", ".join(f"{machine.hostname} {doing(machine)}" for machine in slow)
     message = f"the swarm does not exist yet: {PHASES.get(phase, phase)}" + (f"; {steps}" if steps else "")
     # A cloud's machine starts by itself; a host of the inventory needs a run of `up`.
-    if not slow or (facts.cluster.by_hosts and not slow[0].step):
+    if not slow or (facts.outline.by_hosts and not slow[0].step):
         return Problem("forming", None, message, facts.up, DURING_RUN)
     first = min(slow, key=lambda machine: STEPS.index(machine.step) if machine.step in STEPS else 0)
     left = time_left(facts.timeouts(MANAGERS).boot, *map(uptime, slow))
@@ -205,11 +204,11 @@ def time_to_leave(facts: Facts, node: NodeStatus) -> float:
 
 def _resizing(facts: Facts, name: str) -> Passing:
     """For a pool that has not the right number of machines: whether its group is about to start or choose some."""
-    pool, control = facts.cluster.pool(name), facts.control or NO_CONTROL
-    if pool is None or name not in control["pools"] or facts.cluster.by_hosts:
+    pool, control = facts.outline.pool(name), facts.control or NO_CONTROL
+    if pool is None or name not in control["pools"] or facts.outline.by_hosts:
         return DURING_RUN
     decided = grace(UPKEEP_TIME, facts.age(control["scaled"].get(name, {}).get("at")))
-    if not facts.cluster.managers.machines:  # only a cloud replaces machines, and has an autoscaler of its own
+    if not facts.outline.on_cloud:
         return decided
     # The size of such a pool is that of its group. If the cloud cannot reach it, it names a reason.
     if pool.size.minimum < pool.size.maximum:
@@ -241,7 +240,7 @@ def _short(facts: Facts, pool: str, have: int, wanted: int) -> Problem:
 
 def _replacement(facts: Facts, name: str) -> str:
     """What the leader does about machines that do not join (bootstrap/agent/leader/unjoined.py)."""
-    pool = facts.cluster.pool(name)
+    pool = facts.outline.pool(name)
     if pool is None or not pool.follows_tasks or not facts.upkeep:
         return ""
     return "; the leader replaces a machine that never joins, unless most machines of the pool fail"
@@ -277,7 +276,7 @@ def _boot(machine: Instance) -> tuple[str, ...]:
 
 def spread(facts: Facts) -> Iterator[Problem]:
     zones = facts.document["zones"]
-    counts = {zone: zones[zone]["managers"] for zone in facts.cluster.zones}
+    counts = {zone: zones[zone]["managers"] for zone in facts.outline.zones}
     if counts and max(counts.values()) - min(counts.values()) > 1:
         shown = ", ".join(f"{zone} {count}" for zone, count in counts.items())
         message, cause = f"the managers are not evenly spread across the zones: {shown}", check_size(facts, MANAGERS)
@@ -287,7 +286,7 @@ def spread(facts: Facts) -> Iterator[Problem]:
 def tokens(facts: Facts) -> Iterator[Problem]:
     if facts.document["tokens"]["published_is_live"] is not False:
         return
-    rotated = facts.age(facts.view.swarm["changed_at"]) if isinstance(facts.view, View) else None
+    rotated = facts.age(facts.view.swarm["changed_at"]) if isinstance(facts.view, SwarmView) else None
     who, fix, passing = facts.by_leader("publishes the current one within a minute", time_left(UPKEEP_TIME, rotated))
     message = f"new machines cannot join, because the published join token is not the swarm's; {who}"
     yield Problem("token_stale", None, message, fix, passing)

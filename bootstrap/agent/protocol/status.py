@@ -1,4 +1,4 @@
-"""The document of `status -o json`, which core/health writes. docs/cli.md explains each key to users."""
+"""The document of `status -o json`, which agent/health and core/health write. docs/cli.md explains each key to users."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class ProblemEntry(TypedDict):
 
 
 class StatusProblem(ProblemEntry):
-    """A problem in a status. core/health/advice.py decides whether a person must act, or `fix` is to wait."""
+    """A problem in a status. agent/health/advice.py decides whether a person must act, or `fix` is to wait."""
 
     needs_action: bool
 
@@ -94,9 +94,9 @@ class Status(TypedDict):
     services: list[ServiceStatus] | None  # None if they were not asked for, or are unknown
     unjoined: list[UnjoinedMachine]
     reserve: dict[str, dict[str, int]]  # by pool: how many machines are wanted and ready
-    disks: list[dict[str, Any]]  # see health/disks.py
+    disks: list[dict[str, Any]]  # see core/health/disks.py
     outdated: list[dict[str, str]]  # name and why
     tokens: dict[str, Any]  # rotated_at and published_is_live
     last_backup: str | None  # its time
-    https: dict[str, Any] | None  # see health/https.py
+    https: dict[str, Any] | None  # see agent/health/https.py
     running: dict[str, str] | None  # who, what, since and id of another run that holds the lock

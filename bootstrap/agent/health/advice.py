@@ -5,9 +5,9 @@ A check gives each problem its cure, and says with `passing` for how long it may
 
 from __future__ import annotations
 
+from bootstrap.agent.health import Facts, Note, Problem, time_left
 from bootstrap.agent.protocol.control import DESTROYED
-from bootstrap.core.health import Facts, Note, Problem, time_left
-from bootstrap.model.status import ProblemEntry, StatusProblem
+from bootstrap.agent.protocol.status import ProblemEntry, StatusProblem
 
 
 def advise(facts: Facts, problem: Problem) -> StatusProblem:

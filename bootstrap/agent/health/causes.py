@@ -5,10 +5,9 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 
+from bootstrap.agent.health import DURING_RUN, SETTLE_TIME, Facts, HasFile, Note, Passing, Problem, grace
 from bootstrap.agent.protocol.answers import FailureSeries, ServiceSummary
 from bootstrap.agent.protocol.report import Cause
-from bootstrap.core.health import DURING_RUN, SETTLE_TIME, Facts, Note, Passing, Problem, grace
-from bootstrap.model.cluster import Cluster
 
 _MIN_FAILURES = 3  # of one replica that are a problem; one less if their cause is known
 _MAX_INTERVAL = 300.0  # seconds between them, if it is not known
@@ -28,7 +27,7 @@ _CURES = {
 _UNKNOWN_CURE = "run `{logs}` to see the cause"
 
 
-def find_cure(cluster: Cluster, service: str, cause: Cause | None) -> str:
+def find_cure(cluster: HasFile, service: str, cause: Cause | None) -> str:
     """What to do about a service whose tasks fail."""
     cure = _CURES.get(cause["code"] if cause else "", _UNKNOWN_CURE)
     return cure.format(up=f"bootstrap up {cluster.file}", logs=logs_command(cluster, service))
@@ -53,7 +52,7 @@ def describe_series(facts: Facts, service: ServiceSummary) -> Problem | None:
     failed_on = {failure["node"] for failure in service["failures"]}
     ages = (facts.node_age(node) for node in facts.nodes if node["id"] in failed_on)
     passing = limit_passing(series["cause"], grace(SETTLE_TIME, facts.last_change, *ages))
-    return Problem("service_failing", None, message, find_cure(facts.cluster, name, series["cause"]), passing)
+    return Problem("service_failing", None, message, find_cure(facts.outline, name, series["cause"]), passing)
 
 
 def _is_problem(series: FailureSeries) -> bool:
@@ -79,8 +78,8 @@ def rare_failures(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[
         if series and not _is_problem(series) and (series["cause"] or series["count"] >= _MIN_FAILURES):
             tasks = "a task" if series["count"] == 1 else f"{series['count']} tasks"
             message = f"{tasks} of service {service['name']} failed in the last hour: {series['error']}"
-            yield Note("task_failed", None, message, find_cure(facts.cluster, service["name"], series["cause"]))
+            yield Note("task_failed", None, message, find_cure(facts.outline, service["name"], series["cause"]))
 
 
-def logs_command(cluster: Cluster, service: str) -> str:
+def logs_command(cluster: HasFile, service: str) -> str:
     return f"bootstrap logs {cluster.file} --service {shlex.quote(service)} --tail 50"

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import replace
 
+from bootstrap.agent.health import Facts, Note, Passing, Problem, placement, service_command, time_left
+from bootstrap.agent.health.causes import find_cure, limit_passing, logs_command
+from bootstrap.agent.health.observed import SwarmView
 from bootstrap.agent.protocol.report import LateService
-from bootstrap.core.health import DURING_RUN, Facts, Note, Passing, Problem, placement, service_command, time_left
-from bootstrap.core.health.causes import find_cure, limit_passing, logs_command
-from bootstrap.model.resource import Change
-from bootstrap.swarm.view import View
 
 STUCK_CODES = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired"})  # need a person
 SERVICE_CODES = STUCK_CODES | {"stack_starting", "stack_failing", "https_starting", "entry_down", "site_down"}
@@ -17,49 +16,15 @@ UPDATING = "service_updating"
 
 
 def _list_tasks(facts: Facts, service: str) -> str:
-    return f"`{service_command(facts.cluster, 'ps', '--no-trunc', service)}` lists its tasks"
+    return f"`{service_command(facts.outline, 'ps', '--no-trunc', service)}` lists its tasks"
 
 
-def drift(facts: Facts) -> Iterator[Problem]:
-    foreign = {stack["name"] for stack in facts.stacks if stack["ours"] is False}
-    for change in (change for change in facts.drift.changes if change.resource.kind in {"network", "stack"}):
-        kind, name = change.resource.kind, change.resource.name
-        if kind == "stack" and name in foreign:
-            yield Problem("drift", None, f"stack {name} exists, but bootstrap did not deploy it", facts.command("plan"))
-        elif undone := _find_rollbacks(facts, change):
-            yield from (_rolled_back(facts, name, service, error) for service, error in undone.items())
-        else:
-            yield Problem(
-                "drift",
-                None,
-                f"{kind} {name} differs from the inventory (action: {change.action})",
-                facts.up,
-                DURING_RUN,
-            )
-
-
-def _find_rollbacks(facts: Facts, change: Change) -> Mapping[str, str]:
-    """The services of a stack whose update to the inventory's present version was rolled back, with their errors."""
-    if change.resource.kind != "stack" or change.old is None or any(field.name == "hash" for field in change.fields):
-        return {}
-    return next((stack["rolled_back"] for stack in facts.stacks if stack["name"] == change.resource.name), {})
-
-
-def _rolled_back(facts: Facts, stack: str, service: str, error: str) -> Problem:
+def describe_rollback(facts: Facts, stack: str, service: str, error: str) -> Problem:
     fix = f"correct the service in the files of stack {stack}, or restore the version that runs now"
     message = f"swarm has rolled back the update of service {service}: {error}"
     if not error:
         message = f"service {service} was rolled back by hand, so it does not run the version in the inventory"
     return Problem("stack_rolled_back", None, message, f"{fix}; {_list_tasks(facts, service)}")
-
-
-def repeated_versions(facts: Facts) -> Iterator[Note]:
-    """For a plan: the stacks that `up` deploys again in a version that was rolled back."""
-    for change in facts.drift.changes:
-        for service, error in _find_rollbacks(facts, change).items():
-            problem = _rolled_back(facts, change.resource.name, service, error)
-            message = f"{problem.message}; the files have not changed since, so this plan repeats that update"
-            yield Note(problem.code, None, message, problem.fix)
 
 
 def services(facts: Facts) -> Iterator[Problem]:
@@ -69,7 +34,7 @@ def services(facts: Facts) -> Iterator[Problem]:
 
 def find_late(facts: Facts, name: str) -> LateService | None:
     """The service with this name, if it belongs to a stack and lacks tasks."""
-    stacks = facts.view.stacks if isinstance(facts.view, View) else ()
+    stacks = facts.view.stacks if isinstance(facts.view, SwarmView) else ()
     return next((late for stack in stacks for late in stack["waiting"] if late["name"] == name), None)
 
 
@@ -92,18 +57,18 @@ def judge_late(facts: Facts, service: LateService) -> Problem:
         return Problem(
             "stack_starting" if passing.left > 0 else "stack_failing", None, f"{message}: {error}", fix, passing
         )
-    fix = f"correct the cause; `{logs_command(facts.cluster, name)}` shows its log"
+    fix = f"correct the cause; `{logs_command(facts.outline, name)}` shows its log"
     if service["rejected"]:
         fix = f"check its image and mounts; if the registry requires a login, add it to `registries` in the inventory, then run `{facts.up}`"
     if service["cause"]:
-        fix = find_cure(facts.cluster, name, service["cause"])
+        fix = find_cure(facts.outline, name, service["cause"])
     if not service["paused"]:
         recovery = limit_passing(service["cause"], placement.recovering(facts, service["failed_on"]))
         return Problem("stack_failing", None, f"{message}: {error}", f"{fix}; {look}", recovery)
     message = (
         f"swarm has paused the update of service {name}, which runs {service['running']} of {service['desired']} tasks"
     )
-    update = service_command(facts.cluster, "update", name)
+    update = service_command(facts.outline, "update", name)
     resume = f"if the cause was outside the stack, `{update}` continues the update"
     return Problem("stack_paused", None, f"{message}: {error}", f"{fix}; {resume}; {look}")
 
@@ -127,9 +92,9 @@ def stack_notes(facts: Facts) -> Iterator[Note]:
 
 def missing_ipsec(facts: Facts) -> Iterator[Note]:
     """Encrypted networks on a kernel without IPsec. Their tasks run, but cannot reach those on other nodes."""
-    if not isinstance(facts.view, View) or facts.view.document["ipsec"] is not False:
+    if not isinstance(facts.view, SwarmView) or facts.view.document["ipsec"] is not False:
         return
     if len(facts.nodes) > 1 and (names := [network["name"] for network in facts.view.networks if network["encrypted"]]):
         message = f"its kernel has no IPsec, so encrypted networks carry no packets between nodes: {', '.join(names)}"
         fix = f"use a kernel with IPsec, or networks without `encrypted`; `{facts.command('doctor')}` checks all nodes"
-        yield Note("no_ipsec", facts.view.agent.where, message, fix)
+        yield Note("no_ipsec", facts.view.where, message, fix)

@@ -5,31 +5,25 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from bootstrap.agent.guard import may_stop
-from bootstrap.agent.protocol.machine import MachineState, Share, Usage
-from bootstrap.core.health import Facts, FeatureHealth, Note, Problem, shorten_list
-from bootstrap.model.cluster import Cluster
-from bootstrap.model.status import Status
-from bootstrap.providers.base import Provider
+from bootstrap.agent.health import Facts, HasFile, Note, Problem, shorten_list
+from bootstrap.agent.protocol.machine import Share, Usage
+from bootstrap.agent.protocol.status import Status
 
 # `doctor` fails for these. It measures the free space itself.
 SETUP_CODES = frozenset({"inodes_full", "disk_failed", "firewall_missing", "forwarding_off", "bridge_down"})
 
 
-def check_faults(facts: Facts, _: Provider) -> FeatureHealth:
+def find_faults(facts: Facts) -> Iterator[Problem]:
     """Other checks also find the full disk of a manager, and one that `bootstrap local` has filled."""
     with_data = {machine.hostname for machine in facts.instances if machine.disk and not machine.fault}
     known = {(entry["code"], entry["node"]) for entry in facts.document["problems"] if entry["node"] not in with_data}
-    states = {
-        node["hostname"]: facts.reports[node["instance"]] for node in facts.nodes if node["instance"] in facts.reports
-    }
-    problems = (
+    return (
         problem
-        for name, state in states.items()
+        for name, state in facts.reports_by_name.items()
         if state["faults"]
         for problem in _list_possible(facts, name, state["usage"])
         if problem.code in state["faults"] and (problem.code, name) not in known
     )
-    return FeatureHealth(problems, _note_kills(facts, states))
 
 
 def _list_possible(facts: Facts, name: str, usage: Usage) -> Iterator[Problem]:
@@ -65,15 +59,16 @@ def _list_possible(facts: Facts, name: str, usage: Usage) -> Iterator[Problem]:
 
     message = "Docker's firewall rules are missing, as after a reload of its firewall, so its containers may be cut off"
     first = f"this restarts its tasks, unless you move them first with `{facts.command('drain', name)}`"
-    yield Problem("firewall_missing", name, message, f"{advise_restart(facts.cluster, facts.document, name)}; {first}")
+    yield Problem("firewall_missing", name, message, f"{advise_restart(facts.outline, facts.document, name)}; {first}")
 
 
 def _percent(share: Share) -> int:
     return int(100 * share["used"] / max(share["total"], 1))
 
 
-def _note_kills(facts: Facts, states: dict[str, MachineState]) -> Iterator[Note]:
+def note_kills(facts: Facts) -> Iterator[Note]:
     """A task survives the loss of a process that is not its first one, so the swarm does not notice it."""
+    states = facts.reports_by_name
     for service in sorted({service for state in states.values() for service in state["killed_in"]}):
         nodes = shorten_list(name for name, state in states.items() if service in state["killed_in"])
         message = f"a process of service {service} was killed for lack of memory in the last hour, on {nodes}"
@@ -81,7 +76,7 @@ def _note_kills(facts: Facts, states: dict[str, MachineState]) -> Iterator[Note]
         yield Note("process_killed", None, message, fix)
 
 
-def advise_restart(cluster: Cluster, status: Status | None, name: str) -> str:
+def advise_restart(cluster: HasFile, status: Status | None, name: str) -> str:
     """How to restart a node's engine, unless the quorum may need it. An engine can vote without answering."""
     command = f"`bootstrap ssh {cluster.file} {name} -- systemctl restart docker`"
     voters = {node["hostname"] for node in (status["nodes"] if status else ()) if node["reachability"] == "reachable"}

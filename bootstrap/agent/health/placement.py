@@ -9,11 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from bootstrap.agent.protocol.constraints import holds, key_of
-from bootstrap.agent.protocol.control import NO_CONTROL
-from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_INSTANCE, LABEL_POOL, LABEL_ZONE
-from bootstrap.agent.protocol.report import Unplaced
-from bootstrap.core.health import (
+from bootstrap.agent.health import (
     DURING_RUN,
     SETTLE_TIME,
     Facts,
@@ -27,8 +23,12 @@ from bootstrap.core.health import (
     time_left,
     uptime,
 )
-from bootstrap.model.cluster import MANAGERS, Availability, Pool
-from bootstrap.model.status import NodeStatus
+from bootstrap.agent.protocol.constraints import holds, key_of
+from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_INSTANCE, LABEL_POOL, LABEL_ZONE
+from bootstrap.agent.protocol.outline import MANAGERS, PoolOutline
+from bootstrap.agent.protocol.report import Unplaced
+from bootstrap.agent.protocol.status import NodeStatus
 
 Absence = Problem  # of a node or machine, with a message that continues "the tasks wait for"
 _Rules = tuple[str, ...]  # placement constraints
@@ -133,7 +133,7 @@ def _find_node_problems(facts: Facts) -> dict[str | None, Problem]:
 
 
 def _find_missing_machines(facts: Facts, rules: Sequence[str]) -> Iterator[Absence]:
-    for pool in (pool for pool in facts.cluster.groups if pool.availability is Availability.ACTIVE):
+    for pool in (pool for pool in facts.outline.groups if pool.availability == "active"):
         short = swarm.check_size(facts, pool.name)
         if short is None or short.code != "pool_short":
             continue
@@ -147,21 +147,21 @@ def _find_missing_machines(facts: Facts, rules: Sequence[str]) -> Iterator[Absen
 
 def _takes_tasks(facts: Facts, node: NodeStatus) -> bool:
     """Whether the node has a machine, and gets tasks when it is in service."""
-    pool = facts.cluster.pool(node["pool"] or "")
+    pool = facts.outline.pool(node["pool"] or "")
     own = (facts.control or NO_CONTROL)["machines"].get(node["instance"] or "", {}).get("availability")
     return bool(node["instance"] and pool and (own or pool.availability) == "active")
 
 
 def _describe(facts: Facts, node: NodeStatus) -> dict[str, str | None]:
     """What constraints can name of a node. A new node counts with the labels that the leader will give it."""
-    pool, machine = facts.cluster.pool(node["pool"] or ""), facts.machine(node["instance"])
+    pool, machine = facts.outline.pool(node["pool"] or ""), facts.machine(node["instance"])
     is_new = LABEL_INSTANCE not in node["labels"]
     coming = _describe_new(facts, pool, machine.disk) if is_new and pool and machine else {}
     labels = {_LABELS + key: value for key, value in node["labels"].items()}
     return {**coming, **labels, "node.id": node["id"], "node.hostname": node["hostname"], "node.role": node["role"]}
 
 
-def _describe_new(facts: Facts, pool: Pool, disk: str) -> dict[str, str | None]:
+def _describe_new(facts: Facts, pool: PoolOutline, disk: str) -> dict[str, str | None]:
     """The same for a machine of the pool that has no node yet. None is a value that is not known."""
     hosts = (facts.control or NO_CONTROL)["machines"].values()
     varying = [LABEL_ZONE, LABEL_INSTANCE, *(key for host in hosts for key in host.get("labels", {}))]
@@ -169,7 +169,7 @@ def _describe_new(facts: Facts, pool: Pool, disk: str) -> dict[str, str | None]:
         **pool.labels,
         **dict.fromkeys(varying),
         LABEL_POOL: pool.name,
-        LABEL_DISK: disk or (None if pool.data else ""),
+        LABEL_DISK: disk or (None if pool.has_data else ""),
     }
     role = "manager" if pool.name == MANAGERS else "worker"
     return {**{_LABELS + key: value for key, value in labels.items()}, "node.id": "", "node.role": role}
@@ -186,10 +186,10 @@ def _may_meet(rules: Sequence[str], values: Mapping[str, str | None]) -> bool:
     return all(map(may_hold, rules))
 
 
-def list_following(facts: Facts) -> list[Pool]:
+def list_following(facts: Facts) -> list[PoolOutline]:
     """The pools of which the leader starts machines for waiting tasks."""
     control = facts.control or NO_CONTROL
-    ruled = (pool for pool in facts.cluster.pools if facts.upkeep and control["pools"].get(pool.name, {}).get("scale"))
+    ruled = (pool for pool in facts.outline.pools if facts.upkeep and control["pools"].get(pool.name, {}).get("scale"))
     return [pool for pool in ruled if not control["scaled"].get(pool.name, {}).get("failure")]
 
 

@@ -1,0 +1,317 @@
+"""The part `https` of the status, with its problems and notes.
+
+The state of a certificate is that of the one which visitors get. A certificate that cannot be obtained is only a note:
+before the first `up`, DNS cannot point to the entry nodes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timezone
+from typing import Any
+
+from bootstrap.agent.health import (
+    DURING_RUN,
+    RESTART_TIME,
+    SETTLE_TIME,
+    Facts,
+    Note,
+    Passing,
+    Problem,
+    grace,
+    longest,
+    placement,
+    service_command,
+    shorten_list,
+    time_left,
+)
+from bootstrap.agent.health.causes import logs_command
+from bootstrap.agent.health.observed import SwarmView
+from bootstrap.agent.health.stacks import find_late, judge_late
+from bootstrap.agent.protocol.answers import EntryState, HttpsState, Served, SiteState
+from bootstrap.agent.protocol.https import ACME, CERTS, OWN, PROXY, STACK
+from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.protocol.outline import HttpsOutline
+from bootstrap.agent.protocol.report import ANYWHERE, StackReport
+from bootstrap.agent.protocol.status import NodeStatus
+
+EXPIRY_WARNING_TIME = 21 * 86400  # a certificate expires soon within these seconds
+EXPIRY_WARNING_SHARE = 0.2  # and within this share of its lifetime
+_DELIVERY_TIME = 15.0  # seconds in which a renewed certificate reaches the proxies
+_WORST_FIRST = ("expired", "failed", "pending", "expiring", "valid")
+
+
+@dataclass(frozen=True)
+class HttpsSurvey:
+    """The inventory's sites, the targets for their DNS records, and the manager's report: see `read_report`."""
+
+    https: HttpsOutline
+    addresses: Sequence[str]
+    report: HttpsState
+
+    def document(self) -> dict[str, Any]:
+        """The value of `https` in the status. It includes the sites of the user's Caddyfile."""
+        wanted = {site.name: site for site in self.https.sites}
+        sites = [
+            {
+                "name": name,
+                "tls": self._sites[name]["tls"] if name in self._sites else wanted[name].tls,
+                "certificate": self._state(name),
+                "expires": _format_time(
+                    min((leaf["expires"] for leaf in self._served(name).values() if leaf), default=None)
+                ),
+                "services": list(wanted[name].backends) if name in wanted else [],
+                "served": {node: leaf and _describe_served(leaf) for node, leaf in self._served(name).items()},
+            }
+            for name in dict.fromkeys((*wanted, *self._sites))
+        ]
+        known = {"copied": self.report.get("copied"), "root_certificate": self.report.get("root")}
+        return {"addresses": list(self.addresses), "sites": sites, **known}
+
+    @property
+    def _sites(self) -> Mapping[str, SiteState]:
+        return dict(self.report.get("sites") or {})
+
+    @property
+    def _entries(self) -> Mapping[str, EntryState]:
+        return self.report.get("entries") or {}
+
+    def _served(self, name: str) -> dict[str, Served | None]:
+        """The certificate of a site, by entry node."""
+        return {node: entry["served"][name] for node, entry in self._entries.items() if name in entry.get("served", ())}
+
+    def _state(self, name: str) -> str:
+        """The worst state on the entry nodes."""
+        states = [self._judge(name, leaf) for leaf in self._served(name).values()]
+        return min(states, key=_WORST_FIRST.index, default="unknown")
+
+    def _judge(self, name: str, leaf: Served | None) -> str:
+        if leaf is None:
+            return "failed" if self._sites[name]["failure"] else "pending"
+        left = leaf["expires"] - self.report["now"]
+        soon = min(EXPIRY_WARNING_TIME, EXPIRY_WARNING_SHARE * (leaf["expires"] - leaf["begins"]))
+        return "expired" if left <= 0 else "expiring" if left < soon else "valid"
+
+    def problems(self, facts: Facts) -> Iterator[Problem]:
+        """Entry nodes that do not serve, sites without a valid certificate, and services that visitors do not reach."""
+        if not self.report or not isinstance(facts.view, SwarmView):
+            return
+        yield from self._entry_problems(facts)
+        yield from self._certificate_problems(facts)
+        yield from self._service_problems(facts)
+
+    def _certificate_problems(self, facts: Facts) -> Iterator[Problem]:
+        """One site that has lapsed does not keep `up` or `roll` waiting."""
+        if pending := [name for name in self._sites if self._awaits_issuer(facts, name)]:
+            message = f"no valid certificate yet for {shorten_list(pending)}"
+            yield self._starting(facts, CERTS, Problem("https_starting", None, message, _restart(facts, CERTS)))
+        for node in self._entries:
+            if late := [name for name in self._sites if self._lags(facts, name, node)]:
+                message = f"its proxy lacks the newest certificate of {shorten_list(late)}"
+                problem = Problem("https_starting", node, message, _show_agent(facts, node))
+                yield self._starting(
+                    facts, PROXY, problem, *(self.report["now"] - self._sites[name]["stored"] for name in late)
+                )
+        for name in self._find_lapsed(facts) if not facts.for_wait else ():
+            yield Problem("certificate_expired", None, self._describe_end(name, "expired"), self._renew(facts, name))
+
+    def _has_valid(self, name: str) -> bool:
+        """Whether the certificate service has a valid certificate for a site."""
+        issued = self._sites[name]["issued"]
+        return issued is not None and issued["expires"] > self.report["now"]
+
+    def _awaits_issuer(self, facts: Facts, name: str) -> bool:
+        """Whether a certificate can still come: the authority has not refused it, or an update may bring another."""
+        site, stack = self._sites[name], _stack(facts)
+        refused = bool(site["failure"]) or site["tls"] == OWN
+        return not self._has_valid(name) and (
+            not refused or (self._state(name) == "expired" and bool(stack and stack["updating"]))
+        )
+
+    def _find_lapsed(self, facts: Facts) -> list[str]:
+        expired = (name for name in self._sites if self._state(name) == "expired")
+        return [name for name in expired if not self._has_valid(name) and not self._awaits_issuer(facts, name)]
+
+    def _lags(self, facts: Facts, name: str, node: str) -> bool:
+        """Whether a node lacks the valid certificate that the service has. It can be ahead, since it is asked later."""
+        site, served = self._sites[name], self._served(name)
+        issued, leaf = site["issued"], served.get(node)
+        if issued is None or node not in served or not self._has_valid(name) or leaf == issued:
+            return False
+        if leaf is None or self._judge(name, leaf) == "expired":
+            return True
+        on_its_way = not facts.for_wait and self.report["now"] - site["stored"] < _DELIVERY_TIME
+        is_early = issued["begins"] > self.report["now"]  # the proxies keep theirs until it is valid
+        return not (on_its_way or is_early) and (site["tls"] == OWN or leaf["begins"] <= issued["begins"])
+
+    def _describe_end(self, name: str, verb: str) -> str:
+        first = min(leaf["expires"] for leaf in self._served(name).values() if leaf)
+        return f"the certificate of {name} {verb} at {_format_time(first)}"
+
+    def _service_problems(self, facts: Facts) -> Iterator[Problem]:
+        asked = {node: entry["unreached"] for node, entry in self._entries.items() if "unreached" in entry}
+        for backend, names in self._find_unreached(stopped=False).items():
+            service, _, port = backend.partition(":")
+            nodes = [node for node, unreached in asked.items() if backend in unreached]
+            if len(nodes) == len(asked):
+                message = f"site {names}: service {service} does not answer HTTP on port {port}"
+                fix = "use the port on which its containers listen, let them listen on 0.0.0.0, and set `protocol` for TLS or gRPC"
+            else:
+                message = f"site {names}: service {service} answers other entry nodes, but not {shorten_list(nodes)}"
+                fix = f"`{facts.command('doctor')}` checks the ports of the overlay networks"
+            yield self._silent(
+                facts, service, Problem("site_down", None, message, f"{fix}; {_show_log(facts, service)}")
+            )
+        yield from self._visit_problems(facts) if not facts.for_wait else ()
+
+    def _visit_problems(self, facts: Facts) -> Iterator[Problem]:
+        """These keep no run waiting, since they concern single sites, and a service itself can answer with 502."""
+        for node, entry in self._entries.items():
+            if silent := sorted(entry.get("silent", ())):
+                message = f"its proxy does not complete the TLS handshake for {shorten_list(silent)}"
+                yield self._silent(facts, PROXY, Problem("site_down", node, message, _show_log(facts, PROXY)))
+        failing = {
+            name: backend for entry in self._entries.values() for name, backend in entry.get("failing", {}).items()
+        }
+        for name, backend in failing.items():
+            service = backend.partition(":")[0]
+            message = f"site {name}: service {service} answers, but visitors get the status 502 or 504"
+            fix = f"check the site's snippet, and what the service itself depends on; {_show_log(facts, PROXY)}"
+            yield self._silent(facts, service, Problem("site_down", None, message, fix))
+
+    def _entry_problems(self, facts: Facts) -> Iterator[Problem]:
+        entries = self._entries
+        late = (stack := _stack(facts)) and stack["waiting"]  # `stacks.services` reports it
+        for name, entry in entries.items():
+            if entry["error"]:
+                message = f"the managers cannot reach its proxy on port 443: {entry['error']}"
+                fix = f"check its firewall; {_show_log(facts, PROXY)}"
+                yield self._silent(facts, PROXY, Problem("entry_down", name, message, fix))
+            elif "sites" in self.report and not entry["current"]:
+                old = Problem("https_starting", name, "its proxy has an old configuration", _show_agent(facts, name))
+                yield self._starting(facts, PROXY, old)
+        if slow := [name for name, entry in entries.items() if entry.get("incomplete")]:
+            yield facts.unseen(f"not all sites were checked in time on {shorten_list(slow)}")
+        if "error" in self.report:
+            yield facts.unseen(f"the sites are unknown: {self.report['error']}")
+        elif not entries and not late:
+            none = Problem(
+                "entry_down", None, f"no proxy runs in the pool {self.https.pool}", "give the pool an active node"
+            )
+            rule = f"node.labels.{LABEL_POOL} == {self.https.pool}"
+            cause = placement.find_cause(facts, {**ANYWHERE, "constraints": [rule]})
+            yield _caused_by(cause, none) if cause else self._silent(facts, PROXY, none)
+        elif "sites" not in self.report and not late and not all(entry["error"] for entry in entries.values()):
+            silent = Problem("https_starting", None, "the certificate service does not answer", _restart(facts, CERTS))
+            yield self._starting(facts, CERTS, silent)
+
+    def _starting(self, facts: Facts, service: str, problem: Problem, *events: float) -> Problem:
+        """For what the proxies and the certificate service complete by themselves after a start, or events of these ages."""
+        if cause := self._find_cause(facts, service, problem.node):
+            return _caused_by(cause, problem)
+        ages = [*events, *(self._age(facts, name) for name in (PROXY, CERTS))]
+        ages += map(facts.node_age, self._nodes(facts, service, problem.node))
+        left = time_left(facts.timeouts().healthy, *ages, facts.last_change if "tasks" in self.report else None)
+        return replace(problem, passing=Passing(left, f"{facts.wait}; {_show_log(facts, service)}"))
+
+    def _silent(self, facts: Facts, service: str, problem: Problem) -> Problem:
+        """For a service that does not answer. That is normal just after its tasks, the proxies or their nodes have started."""
+        if cause := self._find_cause(facts, service, problem.node):
+            return _caused_by(cause, problem)
+        used = [*self._nodes(facts, service, problem.node), *self._nodes(facts, PROXY, problem.node)]
+        tasks = grace(SETTLE_TIME, self._age(facts, service), self._age(facts, PROXY))
+        return replace(problem, passing=longest(tasks, *map(facts.settling, used)))
+
+    def _find_cause(self, facts: Facts, service: str, hostname: str | None) -> Problem | None:
+        """The problem of a node or of the service that explains why the service does not work."""
+        used = self._nodes(facts, service, hostname)
+        failed = filter(placement.is_down, used)
+        late = find_late(facts, service)
+        own = judge_late(facts, late) if late and not late["ended"] else None
+        return placement.find_absence(facts, failed) or own
+
+    def _nodes(self, facts: Facts, service: str, hostname: str | None) -> list[NodeStatus]:
+        """The node with this name, or else those of the service's tasks."""
+        tasks = self.report.get("tasks", {}).get(service)
+        ids = tasks["nodes"] if tasks else ()
+        return [node for node in facts.nodes if (node["hostname"] == hostname if hostname else node["id"] in ids)]
+
+    def _age(self, facts: Facts, service: str) -> float | None:
+        tasks = self.report.get("tasks", {}).get(service)
+        return facts.age(tasks["changed_at"] if tasks else None)
+
+    def notes(self, facts: Facts) -> Iterator[Note]:
+        """Certificates that cannot be obtained or expire soon, and services without replicas."""
+        for name, site in self._sites.items():
+            if site["failure"]:
+                message = f"cannot obtain a certificate for {name}: {site['failure']}"
+                yield Note("certificate_failed", None, message, self._renew(facts, name))
+            if self._state(name) == "expiring":
+                yield Note("certificate_expiring", None, self._describe_end(name, "expires"), self._renew(facts, name))
+        for name in self._find_lapsed(facts) if facts.for_wait else ():
+            yield Note("certificate_expired", None, self._describe_end(name, "expired"), self._renew(facts, name))
+        for problem in self._visit_problems(facts) if facts.for_wait else ():
+            yield Note("site_down", problem.node, problem.message, problem.fix)
+        for backend, names in self._find_unreached(stopped=True).items():
+            message = f"site {names}: service {backend.partition(':')[0]} has no replicas"
+            yield Note("site_stopped", None, message, "scale it up, or remove the site")
+
+    def _find_unreached(self, *, stopped: bool) -> dict[str, str]:
+        """The backends that an entry node does not reach, with or without replicas, each with the names of its sites."""
+        unreached = {backend for entry in self._entries.values() for backend in entry.get("unreached", ())}
+        sites: dict[str, list[str]] = {}
+        for site in self.https.sites:
+            for backend in site.backends:
+                if backend in unreached and (backend.partition(":")[0] in self.report.get("stopped", ())) == stopped:
+                    sites.setdefault(backend, []).append(site.name)
+        return {backend: shorten_list(names) for backend, names in sites.items()}
+
+    def _renew(self, facts: Facts, name: str) -> str:
+        tls = self._sites[name]["tls"]
+        if tls == OWN:
+            return f"replace its `certificate` and `key`, then run `{facts.up}`"
+        retry = (
+            f"Caddy retries by itself, and at once after `{service_command(facts.outline, 'update', '--force', CERTS)}`"
+        )
+        dns = f"check that {name} points to {', '.join(self.addresses) or 'the entry nodes'}, and that port 80 is open"
+        return f"{dns}; {retry}" if tls == ACME else retry
+
+
+def _caused_by(cause: Problem, problem: Problem) -> Problem:
+    return replace(problem, fix=cause.fix, passing=cause.passing)
+
+
+def proxies_changing(facts: Facts) -> Passing:
+    """For the checks of a load balancer, which a proxy fails on purpose before it stops, and until it has started."""
+    if late := find_late(facts, PROXY):
+        return judge_late(facts, late).passing or DURING_RUN
+    stack = _stack(facts)
+    return grace(RESTART_TIME, (0.0 if stack["updating"] else facts.age(stack["changed_at"])) if stack else None)
+
+
+def _restart(facts: Facts, service: str) -> str:
+    return (
+        f"{_show_log(facts, service)}, and `{service_command(facts.outline, 'update', '--force', service)}` restarts it"
+    )
+
+
+def _stack(facts: Facts) -> StackReport | None:
+    stacks = facts.view.stacks if isinstance(facts.view, SwarmView) else ()
+    return next((stack for stack in stacks if stack["name"] == STACK), None)
+
+
+def _show_log(facts: Facts, service: str) -> str:
+    return f"`{logs_command(facts.outline, service)}` shows its log"
+
+
+def _show_agent(facts: Facts, node: str) -> str:
+    return f"`{facts.command('logs', node)}` shows why its agent cannot supply the proxy; `{facts.up}` updates an old agent"
+
+
+def _describe_served(leaf: Served) -> dict[str, str | None]:
+    return {"expires": _format_time(leaf["expires"]), "sha256": leaf["sha256"]}
+
+
+def _format_time(seconds: int | None) -> str | None:
+    return None if seconds is None else f"{datetime.fromtimestamp(seconds, timezone.utc):%Y-%m-%dT%H:%M:%SZ}"

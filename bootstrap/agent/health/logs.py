@@ -1,0 +1,71 @@
+"""Notes about the logs of services. They are not problems, so that a store that is down blocks no `up` and no `roll`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from bootstrap.agent.health import RESTART_TIME, Facts, HasFile, Note, grace, shorten_list
+from bootstrap.agent.protocol.machine import LogsState, LossCause
+
+_MIN_OUTAGE = 10  # seconds: shorter failures are not reported
+_LOSS_NOTE_TTL = 86400
+Reports = Mapping[str, LogsState]  # by hostname
+_LOSSES: Mapping[LossCause, tuple[str, str]] = {  # the cause in words, and its cure
+    "buffer": ("the buffer or the disk was full", "check the log store, or increase `logs.buffer`"),
+    "rotated": (
+        "the engine deleted files before they were collected",
+        "increase `max-size` or `max-file` in `docker.daemon.log-opts`",
+    ),
+    "truncated": (
+        "a container's log file was truncated",
+        "do not truncate these files; to save disk space, decrease `max-size` in `docker.daemon.log-opts`",
+    ),
+    "rejected": (
+        "the store rejected them",
+        "check the node's clock, because a cloud rejects lines that are too old or too new",
+    ),
+    "uncollected": (
+        "a container was removed while its files could not be collected",
+        "keep Docker's folder `containers` on one file system that has free space and supports hard links",
+    ),
+}
+
+
+def judge_logs(facts: Facts, reports: Reports) -> Iterator[Note]:
+    passing = grace(RESTART_TIME, facts.last_change)  # the store can be on a node that starts or is replaced
+    notes, lasting = log_notes(facts.outline, reports), {"logs_dropped", "logs_uncollected"}
+    return (note if note.code in lasting else replace(note, passing=passing) for note in notes)
+
+
+def log_notes(cluster: HasFile, reports: Reports) -> Iterator[Note]:
+    """The nodes that do not send their logs, and those that have lost lines in the last day."""
+    stopped = [name for name, report in reports.items() if not report["running"]]
+    if stopped:
+        cause = "see `journalctl -u bootstrap-logs` on the node; the unit starts again with the engine"
+        fix = f"run `bootstrap up {cluster.file}` if `logs` is new; otherwise {cause}"
+        yield Note("logs_stopped", None, f"no logs are collected on {shorten_list(stopped)}", fix)
+    failing = {
+        name: report for name, report in reports.items() if report["running"] and report["failing_s"] >= _MIN_OUTAGE
+    }
+    if failing:
+        worst = max(failing.values(), key=lambda report: report["waiting_bytes"])
+        state = f"up to {worst['waiting_bytes'] / (1 << 20):.1f} MiB wait on a node"
+        what = f"cannot send the logs of {shorten_list(failing)} for {worst['failing_s']} s ({worst['error']}); {state}"
+        fix = "check the log store; services keep running, and the oldest lines are dropped when `logs.buffer` is full"
+        yield Note("logs_waiting", None, what, fix)
+    for name, report in reports.items():
+        yield from _note_losses(name, report)
+
+
+def _note_losses(name: str, report: LogsState) -> Iterator[Note]:
+    if report["running"] and (error := report.get("collect_error")):
+        fix = f"{_LOSSES['uncollected'][1]}; the node retries by itself, and then also sends the earlier lines"
+        yield Note("logs_uncollected", name, f"the logs of some tasks are not collected ({error})", fix)
+    if (lost := report["lost"]) and lost["ago_s"] < _LOSS_NOTE_TTL:
+        causes = [cause for cause in report.get("loss_causes", ()) if cause in _LOSSES]
+        at_least = "at least " if set(causes) - {"buffer", "rejected"} else ""
+        lines = f"{at_least}{lost['lines']} log lines" if lost["lines"] else "log lines"
+        what = f"{lines} were dropped, the last ones {lost['ago_s'] // 60} min ago"
+        why = f": {'; '.join(_LOSSES[cause][0] for cause in causes)}" if causes else ""
+        yield Note("logs_dropped", name, what + why, "; ".join(_LOSSES[cause][1] for cause in causes or ["buffer"]))

@@ -1,0 +1,125 @@
+"""What the rules look at: the provider's machines, and the managers' answer."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from bootstrap.agent.protocol.control import NO_CONTROL, Control
+from bootstrap.agent.protocol.outline import Role
+from bootstrap.agent.protocol.report import NetworkReport, NodeReport, Report, ServiceReport, StackReport, SwarmReport
+
+
+@dataclass(frozen=True)
+class Fault:
+    """A manual change that stops a machine from working, and the command that reverts it.
+
+    `word` is shown in tables (`paused`), `what` is a sentence.
+    """
+
+    word: str
+    what: str
+    fix: str
+    full: bool = False  # its disk is full
+    silent: bool = False  # nothing runs on it, so it cannot respond
+    alone: bool = False  # it is cut off from all other machines
+
+
+@dataclass(frozen=True)
+class Instance:
+    """A machine of the cluster as the provider reports it, whether or not it is a node of the swarm.
+
+    `state` is one of pending, running, stopped, terminating, and `unknown` in a zone that the provider does not list (see
+    ListsPartially). `step` is the progress of its first boot: boot, engine, joining, joined, or "" if the provider cannot see
+    it. `age` is in seconds. `disk` is the name of the data disk that belongs to it, attached or not. `uptime` is
+    only set if `age` does not begin again when the machine is started.
+    """
+
+    id: str
+    hostname: str
+    role: Role
+    pool: str
+    zone: str
+    address: str
+    state: str
+    age: float
+    step: str = ""
+    fault: Fault | None = None
+    disk: str = ""
+    uptime: float | None = field(default=None, compare=False)
+
+
+@dataclass(frozen=True)
+class SwarmView:
+    """The report of a manager with a quorum, in which `swarm` is not null."""
+
+    document: Report
+
+    @property
+    def where(self) -> str:
+        """The manager's hostname."""
+        return self.document["hostname"]
+
+    @property
+    def now(self) -> float:
+        """The present Unix time by the manager's clock, which has written the swarm's times."""
+        return self.document["now"] or time.time()
+
+    @property
+    def swarm(self) -> SwarmReport:
+        assert self.document["swarm"] is not None  # noqa: S101 - other reports do not become views
+        return self.document["swarm"]
+
+    @property
+    def nodes(self) -> list[NodeReport]:
+        """All nodes of the swarm, including those whose machine does not exist any more."""
+        return list(self.swarm["nodes"])
+
+    @property
+    def networks(self) -> list[NetworkReport]:
+        """All overlay networks except Docker's own."""
+        return list(self.swarm["networks"])
+
+    @property
+    def stacks(self) -> list[StackReport]:
+        """All stacks. Those that bootstrap deployed have the digest of their files and variables."""
+        return list(self.swarm["stacks"])
+
+    @property
+    def services(self) -> list[ServiceReport]:
+        """The services that publish ports or use networks of ours. Older agents do not report them."""
+        return list(self.swarm["services"])
+
+
+@dataclass(frozen=True)
+class Silence:
+    """No manager with a quorum responded. `reasons` has each manager's problem, by hostname.
+
+    `broken` are managers whose engine reports the swarm state `error`, `down` those whose engine does not run; waiting
+    helps in neither case. `outside` are those that are in no swarm, `locked` those whose engine waits for the unlock key.
+    `electing` is true if the managers are probably electing a leader: a member sees no quorum, and enough engines run.
+    `lost_s` is how many seconds ago a manager last saw a quorum, if that is known.
+    """
+
+    reasons: Mapping[str, str] = field(default_factory=dict)
+    broken: frozenset[str] = frozenset()
+    electing: bool = False
+    down: frozenset[str] = frozenset()
+    outside: frozenset[str] = frozenset()
+    locked: frozenset[str] = frozenset()
+    lost_s: float | None = None
+
+    def __str__(self) -> str:
+        alike: dict[str, list[str]] = {}
+        for name, why in sorted(self.reasons.items()):
+            alike.setdefault(why, []).append(name)
+        return "; ".join(f"{', '.join(names)}: {why}" for why, names in alike.items()) or "no manager is running"
+
+
+def known_managers(control: Control | None) -> set[str]:
+    """Return the node IDs of all managers in the control object, published or joined since then."""
+    known = control or NO_CONTROL
+    published = {manager["node_id"] for manager in known["managers"]}
+    seated = {seat["node_id"] for seat in known["seats"].values() if not seat.get("lost")}
+    return {node_id for node_id in published | seated if node_id is not None} - set(known["removed"])

@@ -1,0 +1,218 @@
+"""Describe the nodes, pools and quorum as the status does, and find the problems that every cluster can have."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+from bootstrap.agent.guard import can_lose, majority
+from bootstrap.agent.health import Facts, Problem, nodes, stacks, swarm
+from bootstrap.agent.health.observed import Instance, Silence, SwarmView, known_managers
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control, last_backup_time
+from bootstrap.agent.protocol.names import LABEL_HOLD, LABEL_POOL, LABEL_ZONE
+from bootstrap.agent.protocol.outline import MANAGERS, Outline, PoolOutline, Role
+from bootstrap.agent.protocol.report import NodeReport
+from bootstrap.agent.protocol.status import NodeStatus, PoolStatus, Quorum, Status, UnjoinedMachine
+
+
+def describe_cluster(
+    cluster: Outline,
+    instances: Sequence[Instance],
+    sizes: Mapping[str, int],
+    control: Control | None,
+    view: SwarmView | Silence,
+    *,
+    reserve: Mapping[str, Mapping[str, int]],
+) -> Status:
+    """The status without its problems and notes, and without what only the command line knows."""
+    answered, nodes = view if isinstance(view, SwarmView) else None, _list_nodes(view, instances)
+    late = [machine for machine in _without_node(instances, nodes) if answered or _may_be_booting(machine, control)]
+    return {
+        "cluster": cluster.name,
+        "provider": "",
+        "swarm_id": control["swarm_id"] if control else None,
+        "epoch": control["epoch"] if control else None,
+        "healthy": False,
+        "problems": [],
+        "notes": [],
+        "quorum": _quorum(nodes) if answered else _describe_quorum(len(known_managers(control)), 0),
+        "zones": _zones(cluster, nodes),
+        "pools": {pool.name: _describe_pool(pool, sizes) for pool in cluster.groups},
+        "nodes": nodes,
+        "services": None,  # see core/health/services.py
+        "unjoined": [_unjoined(machine) for machine in late if not _is_for_reserve(machine, reserve)],
+        "reserve": {pool: dict(counts) for pool, counts in reserve.items()},
+        "disks": [],
+        "outdated": [],
+        "tokens": _tokens(control, answered),
+        "last_backup": last_backup_time(control or NO_CONTROL),
+        "https": None,
+        "running": None,
+    }
+
+
+def _list_nodes(view: SwarmView | Silence, instances: Sequence[Instance]) -> list[NodeStatus]:
+    raws, states = (view.nodes, view.swarm["machines"]) if isinstance(view, SwarmView) else ([], {})
+    nodes = describe_nodes(raws, instances)
+    for node in (node for node in nodes if node["id"] in states):
+        node["usage"] = states[node["id"]]["usage"]
+    return sorted(nodes, key=lambda node: (node["role"], node["hostname"], node["id"]))
+
+
+def _without_node(instances: Sequence[Instance], nodes: Sequence[NodeStatus]) -> list[Instance]:
+    joined = {node["instance"] for node in nodes}
+    return [machine for machine in instances if machine.id not in joined]
+
+
+def unlisted_machines(view: SwarmView | Silence, listed: Iterable[Instance], zones: Collection[str]) -> list[Instance]:
+    """The machines in `zones` that the provider does not list, as the swarm's nodes describe them."""
+    known, machines = {machine.id for machine in listed}, {}
+    for node in view.nodes if isinstance(view, SwarmView) and zones else ():
+        labels, instance = node["labels"], node["instance"]
+        if instance and instance not in known and labels.get(LABEL_ZONE) in zones:
+            place = (labels.get(LABEL_POOL, ""), labels[LABEL_ZONE], node["address"])
+            machines[instance] = Instance(instance, node["hostname"], Role(node["role"]), *place, "unknown", 0.0)
+    return list(machines.values())
+
+
+def describe_nodes(raws: Sequence[NodeReport], instances: Sequence[Instance]) -> list[NodeStatus]:
+    """Every node with its machine. A wiped machine joins again, so of its several nodes only one gets it."""
+    known = {machine.id: machine for machine in instances}
+    owners: dict[str, NodeReport] = {}
+    for raw in sorted(raws, key=lambda raw: _rank(raw, known.get(str(raw["instance"])))):
+        owners.setdefault(str(raw["instance"]), raw)
+    machines = {raw["id"]: known.get(instance) for instance, raw in owners.items()}
+    return [_node(raw, machines.get(raw["id"])) for raw in raws]
+
+
+def _rank(raw: NodeReport, machine: Instance | None) -> tuple[bool, bool, bool]:
+    """A sort key: the smallest value is most likely the node of the machine that is running now."""
+    elsewhere = machine is not None and raw["address"] != machine.address
+    return raw["state"] == "down", elsewhere, raw["state"] != "ready"
+
+
+def _node(raw: NodeReport, instance: Instance | None) -> NodeStatus:
+    """One node. Its name, pool and zone come from the provider's machine, not from the swarm."""
+    labels = dict(raw["labels"])
+    manager = raw["role"] == "manager"
+    return {
+        "id": raw["id"],
+        "hostname": instance.hostname if instance else raw["hostname"],
+        "role": raw["role"],
+        "pool": MANAGERS if manager else (instance.pool if instance else labels.get(LABEL_POOL)),
+        "zone": instance.zone if instance else labels.get(LABEL_ZONE),
+        "instance": instance.id if instance else None,
+        "address": raw["address"],
+        "state": raw["state"],
+        "availability": raw["availability"],
+        "leader": bool(raw["leader"]),
+        "reachability": raw["reachability"],
+        "engine": plain_version(raw["engine"]),
+        "arch": raw["arch"],
+        "labels": labels,
+        "hold": LABEL_HOLD in labels,
+        "joined_at": raw["joined_at"],
+        "machine": describe_machine(instance) if instance else None,
+        "resources": None,
+        "tasks": None,
+        "usage": None,
+    }
+
+
+def describe_machine(machine: Instance) -> str:
+    """The state of the machine. The swarm may notice a failure half a minute later."""
+    if machine.state == "stopped":
+        return "off"
+    return machine.fault.word if machine.fault is not None else machine.state
+
+
+def plain_version(version: str) -> str:
+    """`26.1.5+dfsg1` is Debian's build of 26.1.5, and scripts compare the plain version."""
+    return version.partition("+")[0]
+
+
+def _quorum(nodes: Sequence[NodeStatus]) -> Quorum:
+    # After a recovery, former managers can still have the role, but no place in the quorum.
+    managers = [node for node in nodes if node["role"] == "manager" and node["reachability"] is not None]
+    return _describe_quorum(len(managers), sum(node["reachability"] == "reachable" for node in managers))
+
+
+def _describe_quorum(managers: int, reachable: int) -> Quorum:
+    return {
+        "managers": managers,
+        "reachable": reachable,
+        "needed": majority(managers),
+        "can_lose": can_lose(managers, reachable),
+    }
+
+
+def _zones(cluster: Outline, nodes: Sequence[NodeStatus]) -> dict[str, dict[str, int]]:
+    zones = {zone: {"managers": 0, "workers": 0} for zone in cluster.zones}
+    for node in nodes:
+        if node["zone"] in zones:
+            zones[node["zone"]]["managers" if node["role"] == "manager" else "workers"] += 1
+    return zones
+
+
+def _describe_pool(pool: PoolOutline, sizes: Mapping[str, int]) -> PoolStatus:
+    size = sizes.get(pool.name, pool.size.desired)
+    return {"size": size, "min": pool.size.minimum, "max": pool.size.maximum, "follows_tasks": pool.follows_tasks}
+
+
+def _may_be_booting(machine: Instance, control: Control | None) -> bool:
+    """Whether the machine may not have joined yet, as far as this is known without a manager.
+
+    A cloud's machine does not show its boot step. If there is a swarm, it may have joined.
+    """
+    unseen = not machine.step and (control or NO_CONTROL)["phase"] == FORMED
+    return machine.state == "pending" or (machine.state == "running" and machine.step != "joined" and not unseen)
+
+
+def _is_for_reserve(machine: Instance, reserve: Mapping[str, Any]) -> bool:
+    """Whether the machine may be shutting down because it is prepared for the reserve of its pool."""
+    return machine.pool in reserve and machine.state == "terminating"
+
+
+def _unjoined(machine: Instance) -> UnjoinedMachine:
+    return {
+        "instance": machine.id,
+        "hostname": machine.hostname,
+        "pool": machine.pool,
+        "zone": machine.zone,
+        "state": machine.state,
+        "age_s": round(machine.age),
+        "machine": describe_machine(machine),
+    }
+
+
+def _tokens(control: Control | None, view: SwarmView | None) -> dict[str, Any]:
+    return {
+        "rotated_at": (control or NO_CONTROL)["rotated_at"],
+        "published_is_live": view.document["published_is_live"] if view else None,
+    }
+
+
+def find_problems(facts: Facts, drift: Iterable[Problem] = ()) -> list[Problem]:
+    """Every problem. If the cluster or its control object does not exist, this is the only problem."""
+    if facts.control is None:
+        return list(swarm.missing_control(facts))
+    if isinstance(facts.view, Silence) or facts.control["phase"] != FORMED:
+        machines = [*nodes.unlisted(facts), *nodes.machines(facts)]
+        return [*swarm.unresponsive(facts), *machines, *swarm.refused_machines(facts)]
+    return [*(problem for check in CHECKS for problem in check(facts)), *drift, *stacks.services(facts)]
+
+
+CHECKS: tuple[Callable[[Facts], Iterator[Problem]], ...] = (
+    swarm.lost_quorum,
+    nodes.unlisted,
+    nodes.machines,
+    swarm.sizes,
+    nodes.readiness,
+    nodes.managers,
+    nodes.roles,
+    nodes.addresses,
+    nodes.availability,
+    nodes.labels,
+    swarm.spread,
+    swarm.tokens,
+)

@@ -1,0 +1,67 @@
+"""Notes about the leader's own work: rotating tokens, making backups, and scaling pools."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime, timedelta, timezone
+
+from bootstrap.agent.health import DURING_RUN, Facts, Note, placement
+from bootstrap.agent.health.stacks import find_late
+from bootstrap.agent.protocol.control import NO_CONTROL, last_backup_time
+from bootstrap.agent.protocol.report import ANYWHERE
+
+_SCALING_NOTE_TTL = timedelta(hours=1)  # how long a status explains a changed size
+_BACKUP_GRACE = 1200.0  # seconds after which a scheduled backup should be complete
+
+
+def late_rotation(facts: Facts) -> Iterator[Note]:
+    """The join tokens are more than twice as old as `tokens.rotate_every`."""
+    interval, age = facts.outline.rotate_every, facts.age((facts.control or NO_CONTROL)["rotated_at"]) or 0.0
+    if interval and age > 2 * interval:
+        message = f"the join tokens are {age / 3600:.0f} h old and should be rotated every {interval / 3600:.0f} h"
+        yield Note("rotation_late", None, message, f"run `{facts.command('logs', facts.leader)}` to see the cause")
+
+
+def missing_backup(facts: Facts) -> Iterator[Note]:
+    """The managers wanted to make a scheduled backup, and had a reason not to, or did not finish it."""
+    control, interval = facts.control or NO_CONTROL, facts.outline.backup_every
+    run, last = control["backup_run"] or {}, last_backup_time(control)
+    why = run.get("why")
+    if not why and (facts.age(run.get("at")) or 0.0) > _BACKUP_GRACE:
+        why = f"a manager was chosen for it at {run['at']}, and has not finished"
+    elif not why and interval and (facts.age(last) or 0.0) > 2 * interval:
+        why = f"the last one is of {last}"
+    if interval and why:
+        fix = f"run `{facts.command('backup')}`; `backup.allow_downtime: true` lets the schedule interrupt services"
+        yield Note("backup_late", None, f"the scheduled backup was not made: {why}", fix)
+
+
+def scaling(facts: Facts) -> Iterator[Note]:
+    """Why the leader has changed the size of a pool, and services whose tasks no pool can run."""
+    control, events = facts.control or NO_CONTROL, f"`{facts.command('events')}` lists all changes"
+    pools = control["pools"]
+    following = {name for name, pool in pools.items() if pool.get("scale")}  # what the leader recorded of others is old
+    for pool in facts.outline.pools:
+        if pool.follows_tasks and pool.name in pools and pool.name not in following:
+            message = f"pool {pool.name} does not follow its tasks: the cluster does not have this rule yet, or an older version of bootstrap has removed it"
+            yield Note("scaling_off", None, message, facts.up, DURING_RUN)
+    oldest = (datetime.now(timezone.utc) - _SCALING_NOTE_TTL).strftime("%Y-%m-%dT%H:%M:%SZ")
+    for name, decision in control["scaled"].items():
+        if decision.get("failure") and name in following:
+            fix = "correct the cause, such as a missing permission of the managers; the leader tries again every 15 seconds"
+            message = f"pool {name} should have {decision['size']} machines, but its size cannot be changed: {decision['failure']}"
+            yield Note("scaling_failed", None, message, fix)
+        elif decision["at"] >= oldest and not decision.get("failure"):
+            message = f"pool {name} was changed from {decision['from']} to {decision['size']} machines at {decision['at'][11:16]} UTC"
+            yield Note("scaled", None, f"{message}: {decision['why']}", events)
+    for service, why in control["stuck"].items() if following else ():
+        yield from _stuck(facts, service, why)
+
+
+def _stuck(facts: Facts, service: str, why: str) -> Iterator[Note]:
+    """The leader only knows the pools that it can enlarge, and its record is some seconds old."""
+    late = find_late(facts, service)
+    unplaced = late["unplaced"] if late else ANYWHERE
+    if unplaced and not placement.find_cause(facts, unplaced):
+        passing = placement.room_coming(facts, service, unplaced)
+        yield Note("tasks_wait", None, f"tasks of service {service} wait: {why}", placement.CHANGE_SERVICE, passing)

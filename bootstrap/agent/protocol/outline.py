@@ -1,0 +1,124 @@
+"""The part of an inventory that the rules of agent/health need. The command line stores it with the settings of alerts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Any
+
+MANAGERS = "managers"  # the reserved pool name of the managers
+
+
+class Role(str, Enum):
+    """The role of a node in the swarm."""
+
+    MANAGER = "manager"
+    WORKER = "worker"
+
+    def __str__(self) -> str:
+        return self.value
+
+
+@dataclass(frozen=True)
+class Timeouts:
+    """Timeouts in seconds."""
+
+    boot: int = 900
+    healthy: int = 600
+    drain: int = 900
+    command: int = 600
+
+
+@dataclass(frozen=True)
+class Size:
+    """The number of machines: a fixed one, or a range with the number for a new group, `desired`."""
+
+    minimum: int
+    maximum: int
+    desired: int
+
+    @property
+    def fixed(self) -> bool:
+        """Whether only the inventory changes the size."""
+        return self.minimum == self.maximum
+
+    @classmethod
+    def of(cls, count: int) -> Size:
+        return cls(count, count, count)
+
+
+@dataclass(frozen=True)
+class PoolOutline:
+    """The managers, or a pool of workers."""
+
+    name: str
+    size: Size
+    timeouts: Timeouts = Timeouts()
+    availability: str = "active"
+    labels: Mapping[str, str] = field(default_factory=dict)
+    follows_tasks: bool = False  # the leader changes its size
+    has_data: bool = False
+    disks: tuple[str, ...] = ()  # the data disks that the provider creates
+
+
+@dataclass(frozen=True)
+class SiteOutline:
+    """A site, the source of its certificate, and its services as SERVICE:PORT."""
+
+    name: str
+    tls: str
+    backends: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class HttpsOutline:
+    """The entry pool and its sites."""
+
+    pool: str
+    sites: tuple[SiteOutline, ...]
+
+
+@dataclass(frozen=True)
+class Outline:
+    """A cluster. It has no secrets."""
+
+    name: str
+    file: str  # the inventory in the commands of messages, quoted for a shell
+    groups: tuple[PoolOutline, ...]  # the managers, then the pools
+    zones: tuple[str, ...] = ()
+    by_hosts: bool = False  # the inventory lists existing hosts
+    on_cloud: bool = False  # groups replace failed machines, and can have an autoscaler
+    stacks: tuple[str, ...] = ()
+    https: HttpsOutline | None = None
+    has_logs: bool = False
+    rotate_every: int | None = None  # seconds between two rotations of the join tokens
+    backup_every: int | None = None  # seconds between two scheduled backups
+
+    @property
+    def pools(self) -> tuple[PoolOutline, ...]:
+        return self.groups[1:]
+
+    def pool(self, name: str) -> PoolOutline | None:
+        """The group with this name, including the managers, or None."""
+        return next((pool for pool in self.groups if pool.name == name), None)
+
+
+def parse_outline(stored: Mapping[str, Any]) -> Outline:
+    """The reverse of `dataclasses.asdict`. Keys of a later release are ignored."""
+    groups = tuple(
+        _build(PoolOutline, pool, size=_build(Size, pool["size"]), timeouts=_build(Timeouts, pool["timeouts"]))
+        for pool in stored["groups"]
+    )
+    https = stored["https"] and _build(
+        HttpsOutline, stored["https"], sites=tuple(_build(SiteOutline, site) for site in stored["https"]["sites"])
+    )
+    outline: Outline = _build(Outline, stored, groups=groups, https=https)
+    return outline
+
+
+def _build(kind: Any, stored: Mapping[str, Any], **parts: object) -> Any:
+    known = {key: value for key, value in stored.items() if key in kind.__dataclass_fields__}
+    return kind(
+        **{**{key: tuple(value) if isinstance(value, list) else value for key, value in known.items()}, **parts}
+    )
