@@ -32,15 +32,15 @@ DONE = HostEngine("26.1.5", "26.1.5", "", ours=False)
 
 def done(session: Session, *, explicit: bool = True, reboot: bool = False, pool: str | None = None) -> list[str]:
     """Runs `roll --in-place` without its output, and returns the hosts in their order."""
-    way = InPlace(explicit=explicit, reboot=reboot)
-    notes = [one.text for one in roll(session, pool, parallel=8, way=way) if isinstance(one, Note)]
+    renewer = InPlace(explicit=explicit, reboot=reboot)
+    notes = [one.text for one in roll(session, pool, parallel=8, renewer=renewer) if isinstance(one, Note)]
     return [text.removeprefix("upgrading ").partition(";")[0] for text in notes if text.startswith("upgrading")]
 
 
 def left(session: Session, *, explicit: bool = True, reboot: bool = False) -> list[str]:
     """The hosts that a new run would upgrade."""
-    way = InPlace(explicit=explicit, reboot=reboot)
-    return [one.name for step in plan_roll(session, None, way) for one in step]
+    renewer = InPlace(explicit=explicit, reboot=reboot)
+    return [one.name for step in plan_roll(session, None, renewer) for one in step]
 
 
 def in_service(found: Racks) -> bool:
@@ -338,9 +338,9 @@ def test_an_engine_that_was_there_before_is_only_upgraded_on_request() -> None:
     found.hosts["prod-web-1"].ours = False
 
     assert left(one, explicit=False) == ["prod-managers-a-1"]
-    way = InPlace(explicit=False, reboot=False)
-    way.find(one, None)
-    assert way.kept == ["prod-web-1"]
+    renewer = InPlace(explicit=False, reboot=False)
+    renewer.find(one, None)
+    assert renewer.kept == ["prod-web-1"]
     assert left(one) == ["prod-web-1", "prod-managers-a-1"]
     named = with_docker(one, packages=Source.DOCKER_CE, version="29.10.1")
     assert left(named, explicit=False) == ["prod-web-1", "prod-managers-a-1"]

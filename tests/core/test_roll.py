@@ -325,7 +325,7 @@ def test_a_new_machine_with_the_id_of_the_old_one_is_not_replaced_again() -> Non
             return step
 
     with pytest.raises(BootstrapError, match="the new machine is outdated too"):
-        list(roll(one, "web", parallel=8, way=SameMachines()))
+        list(roll(one, "web", parallel=8, renewer=SameMachines()))
 
 
 @pytest.mark.usefixtures("rare_polls")

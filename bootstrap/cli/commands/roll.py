@@ -63,19 +63,19 @@ def command(run: Run, file: Path, *, pool: str | None, in_place: bool, reboot: b
     session = run.open(file)  # reads and checks the inventory
     if pool is not None:
         find_pool(session.cluster, pool)  # raises if there is none
-    way = choose_way(session.cluster, in_place=in_place, reboot=reboot)
+    renewer = choose_renewer(session.cluster, in_place=in_place, reboot=reboot)
     if dry_run:
         require_cluster(session)
-        steps = plan_roll(session, pool, way)
-        name_kept_engines(run, way)
-        for line in _consequences(session, steps, way):
+        steps = plan_roll(session, pool, renewer)
+        name_kept_engines(run, renewer)
+        for line in _consequences(session, steps, renewer):
             run.say(line)
-        run.emit(document(session, steps, [], way), describe(steps))
+        run.emit(document(session, steps, [], renewer), describe(steps))
     else:
-        roll_cluster(run, session, file, pool, way)
+        roll_cluster(run, session, file, pool, renewer)
 
 
-def choose_way(cluster: Cluster, *, in_place: bool = False, reboot: bool = False) -> Renewer:
+def choose_renewer(cluster: Cluster, *, in_place: bool = False, reboot: bool = False) -> Renewer:
     """In place if the user wants it, and always for hosts that the inventory lists, because they cannot be replaced."""
     if in_place or cluster.by_hosts:
         return InPlace(explicit=in_place, reboot=reboot)
@@ -84,7 +84,7 @@ def choose_way(cluster: Cluster, *, in_place: bool = False, reboot: bool = False
     return NEW_MACHINES
 
 
-def roll_cluster(run: Run, session: Session, file: Path, pool: str | None, way: Renewer) -> None:
+def roll_cluster(run: Run, session: Session, file: Path, pool: str | None, renewer: Renewer) -> None:
     """The sequence of `roll`. After a failure or an interruption, a new run renews the other machines."""
     run.need_consent()
     run.warn(file)
@@ -92,15 +92,15 @@ def roll_cluster(run: Run, session: Session, file: Path, pool: str | None, way: 
     with session.locked(f"roll {pool or ''}".strip(), run.lock_timeout):
         require_cluster(session)
         progress = Progress(run)
-        complete_upgrades(run, session, progress, way)
+        complete_upgrades(run, session, progress, renewer)
         plan = make_plan(session)
         confirm_plan(run, plan)
         apply_stages(run, session, plan, progress, wait=True)
-        steps, before = renew_outdated(run, session, progress, pool, way)
+        steps, before = renew_outdated(run, session, progress, pool, renewer)
         status = wait_until_healthy(run, session, progress, wait=True)
-        in_place = isinstance(way, InPlace)  # machines that an autoscaler has added meanwhile are no successors
+        in_place = isinstance(renewer, InPlace)  # machines that an autoscaler has added meanwhile are no successors
         replaced = [] if in_place else find_successors(steps, before, status["nodes"], session.instances())
-    result = document(session, steps, replaced, way)
+    result = document(session, steps, replaced, renewer)
     lines = [f"{entry['node']}: {entry['replaced']} was replaced by {entry['instance']}" for entry in replaced]
     lines += [f"{entry['node']}: upgraded {_versions(entry)}" for entry in result["upgraded"]]
     run.emit(result, "\n".join(lines) or describe(steps))
@@ -112,57 +112,59 @@ def _versions(upgraded: dict[str, str]) -> str:
     return f"with engine {new}" if old == new else f"from engine {old} to {new}"
 
 
-def complete_upgrades(run: Run, session: Session, progress: Progress, way: Renewer) -> None:
+def complete_upgrades(run: Run, session: Session, progress: Progress, renewer: Renewer) -> None:
     """Complete the upgrades that an interrupted run has begun. The user has confirmed them then."""
-    if isinstance(way, InPlace):
+    if isinstance(renewer, InPlace):
         with progress:
-            progress.follow(way.complete(session, run.parallel), finish=True)
+            progress.follow(renewer.complete(session, run.parallel), finish=True)
 
 
-def name_kept_engines(run: Run, way: Renewer) -> None:
+def name_kept_engines(run: Run, renewer: Renewer) -> None:
     """Say which engines stay as they are, because bootstrap did not install them."""
-    if isinstance(way, InPlace) and way.kept:
+    if isinstance(renewer, InPlace) and renewer.kept:
         fix = "add --in-place or set `docker.version` to upgrade them"
-        run.say(f"{', '.join(way.kept)}: these engines were there before bootstrap and stay as they are; {fix}")
+        run.say(f"{', '.join(renewer.kept)}: these engines were there before bootstrap and stay as they are; {fix}")
 
 
 def renew_outdated(
-    run: Run, session: Session, progress: Progress, pool: str | None, way: Renewer
+    run: Run, session: Session, progress: Progress, pool: str | None, renewer: Renewer
 ) -> tuple[list[Step], Sequence[Instance]]:
     """Show the steps, ask for confirmation, and renew the machines. Returns the steps and the machines before them."""
-    steps, before = plan_roll(session, pool, way), session.instances()
-    name_kept_engines(run, way)
+    steps, before = plan_roll(session, pool, renewer), session.instances()
+    name_kept_engines(run, renewer)
     if not steps:
         return steps, before
-    run.say("\n".join([describe(steps), *_consequences(session, steps, way)]), level="info" if run.yes else "question")
-    if way is NEW_MACHINES:
+    run.say(
+        "\n".join([describe(steps), *_consequences(session, steps, renewer)]), level="info" if run.yes else "question"
+    )
+    if renewer is NEW_MACHINES:
         run.confirm("replace these machines? Their disks are deleted", kept="no machine was replaced")
     else:
         run.confirm(
             "upgrade these machines? Containers outside the swarm stop meanwhile", kept="no engine was upgraded"
         )
     with progress:
-        progress.follow(roll(session, pool, parallel=run.parallel, way=way), finish=True)
+        progress.follow(roll(session, pool, parallel=run.parallel, renewer=renewer), finish=True)
         progress.follow(spread_after(session, "`roll`", pools={member.pool for step in steps for member in step}))
     return steps, before
 
 
-def _consequences(session: Session, steps: Sequence[Step], way: Renewer) -> list[str]:
+def _consequences(session: Session, steps: Sequence[Step], renewer: Renewer) -> list[str]:
     """What happens to the data on the machines of the steps, and which services are interrupted."""
     names = {member.name for step in steps for member in step}
     nodes = [node for node in session.nodes() if node["hostname"] in names] if names else []
-    volumes = session.describe_volumes(nodes, Fate.DELETED if way is NEW_MACHINES else Fate.STAYS)
+    volumes = session.describe_volumes(nodes, Fate.DELETED if renewer is NEW_MACHINES else Fate.STAYS)
     absences = [describe_absence(session, step) for step in steps]
-    if way is not NEW_MACHINES:
+    if renewer is not NEW_MACHINES:
         absences = [Absence(absence.nodes) for absence in absences]
     return [*volumes, *list_interruptions(session, absences)]
 
 
 def document(
-    session: Session, steps: Sequence[Step], replaced: Sequence[dict[str, Any]], way: Renewer
+    session: Session, steps: Sequence[Step], replaced: Sequence[dict[str, Any]], renewer: Renewer
 ) -> dict[str, Any]:
     names = [[{"name": member.name, "why": member.why} for member in step] for step in steps]
-    upgraded = way.upgraded if isinstance(way, InPlace) else []
+    upgraded = renewer.upgraded if isinstance(renewer, InPlace) else []
     return {"cluster": session.cluster.name, "steps": names, "replaced": list(replaced), "upgraded": upgraded}
 
 

@@ -52,14 +52,14 @@ def up(run: Run, file: Path, foreign: str | None, *, wait: bool, roll: bool = Fa
         if roll:
             from bootstrap.cli.commands import roll as rolling  # noqa: PLC0415 - not always needed
 
-            way = rolling.choose_way(session.cluster)
+            renewer = rolling.choose_renewer(session.cluster)
             if session.control() is not None:
-                rolling.complete_upgrades(run, session, progress, way)
+                rolling.complete_upgrades(run, session, progress, renewer)
         plan = make_plan(session)
         confirm_plan(run, plan)
         applied = apply_stages(run, session, plan, progress, wait=wait)
         if roll:
-            rolling.renew_outdated(run, session, progress, None, way)
+            rolling.renew_outdated(run, session, progress, None, renewer)
         status = wait_until_healthy(run, session, progress, wait=wait)
         if wait and list_new_stacks(applied):
             with progress:

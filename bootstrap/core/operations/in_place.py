@@ -104,7 +104,7 @@ class InPlace:
         self.kept: list[str] = []  # hosts whose engines stay, because bootstrap did not install them
 
     def find(self, session: Session, pool: str | None) -> list[OutdatedMember]:
-        """See Way. Every host is asked once in a run, because it updates the indexes of its package sources."""
+        """See Renewer. Every host is asked once in a run, because it updates the indexes of its package sources."""
         nodes = {node["instance"]: node for node in session.nodes()}
         # `up` removes the machines of pools that the inventory lacks.
         pools = {group.name for group in session.cluster.groups if pool in {None, group.name}}

@@ -130,12 +130,12 @@ class NewMachines:
 NEW_MACHINES = NewMachines()
 
 
-def plan_roll(session: Session, pool: str | None, way: Renewer = NEW_MACHINES) -> list[Step]:
+def plan_roll(session: Session, pool: str | None, renewer: Renewer = NEW_MACHINES) -> list[Step]:
     """The steps that `roll` would take now, for all pools or only one."""
-    left = way.find(session, pool)
+    left = renewer.find(session, pool)
     if not left:
         return []
-    way.check(session, left, pool)
+    renewer.check(session, left, pool)
     return all_steps(left, _batches(session))
 
 
@@ -163,34 +163,34 @@ def find_outdated(session: Session, pool: str | None) -> list[OutdatedMember]:
     return [OutdatedMember(nodes.get(machine.id), machine, why=why[machine.hostname]) for machine in machines]
 
 
-def roll(session: Session, pool: str | None, *, parallel: int, way: Renewer = NEW_MACHINES) -> Iterator[Event]:
+def roll(session: Session, pool: str | None, *, parallel: int, renewer: Renewer = NEW_MACHINES) -> Iterator[Event]:
     """Renew the outdated machines of all pools or one. Stops at the first failure; another run continues.
 
     Before each step, the cluster must be healthy, except for outdated machines that do not work.
     """
-    session = replace(session, again=f"{way.command} --pool {pool}" if pool else way.command)
+    session = replace(session, again=f"{renewer.command} --pool {pool}" if pool else renewer.command)
     seen, replaced = set[str](), set[str]()  # instance IDs of outdated machines, and the pools with replaced ones
     postponed = set[str]()  # managers that were elected as the leader before their turn was over, each at most once
     first, healthy, suspects = True, False, frozenset[str]()
-    while left := _left(session, pool, way, seen, replaced):
+    while left := _left(session, pool, renewer, seen, replaced):
         seen |= {member.instance.id for member in left if member.instance}
         broken = frozenset(member.name for member in left if not member.works)
         if not broken <= suspects or not (healthy or broken):
             healthy, suspects = (yield from _wait_healthy(session, broken=bool(broken))), broken
             continue  # the leader may be another one now, or another machine may have failed
-        way.check(session, left, pool)  # the first new machine shows which engine its image contains
+        renewer.check(session, left, pool)  # the first new machine shows which engine its image contains
         step = next_step(left, _batches(session), first=first)
         reach("roll.step")
-        yield Note(f"{way.doing} {', '.join(map(str, step))}; {len(left) - len(step)} left after that")
+        yield Note(f"{renewer.doing} {', '.join(map(str, step))}; {len(left) - len(step)} left after that")
         more_managers = any(member.manager for member in left if member not in step)
         stays = step[0].name not in postponed and step[0].manager and more_managers
-        done = yield from way.renew(session, step, parallel, leader_stays=stays)
+        done = yield from renewer.renew(session, step, parallel, leader_stays=stays)
         postponed |= {member.name for member in step if member not in done}
         for member in done:
             with session.noted("roll", member.name):
                 pass  # the trail names each machine that was renewed
         reach("roll.replaced")
-        if isinstance(way, NewMachines):  # a machine that an autoscaler adds meanwhile is upgraded like all others
+        if isinstance(renewer, NewMachines):  # a machine that an autoscaler adds meanwhile is upgraded like all others
             replaced |= {member.pool for member in done}
             seen -= {member.instance.id for member in done if member.instance}  # its successor can have the same ID
         first, healthy, suspects = False, False, frozenset()
@@ -248,12 +248,14 @@ def _pair(steps: Sequence[Sequence[Instance]], new: Sequence[Instance]) -> Itera
                 yield old, successor
 
 
-def _left(session: Session, pool: str | None, way: Renewer, seen: set[str], replaced: set[str]) -> list[OutdatedMember]:
+def _left(
+    session: Session, pool: str | None, renewer: Renewer, seen: set[str], replaced: set[str]
+) -> list[OutdatedMember]:
     """The machines that are still outdated. BootstrapError if one was created after others of its pool were replaced.
 
     Before that, a cloud's group can create machines from its old template.
     """
-    outdated = way.find(session, pool)
+    outdated = renewer.find(session, pool)
     unseen = (member for member in outdated if member.instance and member.instance.id not in seen)
     if again := [member for member in unseen if member.pool in replaced]:
         raise BootstrapError(
