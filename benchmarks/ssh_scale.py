@@ -37,12 +37,12 @@ class Hosts:
         self.states: dict[str, str] = {}
         self.status: dict[str, Any] = {}
 
-    def runner(self, way: SshTarget) -> Answers:
+    def runner(self, target: SshTarget) -> Answers:
         """Return a runner for one host."""
-        return Answers(self._answer, way)
+        return Answers(self._answer, target)
 
-    def _answer(self, way: SshTarget, argv: Sequence[str], _: str) -> Result:
-        return Result(0, json.dumps(self.status) if "status" in argv else self.states[way.address])
+    def _answer(self, target: SshTarget, argv: Sequence[str], _: str) -> Result:
+        return Result(0, json.dumps(self.status) if "status" in argv else self.states[target.address])
 
 
 def address(number: int) -> str:

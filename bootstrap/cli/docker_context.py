@@ -155,7 +155,7 @@ def _translate_errors() -> Iterator[None]:
 
 
 @_translate_errors()
-def write_ssh_entries(cluster: str, ways: Mapping[str, SshTarget], docker: str) -> bool:
+def write_ssh_entries(cluster: str, targets: Mapping[str, SshTarget], docker: str) -> bool:
     """Let `ssh HOSTNAME` reach these machines and verify their host keys. Returns whether a file changed.
 
     `docker` is the folder of docker's configuration. Folders of earlier calls are kept.
@@ -163,8 +163,8 @@ def write_ssh_entries(cluster: str, ways: Mapping[str, SshTarget], docker: str) 
     ours = ssh_folder(cluster)
     for place in (ours.parent.parent, ours.parent, ours):
         place.mkdir(mode=0o700, exist_ok=True)
-    known = "".join(render_known_hosts(name, way) for name, way in ways.items())
-    hosts = "".join(render_ssh_config(name, way, ours / "known_hosts") for name, way in ways.items())
+    known = "".join(render_known_hosts(name, target) for name, target in targets.items())
+    hosts = "".join(render_ssh_config(name, target, ours / "known_hosts") for name, target in targets.items())
     places = "".join(f"{FOLDER_PREFIX}{place}\n" for place in sorted({*docker_folders(cluster), docker}))
     changed = [
         _replace_text(ours / "known_hosts", known),

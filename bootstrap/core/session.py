@@ -324,9 +324,9 @@ class Session:
     def runner(self, instance: Instance) -> Runner:
         return self.provider.runner(instance)
 
-    def way(self, instance: Instance) -> SshTarget:
+    def ssh_target(self, instance: Instance) -> SshTarget:
         """How the user's `ssh` reaches one machine."""
-        return self.provider.way(instance)
+        return self.provider.ssh_target(instance)
 
     def shell(self, instance: Instance, argv: Sequence[str], terminal: Terminal) -> int:
         """Open a shell or run a command in the user's terminal; returns its exit code."""

@@ -253,7 +253,7 @@ class Provider(Protocol):
     def runner(self, instance: Instance) -> Runner:
         """A runner that executes commands on that machine."""
 
-    def way(self, instance: Instance) -> SshTarget:
+    def ssh_target(self, instance: Instance) -> SshTarget:
         """How docker's client connects to that machine over SSH."""
 
     def shell(self, instance: Instance, argv: Sequence[str], terminal: Terminal) -> int:

@@ -40,7 +40,7 @@ class Access(Protocol):
     def patience(self) -> float: ...
 
     def runner(self, instance: Instance) -> Runner: ...
-    def way(self, instance: Instance) -> SshTarget: ...
+    def ssh_target(self, instance: Instance) -> SshTarget: ...
     def shell(self, instance: Instance, argv: Sequence[str], terminal: Terminal) -> int: ...
 
 
@@ -54,22 +54,22 @@ class SshConnections(ABC, Generic[Context]):
     cluster: Cluster
     context: Callable[[], Context]  # called each time it is needed
     connections: Connections = field(default_factory=Connections)
-    ways: dict[str, SshTarget] = field(default_factory=dict)  # by instance
+    ssh_targets: dict[str, SshTarget] = field(default_factory=dict)  # by instance
 
     @abstractmethod
-    def way(self, instance: Instance) -> SshTarget:
+    def ssh_target(self, instance: Instance) -> SshTarget:
         """The SSH connection to that machine, opened if necessary. BootstrapError if that fails."""
 
     def runner(self, instance: Instance) -> Runner:
         """Connects when the first command runs."""
-        return SshRunner(self.connections, lambda: self.way(instance))
+        return SshRunner(self.connections, lambda: self.ssh_target(instance))
 
     def shell(self, instance: Instance, argv: Sequence[str], terminal: Terminal) -> int:
-        return openssh.run_on_terminal(instance.hostname, self.way(instance), argv, terminal)
+        return openssh.run_on_terminal(instance.hostname, self.ssh_target(instance), argv, terminal)
 
-    def _open_way(self, instance: str) -> SshTarget | None:
+    def _connected_target(self, instance: str) -> SshTarget | None:
         """The open connection to that instance, if there is one."""
-        known = self.ways.get(instance)
+        known = self.ssh_targets.get(instance)
         return known if known is not None and self.connections.alive(known) else None
 
 
@@ -177,9 +177,9 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
     def runner(self, instance: Instance) -> Runner:
         return self._access.runner(instance)
 
-    def way(self, instance: Instance) -> SshTarget:
+    def ssh_target(self, instance: Instance) -> SshTarget:
         """The SSH connection. BootstrapError if the inventory's `access` has none."""
-        return self._access.way(instance)
+        return self._access.ssh_target(instance)
 
     def shell(self, instance: Instance, argv: Sequence[str], terminal: Terminal) -> int:
         return self._access.shell(instance, argv, terminal)

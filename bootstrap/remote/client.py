@@ -45,12 +45,12 @@ class SessionRefusedError(paramiko.SSHException):  # type: ignore[misc]
 class Connection:
     """A connection to one machine. It opens a spare channel for the next command, which saves a round trip."""
 
-    def __init__(self, way: SshTarget, through: Connection | socket.socket, learn: AcceptNewKey | None) -> None:
-        self._way, self._through = way, through
-        self._policy = HostKeyPolicy(way, learn)
+    def __init__(self, target: SshTarget, through: Connection | socket.socket, learn: AcceptNewKey | None) -> None:
+        self._target, self._through = target, through
+        self._policy = HostKeyPolicy(target, learn)
         self._lock = threading.Lock()
         self._spare: tuple[float, Future[paramiko.Channel]] | None = None  # with the time of its request
-        self.fabric = _configure_fabric(way, through, self._policy)
+        self.fabric = _configure_fabric(target, through, self._policy)
 
     @property
     def is_connected(self) -> bool:
@@ -98,13 +98,13 @@ class Connection:
 
     def open_session(self, password: Secret | None) -> Session:
         """Return a session for one command. If this fails, the connection is closed, unless only the channel was refused."""
-        with translate_errors(self._way):
+        with translate_errors(self._target):
             try:
                 channel = self._wait_for_channel()
             except SessionRefusedError as error:
                 what = "the host allows no more sessions on one ssh connection"
                 fix = "set `MaxSessions 10` in its /etc/ssh/sshd_config, or remove the setting, and reload sshd"
-                raise BootstrapError(what, where=str(self._way), fix=fix, code="ssh_refused") from error
+                raise BootstrapError(what, where=str(self._target), fix=fix, code="ssh_refused") from error
             except Exception:
                 self.close()
                 raise
@@ -148,33 +148,37 @@ class Connection:
 
 
 def open_connection(
-    way: SshTarget, through: Connection | socket.socket | OSError | None, learn: AcceptNewKey | None
+    target: SshTarget, through: Connection | socket.socket | OSError | None, learn: AcceptNewKey | None
 ) -> Connection:
     """Connect through a jump host, a socket, or else the ProxyCommand. `through` is the error of a failed socket."""
-    with translate_errors(way):
+    with translate_errors(target):
         if isinstance(through, OSError):
             raise through
         if isinstance(through, Connection) and not through.fabric.is_connected:  # fabric would log in again by itself
             raise paramiko.SSHException("the connection to the jump host was lost")
-        connection = Connection(way, through or ProxySocket(way.proxy), learn)
+        connection = Connection(target, through or ProxySocket(target.proxy), learn)
         connection.open()
         return connection
 
 
-def _configure_fabric(way: SshTarget, through: Connection | socket.socket, policy: HostKeyPolicy) -> fabric.Connection:
+def _configure_fabric(
+    target: SshTarget, through: Connection | socket.socket, policy: HostKeyPolicy
+) -> fabric.Connection:
     for name in (QUIET_LOGGER, "invoke"):
         logging.getLogger(name).setLevel(logging.CRITICAL + 1)
     jump = through.fabric if isinstance(through, Connection) else None
     options = {
         "sock": None if jump else through,
-        "transport_factory": partial(create_transport, way),
-        "auth_strategy": Login(way),
+        "transport_factory": partial(create_transport, target),
+        "auth_strategy": Login(target),
         "timeout": HANDSHAKE_TIMEOUT,
         "banner_timeout": STEP_TIMEOUT,
         "channel_timeout": STEP_TIMEOUT,
     }
-    connection = fabric.Connection("host", way.user, way.port, _empty_config(), gateway=jump, connect_kwargs=options)
-    connection.host = way.address  # the constructor would split it at `@` and `:`
+    connection = fabric.Connection(
+        "host", target.user, target.port, _empty_config(), gateway=jump, connect_kwargs=options
+    )
+    connection.host = target.address  # the constructor would split it at `@` and `:`
     connection.client.set_missing_host_key_policy(policy)  # fabric's own policy accepts every key
     connection.client.set_log_channel(QUIET_LOGGER)
     return connection
@@ -245,22 +249,22 @@ class ProxySocket(socket.socket):
 
 
 @contextmanager
-def translate_errors(way: SshTarget) -> Iterator[None]:
+def translate_errors(target: SshTarget) -> Iterator[None]:
     """Raise errors of the connection as BootstrapError with cause and fix."""
     try:
         yield
     except HostKeyError as error:
-        what, fix, code = _describe_host_key_error(error, way)
-        raise BootstrapError(what, where=str(way), fix=fix, code=code) from error
+        what, fix, code = _describe_host_key_error(error, target)
+        raise BootstrapError(what, where=str(target), fix=fix, code=code) from error
     except paramiko.AuthenticationException as error:
-        what, fix, code = _describe_refused_login(error, way)
-        raise BootstrapError(what, where=str(way), fix=fix, code=code) from error
+        what, fix, code = _describe_refused_login(error, target)
+        raise BootstrapError(what, where=str(target), fix=fix, code=code) from error
     except (*CONNECTION_ERRORS, ValueError, RuntimeError, ProxyError) as error:
-        what, fix, code = _describe_connection_error(error, way)
-        raise BootstrapError(what, where=str(way), fix=fix, code=code) from error
+        what, fix, code = _describe_connection_error(error, target)
+        raise BootstrapError(what, where=str(target), fix=fix, code=code) from error
 
 
-def _describe_host_key_error(error: HostKeyError, way: SshTarget) -> Message:
+def _describe_host_key_error(error: HostKeyError, target: SshTarget) -> Message:
     if not error.known:
         fix = (
             "compare it with the output of `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, "
@@ -269,12 +273,12 @@ def _describe_host_key_error(error: HostKeyError, way: SshTarget) -> Message:
         return f"the host key is not known: {error}", fix, "host_key"
     fix = (
         "find out why before you continue: the connection may be intercepted. If the host was reinstalled, "
-        f"remove the old key with `ssh-keygen -R '{way.known_as}'`, or correct its `host_key` in the inventory"
+        f"remove the old key with `ssh-keygen -R '{target.known_as}'`, or correct its `host_key` in the inventory"
     )
     return f"the host key does not match the known one: {error}", fix, "host_key"
 
 
-def _describe_refused_login(error: paramiko.AuthenticationException, way: SshTarget) -> Message:
+def _describe_refused_login(error: paramiko.AuthenticationException, target: SshTarget) -> Message:
     if isinstance(error, TooManyKeysError):
         fix = (
             "select the right key with `ssh.key` in the inventory, "
@@ -283,22 +287,22 @@ def _describe_refused_login(error: paramiko.AuthenticationException, way: SshTar
         return f"{CLOSED_DURING_LOGIN}: {error}", fix, "ssh_refused"
     if isinstance(error, paramiko.PasswordRequiredException):
         return "the ssh key has a passphrase", "add the key to your ssh agent with `ssh-add`", "ssh_refused"
-    if way.key:
-        fix = f"install the key on the host with `ssh-copy-id -i {way.key}`"
-        return f"the host does not accept the ssh key {way.key}", fix, "ssh_refused"
+    if target.key:
+        fix = f"install the key on the host with `ssh-copy-id -i {target.key}`"
+        return f"the host does not accept the ssh key {target.key}", fix, "ssh_refused"
     fix = "install one of your keys on the host with `ssh-copy-id`; `ssh-add -l` lists the keys of your ssh agent"
     return "the host accepts none of your ssh keys", fix, "ssh_refused"
 
 
-def _describe_connection_error(error: Exception, way: SshTarget) -> Message:
+def _describe_connection_error(error: Exception, target: SshTarget) -> Message:
     reason = getattr(error, "strerror", None) or str(getattr(error, "text", error)) or type(error).__name__
     if isinstance(error, ProxyError):
-        fix = f"make sure that `{way.proxy}` works"
+        fix = f"make sure that `{target.proxy}` works"
         return f"cannot connect over ssh: the ProxyCommand failed: {reason}", fix, "unreachable"
     if isinstance(error, socket.gaierror):
         fix = "correct the host's `address` in the inventory, or check DNS and ~/.ssh/config"
         return f"cannot resolve the host name: {reason}", fix, "unreachable"
-    fix = f"make sure that the host is running and that port {way.port} is open for this machine"
+    fix = f"make sure that the host is running and that port {target.port} is open for this machine"
     if "banner" in reason:
         fix += "; after failed logins, sshd can refuse connections for a minute"
     return f"cannot connect over ssh: {reason}", fix, "unreachable"

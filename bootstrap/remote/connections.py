@@ -38,61 +38,61 @@ class Connections:
         self._open: dict[SshTarget, Connection] = {}
         weakref.finalize(self, _close, self._open)
 
-    def alive(self, way: SshTarget) -> bool:
+    def alive(self, target: SshTarget) -> bool:
         """Return whether a connection is open, without sending anything."""
-        connection = self._open.get(way)
+        connection = self._open.get(target)
         return connection is not None and connection.is_connected
 
-    def connect(self, way: SshTarget) -> Connection:
+    def connect(self, target: SshTarget) -> Connection:
         """Return the open connection to a machine, or open one. BootstrapError says why this is not possible.
 
         Threads that ask for the same machine at the same time share one attempt and its error.
         """
         with self._lock:
-            if self.alive(way):
-                return self._open[way]
-            ours = way not in self._attempts
-            attempt = self._attempts.setdefault(way, Future())
+            if self.alive(target):
+                return self._open[target]
+            ours = target not in self._attempts
+            attempt = self._attempts.setdefault(target, Future())
         if ours:
             try:
-                attempt.set_result(self._connect(way))
+                attempt.set_result(self._connect(target))
             except BaseException as error:  # noqa: BLE001 - `result` raises it in every thread
                 attempt.set_exception(error)
             with self._lock:
-                del self._attempts[way]
+                del self._attempts[target]
         return attempt.result()
 
-    def _connect(self, way: SshTarget) -> Connection:
-        gateway = self.connect(way.jump) if way.jump else None
-        sock = None if way.jump or way.proxy else _open_socket(way)
+    def _connect(self, target: SshTarget) -> Connection:
+        gateway = self.connect(target.jump) if target.jump else None
+        sock = None if target.jump or target.proxy else _open_socket(target)
         os.environ.pop("INVOKE_DEBUG", None)  # else the import makes all libraries log their requests
         # The machine starts its sshd process while this imports fabric, which is slow.
         from bootstrap.remote.client import open_connection  # noqa: PLC0415
 
-        if lost := self._open.pop(way, None):
+        if lost := self._open.pop(target, None):
             lost.close()
-        self._open[way] = open_connection(way, gateway or sock, self._learn)
-        return self._open[way]
+        self._open[target] = open_connection(target, gateway or sock, self._learn)
+        return self._open[target]
 
-    def verified(self, way: SshTarget) -> SshTarget:
+    def verified(self, target: SshTarget) -> SshTarget:
         """Return the way with the verified host key of each machine on it, for use with any other ssh client."""
-        key = self.connect(way).host_key
-        return replace(way, host_key=key, jump=self.verified(way.jump) if way.jump else None)
+        key = self.connect(target).host_key
+        return replace(target, host_key=key, jump=self.verified(target.jump) if target.jump else None)
 
-    def command_slot(self, way: SshTarget) -> AbstractContextManager[object]:
+    def command_slot(self, target: SshTarget) -> AbstractContextManager[object]:
         """Return a semaphore to hold while a command runs on the machine; it limits the number of parallel commands."""
         with self._lock:
-            return self._slots.setdefault(way, threading.Semaphore(MAX_PARALLEL_COMMANDS))
+            return self._slots.setdefault(target, threading.Semaphore(MAX_PARALLEL_COMMANDS))
 
-    def open_session(self, way: SshTarget, password: Secret | None) -> Session:
+    def open_session(self, target: SshTarget, password: Secret | None) -> Session:
         """Return a session for one command, with the password for sudo. Raises BootstrapError like `connect`."""
-        return self.connect(way).open_session(password)
+        return self.connect(target).open_session(password)
 
 
-def _open_socket(way: SshTarget) -> socket.socket | OSError:
+def _open_socket(target: SshTarget) -> socket.socket | OSError:
     """Connect without ssh. An error is returned, because it is described together with those of ssh."""
     try:
-        sock = socket.create_connection((way.address, way.port), timeout=CONNECT_TIMEOUT)
+        sock = socket.create_connection((target.address, target.port), timeout=CONNECT_TIMEOUT)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # else small packets wait for the previous answer
     except OSError as error:
         return error

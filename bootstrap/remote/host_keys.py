@@ -26,50 +26,50 @@ CERTIFICATE_SUFFIX = "-cert-v01@openssh.com"
 class HostKeyError(Exception):
     """The host key is not accepted. `known` is true if the machine has other known keys."""
 
-    def __init__(self, way: SshTarget, key: Any, why: str = "") -> None:
+    def __init__(self, target: SshTarget, key: Any, why: str = "") -> None:
         super().__init__(f"{key.get_name()} {key.fingerprint}" + (f" ({why})" if why else ""))
-        self.known = bool(_accepted(way))
+        self.known = bool(_accepted(target))
 
 
 class HostKeyPolicy(paramiko.MissingHostKeyPolicy):  # type: ignore[misc] # it has no types
     """Verifies the key before the login. paramiko asks it about every key, because it is given no known keys."""
 
-    def __init__(self, way: SshTarget, learn: AcceptNewKey | None) -> None:
+    def __init__(self, target: SshTarget, learn: AcceptNewKey | None) -> None:
         self.key = ""  # what the machine has presented, as `TYPE BASE64`
-        self._way, self._learn = way, learn
+        self._target, self._learn = target, learn
 
     def missing_host_key(self, _client: paramiko.SSHClient, _hostname: str, key: paramiko.PKey) -> None:
         """Raise HostKeyError unless the key is accepted."""
         self.key = format_key(key)
-        verify(self._way, key, self._learn)
+        verify(self._target, key, self._learn)
 
 
-def create_transport(way: SshTarget, sock: Any, **options: Any) -> paramiko.Transport:
+def create_transport(target: SshTarget, sock: Any, **options: Any) -> paramiko.Transport:
     """Return a transport that prefers the types of host keys that can be verified."""
     transport = paramiko.Transport(sock, **options)
     security = transport.get_security_options()
-    known = {line.split()[0] for line in _accepted(way)}
+    known = {line.split()[0] for line in _accepted(target)}
     plain = sorted(security.key_types, key=lambda kind: ("ssh-rsa" if "rsa" in kind else kind) not in known)
-    certified = [kind + CERTIFICATE_SUFFIX for kind in security.key_types] if authorities_of(way) else []
+    certified = [kind + CERTIFICATE_SUFFIX for kind in security.key_types] if authorities_of(target) else []
     security.key_types = [*certified, *plain]  # paramiko offers each with the suffix too; servers skip unknown names
     return transport
 
 
-def verify(way: SshTarget, key: paramiko.PKey, learn: AcceptNewKey | None) -> None:
-    """Raise HostKeyError unless `way.host_key` accepts the machine's key. `learn` may accept the key of a new machine."""
-    line, lines = format_key(key), _accepted(way)
+def verify(target: SshTarget, key: paramiko.PKey, learn: AcceptNewKey | None) -> None:
+    """Raise HostKeyError unless `target.host_key` accepts the machine's key. `learn` may accept the key of a new machine."""
+    line, lines = format_key(key), _accepted(target)
     if f"{REVOKED} {line}" in lines:
-        raise HostKeyError(way, key, "it was revoked")
+        raise HostKeyError(target, key, "it was revoked")
     if {line, f"{WITHOUT_PORT} {line}", key.fingerprint} & set(lines):
         return
-    if authorities := authorities_of(way):
+    if authorities := authorities_of(target):
         certificate = key.public_blob.key_blob if key.public_blob else key.asbytes()
-        if why := find_certificate_error(certificate, way.alias or way.address, authorities):
-            raise HostKeyError(way, key, why)
+        if why := find_certificate_error(certificate, target.alias or target.address, authorities):
+            raise HostKeyError(target, key, why)
         return
     expected = any(not line.startswith((REVOKED, WITHOUT_PORT)) for line in lines)
-    if expected or learn is None or not learn(way, line):
-        raise HostKeyError(way, key)
+    if expected or learn is None or not learn(target, line):
+        raise HostKeyError(target, key)
 
 
 def format_key(key: Any) -> str:
@@ -77,16 +77,16 @@ def format_key(key: Any) -> str:
     return f"{key.get_name()} {key.get_base64()}"
 
 
-def authorities_of(way: SshTarget) -> list[str]:
+def authorities_of(target: SshTarget) -> list[str]:
     """Return the keys that may sign the machine's certificate, each as `TYPE BASE64`."""
-    lines = _accepted(way)
+    lines = _accepted(target)
     keys = [line.removeprefix(f"{AUTHORITY} ") for line in lines if line.startswith(AUTHORITY)]
     return [key for key in keys if f"{REVOKED} {key}" not in lines]
 
 
-def _accepted(way: SshTarget) -> list[str]:
-    """Return the lines of `way.host_key` without comments."""
-    every = (line.split() for line in way.host_key.splitlines())
+def _accepted(target: SshTarget) -> list[str]:
+    """Return the lines of `target.host_key` without comments."""
+    every = (line.split() for line in target.host_key.splitlines())
     return [
         " ".join(words[: 3 if words[0].startswith("@") else 2]).rstrip("=" if words[0].startswith("SHA256:") else "")
         for words in every

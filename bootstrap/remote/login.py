@@ -26,21 +26,21 @@ class TooManyKeysError(paramiko.AuthenticationException):  # type: ignore[misc] 
 class Login(paramiko.AuthStrategy):  # type: ignore[misc] # it has no types
     """The login to one machine."""
 
-    def __init__(self, way: SshTarget) -> None:
+    def __init__(self, target: SshTarget) -> None:
         super().__init__(ssh_config=None)
-        self._way = way
+        self._target = target
 
     def authenticate(self, transport: paramiko.Transport) -> None:
         """Try one key after the other. Raises paramiko's AuthenticationException if the machine accepts none."""
         needs_passphrase = False
-        with closing(_KeySource(self._way)) as source:
+        with closing(_KeySource(self._target)) as source:
             for key in source.offered():
                 if isinstance(key, Path):
                     needs_passphrase = True
-                elif _try_key(transport, self._way.user, key):
+                elif _try_key(transport, self._target.user, key):
                     return
         with suppress(paramiko.AuthenticationException):
-            transport.auth_none(self._way.user)  # some servers identify the user by the network, such as Tailscale's
+            transport.auth_none(self._target.user)  # some servers identify the user by the network, such as Tailscale's
             return
         if needs_passphrase:
             raise paramiko.PasswordRequiredException("a key has a passphrase")
@@ -63,10 +63,10 @@ def _try_key(transport: paramiko.Transport, user: str, key: paramiko.PKey) -> bo
 class _KeySource:
     """The keys to try on one machine."""
 
-    def __init__(self, way: SshTarget) -> None:
-        self._way, self._keys = way, way.keys or LoginKeys()
-        defaults = () if way.key else tuple(Path("~/.ssh").expanduser() / name for name in DEFAULT_KEY_FILES)
-        self._files = ((way.key,) if way.key else ()) + (self._keys.files or defaults)
+    def __init__(self, target: SshTarget) -> None:
+        self._target, self._keys = target, target.keys or LoginKeys()
+        defaults = () if target.key else tuple(Path("~/.ssh").expanduser() / name for name in DEFAULT_KEY_FILES)
+        self._files = ((target.key,) if target.key else ()) + (self._keys.files or defaults)
         self._agent: AgentAtSocket | None = None
         path = os.environ.get("SSH_AUTH_SOCK", "") if self._keys.agent in {"", "SSH_AUTH_SOCK"} else self._keys.agent
         if path and path != "none":
@@ -88,7 +88,7 @@ class _KeySource:
         wanted += [blob for path in self._keys.certificates if (blob := _read_blob(path))]
         named = [key for blob in wanted for key in held if key.blob == blob]
         others = [] if self._keys.only else [key for key in held if key not in named]
-        last = others if self._way.key else []  # a key that the inventory names comes before those of the agent
+        last = others if self._target.key else []  # a key that the inventory names comes before those of the agent
         yield from named
         yield from () if last else others
         for path in files:

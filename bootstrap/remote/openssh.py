@@ -43,69 +43,69 @@ IRRELEVANT_LINE = re.compile(
 INCLUDE_LINE = re.compile(r"\s*include(?:\s*=\s*|\s+)(.+)", re.IGNORECASE)
 
 
-def render_ssh_config(name: str, way: SshTarget, known_hosts: Path) -> str:
+def render_ssh_config(name: str, target: SshTarget, known_hosts: Path) -> str:
     """Return the ssh_config with which `ssh NAME` reaches the machine. Its jump host is named `NAME-jump`."""
     options = {
-        "HostName": way.address,
-        "Port": str(way.port),
-        "User": way.user,
+        "HostName": target.address,
+        "Port": str(target.port),
+        "User": target.user,
         "HostKeyAlias": name,  # a machine keeps its key when its address changes
         "UserKnownHostsFile": f'"{known_hosts}"',
         "GlobalKnownHostsFile": "/dev/null",
         "StrictHostKeyChecking": "yes",
         "LogLevel": "ERROR",
     }
-    if way.jump is not None:
+    if target.jump is not None:
         options["ProxyJump"] = _jump(name)
-    elif way.proxy:
-        options["ProxyCommand"] = way.proxy.replace("%", "%%")
-    lines = [f"  {key} {value}\n" for key, value in [*options.items(), *_keys(way)]]
+    elif target.proxy:
+        options["ProxyCommand"] = target.proxy.replace("%", "%%")
+    lines = [f"  {key} {value}\n" for key, value in [*options.items(), *_keys(target)]]
     own = f"\nHost {name}\n{''.join(lines)}"
-    return own + (render_ssh_config(_jump(name), way.jump, known_hosts) if way.jump else "")
+    return own + (render_ssh_config(_jump(name), target.jump, known_hosts) if target.jump else "")
 
 
-def _keys(way: SshTarget) -> Iterator[tuple[str, str]]:
+def _keys(target: SshTarget) -> Iterator[tuple[str, str]]:
     """Yield the options that select keys; without them, `ssh` uses its defaults."""
-    keys = way.keys or LoginKeys()
-    for path in (*((way.key,) if way.key else ()), *keys.files):
+    keys = target.keys or LoginKeys()
+    for path in (*((target.key,) if target.key else ()), *keys.files):
         yield "IdentityFile", f'"{path}"'.replace("%", "%%")
     for path in keys.certificates:
         yield "CertificateFile", f'"{path}"'.replace("%", "%%")
-    if way.key or keys.only:
+    if target.key or keys.only:
         yield "IdentitiesOnly", "yes"
     if keys.agent:
         yield "IdentityAgent", f'"{keys.agent}"'.replace("%", "%%")
 
 
-def render_known_hosts(name: str, way: SshTarget) -> str:
+def render_known_hosts(name: str, target: SshTarget) -> str:
     """Return the known_hosts lines that belong to `render_ssh_config`."""
-    own = "".join(f"{name} {key}\n" for key in way.host_key.splitlines())
-    return own + (render_known_hosts(_jump(name), way.jump) if way.jump else "")
+    own = "".join(f"{name} {key}\n" for key in target.host_key.splitlines())
+    return own + (render_known_hosts(_jump(name), target.jump) if target.jump else "")
 
 
 def run_on_terminal(
-    name: str, way: SshTarget, argv: Sequence[str], terminal: Terminal = Terminal.NONE, *, asks: bool = False
+    name: str, target: SshTarget, argv: Sequence[str], terminal: Terminal = Terminal.NONE, *, asks: bool = False
 ) -> int:
     """Run `argv` as root, or a login shell if it is empty, on this terminal, and return the exit code.
 
     `asks` lets sudo ask for a password on this terminal.
     """
-    sudo = () if way.user == "root" else (*(("sudo", "-H", "--") if asks else SUDO), *_WITH_LOCAL_PATH)
+    sudo = () if target.user == "root" else (*(("sudo", "-H", "--") if asks else SUDO), *_WITH_LOCAL_PATH)
     command = [*(["-t"] if asks or terminal is not Terminal.NONE else []), shlex.join([*sudo, *argv])] if argv else []
     with tempfile.TemporaryDirectory(prefix="bootstrap-ssh-") as folder:
         config, known_hosts = Path(folder) / "config", Path(folder) / "known_hosts"
         (Path(folder) / "user").mkdir()
         config.write_text(
-            render_ssh_config(name, _configure_proxies(way, Path(folder) / "user"), known_hosts), encoding="utf-8"
+            render_ssh_config(name, _configure_proxies(target, Path(folder) / "user"), known_hosts), encoding="utf-8"
         )
-        known_hosts.write_text(render_known_hosts(name, way), encoding="utf-8")
+        known_hosts.write_text(render_known_hosts(name, target), encoding="utf-8")
         return run_attached(["ssh", "-F", str(config), *command[:-1], name, *command[-1:]])
 
 
-def _configure_proxies(way: SshTarget, folder: Path) -> SshTarget:
+def _configure_proxies(target: SshTarget, folder: Path) -> SshTarget:
     """Make each ProxyCommand that starts `ssh` use the user's configuration."""
-    jump = _configure_proxies(way.jump, folder) if way.jump else None
-    return replace(way, proxy=add_user_config(way.proxy, folder), jump=jump)
+    jump = _configure_proxies(target.jump, folder) if target.jump else None
+    return replace(target, proxy=add_user_config(target.proxy, folder), jump=jump)
 
 
 @contextmanager

@@ -117,33 +117,33 @@ class SshRunner:
 
         Raises BootstrapError if the machine cannot be reached or the command times out.
         """
-        way, arguments = self._find(), [stdin, f"{timeout + KILL_DELAY:g}", *argv]
+        target, arguments = self._find(), [stdin, f"{timeout + KILL_DELAY:g}", *argv]
         on_stdin = bool(stdin) or sum(map(len, argv)) > MAX_COMMAND_LINE
-        command = self._command_line(way, () if on_stdin else arguments)
-        with self._connections.command_slot(way):
-            session, until = self._open_stoppable(way, argv), time.monotonic() + timeout
+        command = self._command_line(target, () if on_stdin else arguments)
+        with self._connections.command_slot(target):
+            session, until = self._open_stoppable(target, argv), time.monotonic() + timeout
             outcome = session.run(command, encode_arguments(arguments) if on_stdin else b"", timeout)
-        return self._result(argv, way, outcome, _lateness(timeout, until))
+        return self._result(argv, target, outcome, _lateness(timeout, until))
 
     def run_early(self, argv: Sequence[str], make_input: Callable[[], str], *, timeout: float = 60.0) -> Result:
         """If the connection is lost, the command's input ends, and the command has to end by itself."""
         if self._password is not None:  # sudo would take the input for the password
             return self.run(argv, stdin=make_input(), timeout=timeout)
-        way = self._find()
-        with self._connections.command_slot(way), closing(self._open_stoppable(way, argv)) as session:
-            starting = session.start(self._command_line(way, ["", "", *argv]), STEP_TIMEOUT)
+        target = self._find()
+        with self._connections.command_slot(target), closing(self._open_stoppable(target, argv)) as session:
+            starting = session.start(self._command_line(target, ["", "", *argv]), STEP_TIMEOUT)
             stdin = make_input()
             if starting.result().code == 0 and not session.channel.closed:
                 until = time.monotonic() + timeout
-                return self._result(argv, way, session.finish(stdin.encode(), timeout), _lateness(timeout, until))
+                return self._result(argv, target, session.finish(stdin.encode(), timeout), _lateness(timeout, until))
         return self.run(argv, stdin=stdin, timeout=timeout)  # the connection was lost before that
 
     def run_with_stdio(self, argv: Sequence[str]) -> int:
         """Run a command as root with this process's streams and without a time limit, as `ssh` does. Returns its exit code."""
-        way = self._find()
-        with closing(self._open_stoppable(way, argv)) as session:
-            outcome = session.start(self._command_line(way, ["", "", *argv]), STEP_TIMEOUT).result()
-            result = self._result(argv, way, session.relay() if outcome.code == 0 else outcome, "")
+        target = self._find()
+        with closing(self._open_stoppable(target, argv)) as session:
+            outcome = session.start(self._command_line(target, ["", "", *argv]), STEP_TIMEOUT).result()
+            result = self._result(argv, target, session.relay() if outcome.code == 0 else outcome, "")
         sys.stderr.write(result.stderr)
         return result.code
 
@@ -152,51 +152,51 @@ class SshRunner:
 
         The script ends that answer with ANSWER_END, and must end when its stdin is closed.
         """
-        way = self._find()
-        command = self._command_line(way, ["", "", "/bin/sh", "-c", script, "sh", *arguments])
-        session, until = self._open_session(way), time.monotonic() + timeout
+        target = self._find()
+        command = self._command_line(target, ["", "", "/bin/sh", "-c", script, "sh", *arguments])
+        session, until = self._open_session(target), time.monotonic() + timeout
         outcome = session.run_until_answer(command, timeout)
         answer = outcome.stdout.partition(OUTPUT_START)[2]
         if answer.endswith(ANSWER_END):
             return RunningScript(session, answer.removesuffix(ANSWER_END).decode(errors="replace"))
         session.close()
-        result = self._result([script], way, outcome, _lateness(timeout, until))
-        raise CommandFailed(str(way), format_command([script]), Result(result.code, "", result.stderr))
+        result = self._result([script], target, outcome, _lateness(timeout, until))
+        raise CommandFailed(str(target), format_command([script]), Result(result.code, "", result.stderr))
 
-    def _needs_sudo(self, way: SshTarget) -> bool:
-        return way.user != "root" if self._sudo is None else self._sudo
+    def _needs_sudo(self, target: SshTarget) -> bool:
+        return target.user != "root" if self._sudo is None else self._sudo
 
-    def _command_line(self, way: SshTarget, arguments: Sequence[str]) -> str:
-        return command_line(arguments, sudo=self._needs_sudo(way), password=bool(self._password))
+    def _command_line(self, target: SshTarget, arguments: Sequence[str]) -> str:
+        return command_line(arguments, sudo=self._needs_sudo(target), password=bool(self._password))
 
-    def _open_session(self, way: SshTarget) -> Session:
-        return self._connections.open_session(way, self._password if self._needs_sudo(way) else None)
+    def _open_session(self, target: SshTarget) -> Session:
+        return self._connections.open_session(target, self._password if self._needs_sudo(target) else None)
 
-    def _open_stoppable(self, way: SshTarget, argv: Sequence[str]) -> Session:
+    def _open_stoppable(self, target: SshTarget, argv: Sequence[str]) -> Session:
         """Return a session that `stop` can end. Raises BootstrapError if it was already called."""
-        session = self._session = self._open_session(way)
+        session = self._session = self._open_session(target)
         if self._stopped:
             session.close()
-            raise self._interruption(argv, way)
+            raise self._interruption(argv, target)
         return session
 
-    def _result(self, argv: Sequence[str], way: SshTarget, outcome: Outcome, late: str) -> Result:
+    def _result(self, argv: Sequence[str], target: SshTarget, outcome: Outcome, late: str) -> Result:
         """Return the result, or raise the reason why there is none."""
         if outcome.code < 0 or self._stopped:
-            raise self._interruption(argv, way, late)
+            raise self._interruption(argv, target, late)
         greeting, started, stdout = outcome.stdout.partition(OUTPUT_START)
         stderr = outcome.stderr.decode(errors="replace")
         if not started:
-            raise _sudo_error(way, stderr, greeting.decode(errors="replace"))
+            raise _sudo_error(target, stderr, greeting.decode(errors="replace"))
         return Result(outcome.code, stdout.decode(errors="replace"), stderr)
 
-    def _interruption(self, argv: Sequence[str], way: SshTarget, late: str = "") -> BootstrapError:
+    def _interruption(self, argv: Sequence[str], target: SshTarget, late: str = "") -> BootstrapError:
         """Return the error for a command without an exit code."""
         what, code = (late, "timeout") if late else ("was interrupted: the ssh connection was lost", "unreachable")
         if self._stopped:
             what, code = "was stopped", "stopped"
         fix = "check the machine with `bootstrap status`, then run the same command again"
-        return BootstrapError(f"`{format_command(argv)}` {what}", where=str(way), fix=fix, code=code)
+        return BootstrapError(f"`{format_command(argv)}` {what}", where=str(target), fix=fix, code=code)
 
 
 def _lateness(timeout: float, until: float) -> str:
@@ -204,23 +204,23 @@ def _lateness(timeout: float, until: float) -> str:
     return f"timed out after {timeout:g} s" if time.monotonic() >= until else ""
 
 
-def _sudo_error(way: SshTarget, errors: str, output: str) -> BootstrapError:
+def _sudo_error(target: SshTarget, errors: str, output: str) -> BootstrapError:
     """Return the error for a login user that could not start a shell as root.
 
     Cloud images print the right login name instead, if the user is root.
     """
     lines = errors.strip().splitlines() or output.strip().splitlines() or ["the shell printed nothing"]
     reason = lines[-1].replace(SUDO_RS_NEEDS_PASSWORD, "a password is required")
-    fix = f"allow '{way.user}' to use sudo without a terminal, or log in as root"
+    fix = f"allow '{target.user}' to use sudo without a terminal, or log in as root"
     if output.strip() and not errors.strip():
         fix = "set the right login name as `ssh.user` in the inventory"
     if "password" in reason or "authentication" in reason:
         fix = (
             "set `ssh.become.password` in the inventory (provider ssh), "
-            f"or allow '{way.user}' to use sudo without a password"
+            f"or allow '{target.user}' to use sudo without a password"
         )
     if reason.startswith("Password change required"):  # sshd
-        fix = f"log in once with `ssh {way.user}@{way.address}`, and change the password"
+        fix = f"log in once with `ssh {target.user}@{target.address}`, and change the password"
     if reason.startswith("Unmatched"):  # csh
-        fix = f"give '{way.user}' another login shell on the host, for example with `chsh -s /bin/sh`"
-    return BootstrapError(f"'{way.user}' cannot become root: {reason}", where=str(way), fix=fix, code="not_root")
+        fix = f"give '{target.user}' another login shell on the host, for example with `chsh -s /bin/sh`"
+    return BootstrapError(f"'{target.user}' cannot become root: {reason}", where=str(target), fix=fix, code="not_root")

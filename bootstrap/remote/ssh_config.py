@@ -115,7 +115,7 @@ def read_ssh_config(
         **DEFAULT_KNOWN_HOSTS,
     }
     own = {"user": [user] if user else [], "port": [str(port)] if port else []}
-    return _target(host, {**defaults, **options, **{key: value for key, value in own.items() if value}})
+    return _host_config(host, {**defaults, **options, **{key: value for key, value in own.items() if value}})
 
 
 def _has_ssh() -> bool:
@@ -210,7 +210,7 @@ def _without_comment(key: str, value: str) -> str:
     return value if key.endswith("command") else re.sub(r"\s+#.*", "", value)
 
 
-def _target(host: str, options: Options) -> HostConfig:
+def _host_config(host: str, options: Options) -> HostConfig:
     def first(key: str) -> str:
         value = options.get(key, ["none"])[0]
         return "" if value.lower() == "none" else value

@@ -241,7 +241,7 @@ class FakeSession:
     def runner(self, instance: Instance) -> FakeRunner:
         return FakeRunner(self.world, instance.hostname)
 
-    def way(self, instance: Instance) -> SshTarget:
+    def ssh_target(self, instance: Instance) -> SshTarget:
         return SshTarget("root", instance.address, 22, f"ssh-ed25519 {instance.hostname}", Path("/keys/id"))
 
     def events(self, since: str = "") -> Sequence[Mapping[str, Any]]:

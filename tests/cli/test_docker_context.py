@@ -68,8 +68,8 @@ def test_an_entry_without_a_cluster_key_uses_the_users_key(home: Path) -> None:
 def test_an_entry_has_keys_and_proxy_of_the_users_configuration(home: Path) -> None:
     """They are copied into the entry, because the user's configuration may not know the hostname that docker uses."""
     keys = LoginKeys((Path("/keys/a b"), Path("/keys/100%")), only=True, agent="/run/agent")
-    way = SshTarget("CORP\\jane", "10.0.0.5", 22, "ssh-ed25519 AAAA", None, proxy="nc %1 gate", keys=keys)
-    write_ssh_entries("prod", {"m1": way}, "/root/.docker")
+    target = SshTarget("CORP\\jane", "10.0.0.5", 22, "ssh-ed25519 AAAA", None, proxy="nc %1 gate", keys=keys)
+    write_ssh_entries("prod", {"m1": target}, "/root/.docker")
     config = (home / ".ssh/bootstrap/prod/config").read_text()
 
     for line in ("User CORP\\jane", 'IdentityFile "/keys/a b"', 'IdentityFile "/keys/100%%"', "IdentitiesOnly yes",

@@ -423,7 +423,7 @@ class FakeProvider:
     def checks(self) -> Iterable[Finding]:
         return [ok("root", "running as root")]
 
-    def way(self, instance: Instance) -> SshTarget:
+    def ssh_target(self, instance: Instance) -> SshTarget:
         return SshTarget("root", instance.address, 22, "ssh-ed25519 AAAA", None)
 
     def shell(self, instance: Instance, argv: Sequence[str], terminal: Terminal) -> int:

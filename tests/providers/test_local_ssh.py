@@ -41,7 +41,7 @@ def test_a_new_key_pair_can_log_in(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     folder = paths.cluster_dir(MANAGER.cluster) / "ssh"
     for lost in ("id_ed25519.pub", "id_ed25519", "id_ed25519"):
         for _ in range(2):
-            assert lan.ssh_way(MANAGER, Host(tmp_path)).host_key == "ssh-ed25519 HOST"
+            assert lan.ssh_target(MANAGER, Host(tmp_path)).host_key == "ssh-ed25519 HOST"
         keys.append((folder / "id_ed25519.pub").read_text())
         (folder / lost).unlink()
     assert own.read_text() == "ssh-rsa MINE\n" + "".join(keys)

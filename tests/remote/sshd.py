@@ -76,7 +76,7 @@ class Sshd:
         """Return the number of connections with a successful login."""
         return self.log.count("Accepted publickey")
 
-    def way(self, jump: SshTarget | None = None, **other: object) -> SshTarget:
+    def ssh_target(self, jump: SshTarget | None = None, **other: object) -> SshTarget:
         """Return how to reach the server; `other` replaces fields."""
         known = {"host_key": self.host_key, "key": self.folder / "user", **other}
         return SshTarget(pwd.getpwuid(os.geteuid()).pw_name, "127.0.0.1", self.port, jump=jump, **known)  # type: ignore[arg-type]

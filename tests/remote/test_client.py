@@ -48,11 +48,11 @@ def agent(folder: Path, *keys: Path) -> Iterator[str]:
             process.terminate()
 
 
-def connects(way: SshTarget) -> bool:
+def connects(target: SshTarget) -> bool:
     """Return whether a login succeeds."""
     kept = Connections()  # closes the connections at the end
     try:
-        return kept.connect(way).is_connected
+        return kept.connect(target).is_connected
     except BootstrapError as error:
         if error.code != "ssh_refused":
             raise
@@ -63,8 +63,8 @@ def test_missing_and_refused_key_files_are_skipped(server: Sshd) -> None:
     other, right = server.folder / "other", server.folder / "user"
     make_key(other)
 
-    assert connects(server.way(key=None, keys=LoginKeys((server.folder / "missing", other, right))))
-    assert not connects(server.way(key=None, keys=LoginKeys((other,))))
+    assert connects(server.ssh_target(key=None, keys=LoginKeys((server.folder / "missing", other, right))))
+    assert not connects(server.ssh_target(key=None, keys=LoginKeys((other,))))
 
 
 def test_identities_only(server: Sshd) -> None:
@@ -76,10 +76,12 @@ def test_identities_only(server: Sshd) -> None:
     with agent(server.folder, *others, right) as socket:
         right.unlink()
         named = LoginKeys((right,), only=True, agent=socket)
-        assert connects(server.way(key=None, keys=named))
-        assert connects(server.way(key=None, keys=LoginKeys((right.with_suffix(".pub"),), only=True, agent=socket)))
-        assert not connects(server.way(key=None, keys=LoginKeys((others[0],), only=True, agent=socket)))
-        assert not connects(server.way(key=None, keys=LoginKeys((right,), agent="none")))
+        assert connects(server.ssh_target(key=None, keys=named))
+        assert connects(
+            server.ssh_target(key=None, keys=LoginKeys((right.with_suffix(".pub"),), only=True, agent=socket))
+        )
+        assert not connects(server.ssh_target(key=None, keys=LoginKeys((others[0],), only=True, agent=socket)))
+        assert not connects(server.ssh_target(key=None, keys=LoginKeys((right,), agent="none")))
 
 
 def test_too_many_keys_are_an_error(server: Sshd) -> None:
@@ -88,7 +90,7 @@ def test_too_many_keys_are_an_error(server: Sshd) -> None:
         make_key(one)
 
     with agent(server.folder, *others) as socket, pytest.raises(BootstrapError, match="before all keys") as caught:
-        Connections().connect(server.way(key=None, keys=LoginKeys((server.folder / "user",), agent=socket)))
+        Connections().connect(server.ssh_target(key=None, keys=LoginKeys((server.folder / "user",), agent=socket)))
 
     assert caught.value.code == "ssh_refused"
     assert "IdentitiesOnly" in caught.value.fix
@@ -98,10 +100,10 @@ def test_identity_agent_has_priority_over_the_environment(server: Sshd, monkeypa
     monkeypatch.setenv("SSH_AUTH_SOCK", str(server.folder / "ended"))
 
     with agent(server.folder, server.folder / "user") as socket:
-        assert connects(server.way(key=None, keys=LoginKeys(agent=socket)))
-        assert not connects(server.way(key=None))
+        assert connects(server.ssh_target(key=None, keys=LoginKeys(agent=socket)))
+        assert not connects(server.ssh_target(key=None))
         monkeypatch.setenv("SSH_AUTH_SOCK", socket)
-        assert connects(server.way(key=None))
+        assert connects(server.ssh_target(key=None))
 
 
 def test_a_key_with_a_passphrase_needs_the_agent(server: Sshd) -> None:
@@ -110,9 +112,9 @@ def test_a_key_with_a_passphrase_needs_the_agent(server: Sshd) -> None:
         subprocess.run(["ssh-keygen", "-q", "-p", "-N", "secret", "-f", str(key)], check=True)
         key.with_suffix(".pub").unlink()
 
-        assert connects(server.way(keys=LoginKeys(agent=socket)))
+        assert connects(server.ssh_target(keys=LoginKeys(agent=socket)))
         with pytest.raises(BootstrapError, match="has a passphrase") as caught:
-            Connections().connect(server.way(keys=LoginKeys(agent="none")))
+            Connections().connect(server.ssh_target(keys=LoginKeys(agent="none")))
         assert "ssh-add" in caught.value.fix
 
 
@@ -120,13 +122,13 @@ def test_user_certificates(tmp_path: Path, server: Sshd) -> None:
     """Next to the key, or named by CertificateFile."""
     authority, key = make_key(tmp_path / "ca"), server.folder / "user"
     (server.folder / "authorized_keys").write_text(f"cert-authority {authority}\n")
-    name = server.way().user
+    name = server.ssh_target().user
     subprocess.run(["ssh-keygen", "-q", "-s", str(tmp_path / "ca"), "-I", "me", "-n", name, f"{key}.pub"], check=True)
 
-    assert connects(server.way(key=None, keys=LoginKeys((key,))))
+    assert connects(server.ssh_target(key=None, keys=LoginKeys((key,))))
     moved = (server.folder / "user-cert.pub").rename(tmp_path / "mine.pub")
-    assert not connects(server.way(key=None, keys=LoginKeys((key,))))
-    assert connects(server.way(key=None, keys=LoginKeys((key,), (moved,))))
+    assert not connects(server.ssh_target(key=None, keys=LoginKeys((key,))))
+    assert connects(server.ssh_target(key=None, keys=LoginKeys((key,), (moved,))))
 
 
 class TwoFactorServer(paramiko.ServerInterface):
@@ -178,12 +180,12 @@ def test_a_proxy_command_carries_the_connection_and_ends_with_it(tmp_path: Path)
     (tmp_path / "carry.py").write_text(CARRY)
     pid = tmp_path / "pid"
     with Sshd(tmp_path / "server") as server:
-        way = server.way(proxy=f"sh -c 'echo $$ >{pid}; exec python3 {tmp_path}/carry.py {server.port}'")
-        way = SshTarget(way.user, "zone@nowhere.invalid:a", 1, way.host_key, way.key, proxy=way.proxy)
+        target = server.ssh_target(proxy=f"sh -c 'echo $$ >{pid}; exec python3 {tmp_path}/carry.py {server.port}'")
+        target = SshTarget(target.user, "zone@nowhere.invalid:a", 1, target.host_key, target.key, proxy=target.proxy)
         connections, text = Connections(), "0123456789abcde\n" * 100_000
 
-        assert SshRunner(connections, lambda: way).run(["cat"], stdin=text) == Result(0, text)
-        connections.connect(way).close()
+        assert SshRunner(connections, lambda: target).run(["cat"], stdin=text) == Result(0, text)
+        connections.connect(target).close()
         assert ends(pid)
 
 
@@ -192,10 +194,10 @@ def test_a_proxy_command_carries_the_connection_and_ends_with_it(tmp_path: Path)
 )
 def test_the_error_of_a_failed_proxy_command_is_shown(said: str) -> None:
     """The last line, but gcloud continues with instructions."""
-    way = SshTarget("ops", "10.0.0.1", 22, "", None, proxy=f"sh -c 'exec >&2; {said}; exit 3'")
+    target = SshTarget("ops", "10.0.0.1", 22, "", None, proxy=f"sh -c 'exec >&2; {said}; exit 3'")
 
     with pytest.raises(BootstrapError, match="gate is closed") as caught:
-        Connections().connect(way)
+        Connections().connect(target)
 
     assert caught.value.code == "unreachable"
-    assert way.proxy in caught.value.fix
+    assert target.proxy in caught.value.fix

@@ -43,8 +43,8 @@ def test_a_certified_host_key_is_accepted(tmp_path: Path, names: str) -> None:
 
     with server:
         known = read_host_keys(tmp_path / "known_hosts", known_hosts_name("127.0.0.1", server.port))
-        way = server.way(host_key=known)
-        assert Connections().verified(way).host_key == server.host_key
+        target = server.ssh_target(host_key=known)
+        assert Connections().verified(target).host_key == server.host_key
 
     assert known == f"@cert-authority {authority}"
     assert read_host_keys(tmp_path / "known_hosts", "10.0.0.1") == ""
@@ -61,7 +61,7 @@ def test_certificates_for_other_hosts_or_times_are_refused(tmp_path: Path, optio
     server, authority = certified(tmp_path, *options)
 
     with server, pytest.raises(BootstrapError, match=says) as caught:
-        Connections().connect(server.way(host_key=f"@cert-authority {authority}"))
+        Connections().connect(server.ssh_target(host_key=f"@cert-authority {authority}"))
 
     assert caught.value.code == "host_key"
     assert server.logins() == 0
@@ -72,9 +72,9 @@ def test_the_certificate_must_match_the_host_key_alias(tmp_path: Path) -> None:
     known, connections = f"@cert-authority {authority}", Connections()
 
     with server:
-        assert connections.connect(server.way(host_key=known, alias="m1.racks.example")).is_connected
+        assert connections.connect(server.ssh_target(host_key=known, alias="m1.racks.example")).is_connected
         with pytest.raises(BootstrapError, match="not for m1"):
-            connections.connect(server.way(host_key=known, alias="m1"))
+            connections.connect(server.ssh_target(host_key=known, alias="m1"))
 
 
 def test_unknown_authorities_and_plain_keys_are_refused(tmp_path: Path) -> None:
@@ -83,13 +83,13 @@ def test_unknown_authorities_and_plain_keys_are_refused(tmp_path: Path) -> None:
 
     for one, says in ((server, "an unknown authority"), (plain, "it has no certificate")):
         with one, pytest.raises(BootstrapError, match=says):
-            Connections().connect(one.way(host_key=f"@cert-authority {known}"))
+            Connections().connect(one.ssh_target(host_key=f"@cert-authority {known}"))
 
 
 def test_a_revoked_authority_is_refused(tmp_path: Path) -> None:
     server, authority = certified(tmp_path, "-n", "127.0.0.1")
     with server, pytest.raises(BootstrapError) as caught:
-        Connections().connect(server.way(host_key=f"@cert-authority {authority}\n@revoked {authority}"))
+        Connections().connect(server.ssh_target(host_key=f"@cert-authority {authority}\n@revoked {authority}"))
     assert caught.value.code == "host_key"
 
 
@@ -106,4 +106,4 @@ def test_the_known_type_is_chosen_from_several_host_keys(tmp_path: Path, kind: s
         tmp_path / "server", f"HostKey {tmp_path}/{kind}\nHostCertificate {tmp_path}/{kind}-cert.pub\n"
     ) as server:
         for known in (key, f"@cert-authority {authority}"):
-            assert Connections().verified(server.way(host_key=known)).host_key == key
+            assert Connections().verified(server.ssh_target(host_key=known)).host_key == key

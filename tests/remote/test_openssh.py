@@ -36,10 +36,10 @@ def test_ssh_works_with_the_written_configuration(tmp_path: Path) -> None:
         output, wrong = tmp_path / "said", make_key(tmp_path / "wrong")
         argv = ["sh", "-c", f'echo "$1" >{output}; exit 9', "sh", "it's $HOME"]
 
-        assert run_on_terminal("i-1", inner.way(jump=gate.way()), argv) == 9
+        assert run_on_terminal("i-1", inner.ssh_target(jump=gate.ssh_target()), argv) == 9
         assert output.read_text() == "it's $HOME\n"
-        assert run_on_terminal("i-1", inner.way(jump=gate.way(), host_key=wrong), argv) == 255
-        assert run_on_terminal("i-1", inner.way(jump=gate.way(host_key=wrong)), argv) == 255
+        assert run_on_terminal("i-1", inner.ssh_target(jump=gate.ssh_target(), host_key=wrong), argv) == 255
+        assert run_on_terminal("i-1", inner.ssh_target(jump=gate.ssh_target(host_key=wrong)), argv) == 255
         assert (gate.logins(), inner.logins()) == (2, 1)
 
 

@@ -60,18 +60,18 @@ def server(start: Callable[[str], Sshd]) -> Sshd:
 
 
 def runner(
-    way: SshTarget, connections: Connections | None = None, *, sudo: bool = False, password: str | None = None
+    target: SshTarget, connections: Connections | None = None, *, sudo: bool = False, password: str | None = None
 ) -> SshRunner:
     """Return a runner for the server."""
     secret = Secret(password) if password else None
-    return SshRunner(connections or Connections(), lambda: way, sudo=sudo, password=secret)
+    return SshRunner(connections or Connections(), lambda: target, sudo=sudo, password=secret)
 
 
-def refused(way: SshTarget) -> BootstrapError:
+def refused(target: SshTarget) -> BootstrapError:
     """Return the error of a command."""
     with pytest.raises(BootstrapError) as caught:
-        runner(way).run(["true"])
-    assert str(way) in str(caught.value)
+        runner(target).run(["true"])
+    assert str(target) in str(caught.value)
     assert caught.value.fix
     return caught.value
 
@@ -89,7 +89,7 @@ def test_a_command_returns_its_code_and_output(server: Sshd) -> None:
     """Arguments are passed unchanged."""
     script = 'printf "%s\\n" "$1"; echo ill >&2; exit 7'
 
-    result = runner(server.way()).run(["sh", "-c", script, "sh", "it's $HOME; `id` \\ *"])
+    result = runner(server.ssh_target()).run(["sh", "-c", script, "sh", "it's $HOME; `id` \\ *"])
 
     assert result == Result(7, "it's $HOME; `id` \\ *\n", "ill\n")
 
@@ -99,14 +99,14 @@ def test_large_input_and_output_at_the_same_time(server: Sshd, start: Callable[[
     text = "0123456789abcde\n" * 200_000 + "\n\n"
     gate = start("gate")
 
-    for way in (server.way(), server.way(jump=gate.way())):
-        result = runner(way).run(["tee", "/dev/stderr"], stdin=text)
+    for target in (server.ssh_target(), server.ssh_target(jump=gate.ssh_target())):
+        result = runner(target).run(["tee", "/dev/stderr"], stdin=text)
         assert (result.code, result.stdout == text, result.stderr == text) == (0, True, True)
     assert (gate.logins(), server.logins()) == (1, 2)
 
 
 def test_unread_input_does_not_block(server: Sshd) -> None:
-    assert runner(server.way()).run(["true"], stdin="x" * 5_000_000, timeout=100).code == 0
+    assert runner(server.ssh_target()).run(["true"], stdin="x" * 5_000_000, timeout=100).code == 0
 
 
 def test_a_command_with_incomplete_input_does_not_start(tmp_path: Path) -> None:
@@ -144,13 +144,13 @@ def test_commands_find_programs_in_usr_local() -> None:
 
 def test_all_commands_share_one_connection_per_machine(server: Sshd, start: Callable[[str], Sshd]) -> None:
     connections, gate = Connections(), start("gate")
-    ways = [server.way(jump=gate.way()), gate.way()] * 4
+    targets = [server.ssh_target(jump=gate.ssh_target()), gate.ssh_target()] * 4
     codes: list[int] = []
 
-    def run(way: SshTarget) -> None:
-        codes.append(runner(way, connections).run(["true"]).code)
+    def run(target: SshTarget) -> None:
+        codes.append(runner(target, connections).run(["true"]).code)
 
-    threads = [threading.Thread(target=run, args=(way,)) for way in ways]
+    threads = [threading.Thread(target=run, args=(target,)) for target in targets]
     for one in threads:
         one.start()
     for one in threads:
@@ -166,8 +166,8 @@ def test_fabric_runs_only_the_commands_without_input(server: Sshd, monkeypatch: 
     monkeypatch.setattr(fabric.Remote, "run", lambda self, line, **how: commands.append(line) or run(self, line, **how))
     look = "cat >/dev/null; cat /proc/$$/cmdline /proc/$PPID/cmdline /proc/$(ps -o ppid= $PPID | xargs)/cmdline"
 
-    assert runner(server.way()).run(["echo", "plain"]).stdout == "plain\n"
-    command_lines = runner(server.way()).run(["sh", "-c", look], stdin="sesame").stdout
+    assert runner(server.ssh_target()).run(["echo", "plain"]).stdout == "plain\n"
+    command_lines = runner(server.ssh_target()).run(["sh", "-c", look], stdin="sesame").stdout
 
     assert [command.endswith(" echo plain") for command in commands] == [True]
     assert "unset TMOUT" in command_lines
@@ -178,7 +178,7 @@ def test_large_output_without_input_is_unchanged(server: Sshd) -> None:
     """Reads end in the middle of characters. The time must not grow with the square of the size."""
     script = "import sys; sys.stdout.buffer.write('€\\r\\n'.encode() * 12_000_000); sys.stderr.buffer.write(b'\\xff')"
 
-    result = runner(server.way()).run([sys.executable, "-c", script], timeout=60)
+    result = runner(server.ssh_target()).run([sys.executable, "-c", script], timeout=60)
 
     assert (result.code, result.stdout == "€\r\n" * 12_000_000, result.stderr) == (0, True, "\ufffd")
 
@@ -186,7 +186,7 @@ def test_large_output_without_input_is_unchanged(server: Sshd) -> None:
 def test_our_own_stdin_is_not_read(server: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", io.StringIO("yes\n"))
 
-    assert runner(server.way()).run(["cat"]) == Result(0)
+    assert runner(server.ssh_target()).run(["cat"]) == Result(0)
     assert sys.stdin.read() == "yes\n"
 
 
@@ -201,10 +201,12 @@ def test_ctrl_c_ends_the_command_at_once(server: Sshd, stdin: str) -> None:
 
     threading.Thread(target=interrupt).start()
     with pytest.raises(KeyboardInterrupt):
-        runner(server.way(), connections).run(["sh", "-c", f"echo $$ >{pid}; exec sleep 600"], stdin=stdin, timeout=600)
+        runner(server.ssh_target(), connections).run(
+            ["sh", "-c", f"echo $$ >{pid}; exec sleep 600"], stdin=stdin, timeout=600
+        )
 
     assert ends(pid)
-    assert connections.alive(server.way())
+    assert connections.alive(server.ssh_target())
 
 
 def test_settings_for_fabric_are_ignored(server: Sshd, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -216,7 +218,7 @@ def test_settings_for_fabric_are_ignored(server: Sshd, tmp_path: Path, monkeypat
     for name, value in {"HOME": str(tmp_path), "FABRIC_RUN_DRY": "1", "INVOKE_RUN_DRY": "1"}.items():
         monkeypatch.setenv(name, value)
 
-    assert runner(server.way()).run(["echo", "here"]) == Result(0, "here\n")
+    assert runner(server.ssh_target()).run(["echo", "here"]) == Result(0, "here\n")
 
 
 @pytest.mark.parametrize("error", [KeyError, OSError], ids=["python-3.12", "python-3.13"])
@@ -228,7 +230,7 @@ def test_the_local_user_needs_no_name(server: Sshd, monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setattr(getpass, "getuser", unknown)
 
-    assert runner(server.way(jump=server.way())).run(["echo", "here"]) == Result(0, "here\n")
+    assert runner(server.ssh_target(jump=server.ssh_target())).run(["echo", "here"]) == Result(0, "here\n")
 
 
 def test_a_server_that_exchanges_no_keys_is_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -241,7 +243,7 @@ def test_a_server_that_exchanges_no_keys_is_a_timeout(monkeypatch: pytest.Monkey
 
 def test_parallel_commands_share_a_failed_attempt(server: Sshd) -> None:
     """Otherwise they would wait for a machine that does not respond one after another."""
-    stranger = make_key(server.folder / "stranger") and server.way(key=server.folder / "stranger")
+    stranger = make_key(server.folder / "stranger") and server.ssh_target(key=server.folder / "stranger")
     connections, started, errors = Connections(), threading.Barrier(5), list[str]()
 
     def connect() -> None:
@@ -262,11 +264,11 @@ def test_parallel_commands_share_a_failed_attempt(server: Sshd) -> None:
 
 def test_a_lost_connection_is_replaced(server: Sshd) -> None:
     connections = Connections()
-    runner(server.way(), connections).run(["true"])
-    connections.connect(server.way()).fabric.transport.close()
+    runner(server.ssh_target(), connections).run(["true"])
+    connections.connect(server.ssh_target()).fabric.transport.close()
 
-    assert not connections.alive(server.way())
-    assert runner(server.way(), connections).run(["true"]).code == 0
+    assert not connections.alive(server.ssh_target())
+    assert runner(server.ssh_target(), connections).run(["true"]).code == 0
     assert server.logins() == 2
 
 
@@ -275,16 +277,16 @@ def test_a_jump_host_that_stopped_responding_is_connected_again(
 ) -> None:
     """Its connection can be lost without a sign, for example after a laptop has slept."""
     connections, gate = Connections(), start("gate")
-    way, first = server.way(jump=gate.way()), connections.connect(gate.way())
+    target, first = server.ssh_target(jump=gate.ssh_target()), connections.connect(gate.ssh_target())
     first.fabric.transport.channel_timeout = 0.2
     monkeypatch.setattr(client, "CONNECT_TIMEOUT", 0.2)
     monkeypatch.setattr(first.fabric.transport, "_send_user_message", lambda message: None)
 
     with pytest.raises(BootstrapError, match="Timeout"):
-        runner(way, connections).run(["true"])
+        runner(target, connections).run(["true"])
 
-    assert not connections.alive(gate.way())
-    assert runner(way, connections).run(["true"]).code == 0
+    assert not connections.alive(gate.ssh_target())
+    assert runner(target, connections).run(["true"]).code == 0
     assert gate.logins() == 2
 
 
@@ -293,17 +295,17 @@ def test_a_jump_host_stays_connected_if_only_the_machine_behind_it_does_not_resp
 ) -> None:
     """Commands on other machines may use the same connection."""
     connections, gate = Connections(), start("gate")
-    connections.connect(gate.way()).fabric.transport.channel_timeout = 0.2
+    connections.connect(gate.ssh_target()).fabric.transport.channel_timeout = 0.2
     with (
         socket.create_server(("127.0.0.1", 0), backlog=0) as full,
         socket.create_connection(full.getsockname()),  # the kernel ignores further connections
     ):
-        silent = replace(server.way(jump=gate.way()), port=full.getsockname()[1])
+        silent = replace(server.ssh_target(jump=gate.ssh_target()), port=full.getsockname()[1])
 
         with pytest.raises(BootstrapError, match="Timeout"):
             runner(silent, connections).run(["true"])
 
-        assert connections.alive(gate.way())
+        assert connections.alive(gate.ssh_target())
 
 
 def test_a_wrong_host_key_is_refused_before_the_login(server: Sshd, start: Callable[[str], Sshd]) -> None:
@@ -311,8 +313,12 @@ def test_a_wrong_host_key_is_refused_before_the_login(server: Sshd, start: Calla
     gate, other = start("gate"), make_key(server.folder / "other")
     point = "ecdsa-sha2-nistp256 AAAAE2VjZHNhLXNoYTItbmlzdHAyNTYAAAAIbmlzdHAyNTYAAABBBOpDpEZGVowWRLZqPZ1eKR3qw+svd6mdaI406NJYmr81Yadb5F+NZgOJu9QWxXz6QGLa0rdZJpfN2qvb15brH8A="  # fmt: skip
 
-    for way in (server.way(host_key=other), server.way(host_key=point), server.way(jump=gate.way(), host_key=other)):
-        assert refused(way).code == "host_key"
+    for target in (
+        server.ssh_target(host_key=other),
+        server.ssh_target(host_key=point),
+        server.ssh_target(jump=gate.ssh_target(), host_key=other),
+    ):
+        assert refused(target).code == "host_key"
     assert "publickey" not in server.log
     assert gate.logins() == 1
 
@@ -320,7 +326,7 @@ def test_a_wrong_host_key_is_refused_before_the_login(server: Sshd, start: Calla
 def test_a_refused_login_is_an_error(server: Sshd) -> None:
     make_key(server.folder / "stranger")
 
-    assert refused(server.way(key=server.folder / "stranger")).code == "ssh_refused"
+    assert refused(server.ssh_target(key=server.folder / "stranger")).code == "ssh_refused"
     assert server.logins() == 0
 
 
@@ -328,18 +334,18 @@ def test_default_keys_are_used_without_a_setting(server: Sshd, monkeypatch: pyte
     folder = server.folder / "home" / ".ssh"
     folder.mkdir(parents=True)
     monkeypatch.setenv("HOME", str(folder.parent))
-    assert refused(server.way(key=None)).code == "ssh_refused"
+    assert refused(server.ssh_target(key=None)).code == "ssh_refused"
     (server.folder / "user").rename(folder / "id_ed25519")
     (folder / "config").write_text("Host *\n  Port 1\n  ProxyJump nowhere.invalid\n")
 
-    assert runner(server.way(key=None)).run(["true"]).code == 0
+    assert runner(server.ssh_target(key=None)).run(["true"]).code == 0
 
 
 def test_an_unreachable_machine_is_an_error(server: Sshd) -> None:
     nobody = SshTarget("ops", "127.0.0.1", 1, server.host_key, None)
 
     assert refused(nobody).code == "unreachable"
-    behind = refused(SshTarget("ops", "127.0.0.1", 1, server.host_key, None, server.way()))
+    behind = refused(SshTarget("ops", "127.0.0.1", 1, server.host_key, None, server.ssh_target()))
     assert behind.code == "unreachable"
     unknown = refused(SshTarget("ops", "nobody.invalid", 22, server.host_key, None))
     assert "cannot resolve the host name" in unknown.what
@@ -353,16 +359,16 @@ def test_a_timeout_ends_the_command_on_the_machine(server: Sshd) -> None:
     script = f"sleep 600 & echo $! >{pid}; wait"
 
     with pytest.raises(BootstrapError) as caught:
-        runner(server.way(), connections).run(["sh", "-c", script], timeout=10.0)
+        runner(server.ssh_target(), connections).run(["sh", "-c", script], timeout=10.0)
 
     assert (caught.value.code, "timed out after 10 s" in caught.value.what) == ("timeout", True)
     assert ends(pid)
-    assert connections.alive(server.way())
+    assert connections.alive(server.ssh_target())
 
 
 def test_a_command_ends_even_if_timeout_does_not_pass_the_signal_on(server: Sshd) -> None:
     """That of coreutils 9.1 does not if it gets the signal before its fork has returned."""
-    pid, stoppable = server.folder / "pid", runner(server.way())
+    pid, stoppable = server.folder / "pid", runner(server.ssh_target())
     forgetful = f"#!{sys.executable}\nimport os, subprocess, sys\nos.setpgid(0, 0)\nsubprocess.run(sys.argv[4:])\n"
     (server.folder / "bin" / "timeout").write_text(forgetful)
     (server.folder / "bin" / "timeout").chmod(0o755)
@@ -377,7 +383,7 @@ def test_a_command_ends_even_if_timeout_does_not_pass_the_signal_on(server: Sshd
 
 def test_another_thread_can_end_a_command(server: Sshd) -> None:
     """Even before it starts."""
-    pid, one = server.folder / "pid", runner(server.way())
+    pid, one = server.folder / "pid", runner(server.ssh_target())
     assert isinstance(one, Stoppable)
 
     def stop() -> None:
@@ -401,8 +407,8 @@ def test_long_arguments_are_not_in_the_log_of_sudo(server: Sshd) -> None:
     (server.folder / "bin" / "sudo").write_text(SUDO % f'echo "$@" >>{log}; exec "$@"')
     (server.folder / "bin" / "sudo").chmod(0o755)
 
-    assert runner(server.way(), sudo=True).run(["echo", "short"]) == Result(0, "short\n")
-    assert runner(server.way(), sudo=True).run(["echo", settings]) == Result(0, f"{settings}\n")
+    assert runner(server.ssh_target(), sudo=True).run(["echo", "short"]) == Result(0, "short\n")
+    assert runner(server.ssh_target(), sudo=True).run(["echo", settings]) == Result(0, f"{settings}\n")
 
     assert ("short" in log.read_text(), "splunk" in log.read_text()) == (True, False)
 
@@ -417,7 +423,7 @@ def test_a_connection_that_is_lost_while_a_command_starts_ends_it(server: Sshd, 
         released.wait(60)
 
     monkeypatch.setattr(paramiko.Channel, "exec_command", miss_the_end)
-    command = in_background(lambda: runner(server.way()).run(["true"], stdin=stdin), "test")
+    command = in_background(lambda: runner(server.ssh_target()).run(["true"], stdin=stdin), "test")
     try:
         assert isinstance(command.exception(30), BootstrapError)
     finally:
@@ -429,7 +435,7 @@ def test_other_users_become_root_with_sudo(server: Sshd) -> None:
     (server.folder / "bin" / "sudo").write_text(SUDO % 'echo "Welcome!"; exec env WHO="root $LC_ALL" "$@"')
     (server.folder / "bin" / "sudo").chmod(0o755)
 
-    result = runner(server.way(), sudo=True).run(["sh", "-c", 'cat; echo "$WHO$LC_ALL"'], stdin="I am ")
+    result = runner(server.ssh_target(), sudo=True).run(["sh", "-c", 'cat; echo "$WHO$LC_ALL"'], stdin="I am ")
 
     assert result == Result(0, "I am root C\n"), "sudo speaks English, and the command the system's language"
 
@@ -448,7 +454,7 @@ def test_a_required_sudo_password_is_an_error(server: Sshd, says: str) -> None:
     (server.folder / "bin" / "sudo").chmod(0o755)
 
     with pytest.raises(BootstrapError, match="cannot become root: sudo: a password is required") as caught:
-        runner(server.way(), sudo=True).run(["true"])
+        runner(server.ssh_target(), sudo=True).run(["true"])
 
     assert caught.value.code == "not_root"
 
@@ -464,7 +470,7 @@ def test_the_reason_of_a_host_that_runs_no_commands_is_shown(server: Sshd) -> No
         file.write_text(f'command="echo {says}{end}; exit 142" {key}')
         for call in (lambda one: one.run(["true"]), lambda one: one.hold("true")):
             with pytest.raises(BootstrapError, match=says) as caught:
-                call(runner(server.way()))
+                call(runner(server.ssh_target()))
             assert fix in caught.value.fix
 
 
@@ -490,7 +496,7 @@ def test_the_sudo_password_is_passed_on_stdin(server: Sshd, prompt: str) -> None
     (server.folder / "bin" / "sudo").chmod(0o755)
     look = 'cat; tr "\\0" " " </proc/$PPID/cmdline; printf "ill\\nNew password: " >&2'
 
-    result = runner(server.way(), sudo=True, password="open sesame").run(["sh", "-c", look], stdin="It says: ")
+    result = runner(server.ssh_target(), sudo=True, password="open sesame").run(["sh", "-c", look], stdin="It says: ")
 
     assert (result.code, result.stderr.removeprefix(prompt)) == (0, "ill\nNew password: ")
     assert result.stdout.startswith("It says: ")
@@ -505,14 +511,16 @@ def test_the_users_streams_reach_a_command_although_sudo_needs_a_password(
     (server.folder / "bin" / "sudo").write_text(ASKS)
     (server.folder / "bin" / "sudo").chmod(0o755)
     monkeypatch.setattr("bootstrap.providers.ssh.provider._has_free_sudo", lambda *_: False)
-    fleet = SimpleNamespace(password="known", runner=lambda _: runner(server.way(), sudo=True, password="open sesame"))
-    way, argv = replace(server.way(), user="jane"), ["sh", "-c", "head -n 1; echo remark >&2; exit 7"]
+    fleet = SimpleNamespace(
+        password="known", runner=lambda _: runner(server.ssh_target(), sudo=True, password="open sesame")
+    )
+    target, argv = replace(server.ssh_target(), user="jane"), ["sh", "-c", "head -n 1; echo remark >&2; exit 7"]
     reading, writing = open_stream()
     with os.fdopen(reading) as stdin, os.fdopen(writing, "wb", buffering=0) as source:
         monkeypatch.setattr(sys, "stdin", stdin)
         source.write(b"\xff\0\n")
 
-        running = in_background(lambda: run_shell(fleet, "m1", way, argv, Terminal.NONE), "shell")
+        running = in_background(lambda: run_shell(fleet, "m1", target, argv, Terminal.NONE), "shell")
 
         assert running.result(20) == 7
     assert tuple(capsysbinary.readouterr()) == (b"\xff\0\n", b"remark\n")
@@ -523,7 +531,7 @@ def test_a_wrong_password_is_tried_only_once(server: Sshd) -> None:
     (server.folder / "bin" / "sudo").chmod(0o755)
 
     with pytest.raises(BootstrapError, match="cannot become root") as caught:
-        runner(server.way(), sudo=True, password="guess").run(["cat"], stdin="secret text")
+        runner(server.ssh_target(), sudo=True, password="guess").run(["cat"], stdin="secret text")
 
     assert caught.value.code == "not_root"
     assert "guess" not in str(caught.value)
@@ -535,7 +543,7 @@ def test_the_input_of_a_command_can_be_made_while_it_starts(server: Sshd, passwo
     (server.folder / "bin" / "sudo").write_text(ASKS)
     (server.folder / "bin" / "sudo").chmod(0o755)
     begun, connections = server.folder / "begun", Connections()
-    one = runner(server.way(), connections, sudo=bool(password), password=password)
+    one = runner(server.ssh_target(), connections, sudo=bool(password), password=password)
 
     def make() -> str:
         for _ in range(0 if password else 4000):
@@ -559,18 +567,20 @@ def test_a_command_ends_if_its_input_cannot_be_made(server: Sshd) -> None:
         raise BootstrapError("no manager responds")
 
     with pytest.raises(BootstrapError, match="no manager responds"):
-        runner(server.way()).run_early(["sh", "-c", 'touch "$1"; cat; touch "$2"', "sh", str(begun), str(ended)], fail)
+        runner(server.ssh_target()).run_early(
+            ["sh", "-c", 'touch "$1"; cat; touch "$2"', "sh", str(begun), str(ended)], fail
+        )
     assert any(ended.exists() or time.sleep(0.05) for _ in range(4000))  # type: ignore[func-returns-value]
 
 
 def test_a_connection_that_is_lost_before_the_input_is_known_is_replaced(server: Sshd) -> None:
-    connections, way = Connections(), server.way()
+    connections, target = Connections(), server.ssh_target()
 
     def make() -> str:
-        connections.connect(way).close()
+        connections.connect(target).close()
         return "late\n"
 
-    assert runner(way, connections).run_early(["cat"], make).stdout == "late\n"
+    assert runner(target, connections).run_early(["cat"], make).stdout == "late\n"
 
 
 HOLD = """\
@@ -586,7 +596,7 @@ def test_a_script_that_keeps_running_answers_each_line(server: Sshd, how: dict[s
     (server.folder / "bin" / "sudo").chmod(0o755)
     ended, connections = server.folder / "ended", Connections()
 
-    held = runner(server.way(), connections, **how).hold(HOLD, "here", str(ended))
+    held = runner(server.ssh_target(), connections, **how).hold(HOLD, "here", str(ended))
     for line in ("", "bad", "good"):
         held.send(line)
     held.wait()
@@ -595,7 +605,7 @@ def test_a_script_that_keeps_running_answers_each_line(server: Sshd, how: dict[s
     assert not held.ended
     held.close()
     assert held.ended
-    again = runner(server.way(), connections, **how).hold(HOLD, "it's back", str(ended))
+    again = runner(server.ssh_target(), connections, **how).hold(HOLD, "it's back", str(ended))
     assert again.answer == "I am it's back\n"
     again.close()
     assert any(ended.exists() or time.sleep(0.05) for _ in range(200))  # type: ignore[func-returns-value]
@@ -603,11 +613,11 @@ def test_a_script_that_keeps_running_answers_each_line(server: Sshd, how: dict[s
 
 def test_a_script_that_fails_is_an_error(server: Sshd) -> None:
     with pytest.raises(BootstrapError, match="no space left"):
-        runner(server.way()).hold("echo no space left >&2; exit 1")
+        runner(server.ssh_target()).hold("echo no space left >&2; exit 1")
     (server.folder / "bin" / "sudo").write_text(ASKS)
     (server.folder / "bin" / "sudo").chmod(0o755)
     with pytest.raises(BootstrapError, match="cannot become root"):
-        runner(server.way(), sudo=True, password="guess").hold(HOLD)
+        runner(server.ssh_target(), sudo=True, password="guess").hold(HOLD)
 
 
 def test_a_script_without_an_answer_is_a_timeout(server: Sshd) -> None:
@@ -617,7 +627,7 @@ def test_a_script_without_an_answer_is_a_timeout(server: Sshd) -> None:
 
     for sudo in (True, False):
         with pytest.raises(BootstrapError, match="timed out after") as caught:
-            runner(server.way(), sudo=sudo).hold("exec sleep 20", timeout=0.5)
+            runner(server.ssh_target(), sudo=sudo).hold("exec sleep 20", timeout=0.5)
         assert caught.value.code == "timeout"
 
 
@@ -631,11 +641,11 @@ def test_a_connection_that_is_lost_while_a_channel_is_closed(server: Sshd, monke
 
     monkeypatch.setattr(paramiko.Channel, "close", broken)
 
-    assert runner(server.way()).run(["echo", "done"]).stdout == "done\n"
+    assert runner(server.ssh_target()).run(["echo", "done"]).stdout == "done\n"
     with pytest.raises(BootstrapError, match="timed out after"):
-        runner(server.way()).run(["sleep", "20"], timeout=0.5)
+        runner(server.ssh_target()).run(["sleep", "20"], timeout=0.5)
     with pytest.raises(BootstrapError, match="timed out after"):
-        runner(server.way()).hold("exec sleep 20", timeout=0.5)
+        runner(server.ssh_target()).hold("exec sleep 20", timeout=0.5)
 
 
 def test_a_connection_that_breaks_while_a_script_starts_is_an_error(
@@ -645,11 +655,11 @@ def test_a_connection_that_breaks_while_a_script_starts_is_an_error(
         raise EOFError
 
     connections = Connections()
-    connections.connect(server.way())
+    connections.connect(server.ssh_target())
     monkeypatch.setattr(paramiko.Channel, "exec_command", broken)
 
     with pytest.raises(BootstrapError, match="the ssh connection was lost") as caught:
-        runner(server.way(), connections).hold(HOLD)
+        runner(server.ssh_target(), connections).hold(HOLD)
     assert caught.value.code == "unreachable"
 
 
@@ -702,9 +712,11 @@ def test_commands_wait_for_a_session_if_sshd_allows_only_some(tmp_path: Path, mo
     """Hardening guides recommend small values of `MaxSessions`."""
     with Sshd(tmp_path / "server", f"MaxSessions {most}\n") as server, ThreadPoolExecutor(4) as threads:
         connections = Connections()
-        held = runner(server.way(), connections).hold(HOLD, "here", str(tmp_path / "ended")) if most > 1 else None
+        held = (
+            runner(server.ssh_target(), connections).hold(HOLD, "here", str(tmp_path / "ended")) if most > 1 else None
+        )
 
-        one = runner(server.way(), connections)
+        one = runner(server.ssh_target(), connections)
         codes = [threads.submit(one.run, ["sleep", "0.1"]) for _ in range(4)]
 
         assert [found.result().code for found in codes] == [0] * 4
@@ -718,11 +730,11 @@ def test_a_host_without_a_free_session_is_an_error(tmp_path: Path, monkeypatch: 
     """The connection and what uses it stay open."""
     with Sshd(tmp_path / "server", "MaxSessions 1\n") as server:
         connections = Connections()
-        held = runner(server.way(), connections).hold(HOLD, "here", str(tmp_path / "ended"))
+        held = runner(server.ssh_target(), connections).hold(HOLD, "here", str(tmp_path / "ended"))
         monkeypatch.setattr(client, "STEP_TIMEOUT", 0.5)
 
         with pytest.raises(BootstrapError, match="allows no more sessions") as caught:
-            runner(server.way(), connections).run(["true"])
+            runner(server.ssh_target(), connections).run(["true"])
 
         assert "MaxSessions" in caught.value.fix
         held.send()
@@ -732,7 +744,7 @@ def test_a_host_without_a_free_session_is_an_error(tmp_path: Path, monkeypatch: 
 def test_the_spare_channel_is_used_except_after_a_pause(server: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a laptop has slept, the connection can be lost without a sign. Only a new request shows this at once."""
     connections = Connections()
-    transport = connections.connect(server.way()).fabric.transport
+    transport = connections.connect(server.ssh_target()).fabric.transport
     threads, request, now = list[threading.Thread](), transport.open_session, [time.time()]
     monkeypatch.setattr(
         transport, "open_session", lambda **how: threads.append(threading.current_thread()) or request(**how)
@@ -741,7 +753,7 @@ def test_the_spare_channel_is_used_except_after_a_pause(server: Sshd, monkeypatc
 
     for pause, awaited_requests in ((0, 1), (1, 1), (3600, 2)):
         now[0] += pause
-        assert runner(server.way(), connections).run(["true"]).code == 0
+        assert runner(server.ssh_target(), connections).run(["true"]).code == 0
         assert threads.count(threading.current_thread()) == awaited_requests
 
 
@@ -752,42 +764,42 @@ def test_a_host_key_can_be_given_by_its_fingerprint(server: Sshd) -> None:
     fingerprint = said.stdout.split()[1]
     connections = Connections()
 
-    assert refused(server.way(host_key=f"{fingerprint[:-3]}abc")).code == "host_key"
+    assert refused(server.ssh_target(host_key=f"{fingerprint[:-3]}abc")).code == "host_key"
     assert server.logins() == 0
-    assert runner(server.way(host_key=fingerprint), connections).run(["true"]).code == 0
-    assert connections.verified(server.way(host_key=fingerprint)).host_key == server.host_key
+    assert runner(server.ssh_target(host_key=fingerprint), connections).run(["true"]).code == 0
+    assert connections.verified(server.ssh_target(host_key=fingerprint)).host_key == server.host_key
 
 
 def test_an_unknown_host_key_is_refused_or_learned(server: Sshd) -> None:
     learnt: list[str] = []
 
-    def learn(way: SshTarget, key: str) -> bool:
+    def learn(target: SshTarget, key: str) -> bool:
         learnt.append(key)
         return True
 
     pool = Connections(learn)
 
-    assert "is not known" in refused(server.way(host_key="")).what
-    assert runner(server.way(host_key=""), pool).run(["true"]).code == 0
+    assert "is not known" in refused(server.ssh_target(host_key="")).what
+    assert runner(server.ssh_target(host_key=""), pool).run(["true"]).code == 0
     assert learnt == [server.host_key]
     with pytest.raises(BootstrapError, match="does not match the known one"):
-        runner(server.way(host_key=make_key(server.folder / "other")), pool).run(["true"])
+        runner(server.ssh_target(host_key=make_key(server.folder / "other")), pool).run(["true"])
 
 
 def test_open_connections_do_not_block_the_end_of_the_process(server: Sshd) -> None:
     """Nor does a command that another thread waits for. Nothing is printed then, or when a connection fails."""
     code = (
-        "import sys; from tests.remote.test_ssh import *; way = eval(sys.argv[1], {**globals(), 'PosixPath': Path})\n"
-        "kept = Connections(); print(runner(way, kept).run(['echo', 'well']).stdout, end='')\n"
-        "refused(way.__class__('ops', '127.0.0.1', 1, way.host_key, None, way))\n"
-        "begun = way.key.with_name('begun'); command = ['sh', '-c', f'touch {begun}; exec sleep 100']\n"
+        "import sys; from tests.remote.test_ssh import *; target = eval(sys.argv[1], {**globals(), 'PosixPath': Path})\n"
+        "kept = Connections(); print(runner(target, kept).run(['echo', 'well']).stdout, end='')\n"
+        "refused(target.__class__('ops', '127.0.0.1', 1, target.host_key, None, target))\n"
+        "begun = target.key.with_name('begun'); command = ['sh', '-c', f'touch {begun}; exec sleep 100']\n"
         "from bootstrap.remote.background import in_background\n"
-        "in_background(lambda: runner(way, kept).run(command, timeout=100), 'command')\n"
+        "in_background(lambda: runner(target, kept).run(command, timeout=100), 'command')\n"
         "while not begun.exists(): time.sleep(0.02)"
     )
     path = {"PYTHONPATH": str(Path(__file__).parents[2]), "PYTHONDONTWRITEBYTECODE": "1"}
     done = subprocess.run(
-        [sys.executable, "-c", code, repr(server.way())], env={**os.environ, **path}, capture_output=True, text=True, timeout=50, check=True,
+        [sys.executable, "-c", code, repr(server.ssh_target())], env={**os.environ, **path}, capture_output=True, text=True, timeout=50, check=True,
     )  # fmt: skip
 
     assert (done.stdout, done.stderr) == ("well\n", "")

@@ -59,17 +59,17 @@ def _make(session: Session) -> dict[str, Any]:
     contexts, name = Contexts(folder), context_name(cluster)
     contexts.host(name)  # raises if the context is not ours, before anything is written
     document, instances, *_ = session.survey()
-    ways = _ways(session, instances)
-    node = _chosen(document, ways, session.cluster.file)
+    targets = _find_targets(session, instances)
+    node = _chosen(document, targets, session.cluster.file)
     # Docker reads this as a URL, and a login name may contain an @ or a backslash.
-    host = f"ssh://{quote(ways[node['hostname']].user, safe='+$')}@{node['hostname']}"
-    changed = write_ssh_entries(cluster, ways, folder)
+    host = f"ssh://{quote(targets[node['hostname']].user, safe='+$')}@{node['hostname']}"
+    changed = write_ssh_entries(cluster, targets, folder)
     changed |= contexts.put(name, cluster, host)
     return {
         "context": name,
         "host": host,
         "node": node["hostname"],
-        "address": ways[node["hostname"]].address,
+        "address": targets[node["hostname"]].address,
         "leader": node["leader"],
         "changed": changed,
         "ssh_config": str(ssh_folder(cluster) / "config"),
@@ -77,24 +77,24 @@ def _make(session: Session) -> dict[str, Any]:
     }
 
 
-def _ways(session: Session, instances: Sequence[Instance]) -> dict[str, SshTarget]:
+def _find_targets(session: Session, instances: Sequence[Instance]) -> dict[str, SshTarget]:
     """How to reach each running manager. A manager without a host key has only started to boot and is left out."""
-    ways, failure = {}, None
+    targets, failure = {}, None
     for instance in instances:
         if instance.role is Role.MANAGER and instance.state == "running":
             try:
-                ways[instance.hostname] = session.way(instance)
+                targets[instance.hostname] = session.ssh_target(instance)
             except BootstrapError as error:
                 failure = error
     if failure is not None and failure.code == "no_ssh":  # the provider never supports ssh
         raise failure
-    return ways
+    return targets
 
 
-def _chosen(document: Status, ways: dict[str, SshTarget], file: str) -> NodeStatus:
+def _chosen(document: Status, targets: dict[str, SshTarget], file: str) -> NodeStatus:
     """The leader, or another manager that accepts connections from this machine."""
-    for node in _candidates(document, ways):
-        if answers(ways[node["hostname"]]):
+    for node in _candidates(document, targets):
+        if answers(targets[node["hostname"]]):
             return node
     messages = (problem["message"] for problem in document["problems"])
     reason = next(messages, "none accepts an ssh connection from this machine")
@@ -102,23 +102,23 @@ def _chosen(document: Status, ways: dict[str, SshTarget], file: str) -> NodeStat
     raise BootstrapError(f"no manager can be reached: {reason}", where=document["cluster"], fix=fix, code="no_manager")
 
 
-def _candidates(document: Status, ways: dict[str, SshTarget]) -> Iterator[NodeStatus]:
+def _candidates(document: Status, targets: dict[str, SshTarget]) -> Iterator[NodeStatus]:
     for node in sorted(document["nodes"], key=lambda node: (not node["leader"], node["hostname"])):
-        if node["reachability"] == "reachable" and node["state"] == "ready" and node["hostname"] in ways:
+        if node["reachability"] == "reachable" and node["state"] == "ready" and node["hostname"] in targets:
             yield node
 
 
-def answers(way: SshTarget) -> bool:
+def answers(target: SshTarget) -> bool:
     """Whether the machine, or the first jump host on the way to it, accepts connections.
 
     A proxy program is assumed to work.
     """
-    while way.jump is not None:
-        way = way.jump
-    if way.proxy:
+    while target.jump is not None:
+        target = target.jump
+    if target.proxy:
         return True
     try:
-        socket.create_connection((way.address, way.port), timeout=CONNECT_TIMEOUT).close()
+        socket.create_connection((target.address, target.port), timeout=CONNECT_TIMEOUT).close()
     except OSError:
         return False
     return True

@@ -49,11 +49,11 @@ class SshAccess(SshConnections[GcpContext]):
 
     patience = 5.0
 
-    def way(self, instance: Instance) -> SshTarget:
+    def ssh_target(self, instance: Instance) -> SshTarget:
         """The SSH connection to that machine, opened if necessary. BootstrapError if that fails."""
-        known = self._open_way(instance.id)
+        known = self._connected_target(instance.id)
         if known is None:
-            self.ways[instance.id] = known = self._connect(instance)
+            self.ssh_targets[instance.id] = known = self._connect(instance)
         return known
 
     def host_keys(self, instance: Instance) -> str:
@@ -75,22 +75,22 @@ class SshAccess(SshConnections[GcpContext]):
     def _connect(self, instance: Instance) -> SshTarget:
         context, private = self.context(), user_key()
         path = machine_path(context, instance)
-        way = SshTarget(
+        target = SshTarget(
             USER, instance.address, 22, self.host_keys(instance), private, proxy=self._proxy(context, instance),
             alias=f"compute.{instance.id}",
         )  # fmt: skip
         added = add_login(context, path, private.with_suffix(".pub").read_text(encoding="utf-8").strip())
         for _ in range(round(NEW_LOGIN_TIMEOUT / RETRY_INTERVAL) if added else 0):
             try:
-                self.connections.connect(way)
+                self.connections.connect(target)
             except BootstrapError as error:
                 if error.code != "ssh_refused":
                     raise
             else:
-                return way
+                return target
             context.sleep(RETRY_INTERVAL)
-        self.connections.connect(way)
-        return way
+        self.connections.connect(target)
+        return target
 
     def _proxy(self, context: GcpContext, instance: Instance) -> str:
         """The ProxyCommand that `gcloud compute ssh --tunnel-through-iap` uses; "" with `access: ssh`."""

@@ -118,7 +118,7 @@ def ssh_command(record: HostRecord, known_hosts: Path, argv: Sequence[str], term
     return ["ssh", "-F", "none", "-i", str(key), *flags, f"root@{record.address}", *command]
 
 
-def ssh_way(record: HostRecord, runner: Runner) -> SshTarget:
+def ssh_target(record: HostRecord, runner: Runner) -> SshTarget:
     """Return how other ssh clients, such as the docker client's, reach the host."""
     key = paths.cluster_dir(record.cluster) / "ssh" / "id_ed25519"
     kind, value, *_ = _prepare_login(record, runner).split()

@@ -38,7 +38,7 @@ from bootstrap.providers.local.group import (
     with_template,
 )
 from bootstrap.providers.local.host import STORE, WantedHost, describe, existing_hosts, worker_binds
-from bootstrap.providers.local.lan import Lan, existing_lan, run_shell, ssh_way
+from bootstrap.providers.local.lan import Lan, existing_lan, run_shell, ssh_target
 from bootstrap.remote.runner import Runner, Terminal
 from bootstrap.userdata import NodeTarget, render, settings_hash
 
@@ -201,8 +201,8 @@ class LocalProvider(LocalDisks):
         """See Provider. Commands enter the host's namespaces, so they work before its sshd does."""
         return HostRunner(self._record(instance))
 
-    def way(self, instance: Instance) -> SshTarget:
-        return ssh_way(self._record(instance), self.runner(instance))
+    def ssh_target(self, instance: Instance) -> SshTarget:
+        return ssh_target(self._record(instance), self.runner(instance))
 
     def shell(self, instance: Instance, argv: Sequence[str], terminal: Terminal) -> int:
         return run_shell(self._record(instance), self.runner(instance), argv, terminal)

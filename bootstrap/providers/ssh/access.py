@@ -46,7 +46,7 @@ class TargetResolver:
     settings: SshSettings
     folder: Path
     _configs: dict[Hop, Future[HostConfig]] = field(default_factory=dict, compare=False, repr=False)
-    _ways: dict[Hop, SshTarget] = field(default_factory=dict, compare=False, repr=False)
+    _targets: dict[Hop, SshTarget] = field(default_factory=dict, compare=False, repr=False)
     _program: SshConfigReader = field(default_factory=SshConfigReader, compare=False, repr=False)
     _lock: threading.Lock = field(default_factory=threading.Lock, compare=False, repr=False)
 
@@ -56,10 +56,10 @@ class TargetResolver:
         Later calls return the same, even if the host's new key was stored since, because connections are found by it.
         """
         first = self._first(host)
-        if first not in self._ways:
+        if first not in self._targets:
             jumps = [self._hop(bastion, _explicit_port(bastion)) for bastion in self.settings.bastion]
-            self._ways.setdefault(first, self._way(first, jumps))
-        return self._ways[first]
+            self._targets.setdefault(first, self._build_target(first, jumps))
+        return self._targets[first]
 
     def prepare(self, hosts: Iterable[Host]) -> None:
         """Run `ssh -G` for all hosts in parallel, so that `resolve` returns at once."""
@@ -67,22 +67,22 @@ class TargetResolver:
         with ThreadPoolExecutor(min(PARALLEL_LOOKUPS, len(new) or 1), "ssh-config") as threads:
             list(threads.map(self.resolve, new))
 
-    def learn(self, say: Callable[[str], None], way: SshTarget, key: str) -> bool:
+    def learn(self, say: Callable[[str], None], target: SshTarget, key: str) -> bool:
         """Accept the key of a new host, store it and report it.
 
         Returns False if the settings forbid this, or if another key was stored in the meantime.
         """
-        if way.pins is None:
+        if target.pins is None:
             return False
         with self._lock:
-            if known := read_host_keys(way.pins, way.known_as):
+            if known := read_host_keys(target.pins, target.known_as):
                 return key in known.splitlines()
             try:
-                remember_key(way.pins, way.known_as, key)
-                where = f"stored in {way.pins}"
+                remember_key(target.pins, target.known_as, key)
+                where = f"stored in {target.pins}"
             except OSError as error:  # `ssh` continues in this case too
-                where = f"not stored, because {way.pins} cannot be written: {error.strerror}"
-        say(f"{way.address}: accepted the new host key {fingerprint(key)}; {where}")
+                where = f"not stored, because {target.pins} cannot be written: {error.strerror}"
+        say(f"{target.address}: accepted the new host key {fingerprint(key)}; {where}")
         return True
 
     @property
@@ -101,13 +101,13 @@ class TargetResolver:
         user = host.user or (self.settings.user if "user" in self._given else "")
         return Hop(host.address, user, port, host.host_key or "", self.settings.user)
 
-    def _way(self, hop: Hop, jumps: Sequence[Hop], hops: int = 0) -> SshTarget:
+    def _build_target(self, hop: Hop, jumps: Sequence[Hop], hops: int = 0) -> SshTarget:
         if hops > MAX_JUMPS:
             fix = f"set `ProxyJump none` for the jump hosts; `ssh -G {hop.address}` shows the settings"
             raise BootstrapError("ProxyJump forms a loop", where=hop.address, fix=fix, code="E054")
         config = self._read_config(hop)
         jumps = jumps or _parse_jumps(config.jump)
-        jump = self._way(jumps[-1], jumps[:-1], hops + 1) if jumps else None
+        jump = self._build_target(jumps[-1], jumps[:-1], hops + 1) if jumps else None
         files = [self.known_hosts] if "known_hosts" in self._given else list(config.known_hosts)
         learns = self.settings.host_keys == "accept-new" if "host_keys" in self._given else config.learns
         host_keys = hop.host_key or _host_keys(config, files, "" if "known_hosts" in self._given else config.known)

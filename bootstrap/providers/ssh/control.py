@@ -145,7 +145,7 @@ class SshControl(shared.ControlResource):
         for host in state.hosts:
             # Managers have files to delete even without a copy. A host with an identity is in another cluster by now.
             if host.facts is not None and not host.facts.identity:
-                self.fleet.runner(host.way).run(["sh", "-c", FORGET])
+                self.fleet.runner(host.ssh_target).run(["sh", "-c", FORGET])
         self.fleet.forget(wholly=True)
 
     def _remove_labels(self, state: FleetState) -> None:
@@ -155,7 +155,7 @@ class SshControl(shared.ControlResource):
         for host in state.managers:
             if host.facts is None or host.facts.identity:  # with an identity, it is in another cluster by now
                 continue
-            result = self.fleet.runner(host.way).run(["sh", "-c", REMOVE_LABELS], timeout=120.0)
+            result = self.fleet.runner(host.ssh_target).run(["sh", "-c", REMOVE_LABELS], timeout=120.0)
             if result.code == 0:
                 return
             failed = CommandFailed(host.name, "docker node update --label-rm", result)
@@ -318,7 +318,7 @@ class FleetStore:
         events: dict[str, Event] = {}
         for host in self._fleet.inspect().managers:
             if host.facts is not None:
-                result = self._fleet.runner(host.way).run(["sh", "-c", f"cat {STORE}/audit/*.json 2>/dev/null"])
+                result = self._fleet.runner(host.ssh_target).run(["sh", "-c", f"cat {STORE}/audit/*.json 2>/dev/null"])
                 events |= {str(event["id"]): event for event in _parse_events(result.stdout)}
         return sorted(events.values(), key=lambda event: str(event["time"]))
 
@@ -329,7 +329,7 @@ class FleetStore:
         managers = [host for host in known if host.reported.control["uid"] == state.control["uid"]]
         managers.sort(key=lambda host: -host.reported.index)
         for host in managers:
-            yield Agent(self._fleet.runner(host.way), host.name)
+            yield Agent(self._fleet.runner(host.ssh_target), host.name)
 
 
 def write(fleet: Fleet, host: HostState, folder: str, name: str, document: Mapping[str, Any]) -> None:
@@ -339,7 +339,7 @@ def write(fleet: Fleet, host: HostState, folder: str, name: str, document: Mappi
     """
     argv = ["sh", "-c", CREATE, "sh", f"{STORE}/{folder}", name]
     try:
-        result = fleet.runner(host.way).run(argv, stdin=json.dumps(document, sort_keys=True) + "\n")
+        result = fleet.runner(host.ssh_target).run(argv, stdin=json.dumps(document, sort_keys=True) + "\n")
     except BootstrapError as error:
         raise StoreUnavailable(error.what, where=host.name) from error
     if result.code == EXIT_STALE:

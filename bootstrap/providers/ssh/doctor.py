@@ -61,7 +61,9 @@ def expected(fleet: Fleet) -> dict[Instance, Runner]:
     """See HasPendingHosts. Hosts in another swarm or without a clear address are left out; `checks` reports them."""
     state = fleet.inspect()
     return {
-        Instance(host.name, host.name, host.role, host.pool, host.zone, address, "pending", 0.0): fleet.runner(host.way)
+        Instance(host.name, host.name, host.role, host.pool, host.zone, address, "pending", 0.0): fleet.runner(
+            host.ssh_target
+        )
         for host in state.hosts
         if host.entry is not None and host.facts is not None and state.machine(host) not in state.machines
         if not host.facts.identity and not host.facts.swarm  # a member, if the managers that know this do not respond
@@ -74,7 +76,7 @@ def _check_ssh(listed: Sequence[HostState]) -> Iterator[Finding]:
         if host.error is not None:
             yield fail("ssh", host.error.what, host.error.fix, host.name)
         else:
-            yield ok("ssh", f"connected as {host.way}, with root privileges", host.name)
+            yield ok("ssh", f"connected as {host.ssh_target}, with root privileges", host.name)
 
 
 def _address(fleet: Fleet, host: HostState) -> str | Finding:
@@ -88,7 +90,7 @@ def _address(fleet: Fleet, host: HostState) -> str | Finding:
 def _examine(fleet: Fleet, host: HostState) -> HostReport:
     values = defaultdict(list)
     with suppress(BootstrapError):  # checks skip missing values
-        for line in fleet.runner(host.way).run(["sh", "-c", EXAMINE_SCRIPT], timeout=30.0).stdout.splitlines():
+        for line in fleet.runner(host.ssh_target).run(["sh", "-c", EXAMINE_SCRIPT], timeout=30.0).stdout.splitlines():
             word, _, value = line.partition(" ")
             values[word].append(value)
     return HostReport(host, values)
@@ -154,14 +156,14 @@ def _check_resources(_: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]
 
 def _check_public_ports(fleet: Fleet, hosts: Sequence[HostReport]) -> Iterator[Finding]:
     """Try the swarm's ports on public addresses: if this machine can connect, the whole internet may."""
-    public = [host for host in hosts if host.seen.way.jump is None and _is_public(host.seen.way.address)]
+    public = [host for host in hosts if host.seen.ssh_target.jump is None and _is_public(host.seen.ssh_target.address)]
     by_role = {Role.MANAGER: (RAFT_PORT, GOSSIP_PORT), Role.WORKER: (GOSSIP_PORT,)}
     ports = [(host, port) for host in public for port in by_role[host.seen.role]]
     with ThreadPoolExecutor(fleet.settings.parallel) as threads:
-        answers = threads.map(lambda pair: _is_open(pair[0].seen.way.address, pair[1]), ports)
+        answers = threads.map(lambda pair: _is_open(pair[0].seen.ssh_target.address, pair[1]), ports)
         for (host, port), is_open in zip(ports, list(answers), strict=True):
             if is_open:
-                what = f"port {port} is open to the internet at {host.seen.way.address}"
+                what = f"port {port} is open to the internet at {host.seen.ssh_target.address}"
                 fix = "allow only the hosts in a firewall, or set `ssh.network.advertise` to a private network"
                 yield warn("public", what, fix, host.seen.name)
 

@@ -59,10 +59,12 @@ class Fleet:
     ) -> None:
         self.cluster, self.settings = cluster, cast("SshSettings", cluster.settings)
         self._clock = clock
-        self.ways = TargetResolver(self.settings, cluster.path.parent if cluster.path else Path())
-        self.connections = Connections(partial(self.ways.learn, say))
+        self.ssh_targets = TargetResolver(self.settings, cluster.path.parent if cluster.path else Path())
+        self.connections = Connections(partial(self.ssh_targets.learn, say))
         reference = self.settings.become.password
-        self.password = read_secret(reference.source, self.ways.folder, where=PASSWORD_KEY) if reference else None
+        self.password = (
+            read_secret(reference.source, self.ssh_targets.folder, where=PASSWORD_KEY) if reference else None
+        )
         self.guard: Callable[[], None] = lambda: None  # raises if this run has lost the cluster's lock, see lock.py
         self.holding: LockInfo | None = None  # the lock of this run
         # Writes a file with an event to the audit trail on a host through the lock's connection, if it has one.
@@ -193,28 +195,32 @@ class Fleet:
         """Save the state of a worker that has just joined. The next inspection uses it, so it need not ask all workers."""
         self._renewed[name] = (self._clock(), facts)
 
-    def runner(self, way: SshTarget) -> SshRunner:
+    def runner(self, target: SshTarget) -> SshRunner:
         """Return a runner for commands as root. Raises LockedError if this run has lost the cluster's lock."""
 
         def find() -> SshTarget:
             self.guard()  # again for each command: a plan keeps its runners while the user is asked
-            self._untouched.pop(way, None)
-            return way
+            self._untouched.pop(target, None)
+            return target
 
         self.guard()
         return SshRunner(self.connections, find, password=self.password)
 
-    def member_runner(self, way: SshTarget) -> Runner:
+    def member_runner(self, target: SshTarget) -> Runner:
         """Return the same for a member of the cluster. It knows the state of the swarm that the last inspection read."""
 
         def find() -> SwarmStatus | None:
             host, status = self._status or (None, None)
-            return status if host and host.way == way and status and not status.stopped and self._is_recent() else None
+            return (
+                status
+                if host and host.ssh_target == target and status and not status.stopped and self._is_recent()
+                else None
+            )
 
         def forget() -> None:
             self._status = None
 
-        return MemberRunner(self.runner(way), find, forget)
+        return MemberRunner(self.runner(target), find, forget)
 
     def start_rendering(self) -> None:
         """Start to render the script for new hosts, while the caller waits for a host. This fills a cache."""
@@ -246,7 +252,7 @@ class Fleet:
 
     def read(self, host: HostState) -> Facts:
         """Read the facts of a host. Raises BootstrapError if it does not respond."""
-        return read_facts(self.runner(host.way), host.name, str(host.role))
+        return read_facts(self.runner(host.ssh_target), host.name, str(host.role))
 
     def _inspect(self, read: Read) -> FleetState:
         listed = list(self._listed())
@@ -281,7 +287,7 @@ class Fleet:
         first = min(managers, key=lambda host: host.name, default=None)
         if first is None or untried or not (self.in_pass or self.holding is not None):
             return None
-        return first, SwarmStatus(self.runner(first.way), self._clock)
+        return first, SwarmStatus(self.runner(first.ssh_target), self._clock)
 
     def _ask_one_manager(self, listed: Sequence[HostState], read: Read) -> FleetState | None:
         """Read only the state of the manager that also reports the swarm. The others are returned without their state.
@@ -332,16 +338,16 @@ class Fleet:
         return [_without_other_machine(host) for host in self._ask_all(hosts)]
 
     def _listed(self) -> Iterable[HostState]:
-        self.ways.prepare(host for pool in self.cluster.groups for host in pool.hosts)
+        self.ssh_targets.prepare(host for pool in self.cluster.groups for host in pool.hosts)
         for pool in self.cluster.groups:
             for host in pool.hosts:
-                way = self.ways.resolve(host)
-                yield HostState(host.name or host.address, pool.name, pool.role, host.zone or "", way, host)
+                target = self.ssh_targets.resolve(host)
+                yield HostState(host.name or host.address, pool.name, pool.role, host.zone or "", target, host)
 
     def _recorded(self, machine: str, record: HostRecord) -> HostState:
-        way = self.ways.resolve(Host(**record["ssh"]))
+        target = self.ssh_targets.resolve(Host(**record["ssh"]))
         role = Role(record["role"])
-        return HostState(record["hostname"], record["pool"], role, record["zone"], way, recorded=machine)
+        return HostState(record["hostname"], record["pool"], role, record["zone"], target, recorded=machine)
 
     def _ask_all(self, hosts: Iterable[HostState], read: Read | None = None) -> list[HostState]:
         return ask_all(partial(self._ask, read or self.read), hosts, self.settings.parallel)
@@ -363,16 +369,16 @@ class Fleet:
         except BootstrapError as failure:
             if failure.code in {"unreachable", "timeout"}:
                 now = self._clock()
-                self._silent[host.way] = (now + max(MIN_SKIP_TIME, SKIP_TIME_FACTOR * (now - began)), failure)
+                self._silent[host.ssh_target] = (now + max(MIN_SKIP_TIME, SKIP_TIME_FACTOR * (now - began)), failure)
             return replace(host, error=failure)
         if host.role is Role.WORKER and facts.runs and facts.progress == "joined":
-            self._untouched[host.way] = (began, facts)
+            self._untouched[host.ssh_target] = (began, facts)
         return replace(host, facts=facts, error=None)
 
     def _take_known(self, host: HostState) -> Facts | None:
         """Return the state of a worker that need not be asked. It is returned only once."""
         joined, renewed = self._renewed.pop(host.name, (-math.inf, None))
-        asked, untouched = self._untouched.pop(host.way, (-math.inf, None))
+        asked, untouched = self._untouched.pop(host.ssh_target, (-math.inf, None))
         if self._clock() - joined < JOINED_FACTS_TTL:
             return renewed
         # A worker that is asked as a manager sends more.
@@ -380,7 +386,7 @@ class Fleet:
 
     def _find_silence(self, host: HostState) -> BootstrapError | None:
         """Return the error of a host that did not respond a moment ago."""
-        until, error = self._silent.get(host.way, (0.0, None))
+        until, error = self._silent.get(host.ssh_target, (0.0, None))
         return error if self._clock() < until else None
 
 

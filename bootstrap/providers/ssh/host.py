@@ -102,7 +102,7 @@ class SshHost(Resource):
             lost = "if the host is lost, remove it from the inventory, then run the same command again"
             fix = "; ".join(filter(None, (error.fix, lost)))
             raise BootstrapError(error.what, where=error.where, fix=fix, code=error.code) from error
-        runner = self.fleet.runner(self.seen.way)
+        runner = self.fleet.runner(self.seen.ssh_target)
         if not self.stays and self._may_be_member(runner) and (self.seen.reported.runs or self._revive(runner)):
             # Managers leave one at a time, because each one needs the others to agree.
             with self.fleet.leaving if self.role is Role.MANAGER else nullcontext():
@@ -208,7 +208,7 @@ class WantedHost(SshHost):
 
     def _prepare(self, machine: str, then: Sequence[str] = ()) -> Result | None:
         """Prepare the host. Return the result of the command `then` if it ran at once, which saves an exchange."""
-        runner = self.fleet.runner(self.seen.way)
+        runner = self.fleet.runner(self.seen.ssh_target)
         if self.seen.reported.swarm and self.fleet.cluster.foreign == TAKE_OUT:
             with self.fleet.leaving:  # one at a time, because managers of that swarm could lose its quorum
                 outcome = runner.run(["sh", "-c", LEAVE_FOREIGN], timeout=180.0)
@@ -260,7 +260,7 @@ class WantedHost(SshHost):
 
         If not, its agent continues, and waiting reports errors.
         """
-        agent = Agent(self.fleet.runner(self.seen.way), self.name)
+        agent = Agent(self.fleet.runner(self.seen.ssh_target), self.name)
         verb, options = verbs.FOUND, ("--timeout", f"{FOUNDING_TIMEOUT}")
         result = self._prepare(machine, [*AGENT_COMMAND, verb, *options, "--json"])
         created = agent.read(verb, result) if result else agent.call(verb, *options, timeout=self.patience[0])
@@ -275,7 +275,7 @@ class WantedHost(SshHost):
         control = self.fleet.state.control
         if control["phase"] != FORMED and control["founder"] not in self.fleet.begun:
             return
-        agent = Agent(self.fleet.runner(self.seen.way), self.name)
+        agent = Agent(self.fleet.runner(self.seen.ssh_target), self.name)
         host = Newcomer(agent, machine, self.address, str(self.role), self._wait_for_swarm)
         if control["phase"] == FORMED:
             self._get_invitation()  # before another command: hosts can have as few as two sessions

@@ -202,7 +202,7 @@ class Locks:
         if host.role is not Role.MANAGER:
             return self._fleet.read(host)
         arguments = json.dumps(asdict(self._info)), str(host.role)
-        script = self._fleet.runner(host.way).hold(HOLD, *arguments, timeout=FACTS_TIMEOUT)
+        script = self._fleet.runner(host.ssh_target).hold(HOLD, *arguments, timeout=FACTS_TIMEOUT)
         first, _, output = script.answer.partition("\n")
         try:
             facts = parse_facts(Result(0, output), host.name)

@@ -169,7 +169,7 @@ class SshProvider:
             raise BootstrapError("the inventory names no folder for backups", where=self.cluster.name, fix=fix)
         for host in self.fleet.inspect().managers:
             if host.facts is not None:
-                result = self.fleet.runner(host.way).run([*program, "--", f"{folder}/{name}"])
+                result = self.fleet.runner(host.ssh_target).run([*program, "--", f"{folder}/{name}"])
                 if result.code != 0:
                     raise CommandFailed(host.name, format_command(program), result)
                 return result.stdout
@@ -178,14 +178,14 @@ class SshProvider:
         )
 
     def runner(self, instance: Instance) -> Runner:
-        return self.fleet.member_runner(self._find(instance).way)
+        return self.fleet.member_runner(self._find(instance).ssh_target)
 
-    def way(self, instance: Instance) -> SshTarget:
+    def ssh_target(self, instance: Instance) -> SshTarget:
         """See Provider. The result contains verified host keys."""
-        return self.fleet.connections.verified(self._find(instance).way)
+        return self.fleet.connections.verified(self._find(instance).ssh_target)
 
     def shell(self, instance: Instance, argv: Sequence[str], terminal: Terminal) -> int:
-        return run_shell(self.fleet, instance.hostname, self.way(instance), argv, terminal)
+        return run_shell(self.fleet, instance.hostname, self.ssh_target(instance), argv, terminal)
 
     def locked(self, what: str, *, timeout: float = 0.0) -> AbstractContextManager[LockInfo]:
         return lock.locked(self.fleet, what, timeout, minority=what == RECOVER)
@@ -308,19 +308,19 @@ def open_provider(cluster: Cluster, say: Callable[[str], None]) -> SshProvider:
     return SshProvider(cluster, say, Fleet(cluster, say))
 
 
-def run_shell(fleet: Fleet, name: str, way: SshTarget, argv: Sequence[str], terminal: Terminal) -> int:
+def run_shell(fleet: Fleet, name: str, target: SshTarget, argv: Sequence[str], terminal: Terminal) -> int:
     """Run the user's own `ssh` and return the exit code.
 
     If sudo needs a password and a stream is redirected, the known password is used: sudo's prompt would go to stdout.
     """
-    asks = fleet.password is not None and way.user != "root" and not _has_free_sudo(fleet, way)
+    asks = fleet.password is not None and target.user != "root" and not _has_free_sudo(fleet, target)
     if argv and asks and not (sys.stdin.isatty() and sys.stdout.isatty()):
-        return fleet.runner(way).run_with_stdio(argv)
-    return run_on_terminal(name, way, argv, terminal, asks=asks)
+        return fleet.runner(target).run_with_stdio(argv)
+    return run_on_terminal(name, target, argv, terminal, asks=asks)
 
 
-def _has_free_sudo(fleet: Fleet, way: SshTarget) -> bool:
+def _has_free_sudo(fleet: Fleet, target: SshTarget) -> bool:
     try:
-        return SshRunner(fleet.connections, lambda: way).run(["true"]).code == 0
+        return SshRunner(fleet.connections, lambda: target).run(["true"]).code == 0
     except BootstrapError:
         return False

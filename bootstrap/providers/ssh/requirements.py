@@ -152,8 +152,8 @@ def advertised_address(settings: SshSettings, host: HostState) -> str:
         raise BootstrapError(what, where=host.name, fix=fix, code="address_moves")
     if chosen or host.reported.address in _all_addresses(host):
         return chosen or host.reported.address
-    if host.way.address in _all_addresses(host):
-        return host.way.address
+    if host.ssh_target.address in _all_addresses(host):
+        return host.ssh_target.address
     own = _without_prefix(host.reported.addresses) or _all_addresses(host)
     if not own:
         raise _address_error(host, "the host has no IPv4 address", "give it one that the other hosts can reach")

@@ -51,7 +51,7 @@ def begin(cluster: Cluster, fleet: Fleet, described: answers.Backup) -> None:
     control = stored_form({**first, "restoring": described["name"], "phase": RECOVERING})
     for host in state.managers:
         if host.facts is not None and host.entry is not None:
-            fleet.runner(host.way).run(["rm", "-rf", f"{STORE}/{CONTROL_COPY}", f"{STORE}/control"])
+            fleet.runner(host.ssh_target).run(["rm", "-rf", f"{STORE}/{CONTROL_COPY}", f"{STORE}/control"])
             with translate_store_errors(cluster.name):
                 write(fleet, host, "control", "control.1.json", control)
     fleet.forget(wholly=True)
@@ -77,7 +77,10 @@ def admit_workers(cluster: Cluster, fleet: Fleet, say: Callable[[str], None]) ->
     def admit(host: HostState) -> None:
         record = state.machines.get(state.machine(host), {})
         newcomer = Newcomer(
-            Agent(fleet.runner(host.way), host.name), state.machine(host), str(record.get("address")), str(host.role)
+            Agent(fleet.runner(host.ssh_target), host.name),
+            state.machine(host),
+            str(record.get("address")),
+            str(host.role),
         )
         try:
             if node := join(store, newcomer, float(cluster.managers.timeouts.healthy)):

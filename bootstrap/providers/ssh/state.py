@@ -141,7 +141,7 @@ class HostState:
     pool: str
     role: Role
     zone: str
-    way: SshTarget
+    ssh_target: SshTarget
     entry: Host | None = None
     facts: Facts | None = None
     error: BootstrapError | None = None

@@ -20,7 +20,7 @@ def docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeDocker:
     fake = FakeDocker()
     monkeypatch.setattr(docker_context, "home", lambda: tmp_path)
     monkeypatch.setattr(context, "Contexts", partial(Contexts, run=fake))
-    monkeypatch.setattr(context, "answers", lambda way: True)
+    monkeypatch.setattr(context, "answers", lambda target: True)
     monkeypatch.setenv("DOCKER_CONFIG", "/config")
     return fake
 
@@ -40,11 +40,11 @@ def test_a_login_name_with_special_characters_is_quoted(
     invoke: Invoke, running: World, file: Path, docker: FakeDocker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Docker reads the address as a URL."""
-    found = context._ways
+    found = context._find_targets
     monkeypatch.setattr(
         context,
-        "_ways",
-        lambda *given: {name: replace(way, user="CORP\\jane@x") for name, way in found(*given).items()},
+        "_find_targets",
+        lambda *given: {name: replace(target, user="CORP\\jane@x") for name, target in found(*given).items()},
     )
 
     assert document(invoke("context", file, "-o", "json"))["host"] == "ssh://CORP%5Cjane%40x@prod-managers-1"
@@ -71,7 +71,7 @@ def test_another_manager_is_used_if_the_leader_is_unreachable(
     invoke: Invoke, running: World, file: Path, docker: FakeDocker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the leader accepts no connection from here, the next ready manager is used."""
-    monkeypatch.setattr(context, "answers", lambda way: not way.host_key.endswith("managers-1"))
+    monkeypatch.setattr(context, "answers", lambda target: not target.host_key.endswith("managers-1"))
     found = document(invoke("context", file, "-o", "json"))
 
     assert (found["node"], found["leader"]) == ("prod-managers-2", False)
@@ -81,7 +81,7 @@ def test_nothing_is_written_if_no_manager_is_reachable(
     invoke: Invoke, running: World, file: Path, docker: FakeDocker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The exit code is 1, and neither docker's nor ssh's files are changed."""
-    monkeypatch.setattr(context, "answers", lambda way: False)
+    monkeypatch.setattr(context, "answers", lambda target: False)
     result = invoke("context", file)
 
     assert result.exit_code == 1

@@ -53,13 +53,13 @@ class FakeConnections(Connections):
         self.lost: set[str] = set()
         self.silent: dict[str, str] = {}  # address → the error's code
 
-    def alive(self, way: SshTarget) -> bool:
-        return way in self.gone and way.address not in self.lost
+    def alive(self, target: SshTarget) -> bool:
+        return target in self.gone and target.address not in self.lost
 
-    def connect(self, way: SshTarget) -> Any:
-        if way.address in self.silent:
-            raise BootstrapError("no", where=way.address, fix="repair it", code=self.silent[way.address])
-        self.gone.append(way)
+    def connect(self, target: SshTarget) -> Any:
+        if target.address in self.silent:
+            raise BootstrapError("no", where=target.address, fix="repair it", code=self.silent[target.address])
+        self.gone.append(target)
 
 
 @dataclass
@@ -74,9 +74,9 @@ class World:
     def access(self, spec: Cluster) -> SshAccess:
         return SshAccess(spec, lambda: self.context, self.connections)
 
-    def way(self, name: str, spec: Cluster | None = None) -> SshTarget:
+    def ssh_target(self, name: str, spec: Cluster | None = None) -> SshTarget:
         """The connection to a machine, in a new run."""
-        return self.access(spec or inventory()).way(self.machines[name].instance)
+        return self.access(spec or inventory()).ssh_target(self.machines[name].instance)
 
     def tag(self, name: str) -> str:
         """The machine's tag with its host key."""
@@ -121,16 +121,16 @@ def address(world: World, name: str, key: str = "PublicIpAddress") -> str:
 
 def test_ssh_uses_a_pool_with_an_open_port(world: World) -> None:
     """Machines of that pool are reached directly, all others through one of them. Each image has its login name."""
-    edge, manager, jobs = world.way("edge1"), world.way("managers"), world.way("jobs")
+    edge, manager, jobs = world.ssh_target("edge1"), world.ssh_target("managers"), world.ssh_target("jobs")
 
     assert edge == SshTarget("ubuntu", address(world, "edge1"), 22, ED, None)
     assert manager == SshTarget("ubuntu", address(world, "managers", "PrivateIpAddress"), 22, ED, None, manager.jump)
-    assert manager.jump in {edge, world.way("edge2")}
+    assert manager.jump in {edge, world.ssh_target("edge2")}
     assert (jobs.user, jobs.address) == ("admin", address(world, "jobs", "PrivateIpAddress"))
 
 
 def test_the_inventory_sets_the_login_name_for_a_custom_image(world: World) -> None:
-    assert world.way("jobs", inventory(image="ami-0", user="core")).user == "core"
+    assert world.ssh_target("jobs", inventory(image="ami-0", user="core")).user == "core"
 
 
 @pytest.mark.parametrize("public", [True, False])
@@ -138,7 +138,7 @@ def test_a_private_range_connects_to_private_addresses(world: World, public: boo
     """Addresses in a private network cannot reach public ones."""
     spec = inventory(sources=OFFICE, public=public)
 
-    assert world.way("edge1", spec).address == address(world, "edge1", "PrivateIpAddress")
+    assert world.ssh_target("edge1", spec).address == address(world, "edge1", "PrivateIpAddress")
 
 
 def test_any_responding_machine_serves_as_jump_host(world: World) -> None:
@@ -146,13 +146,13 @@ def test_any_responding_machine_serves_as_jump_host(world: World) -> None:
     first, second = address(world, "edge1"), address(world, "edge2")
     for silent, other in ((first, second), (second, first)):
         world.connections.silent = {silent: "unreachable"}
-        way = world.way("managers")
-        assert way.jump is not None
-        assert way.jump.address == other
+        target = world.ssh_target("managers")
+        assert target.jump is not None
+        assert target.jump.address == other
 
     world.connections.silent = {first: "ssh_refused", second: "ssh_refused"}
     with pytest.raises(BootstrapError) as caught:
-        world.way("managers")
+        world.ssh_target("managers")
     assert caught.value.code == "ssh_refused"
 
 
@@ -161,24 +161,24 @@ def test_without_a_jump_host_there_is_an_error(world: World) -> None:
     world.context.aws.call("ec2", "terminate_instances", InstanceIds=ids)
 
     with pytest.raises(BootstrapError, match="no running machine accepts ssh from outside"):
-        world.way("managers")
+        world.ssh_target("managers")
     with pytest.raises(BootstrapError, match="the machine is not running"):
-        world.way("edge1")
+        world.ssh_target("edge1")
 
 
 def test_an_open_connection_is_reused(world: World) -> None:
     """AWS is asked again only when the jump host is lost."""
     access, manager = world.access(inventory()), world.machines["managers"].instance
-    first = access.way(manager)
+    first = access.ssh_target(manager)
     calls = len(world.cloud.calls)
 
-    assert access.way(manager) == first
+    assert access.ssh_target(manager) == first
     assert len(world.cloud.calls) == calls
 
     assert first.jump is not None
     world.connections.lost = {first.address, first.jump.address}
     world.connections.silent = {first.jump.address: "unreachable"}
-    again = access.way(manager)
+    again = access.ssh_target(manager)
     assert again.jump not in {None, first.jump}
 
 
@@ -216,13 +216,13 @@ def test_old_machine_types_only_have_the_console_of_the_last_boot(world: World) 
 def test_the_host_key_is_known_after_a_reboot(world: World) -> None:
     """It is in the instance's tag with the login name, whatever the console and the inventory say then."""
     assert world.tag("jobs") == ""
-    way = world.way("jobs")
+    target = world.ssh_target("jobs")
     assert world.tag("jobs") == f"admin {ED}"
 
     ids = {one.instance.id: "" for one in world.machines.values()}
     world.cloud.machines.consoles = ids  # type: ignore[attr-defined]
-    again = world.way("jobs", inventory(image="ubuntu-24.04"))
-    assert (again.user, again.host_key) == (way.user, way.host_key)
+    again = world.ssh_target("jobs", inventory(image="ubuntu-24.04"))
+    assert (again.user, again.host_key) == (target.user, target.host_key)
 
 
 def test_a_wrong_host_key_is_not_saved(world: World) -> None:
@@ -230,7 +230,7 @@ def test_a_wrong_host_key_is_not_saved(world: World) -> None:
     world.connections.silent = {address(world, "jobs", "PrivateIpAddress"): "host_key"}
 
     with pytest.raises(BootstrapError) as caught:
-        world.way("jobs")
+        world.ssh_target("jobs")
 
     assert HOST_KEY_TAG in caught.value.fix
     assert world.tag("jobs") == ""
@@ -240,7 +240,7 @@ def test_access_works_without_permission_to_write_tags(world: World) -> None:
     """The key is then read from the console each time."""
     world.cloud.faults.add(Fault("error", "ec2:CreateTags", code="UnauthorizedOperation", status=403))
 
-    assert world.way("edge1").host_key == ED
+    assert world.ssh_target("edge1").host_key == ED
     assert world.tag("edge1") == ""
 
 

@@ -33,10 +33,10 @@ def inbound(aws: Aws, context: AwsContext, name: str) -> set[tuple[Any, ...]]:
     }
 
 
-def allow(aws: Aws, group: str, way: str = "ingress", **rule: Any) -> None:
+def allow(aws: Aws, group: str, direction: str = "ingress", **rule: Any) -> None:
     """Add a rule manually."""
     given = {"IpProtocol": "tcp", "FromPort": 22, "ToPort": 22, **rule}
-    aws.call("ec2", f"authorize_security_group_{way}", GroupId=group, IpPermissions=[given])
+    aws.call("ec2", f"authorize_security_group_{direction}", GroupId=group, IpPermissions=[given])
 
 
 def test_new_groups_have_the_tags_of_the_cluster(aws: Aws, paced: AwsContext) -> None:
@@ -111,11 +111,11 @@ def test_a_manually_added_rule_is_removed(aws: Aws, paced: AwsContext) -> None:
 def test_a_manually_removed_rule_is_added_again(aws: Aws, paced: AwsContext) -> None:
     once("security groups", lambda: up(WANTED, paced))
     (nodes,) = group_ids(paced, ["prod-nodes"])
-    for way in ("ingress", "egress"):
+    for direction in ("ingress", "egress"):
         which = [{"Name": "group-id", "Values": [nodes]}]
         rules = aws.list_all("ec2", "describe_security_group_rules", "SecurityGroupRules", Filters=which)
-        one = next(rule for rule in rules if rule["IsEgress"] is (way == "egress"))["SecurityGroupRuleId"]
-        aws.call("ec2", f"revoke_security_group_{way}", GroupId=nodes, SecurityGroupRuleIds=[one])
+        one = next(rule for rule in rules if rule["IsEgress"] is (direction == "egress"))["SecurityGroupRuleId"]
+        aws.call("ec2", f"revoke_security_group_{direction}", GroupId=nodes, SecurityGroupRuleIds=[one])
 
     assert len(up(WANTED, paced).changes[0].fields) == 2
     assert inbound(aws, paced, "prod-nodes") == GOSSIP

@@ -19,10 +19,10 @@ class Answers:
     """A runner that returns `answer(way, argv, stdin)`."""
 
     answer: Callable[[SshTarget, Sequence[str], str], Result]
-    way: SshTarget
+    ssh_target: SshTarget
 
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-        return self.answer(self.way, argv, stdin)
+        return self.answer(self.ssh_target, argv, stdin)
 
 
 def seen(machine: str, **files: str) -> str:
@@ -35,7 +35,7 @@ def seen(machine: str, **files: str) -> str:
 
 def host_state(name: str, machine: str = "", host: Host | None = None, **facts: object) -> HostState:
     """Return a host that responds."""
-    way = SshTarget("root", "10.0.0.11", 22, KEY, None)
+    target = SshTarget("root", "10.0.0.11", 22, KEY, None)
     facts["control"] = parse_control(facts.get("control"))
     found = Facts(machine=machine or name, **facts)  # type: ignore[arg-type]
-    return HostState(name, "managers", Role.MANAGER, "a", way, host or Host("10.0.0.11"), found)
+    return HostState(name, "managers", Role.MANAGER, "a", target, host or Host("10.0.0.11"), found)

@@ -59,9 +59,9 @@ class Managers:
         for manager in managers:
             manager.holder, manager.released = None, self.now
 
-    def runner(self, way: SshTarget) -> ManagerRunner:
+    def runner(self, target: SshTarget) -> ManagerRunner:
         """Return a runner for one host."""
-        return ManagerRunner(self, self.by_address[way.address])
+        return ManagerRunner(self, self.by_address[target.address])
 
 
 @dataclass

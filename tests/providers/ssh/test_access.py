@@ -29,7 +29,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / ".ssh"
 
 
-def way(home: Path, host: Host | str, **settings: object) -> SshTarget:
+def ssh_target(home: Path, host: Host | str, **settings: object) -> SshTarget:
     """Return how a host is reached with these settings in `ssh:`."""
     given = host if isinstance(host, Host) else Host(host)
     return TargetResolver(SshSettings(**settings), home).resolve(given)  # type: ignore[arg-type]
@@ -46,19 +46,22 @@ def test_the_inventory_has_priority(home: Path) -> None:
     (home / "config").write_text("Host web*\n  HostName 10.0.0.7\n  User deploy\n  Port 2022\n")
     (home / "known_hosts").write_text(f"[10.0.0.7]:2022 {KEY}\n10.0.0.8 {KEY}\n")
 
-    assert (place(way(home, "web1")), way(home, "web1").host_key) == (("deploy", "10.0.0.7", 2022), KEY)
-    assert way(home, "web1", user="ops").user == "ops"
-    assert place(way(home, Host("web1", user="me", port=22), user="ops")) == ("me", "10.0.0.7", 22)
-    assert (place(way(home, "10.0.0.8")), way(home, "10.0.0.8").host_key) == (("root", "10.0.0.8", 22), KEY)
-    assert way(home, Host("10.0.0.8", host_key="SHA256:abc")).host_key == "SHA256:abc"
+    assert (place(ssh_target(home, "web1")), ssh_target(home, "web1").host_key) == (("deploy", "10.0.0.7", 2022), KEY)
+    assert ssh_target(home, "web1", user="ops").user == "ops"
+    assert place(ssh_target(home, Host("web1", user="me", port=22), user="ops")) == ("me", "10.0.0.7", 22)
+    assert (place(ssh_target(home, "10.0.0.8")), ssh_target(home, "10.0.0.8").host_key) == (
+        ("root", "10.0.0.8", 22),
+        KEY,
+    )
+    assert ssh_target(home, Host("10.0.0.8", host_key="SHA256:abc")).host_key == "SHA256:abc"
 
 
 def test_the_user_is_root_unless_a_file_names_one(home: Path) -> None:
     """`ssh -G` prints the local user's name if none is set, which must differ from the same name in a file."""
     (home / "config").write_text(f"Host mine\n  User {ME}\nHost gate\n  User ops\n")
 
-    assert way(home, "other").user == "root"
-    assert way(home, "mine").user == ME
+    assert ssh_target(home, "other").user == "root"
+    assert ssh_target(home, "mine").user == ME
 
 
 @pytest.mark.parametrize("twice", ["Match final all", "CanonicalizeHostname yes\nMatch canonical all"])
@@ -66,14 +69,14 @@ def test_a_user_from_the_second_pass_is_used(home: Path, twice: str) -> None:
     """`ssh` reads its files again with the final host name."""
     (home / "config").write_text(f"{twice}\n  User deploy\n")
 
-    assert way(home, "127.0.0.1").user == "deploy"
+    assert ssh_target(home, "127.0.0.1").user == "deploy"
 
 
 def test_a_loop_of_jump_hosts_is_an_error(home: Path) -> None:
     (home / "config").write_text("Host 10.0.0.*\n  ProxyJump 10.0.0.1\n")
 
     with pytest.raises(BootstrapError, match="loop") as caught:
-        way(home, "10.0.0.9")
+        ssh_target(home, "10.0.0.9")
     assert "ProxyJump none" in caught.value.fix
 
 
@@ -85,18 +88,22 @@ def test_several_jump_hosts(home: Path) -> None:
     )
     gates = (SshBastion(address="203.0.113.5", user="ops", port=2022), SshBastion(address="10.0.0.2"))
 
-    for one, user in ((way(home, "w4"), ME), (way(home, "10.0.0.9", bastion=gates), "root")):
+    for one, user in ((ssh_target(home, "w4"), ME), (ssh_target(home, "10.0.0.9", bastion=gates), "root")):
         assert place(one.jump) == (user, "10.0.0.2", 22)
         assert place(one.jump and one.jump.jump) == ("ops", "203.0.113.5", 2022)
-    assert place(way(home, "w5").jump) == ("jane@corp.example", "::1", 2203)
-    assert place(way(home, "w6").jump) == ("DOM\\jane", "203.0.113.5", 2022)
+    assert place(ssh_target(home, "w5").jump) == ("jane@corp.example", "::1", 2203)
+    assert place(ssh_target(home, "w6").jump) == ("DOM\\jane", "203.0.113.5", 2022)
 
 
 def test_a_bastion_uses_its_own_ssh_configuration(home: Path) -> None:
     (home / "config").write_text("Host gate\n  HostName 203.0.113.5\n  Port 2022\n")
 
-    assert place(way(home, "m1", bastion=(SshBastion(address="gate"),)).jump) == ("root", "203.0.113.5", 2022)
-    assert place(way(home, "m1", bastion=(SshBastion(address="gate", port=22),)).jump) == ("root", "203.0.113.5", 22)
+    assert place(ssh_target(home, "m1", bastion=(SshBastion(address="gate"),)).jump) == ("root", "203.0.113.5", 2022)
+    assert place(ssh_target(home, "m1", bastion=(SshBastion(address="gate", port=22),)).jump) == (
+        "root",
+        "203.0.113.5",
+        22,
+    )
 
 
 @pytest.mark.parametrize(
@@ -116,7 +123,7 @@ def test_names_are_looked_up_in_known_hosts_as_with_ssh(home: Path, config: str,
     (home / "config").write_text(f"Host m1\n  {config}\n")
     (home / "known_hosts").write_text(f"{known}\n", encoding="utf-8")
 
-    assert way(home, "m1").host_key == key
+    assert ssh_target(home, "m1").host_key == key
 
 
 def test_the_inventorys_known_hosts_replaces_those_of_openssh(home: Path) -> None:
@@ -124,8 +131,8 @@ def test_the_inventorys_known_hosts_replaces_those_of_openssh(home: Path) -> Non
     (home / "two of them").write_text(f"m1 {KEY}\n")
     (home / "mine").write_text(f"m1 {OTHER}\n")
 
-    assert way(home, "m1").host_key == KEY
-    assert way(home, "m1", known_hosts="mine").host_key == OTHER
+    assert ssh_target(home, "m1").host_key == KEY
+    assert ssh_target(home, "m1", known_hosts="mine").host_key == OTHER
 
 
 def test_known_hosts_command(home: Path) -> None:
@@ -135,8 +142,8 @@ def test_known_hosts_command(home: Path) -> None:
     program.chmod(0o755)
     (home / "config").write_text(f"KnownHostsCommand {program} %H\nPort 2022\n")
 
-    assert way(home, "m1").host_key == KEY
-    assert way(home, "m1", known_hosts="mine").host_key == ""
+    assert ssh_target(home, "m1").host_key == KEY
+    assert ssh_target(home, "m1", known_hosts="mine").host_key == ""
 
 
 def test_keys_come_from_the_inventory_or_openssh(home: Path) -> None:
@@ -146,42 +153,42 @@ def test_keys_come_from_the_inventory_or_openssh(home: Path) -> None:
     (home / "mine").touch()
 
     agent = str(home.parent / "a.sock")
-    assert way(home, "m1").keys == LoginKeys((home / "other", home / "m1-100%"), only=True, agent=agent)
-    assert (way(home, "m1", key="mine").key, way(home, "m1", key="mine").keys) == (
+    assert ssh_target(home, "m1").keys == LoginKeys((home / "other", home / "m1-100%"), only=True, agent=agent)
+    assert (ssh_target(home, "m1", key="mine").key, ssh_target(home, "m1", key="mine").keys) == (
         home / "mine",
         LoginKeys(agent=agent),
     )
-    assert way(home, "m2").keys == LoginKeys()
+    assert ssh_target(home, "m2").keys == LoginKeys()
 
 
 def test_a_new_host_key_is_stored_only_if_this_is_allowed(home: Path) -> None:
     """It never replaces another key."""
     (home / "config").write_text("Host lab*\n  StrictHostKeyChecking accept-new\n")
-    ways, messages = TargetResolver(SshSettings(), home), list[str]()
-    lab, other = ways.resolve(Host("lab1")), ways.resolve(Host("m1"))
+    targets, messages = TargetResolver(SshSettings(), home), list[str]()
+    lab, other = targets.resolve(Host("lab1")), targets.resolve(Host("m1"))
 
     assert (lab.pins, other.pins) == (home / "known_hosts", None)
-    assert way(home, "lab1", host_keys="strict").pins is None
-    assert way(home, "m1", host_keys="accept-new").pins == home / "known_hosts"
-    assert [ways.learn(messages.append, *one) for one in ((other, KEY), (lab, KEY), (lab, KEY), (lab, OTHER))] == [
+    assert ssh_target(home, "lab1", host_keys="strict").pins is None
+    assert ssh_target(home, "m1", host_keys="accept-new").pins == home / "known_hosts"
+    assert [targets.learn(messages.append, *one) for one in ((other, KEY), (lab, KEY), (lab, KEY), (lab, OTHER))] == [
         False, True, True, False,
     ]  # fmt: skip
     assert (home / "known_hosts").read_text() == f"lab1 {KEY}\n"
     assert len(messages) == 1
-    assert ways.resolve(Host("lab1")) == lab, "otherwise the host would get a second connection"
+    assert targets.resolve(Host("lab1")) == lab, "otherwise the host would get a second connection"
 
     (home / "known_hosts").unlink()
     (home / "known_hosts").mkdir()
-    assert ways.learn(messages.append, lab, KEY), "`ssh` also continues if it cannot write the file"
+    assert targets.learn(messages.append, lab, KEY), "`ssh` also continues if it cannot write the file"
     assert "cannot be written" in messages[-1]
 
 
 def test_ssh_config_is_read_once_per_host(home: Path) -> None:
     (home / "config").write_text(f'Match exec "echo %n >>{home}/asked"\n  User ops\n')
-    ways = TargetResolver(SshSettings(), home)
+    targets = TargetResolver(SshSettings(), home)
     hosts = [Host(f"m{number}") for number in range(20)]
 
-    ways.prepare([*hosts, *hosts])
+    targets.prepare([*hosts, *hosts])
 
-    assert {ways.resolve(one).user for one in hosts} == {"ops"}
+    assert {targets.resolve(one).user for one in hosts} == {"ops"}
     assert sorted((home / "asked").read_text().split()) == sorted(one.address for one in hosts)

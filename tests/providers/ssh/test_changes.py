@@ -19,16 +19,16 @@ def test_a_removed_key_is_still_named_after_the_script_has_failed(tmp_path, monk
     def prepare(system, code):
         """Update the worker with a script that has this exit code. Return the notes of the plan."""
 
-        def answer(way, argv, stdin):
+        def answer(target, argv, stdin):
             if PREPARE not in argv:
-                return hosts.runner(way).run(argv)
+                return hosts.runner(target).run(argv)
             files.update({"identity": stdin.partition("\n")[0]}, **({} if code else {"applied": argv[4]}))
             hosts.states[address(3)] = state(3, **files)
             raise BootstrapError("the test ends the run here")
 
         file.write_text(inventory.replace("web: {", f"web: {{os: {json.dumps(system)}, "))
         session = open_session(file, say=lambda _: None)
-        monkeypatch.setattr(session.provider.fleet, "runner", lambda way: Answers(answer, way))
+        monkeypatch.setattr(session.provider.fleet, "runner", lambda target: Answers(answer, target))
         plan = session.plan_up()
         with pytest.raises(BootstrapError, match="ends the run"):
             next(change for change in plan.changes if change.resource.kind == "host").resource.create()

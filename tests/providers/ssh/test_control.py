@@ -43,12 +43,12 @@ class World:
         self.commands: list[str] = []
         self.outside, self.old = set[str](), {"uid": "u1", "phase": "FORMED", "old": True}
 
-    def run(self, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+    def run(self, target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         """Answer the facts script, the creation of a file, and the agent."""
-        if way.address in self.dead:
-            raise BootstrapError("no ssh connection", where=way.address, code="unreachable")
+        if target.address in self.dead:
+            raise BootstrapError("no ssh connection", where=target.address, code="unreachable")
         if "control" in argv:
-            return self._agent(way, argv, stdin)
+            return self._agent(target, argv, stdin)
         if "status" in argv:
             return Result(0, json.dumps(report({}, control=self.formed, generation=self.index)))
         if argv[-1].startswith("control."):
@@ -59,13 +59,13 @@ class World:
         known = {}
         if self.formed:
             known = {"copy": json.dumps({"index": self.index, "control": self.formed})}
-        elif way.address == ADDRESSES[0]:
+        elif target.address == ADDRESSES[0]:
             known = {name.removesuffix(".json").replace(".", "_"): text for name, text in self.files.items()}
-        return Result(0, seen(f"m{way.address}", **known))
+        return Result(0, seen(f"m{target.address}", **known))
 
-    def _agent(self, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+    def _agent(self, target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         self.commands.append("swap" if "--swap" in argv else "read")
-        if way.address in self.outside:
+        if target.address in self.outside:
             refusal = {"error": {"code": "not_manager", "what": "only managers change what was published"}}
             return (
                 Result(1, json.dumps(refusal))
@@ -132,7 +132,7 @@ def test_the_first_change_needs_no_second_question(fleet: Fleet, world: World) -
     world.formed, store = {"uid": "u1", "phase": "FORMED"}, FleetStore(fleet)
     with fleet.one_pass():
         first = fleet.inspect().managers[0]
-    assert fleet.member_runner(first.way).run(STATUS_COMMAND).code == 0
+    assert fleet.member_runner(first.ssh_target).run(STATUS_COMMAND).code == 0
 
     assert store.read() == (parse_control(world.formed), 10)
     assert world.commands == ["look"] * 3
@@ -146,14 +146,14 @@ def test_a_status_without_the_control_object_does_not_replace_it(
     """A busy manager reports this if its engine did not return the object in time."""
     world.formed = {"uid": "u1", "phase": "FORMED"}
 
-    def run(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+    def run(target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         busy = report({}, control=None, generation=NO_GENERATION)
-        return Result(0, json.dumps(busy)) if "status" in argv else world.run(way, argv, stdin)
+        return Result(0, json.dumps(busy)) if "status" in argv else world.run(target, argv, stdin)
 
     monkeypatch.setattr(fleet, "runner", partial(Answers, run))
     with fleet.one_pass():
         first = fleet.inspect().managers[0]
-    fleet.member_runner(first.way).run(STATUS_COMMAND)
+    fleet.member_runner(first.ssh_target).run(STATUS_COMMAND)
 
     assert FleetStore(fleet).read() == (parse_control(world.formed), 10)
 
@@ -163,14 +163,14 @@ def test_a_slow_answer_is_not_asked_for_twice(fleet: Fleet, world: World, monkey
     now, run = [0.0], world.run
     monkeypatch.setattr(fleet, "_clock", lambda: now[0])
 
-    def slow(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+    def slow(target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         now[0] += 5 * ("status" in argv)
-        return run(way, argv, stdin)
+        return run(target, argv, stdin)
 
     monkeypatch.setattr(fleet, "runner", partial(Answers, slow))
     for _ in range(2):
         with fleet.one_pass():
-            assert fleet.member_runner(fleet.inspect().managers[0].way).run(STATUS_COMMAND).code == 0
+            assert fleet.member_runner(fleet.inspect().managers[0].ssh_target).run(STATUS_COMMAND).code == 0
 
     assert (world.commands, now) == (["look"] * 3, [5.0])
     now[0] += 1.5
@@ -182,7 +182,7 @@ def test_another_command_may_change_the_swarm(fleet: Fleet, world: World) -> Non
     """So its state is read again."""
     world.formed = {"uid": "u1", "phase": "FORMED"}
     with fleet.one_pass():
-        runner = fleet.member_runner(fleet.inspect().managers[0].way)
+        runner = fleet.member_runner(fleet.inspect().managers[0].ssh_target)
         assert '"generation": 10' in runner.run(STATUS_COMMAND).stdout
         world.index = 11
         assert '"generation": 10' in runner.run(STATUS_COMMAND).stdout
@@ -229,18 +229,18 @@ def test_the_swarm_is_asked_again_after_the_question_for_the_sudo_password(
 ) -> None:
     world.formed = {"uid": "u1", "phase": "FORMED"}
 
-    def answer(password: Secret | None, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+    def answer(password: Secret | None, target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if password is None:
-            raise BootstrapError("sudo: a password is required", where=way.address, code="not_root")
-        return world.run(way, argv, stdin)
+            raise BootstrapError("sudo: a password is required", where=target.address, code="not_root")
+        return world.run(target, argv, stdin)
 
-    monkeypatch.setattr(fleet, "runner", lambda way: Answers(partial(answer, fleet.password), way))
+    monkeypatch.setattr(fleet, "runner", lambda target: Answers(partial(answer, fleet.password), target))
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True))
     monkeypatch.setattr("getpass.getpass", lambda _: "open sesame")
 
     with fleet.one_pass():
         first = fleet.inspect().managers[0]
-        assert fleet.member_runner(first.way).run(STATUS_COMMAND).code == 0
+        assert fleet.member_runner(first.ssh_target).run(STATUS_COMMAND).code == 0
 
 
 def test_a_wrong_sudo_password_is_tried_only_once_on_a_host(
@@ -249,9 +249,9 @@ def test_a_wrong_sudo_password_is_tried_only_once_on_a_host(
     """More attempts can lock the account."""
     fleet.password, used = Secret("open sesame"), list[str]()
 
-    def runner(way: SshTarget) -> Answers:
-        used.append(way.address)
-        return Answers(world.run, way)
+    def runner(target: SshTarget) -> Answers:
+        used.append(target.address)
+        return Answers(world.run, target)
 
     monkeypatch.setattr(fleet, "runner", runner)
     with fleet.one_pass():
@@ -266,15 +266,15 @@ def test_the_swarm_is_not_asked_through_a_manager_that_did_not_respond(
 ) -> None:
     world.dead, asked = {ADDRESSES[0]}, list[str]()
 
-    def run(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
-        asked.extend([way.address] * ("status" in argv))
-        return world.run(way, argv, stdin)
+    def run(target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+        asked.extend([target.address] * ("status" in argv))
+        return world.run(target, argv, stdin)
 
     monkeypatch.setattr(fleet, "runner", partial(Answers, run))
     for _ in range(2):
         with fleet.one_pass():
             second = fleet.inspect(fresh=True).managers[1]
-    assert fleet.member_runner(second.way).run(STATUS_COMMAND).code == 0
+    assert fleet.member_runner(second.ssh_target).run(STATUS_COMMAND).code == 0
 
     assert asked == list(ADDRESSES[:2])
 
@@ -286,19 +286,19 @@ def test_an_answer_from_the_time_of_a_change_is_not_reused(
     world.formed = {"stack": "old"}
     first = fleet.inspect().managers[0]
 
-    def run(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+    def run(target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if argv != ["deploy"]:
-            return world.run(way, argv, stdin)
+            return world.run(target, argv, stdin)
         with fleet.one_pass():
             fleet.inspect(fresh=True)
-            assert fleet.member_runner(first.way).run(STATUS_COMMAND).code == 0
+            assert fleet.member_runner(first.ssh_target).run(STATUS_COMMAND).code == 0
         world.formed = {"stack": "new"}
         return Result(0)
 
     monkeypatch.setattr(fleet, "runner", partial(Answers, run))
-    fleet.member_runner(first.way).run(["deploy"])
+    fleet.member_runner(first.ssh_target).run(["deploy"])
 
-    assert json.loads(fleet.member_runner(first.way).run(STATUS_COMMAND).stdout)["control"]["stack"] == "new"
+    assert json.loads(fleet.member_runner(first.ssh_target).run(STATUS_COMMAND).stdout)["control"]["stack"] == "new"
 
 
 def test_workers_are_only_skipped_if_a_manager_knows_the_cluster(fleet: Fleet, world: World) -> None:
@@ -322,9 +322,9 @@ def test_a_manager_that_has_moved_to_another_cluster_is_not_asked(
     world.formed = {"uid": "u1", "phase": "FORMED"}
     theirs = json.dumps({"index": 99, "control": {"uid": "u2", "phase": "FORMED"}})
 
-    def run(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
-        if way.address != ADDRESSES[2]:
-            return world.run(way, argv, stdin)
+    def run(target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+        if target.address != ADDRESSES[2]:
+            return world.run(target, argv, stdin)
         assert "control" not in argv
         return Result(0, seen("m3", copy=theirs))
 

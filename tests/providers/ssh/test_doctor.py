@@ -35,13 +35,13 @@ class FakeFleet:
     def inspect(self, *, fresh: bool = False) -> FleetState:
         return combine(self.hosts)
 
-    def runner(self, way: SshTarget) -> Any:
+    def runner(self, target: SshTarget) -> Any:
         @dataclass
         class Runner:
             fleet: FakeFleet
 
             def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-                return Result(0, self.fleet.output.get(way.address, WELL))
+                return Result(0, self.fleet.output.get(target.address, WELL))
 
         return Runner(self)
 
@@ -52,7 +52,7 @@ def host(number: int, **facts: Any) -> HostState:
     found = host_state(
         f"m{number}", hostname=facts.pop("hostname", f"m{number}"), addresses=(f"{address}/24",), **facts
     )
-    return replace(found, way=SshTarget("root", address, 22, KEY, None))
+    return replace(found, ssh_target=SshTarget("root", address, 22, KEY, None))
 
 
 def found(fleet: FakeFleet, check: str) -> list[tuple[str | None, Outcome, str]]:
@@ -120,7 +120,7 @@ def test_open_ports_are_reported_only_for_public_addresses(monkeypatch: pytest.M
         return port == 2377
 
     monkeypatch.setattr(doctor, "_is_open", answers)
-    public = replace(host(1), way=SshTarget("root", "1.1.1.1", 22, KEY, None))
+    public = replace(host(1), ssh_target=SshTarget("root", "1.1.1.1", 22, KEY, None))
 
     assert [what for _, _, what in found(FakeFleet([public, host(2)]), "public")] == [
         "port 2377 is open to the internet at 1.1.1.1"

@@ -35,25 +35,25 @@ class Hosts:
         self.error, self.control = error, dict[str, Any]()
         self.prepared, self.joined = list[str](), dict[str, str]()
 
-    def answer(self, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+    def answer(self, target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         """Answer one command."""
         if argv[-1].startswith("control."):
             self.control = json.loads(stdin)
         elif PREPARE in argv:
-            self.prepared.append(way.address)
-            assert json.loads(stdin.partition("\n")[0])["instance"] == f"m{way.address}"
-            return self._create_swarm(way) if "found" in argv else Result(0)
+            self.prepared.append(target.address)
+            assert json.loads(stdin.partition("\n")[0])["instance"] == f"m{target.address}"
+            return self._create_swarm(target) if "found" in argv else Result(0)
         elif "admit" in argv:
             assert self.control["phase"] == "FORMED"
-            self.joined[way.address] = json.loads(stdin)["token"]
-            return Result(0, json.dumps({"step": "done", "node": f"n{way.address}"}))
+            self.joined[target.address] = json.loads(stdin)["token"]
+            return Result(0, json.dumps({"step": "done", "node": f"n{target.address}"}))
         elif "record-machine" not in argv:
-            network = f"2: eth0    inet {way.address}/24 brd 10.0.0.255 scope global eth0\n"
-            return Result(0, f"{seen(f'm{way.address}')}runs docker\nengine {json.dumps(ENGINE)}\n{network}")
+            network = f"2: eth0    inet {target.address}/24 brd 10.0.0.255 scope global eth0\n"
+            return Result(0, f"{seen(f'm{target.address}')}runs docker\nengine {json.dumps(ENGINE)}\n{network}")
         return Result(0, "{}")
 
-    def _create_swarm(self, way: SshTarget) -> Result:
-        assert (way.address, self.control["founder"]) == (FOUNDER, f"m{FOUNDER}")
+    def _create_swarm(self, target: SshTarget) -> Result:
+        assert (target.address, self.control["founder"]) == (FOUNDER, f"m{FOUNDER}")
         if self.error:
             return Result(1, json.dumps({"error": {"what": self.error, "code": "unlock_key"}}))
         self.control = {**self.control, "phase": "FORMED"}

@@ -82,7 +82,7 @@ class Engine:
 
 
 def leaving(engine, /, **facts):
-    seen = SimpleNamespace(way=None, reported=Facts("m", identity={"cluster": "prod"}, **facts))
+    seen = SimpleNamespace(ssh_target=None, reported=Facts("m", identity={"cluster": "prod"}, **facts))
     fleet = SimpleNamespace(leaving=Lock(), deletes_cluster=True, left=set(), runner=lambda _: engine)
     place = {"cluster": "prod", "pool": "managers", "zone": "a", "address": "10.0.0.1", "role": Role.MANAGER}
     return host.SshHost("m1", **place, seen=SimpleNamespace(facts=1, entry=None, error=None, **vars(seen)), fleet=fleet)
@@ -178,8 +178,14 @@ def test_a_host_in_another_cluster_is_left_alone():
 
 
 def test_eject_does_not_touch_a_manager_of_another_cluster():
-    moved, ours, asked = host_state("m1", identity={"cluster": "beta"}), replace(host_state("m2"), way="ours"), []
-    fleet = SimpleNamespace(runner=lambda way: asked.append(way) or SimpleNamespace(run=lambda *_, **__: Result(0)))
+    moved, ours, asked = (
+        host_state("m1", identity={"cluster": "beta"}),
+        replace(host_state("m2"), ssh_target="ours"),
+        [],
+    )
+    fleet = SimpleNamespace(
+        runner=lambda target: asked.append(target) or SimpleNamespace(run=lambda *_, **__: Result(0))
+    )
     SshControl("prod", 1, {}, {}, fleet=fleet)._remove_labels(FleetState((moved, ours)))
     assert asked == ["ours"]
 

@@ -220,10 +220,10 @@ def test_each_manager_can_report_that_another_run_has_just_ended(
     managers.by_address[ADDRESSES[1]].released = managers.now
     reporter, asked, reported = list[int](), Counter[int](), threading.Event()
 
-    def runner(way: SshTarget) -> ManagerRunner:
-        if way.address == ADDRESSES[1]:
+    def runner(target: SshTarget) -> ManagerRunner:
+        if target.address == ADDRESSES[1]:
             reporter.append(threading.get_ident())
-        return managers.runner(way)
+        return managers.runner(target)
 
     def clock() -> float:
         """Let the other managers' threads compare the time before, and continue after, the one that reports."""

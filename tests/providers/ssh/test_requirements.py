@@ -131,7 +131,7 @@ def ranged(cidr: str) -> SshSettings:
 def test_the_ssh_address_is_used_if_the_host_has_it() -> None:
     """With a host name or behind NAT, the host's only address is used."""
     elsewhere = replace(
-        host_state("m1", addresses=("172.16.0.9/24",)), way=SshTarget("root", "m1.example.com", 22, KEY, None)
+        host_state("m1", addresses=("172.16.0.9/24",)), ssh_target=SshTarget("root", "m1.example.com", 22, KEY, None)
     )
 
     assert advertised_address(SshSettings(), host_state("m1", addresses=TWO)) == "10.0.0.11"
@@ -149,8 +149,10 @@ def test_a_bridge_address_is_used_if_it_is_selected_or_the_only_one() -> None:
     bridge, one = ("10.9.0.1/24",), ("172.16.0.9/24",)
     named = SshTarget("root", "m1.example.com", 22, KEY, None)
 
-    def address(settings: SshSettings, way: SshTarget = named, host: Host | None = None, **facts: object) -> str:
-        return advertised_address(settings, replace(host_state("m1", host=host, bridges=bridge, **facts), way=way))
+    def address(settings: SshSettings, target: SshTarget = named, host: Host | None = None, **facts: object) -> str:
+        return advertised_address(
+            settings, replace(host_state("m1", host=host, bridges=bridge, **facts), ssh_target=target)
+        )
 
     assert address(ranged("10.9.0.0/24"), addresses=one) == "10.9.0.1"
     assert address(SshSettings(), host=Host("m1", advertise="10.9.0.1"), addresses=one) == "10.9.0.1"
@@ -176,7 +178,7 @@ def test_a_member_keeps_its_address_when_it_gets_more() -> None:
     [
         (
             SshSettings(),
-            replace(host_state("m1", addresses=TWO), way=SshTarget("root", "m1.example.com", 22, KEY, None)),
+            replace(host_state("m1", addresses=TWO), ssh_target=SshTarget("root", "m1.example.com", 22, KEY, None)),
         ),
         (ranged("10.9.0.0/16"), host_state("m1", addresses=TWO)),
         (ranged("0.0.0.0/0"), host_state("m1", addresses=TWO)),
@@ -194,6 +196,6 @@ def test_an_unclear_address_is_an_error(settings: SshSettings, one: HostState) -
 
 
 def test_a_host_without_an_ipv4_address_is_an_error() -> None:
-    named = replace(host_state("m1"), way=SshTarget("root", "2001:db8::11", 22, KEY, None))
+    named = replace(host_state("m1"), ssh_target=SshTarget("root", "2001:db8::11", 22, KEY, None))
     with pytest.raises(BootstrapError, match="no IPv4 address"):
         advertised_address(SshSettings(), named)

@@ -39,7 +39,7 @@ class Hosts:
         self.uid, self.admitted, self.recorded = "u1", list[dict[str, Any]](), list[str]()
         self.swarm: dict[str, Any] = {}
 
-    def run(self, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+    def run(self, target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if "invite" in argv:
             return Result(0, json.dumps({"control": {"phase": "FORMED"}, "token": "t", "nodes": []}))
         if "record-machine" in argv:
@@ -49,27 +49,27 @@ class Hosts:
             self.admitted.append(json.loads(stdin))
             return Result(0, json.dumps({"step": "done", "node": "n9"}))
         if argv[0] == "rm":
-            self.files[way.address].clear()
+            self.files[target.address].clear()
         elif argv[-1].startswith("control."):
-            self.files[way.address]["control_1"] = stdin.strip()
-        elif way.address == WORKER:
+            self.files[target.address]["control_1"] = stdin.strip()
+        elif target.address == WORKER:
             known = {"identity": json.dumps({"uid": self.uid, "role": "worker", "address": WORKER})}
             copy = {"copy": json.dumps({"index": 1, "control": {"uid": self.uid, "epoch": 3, "machines": {}}})}
-            return Result(0, self._seen(way, **known, **(copy if argv[-1] == "manager" else {})))
-        return Result(0, self._seen(way, **self.files.get(way.address, {})))
+            return Result(0, self._seen(target, **known, **(copy if argv[-1] == "manager" else {})))
+        return Result(0, self._seen(target, **self.files.get(target.address, {})))
 
-    def answer(self, way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+    def answer(self, target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         """The same, with the commands that read and change the control object in the swarm."""
         if "control" not in argv:
-            return self.run(way, argv, stdin)
+            return self.run(target, argv, stdin)
         if not self.swarm:
             return Result(1, json.dumps({"error": {"what": "the swarm does not have a leader"}}))
         if "--swap" in argv:
             self.swarm = {"control": json.loads(stdin)["control"], "generation": self.swarm["generation"] + 1}
         return Result(0, json.dumps(self.swarm))
 
-    def _seen(self, way: SshTarget, **files: str) -> str:
-        return f"{seen(f'm{way.address}', **files)}2: eth0    inet {way.address}/24 brd 10.0.0.255 scope global eth0\n"
+    def _seen(self, target: SshTarget, **files: str) -> str:
+        return f"{seen(f'm{target.address}', **files)}2: eth0    inet {target.address}/24 brd 10.0.0.255 scope global eth0\n"
 
 
 @pytest.fixture
@@ -158,9 +158,9 @@ def test_new_managers_may_lack_the_folder_for_backups(
     folder = tmp_path / "it's backups"
     one = SshProvider(replace(spec, backup=replace(spec.backup, folder=str(folder))), pytest.fail, fleet)
 
-    def answer(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+    def answer(target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if str(folder) not in argv[-1]:
-            return hosts.run(way, argv, stdin)
+            return hosts.run(target, argv, stdin)
         done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
         return Result(done.returncode, done.stdout, done.stderr)
 

@@ -129,8 +129,8 @@ def count(session: Session, *rounds: set[str]) -> Rounds:
         Rounds(*rounds),
     )
 
-    def found(way: SshTarget) -> CountedRunner:
-        return CountedRunner(runner(way), names[way.address], counted)
+    def found(target: SshTarget) -> CountedRunner:
+        return CountedRunner(runner(target), names[target.address], counted)
 
     fleet.runner = found
     return counted
@@ -199,10 +199,10 @@ def test_a_manager_that_did_not_respond_is_not_asked_first(session: Session) -> 
     fleet: Any = session.provider.fleet  # type: ignore[attr-defined] # only ssh has it
     runner = fleet.runner
 
-    def answer(way: SshTarget, argv: Sequence[str], stdin: str) -> Result:
-        if way.address == ssh_scale.address(0):
-            raise BootstrapError("no ssh connection", where=way.address, code="unreachable")
-        found: Result = runner(way).run(argv, stdin=stdin)
+    def answer(target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
+        if target.address == ssh_scale.address(0):
+            raise BootstrapError("no ssh connection", where=target.address, code="unreachable")
+        found: Result = runner(target).run(argv, stdin=stdin)
         return found
 
     fleet.runner = partial(Answers, answer)
@@ -268,7 +268,7 @@ def test_after_a_join_workers_are_asked_if_their_state_may_be_outdated(
     else:
         monkeypatch.setattr(SshRunner, "run", lambda runner, _: runner._find())
         for host in workers:
-            Fleet.runner(fleet, host.way).run(["true"])
+            Fleet.runner(fleet, host.ssh_target).run(["true"])
 
     assert not session.plan_up()
     assert (rounds.unexpected, rounds.missing) == ([], [])

@@ -34,7 +34,7 @@ class Home:
 
     def write(self, config: str, encoding: str = "utf-8") -> None:
         """Write the configuration. `~` is expanded, because `ssh` does not use HOME for it."""
-        me, ours = self.host.way().user, str(self.folder.parent)
+        me, ours = self.host.ssh_target().user, str(self.folder.parent)
         for name, value in {"ME": me, "PORT": self.host.port, "GATE": self.gate.port, "~": ours}.items():
             config = config.replace(name, str(value))
         (self.folder / "config").write_bytes(config.encode(encoding))
@@ -105,8 +105,8 @@ def test_a_proxy_commands_ssh_reads_the_same_configuration(home: Home, command: 
 
     assert home.answers()
     assert home.gate.logins() == 1
-    way = TargetResolver(SshSettings(), home.folder).resolve(Host("m1"))
-    assert run_on_terminal("m1", way, ["env", "-u", "LC_ALL", "sh", "-c", "exit 7"]) == 7
+    target = TargetResolver(SshSettings(), home.folder).resolve(Host("m1"))
+    assert run_on_terminal("m1", target, ["env", "-u", "LC_ALL", "sh", "-c", "exit 7"]) == 7
     assert home.gate.logins() == 2
 
 

@@ -232,15 +232,15 @@ def test_the_last_manager_is_found_through_a_worker(
     spec = replace(spec, managers=replace(spec.managers, hosts=(Host(NEW, name="new"),)))
     control = {"uid": "u1", "phase": "FORMED", "machines": MACHINES}
 
-    def answer(way: SshTarget, argv: Sequence[str], _stdin: str) -> Result:
-        return Result(0, output(way, argv[-1]))
+    def answer(target: SshTarget, argv: Sequence[str], _stdin: str) -> Result:
+        return Result(0, output(target, argv[-1]))
 
-    def output(way: SshTarget, role: str) -> str:
-        if way.address == OLD and not answers:
-            raise BootstrapError("no ssh connection", where=way.address, code="unreachable")
-        if way.address == OLD:
+    def output(target: SshTarget, role: str) -> str:
+        if target.address == OLD and not answers:
+            raise BootstrapError("no ssh connection", where=target.address, code="unreachable")
+        if target.address == OLD:
             return seen("m-old", copy=json.dumps({"index": 10, "control": control}))
-        if way.address == NEW:
+        if target.address == NEW:
             return seen("m-new")
         copy = json.dumps({"index": "invited", "control": {**control, "phase": "old news"}})
         return seen("m-w", identity='{"uid": "u1"}', **({"copy": copy} if role == "manager" else {}))
@@ -264,10 +264,10 @@ def test_a_frozen_host_does_not_take_most_of_a_wait(
     spec = cluster(settings=SshSettings())
     spec = replace(spec, managers=replace(spec.managers, hosts=(Host(NEW),)))
 
-    def answer(way: SshTarget, _argv: Sequence[str], _stdin: str) -> Result:
+    def answer(target: SshTarget, _argv: Sequence[str], _stdin: str) -> Result:
         asked.append(clock.now())
         clock.sleep(took)
-        raise BootstrapError("no ssh connection", where=way.address, code="unreachable")
+        raise BootstrapError("no ssh connection", where=target.address, code="unreachable")
 
     fleet = Fleet(spec, lambda _: None, clock=clock.now)
     monkeypatch.setattr(fleet, "runner", partial(Answers, answer))
@@ -285,13 +285,13 @@ def test_an_interruption_does_not_wait_for_a_host_that_hangs(monkeypatch: pytest
     spec = cluster(settings=SshSettings())
     spec = replace(spec, managers=replace(spec.managers, hosts=(Host(OLD), Host(NEW))))
 
-    def answer(way: SshTarget, _argv: Sequence[str], _stdin: str) -> Result:
-        if way.address == OLD:
+    def answer(target: SshTarget, _argv: Sequence[str], _stdin: str) -> Result:
+        if target.address == OLD:
             assert hangs.wait(10)
             raise KeyboardInterrupt
         hangs.set()
         released.wait(10)
-        answered.append(way.address)
+        answered.append(target.address)
         return Result(0, seen("m-new"))
 
     fleet = Fleet(spec, lambda _: None, clock=lambda: 0.0)

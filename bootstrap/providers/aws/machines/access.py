@@ -54,7 +54,7 @@ class SsmAccess:
         runner.start(argv, timeout)
         return runner
 
-    def way(self, instance: Instance) -> SshTarget:
+    def ssh_target(self, instance: Instance) -> SshTarget:
         """Always a BootstrapError, since there is no ssh."""
         fix = f"use `bootstrap ssh {self.cluster.file} {instance.hostname}`"
         raise BootstrapError(
@@ -77,9 +77,9 @@ class SshAccess(SshConnections[AwsContext]):
 
     patience = 2.0
 
-    def way(self, instance: Instance) -> SshTarget:
+    def ssh_target(self, instance: Instance) -> SshTarget:
         """The SSH connection to that machine, opened if necessary. BootstrapError if that fails."""
-        if known := self._open_way(instance.id):
+        if known := self._connected_target(instance.id):
             return known
         context = self.context()
         running = (host for host in find_machines(context) if host.instance.state in {"running", "terminating"})
@@ -93,25 +93,25 @@ class SshAccess(SshConnections[AwsContext]):
         user, key = saved_host_key(machine) or (self._login(machine), console_host_key(context.aws, machine))
         public = machine.raw.get("PublicIpAddress") if self._entrance(machine) == "public" else None
         jump = None if self._entrance(machine) else self._find_jump_host(context, machines)
-        way = SshTarget(user, str(public or machine.instance.address), SSH_PORT, key, None, jump)
+        target = SshTarget(user, str(public or machine.instance.address), SSH_PORT, key, None, jump)
         try:
-            self.connections.connect(way)
+            self.connections.connect(target)
         except BootstrapError as error:
             if error.code == "host_key":
                 error.fix = (
                     f"only if you have changed the host key yourself, write it into the instance's tag {HOST_KEY_TAG}"
                 )
             raise
-        self.ways[machine.instance.id] = way
+        self.ssh_targets[machine.instance.id] = target
         save_host_key(context.aws, machine, user, key)
-        return way
+        return target
 
     def _find_jump_host(self, context: AwsContext, machines: Sequence[Machine]) -> SshTarget:
         """The connection to a machine that accepts ssh from outside and responds. It serves as jump host."""
         entrances = [machine for machine in machines if self._entrance(machine)]
         errors = []
         for machine in entrances:
-            if known := self._open_way(machine.instance.id):
+            if known := self._connected_target(machine.instance.id):
                 return known
         for machine in entrances:
             try:

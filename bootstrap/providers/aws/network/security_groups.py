@@ -186,7 +186,7 @@ def find_rules(context: AwsContext, groups: Collection[str], names: Mapping[str,
 
 def add_rule(context: AwsContext, group: str, text: str) -> None:
     """Add a rule to the group with this ID."""
-    way, word = ("ingress", " from ") if " from " in text else ("egress", " to ")
+    direction, word = ("ingress", " from ") if " from " in text else ("egress", " to ")
     what, _, other = text.partition(word)
     port, _, protocol = what.rpartition("/")
     permission = {
@@ -195,12 +195,14 @@ def add_rule(context: AwsContext, group: str, text: str) -> None:
         "ToPort": int(port or -1),
         **_peer_argument(context, other),
     }
-    call_when_ready(context, f"authorize_security_group_{way}", GroupId=group, IpPermissions=[permission])
+    call_when_ready(context, f"authorize_security_group_{direction}", GroupId=group, IpPermissions=[permission])
 
 
 def remove_rule(context: AwsContext, rule: Rule) -> None:
-    way = "egress" if rule.outbound else "ingress"
-    delete_when_unused(context, f"revoke_security_group_{way}", GroupId=rule.group, SecurityGroupRuleIds=[rule.id])
+    direction = "egress" if rule.outbound else "ingress"
+    delete_when_unused(
+        context, f"revoke_security_group_{direction}", GroupId=rule.group, SecurityGroupRuleIds=[rule.id]
+    )
 
 
 def _rule(raw: Mapping[str, Any], names: Mapping[str, str]) -> Rule:
