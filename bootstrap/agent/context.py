@@ -20,7 +20,7 @@ from .files import Paths, read_json, replace_file
 from .metadata import InventoryMetadata, LocalMetadata, Metadata
 from .store import Store, new_event
 
-CLOUDS = ("aws", "gcp")  # folders with `open_doors` in doors.py, and `open_metadata` in metadata.py
+CLOUDS = ("aws", "gcp")  # folders with `open_stores` in stores.py, and `open_metadata` in metadata.py
 _USUAL_ROOT = {"root": "/var/lib/docker", "configured": None}  # assumed if nothing is saved
 
 
@@ -107,7 +107,7 @@ def open_store(config: Mapping[str, Any], engine: Any = None) -> Store:
     if config.get("kind") in CLOUDS:
         from .store.objects import ObjectStore
 
-        return ObjectStore(import_cloud(config["kind"], "doors").open_doors(config), config["cluster"])
+        return ObjectStore(import_cloud(config["kind"], "stores").open_stores(config), config["cluster"])
     if config.get("kind") == "swarm":
         from .store.swarm import SwarmStore
 

@@ -171,33 +171,33 @@ class ParallelStore(ObjectStore):
     `seen` caches events, so that following the audit trail reads each one only once.
     """
 
-    def __init__(self, doors: CloudStores, cluster: str, seen: dict[str, dict[str, Any]]) -> None:
-        super().__init__(doors, cluster)
+    def __init__(self, stores: CloudStores, cluster: str, seen: dict[str, dict[str, Any]]) -> None:
+        super().__init__(stores, cluster)
         self._seen = seen
 
     def events(self, since: str = "") -> list[dict[str, Any]]:
         """See Provider.events. Older events are not read, since their keys begin with the time."""
         folder = f"{self._cluster}/audit/"
-        keys = [key for key in self._doors.keys(folder) if key >= folder + re.sub(r"[-:]", "", since)]
+        keys = [key for key in self._stores.keys(folder) if key >= folder + re.sub(r"[-:]", "", since)]
         self._seen.update(self._read([key for key in keys if key not in self._seen]))
         events = (self._seen[key] for key in keys if key in self._seen)
         return sorted(events, key=lambda event: str(event.get("time", "")))
 
     def _documents(self, folder: str) -> dict[str, dict[str, Any]]:
-        documents = self._read(self._doors.keys(f"{self._cluster}/{folder}/"))
+        documents = self._read(self._stores.keys(f"{self._cluster}/{folder}/"))
         return {key.rsplit("/", 1)[1].removesuffix(".json"): document for key, document in documents.items()}
 
     def _read(self, keys: Sequence[str]) -> dict[str, dict[str, Any]]:
         """The objects by key, without those that are damaged or were deleted in the meantime."""
         documents = {}
         with ThreadPoolExecutor(PARALLEL_READS) as threads:
-            for key, answer in zip(keys, threads.map(self._doors.get, keys), strict=True):
+            for key, answer in zip(keys, threads.map(self._stores.get, keys), strict=True):
                 with suppress(StoreUnavailable):
                     documents[key] = self._mapping(answer[0] if answer else b"", key)
         return documents
 
 
-def upload_agent(doors: CloudStores, cluster: str, key_of: Callable[[str, str], str]) -> None:
+def upload_agent(stores: CloudStores, cluster: str, key_of: Callable[[str, str], str]) -> None:
     """Upload this program's agent, if it is missing. `key_of` returns its key for the cluster and its SHA-256.
 
     Older agents are kept, since machines of an older template fetch theirs. A newer agent is therefore no change in a
@@ -206,5 +206,5 @@ def upload_agent(doors: CloudStores, cluster: str, key_of: Callable[[str, str], 
     data = agent_zipapp()
     key = key_of(cluster, hashlib.sha256(data).hexdigest())
     with translate_store_errors(cluster, "the agent"):
-        if not doors.keys(key):
-            doors.put(key, data, absent=True)
+        if not stores.keys(key):
+            stores.put(key, data, absent=True)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from bootstrap import inventory
-from bootstrap.agent.aws.doors import parameter_path
+from bootstrap.agent.aws.stores import parameter_path
 from bootstrap.agent.protocol.control import parse_control
 from bootstrap.agent.store.objects import ObjectStore
 from bootstrap.lab import host, paths, records
@@ -186,7 +186,7 @@ def alike(before: Any, now: Any) -> bool:
 
 
 @dataclass
-class Doors:
+class Stores:
     """Objects in S3 as a dictionary."""
 
     objects: dict[str, bytes] = field(default_factory=dict)
@@ -201,14 +201,14 @@ class Doors:
 def test_objects_on_aws_keep_their_names() -> None:
     """Nodes with the old agent read and write the same objects as the new command line."""
     control, event, beat = LOCAL["store/control/control.6.json"], {"id": "a", "time": "2026-01-01"}, {"n": 1}
-    doors = Doors(
+    stores = Stores(
         {
             "older/control/cluster.json": json.dumps(control).encode(),
             "older/audit/20260101T000000.000000Z-abcd1234.json": json.dumps(event).encode(),
             "older/health/i-0123456789abcdef0.json": json.dumps(beat).encode(),
         }
     )
-    store = ObjectStore(doors, "older")  # type: ignore[arg-type]  # nothing is written
+    store = ObjectStore(stores, "older")  # type: ignore[arg-type]  # nothing is written
 
     assert store.read()[0] == parse_control(control)
     assert store.events() == [event]

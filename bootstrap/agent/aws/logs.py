@@ -9,8 +9,8 @@ from typing import Any
 from bootstrap.agent.log_entry import Batch, format_time
 from bootstrap.agent.web import Answer, Request
 
-from .doors import code, good
 from .fetch import Aws
+from .stores import code, good
 
 _MAX_EVENTS = 10_000  # of one call
 _MAX_BYTES = 1 << 20  # of one call's events, with an overhead for each

@@ -15,8 +15,8 @@ from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, M
 from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DATA_DEVICE, DRAIN_HOOK, XEN_DATA_DEVICE
 from bootstrap.agent.web import Request
 
-from .doors import RefusedError, good, query, translated
 from .fetch import Aws
+from .stores import RefusedError, good, query, translated
 
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element

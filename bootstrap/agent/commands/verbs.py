@@ -436,7 +436,7 @@ def _handed(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.context import import_cloud
 
     store = context.config["store"]
-    sys.stdout.buffer.write(import_cloud(store["kind"], "doors").read_handed(store, args.name, context.clock.sleep))
+    sys.stdout.buffer.write(import_cloud(store["kind"], "stores").read_handed(store, args.name, context.clock.sleep))
     return {}
 
 

@@ -19,7 +19,7 @@ class AgentConfig(TypedDict):
     pool: str
     availability: str  # with which a manager joins
     # Its `kind` selects the code. directory has a `path`. swarm has a `path`, and on managers can have `unlock_key`, with the
-    # user's commands. A cloud has `cluster`, and the keys of `open_doors` in its folder.
+    # user's commands. A cloud has `cluster`, and the keys of `open_stores` in its folder.
     store: Mapping[str, Any]
     # Likewise: local has a `url`, inventory the `path` of the file that describes this host, and a cloud the keys of its
     # `open_metadata`, unless `store` has them.

@@ -47,14 +47,14 @@ class CloudStores(Protocol):
 class ObjectStore(Store):
     """Keeps `CLUSTER/control/cluster.json`, `CLUSTER/audit/…`, `CLUSTER/health/…` and `CLUSTER/backup/…`."""
 
-    def __init__(self, doors: CloudStores, cluster: str) -> None:
-        self._doors, self._cluster = doors, cluster
+    def __init__(self, stores: CloudStores, cluster: str) -> None:
+        self._stores, self._cluster = stores, cluster
 
     def read(self) -> tuple[Control, Generation]:
         """See Store. A single answer does not prove absence: S3 can be wrong for a while after versioning was enabled."""
         key = self._key("control", "cluster")
-        stored = self._doors.get(key)
-        if stored is None and key in self._doors.keys(key):
+        stored = self._stores.get(key)
+        if stored is None and key in self._stores.keys(key):
             raise StoreUnavailable("the control object exists but cannot be read yet", where=key)
         if stored is None:
             return parse_control(None), NO_GENERATION
@@ -64,23 +64,23 @@ class ObjectStore(Store):
         text = json.dumps(stored_form(control), indent=1, sort_keys=True).encode()
         key = self._key("control", "cluster")
         if generation == NO_GENERATION:
-            return self._doors.put(key, text, absent=True)
-        return self._doors.put(key, text, match=str(generation))
+            return self._stores.put(key, text, absent=True)
+        return self._stores.put(key, text, match=str(generation))
 
     def read_secret(self, role: str, name: str, version: str) -> str:
         if not _VERSION.fullmatch(version):
             raise StoreUnavailable(f"{version!r} is not a version of a secret", where=f"{role}/{name}")
-        return self._doors.secret(role, name, version)
+        return self._stores.secret(role, name, version)
 
     def write_secret(self, role: str, name: str, value: str) -> str:
-        return self._doors.set_secret(role, name, value)
+        return self._stores.set_secret(role, name, value)
 
     def record(self, event: Event) -> None:
         """See Store. The keys sort by time."""
         time = re.sub(r"[^0-9TZ.]", "", str(event["time"]))
         key = self._key("audit", f"{time}-{str(event['id'])[:8]}")
         try:
-            self._doors.put(key, json.dumps(event, sort_keys=True).encode(), absent=True)
+            self._stores.put(key, json.dumps(event, sort_keys=True).encode(), absent=True)
         except StaleWrite:
             raise StoreUnavailable("the event already exists", where=key) from None
 
@@ -88,41 +88,41 @@ class ObjectStore(Store):
         return sorted(self._documents("audit").values(), key=lambda event: str(event.get("time", "")))
 
     def beat(self, instance: str, facts: Beat) -> None:
-        self._doors.put(self._key("health", instance), json.dumps(dict(facts), sort_keys=True).encode())
+        self._stores.put(self._key("health", instance), json.dumps(dict(facts), sort_keys=True).encode())
 
     def beats(self) -> dict[str, Beat]:
         return self._documents("health")
 
     def forget_beat(self, instance: str) -> None:
-        self._doors.delete(self._key("health", instance))
+        self._stores.delete(self._key("health", instance))
 
     def keeps_backups(self) -> bool:
         return True
 
     def save_backup(self, name: str, content: bytes) -> None:
         try:
-            self._doors.put(self._key("backup", name, BACKUP_SUFFIX), content, absent=True)
+            self._stores.put(self._key("backup", name, BACKUP_SUFFIX), content, absent=True)
         except StaleWrite:
             raise StoreUnavailable("the backup already exists", where=name) from None
 
     def backups(self) -> list[str]:
-        keys = self._doors.keys(f"{self._cluster}/backup/")
+        keys = self._stores.keys(f"{self._cluster}/backup/")
         return [key.rsplit("/", 1)[1][: -len(BACKUP_SUFFIX)] for key in keys if key.endswith(BACKUP_SUFFIX)]
 
     def read_backup(self, name: str) -> bytes:
-        stored = self._doors.get(self._key("backup", name, BACKUP_SUFFIX))
+        stored = self._stores.get(self._key("backup", name, BACKUP_SUFFIX))
         if stored is None:
             raise StoreUnavailable("the backup does not exist", where=name)
         return stored[0]
 
     def delete_backup(self, name: str) -> None:
-        self._doors.delete(self._key("backup", name, BACKUP_SUFFIX))
+        self._stores.delete(self._key("backup", name, BACKUP_SUFFIX))
 
     def _documents(self, folder: str) -> dict[str, Any]:
         """All objects of a folder by name. Objects that were deleted in the meantime or are damaged are left out."""
         documents = {}
-        for key in self._doors.keys(f"{self._cluster}/{folder}/"):
-            answer = self._doors.get(key)
+        for key in self._stores.keys(f"{self._cluster}/{folder}/"):
+            answer = self._stores.get(key)
             with suppress(StoreUnavailable):
                 documents[key.rsplit("/", 1)[1][: -len(".json")]] = self._mapping(answer[0] if answer else b"", key)
         return documents

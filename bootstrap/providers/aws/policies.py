@@ -14,8 +14,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from bootstrap.agent.aws.doors import parameter_path
 from bootstrap.agent.aws.logs import group_name
+from bootstrap.agent.aws.stores import parameter_path
 from bootstrap.clouds.aws import Aws
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import Cluster, Role

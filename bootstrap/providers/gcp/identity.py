@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, ClassVar
 
-from bootstrap.agent.gcp.doors import secret_id
+from bootstrap.agent.gcp.stores import secret_id
 from bootstrap.clouds import or_none
 from bootstrap.clouds.gcp.errors import GcpError
 from bootstrap.errors import BootstrapError

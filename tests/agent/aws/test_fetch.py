@@ -23,8 +23,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bootstrap.agent.aws import fetch
-from bootstrap.agent.aws.doors import encode
 from bootstrap.agent.aws.fetch import Aws, sign
+from bootstrap.agent.aws.stores import encode
 from bootstrap.agent.web import Request
 
 pytestmark = pytest.mark.process

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap.agent.aws import fetch
-from bootstrap.agent.aws.doors import read_handed
+from bootstrap.agent.aws.stores import read_handed
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.clouds.aws import Aws
 from bootstrap.errors import BootstrapError

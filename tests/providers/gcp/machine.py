@@ -7,8 +7,8 @@ from urllib.parse import parse_qsl
 import pytest
 
 from bootstrap.agent.gcp import fetch
-from bootstrap.agent.gcp.doors import GcpStores
 from bootstrap.agent.gcp.fetch import Google
+from bootstrap.agent.gcp.stores import GcpStores
 from bootstrap.agent.web import Answer, Request
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp.context import node_target
@@ -18,7 +18,7 @@ from tests.simulators.gcp.server import AnswerLostError
 CANARY = "SWMTKN-1-canary"
 
 
-def doors_of(gcp: FakeGcp, cluster: Cluster, pool: str, monkeypatch: pytest.MonkeyPatch) -> GcpStores:
+def stores_of(gcp: FakeGcp, cluster: Cluster, pool: str, monkeypatch: pytest.MonkeyPatch) -> GcpStores:
     """The store's calls of the first machine in a pool."""
     store = {key: str(value) for key, value in node_target(cluster).store.items()}
     return GcpStores(google_of(gcp, cluster, pool, monkeypatch), store)

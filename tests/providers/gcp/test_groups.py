@@ -25,7 +25,7 @@ from bootstrap.providers.gcp.machines.templates import InstanceTemplate
 from bootstrap.providers.gcp.network.firewall import FirewallRule
 from bootstrap.providers.gcp.runner import MAX_LOGINS, SSH_KEYS, add_login
 from bootstrap.providers.gcp.state.secrets import existing_secrets, wanted_secrets
-from tests.providers.gcp.machine import doors_of
+from tests.providers.gcp.machine import stores_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
 
 pytestmark = pytest.mark.process
@@ -281,7 +281,7 @@ def test_up_continues_after_a_template_that_no_group_uses_yet(prod: Project) -> 
 
 def test_machines_in_a_silent_zone_are_not_gone(prod: Project, monkeypatch: pytest.MonkeyPatch) -> None:
     """Neither a plan nor the leader may take a list without them for the truth. Often the next list is complete."""
-    google = doors_of(prod.gcp, web(), "managers", monkeypatch)._google
+    google = stores_of(prod.gcp, web(), "managers", monkeypatch)._google
     metadata = GcpMetadata(google, "demo-project")
     assert metadata.machines()
 

@@ -22,7 +22,7 @@ from bootstrap.providers.base import Instance
 from bootstrap.providers.gcp.identity import GET_TOKENS, PULL, policies
 from bootstrap.providers.gcp.provider import GcpProvider
 from bootstrap.userdata.agent_zip import agent_zipapp
-from tests.providers.gcp.machine import CANARY, doors_of
+from tests.providers.gcp.machine import CANARY, stores_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
 from tests.simulators.gcp.calls import OWNER
 from tests.simulators.gcp.project import FakeGcp
@@ -101,7 +101,7 @@ def test_no_group_replaces_managers_on_its_own(both: Project) -> None:
 
 def test_only_managers_read_the_managers_secrets(both: Project, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each machine has only the permissions of its service account. Nothing that others can read has a token."""
-    manager, worker = (doors_of(both.gcp, PROD, pool, monkeypatch) for pool in ("managers", "web"))
+    manager, worker = (stores_of(both.gcp, PROD, pool, monkeypatch) for pool in ("managers", "web"))
     versions = {role: manager.set_secret(role, "join-token", f"{CANARY}-{role}") for role in ("manager", "worker")}
 
     assert manager.secret("manager", "join-token", versions["manager"]) == f"{CANARY}-manager"
@@ -122,7 +122,7 @@ def test_only_managers_read_the_managers_secrets(both: Project, monkeypatch: pyt
 
 def test_workers_read_only_the_agent_and_the_control_object(both: Project, monkeypatch: pytest.MonkeyPatch) -> None:
     """Both of their own cluster."""
-    manager, worker = (doors_of(both.gcp, PROD, pool, monkeypatch) for pool in ("managers", "web"))
+    manager, worker = (stores_of(both.gcp, PROD, pool, monkeypatch) for pool in ("managers", "web"))
     digest = hashlib.sha256(agent_zipapp()).hexdigest()
     manager.put("prod/health/a.json", b"{}")
 
@@ -131,7 +131,7 @@ def test_workers_read_only_the_agent_and_the_control_object(both: Project, monke
     for refused in (
         lambda: worker.get("prod/health/a.json"),
         lambda: worker.put(agent_key("prod", digest), b"another"),
-        lambda: doors_of(both.gcp, EU, "web", monkeypatch).get(agent_key("prod", digest)),
+        lambda: stores_of(both.gcp, EU, "web", monkeypatch).get(agent_key("prod", digest)),
     ):
         with pytest.raises(StoreUnavailable, match="403"):
             refused()
@@ -187,8 +187,8 @@ def test_workers_get_no_token_of_the_managers(both: Project, monkeypatch: pytest
     assert both.up(pulling) == []
     machines = {}
     for pool in ("managers", "web"):
-        doors = doors_of(both.gcp, PROD, pool, monkeypatch)
-        machines[pool] = GcpMetadata(doors._google, "demo-project", store=ObjectStore(doors, "prod"))
+        stores = stores_of(both.gcp, PROD, pool, monkeypatch)
+        machines[pool] = GcpMetadata(stores._google, "demo-project", store=ObjectStore(stores, "prod"))
 
     username, token = machines["managers"].registry_login(host)
 

@@ -11,7 +11,7 @@ from bootstrap.agent.metadata import RESERVE
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp.machines.reserve import MAX_PREPARATION_TIME, preparation_time, read_reserve
-from tests.providers.gcp.machine import doors_of
+from tests.providers.gcp.machine import stores_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
 from tests.simulators.gcp.resources import ROOT
 
@@ -50,7 +50,7 @@ def prod(project: Project) -> Project:
 @pytest.fixture
 def leader(prod: Project, monkeypatch: pytest.MonkeyPatch) -> GcpMetadata:
     """A manager, with the permissions of its service account."""
-    google = doors_of(prod.gcp, wanted(2), "managers", monkeypatch)._google
+    google = stores_of(prod.gcp, wanted(2), "managers", monkeypatch)._google
     return GcpMetadata(google, "demo-project", bucket="bootstrap-prod-europe-west3-demo-project")
 
 
@@ -72,7 +72,7 @@ def test_a_machine_learns_from_the_leader_that_it_is_not_for_the_reserve(
     waiting = {one.hostname for one in leader.machines().values() if one.waits}
     assert waiting == members(prod, "RUNNING")
 
-    worker = GcpMetadata(doors_of(prod.gcp, wanted(2), "web", monkeypatch)._google, "demo-project")
+    worker = GcpMetadata(stores_of(prod.gcp, wanted(2), "web", monkeypatch)._google, "demo-project")
     assert worker.identity().state == RESERVE
     status, _ = prod.gcp.request("POST", f"/compute/v1/{GROUP}/listManagedInstances", token=worker._google.token())
     assert status == 403

@@ -16,7 +16,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp.identity import RESIZE, policies
 from bootstrap.providers.gcp.machines.tags import wanted_tag
-from tests.providers.gcp.machine import doors_of
+from tests.providers.gcp.machine import stores_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster, shown
 from tests.simulators.gcp.calls import OWNER
 from tests.simulators.gcp.roles import grants, permission
@@ -49,7 +49,7 @@ def both(project: Project) -> Project:
 @pytest.fixture
 def leader(both: Project, monkeypatch: pytest.MonkeyPatch) -> GcpMetadata:
     """A manager of `prod`, with the permissions of its service account."""
-    google = doors_of(both.gcp, PROD, "managers", monkeypatch)._google
+    google = stores_of(both.gcp, PROD, "managers", monkeypatch)._google
     return GcpMetadata(google, "demo-project", bucket="bootstrap-prod-europe-west3-demo-project")
 
 

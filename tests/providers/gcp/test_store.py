@@ -7,7 +7,7 @@ import pytest
 from bootstrap.agent.store.objects import ObjectStore
 from bootstrap.providers.gcp.state.store import bucket_of
 from tests.agent.store.contract import ControlContract, StoreContract
-from tests.providers.gcp.machine import doors_of
+from tests.providers.gcp.machine import stores_of
 from tests.providers.gcp.runs import Project, gcp_cluster
 
 pytestmark = pytest.mark.process
@@ -44,7 +44,7 @@ class TestManagersStore(StoreContract):
 
     @pytest.fixture
     def store(self, empty: Project, monkeypatch: pytest.MonkeyPatch) -> ObjectStore:
-        return ObjectStore(doors_of(empty.gcp, PROD, "managers", monkeypatch), PROD.name)
+        return ObjectStore(stores_of(empty.gcp, PROD, "managers", monkeypatch), PROD.name)
 
 
 @pytest.mark.parametrize(("secret", "count"), [("join-token", 2), ("unlock-key", 10)])
@@ -52,7 +52,7 @@ def test_only_the_newest_versions_of_a_secret_are_kept(
     empty: Project, monkeypatch: pytest.MonkeyPatch, secret: str, count: int
 ) -> None:
     """Google bills each version that is not destroyed. A manager that was off may need an earlier unlock key."""
-    manager = doors_of(empty.gcp, PROD, "managers", monkeypatch)
+    manager = stores_of(empty.gcp, PROD, "managers", monkeypatch)
     empty.gcp.fault("forbidden", "secretmanager.versions.destroy", times=1)  # must not prevent the publication
     versions = [manager.set_secret("manager", secret, f"key {number}") for number in range(count + 2)]
 

@@ -110,6 +110,6 @@ class GcpStores:
         return f"/v1/projects/{self._place['project']}/secrets/{secret_id(self._place['cluster'], role, name)}"
 
 
-def open_doors(store: Mapping[str, str]) -> GcpStores:
+def open_stores(store: Mapping[str, str]) -> GcpStores:
     """The stores for the section `store` of agent.json: {"cluster", "project", "bucket"}."""
     return GcpStores(Google(), store)

@@ -140,7 +140,7 @@ class AwsStores:
             return json.loads(good(answer))[field]
 
 
-def open_doors(store: Mapping[str, Any]) -> AwsStores:
+def open_stores(store: Mapping[str, Any]) -> AwsStores:
     """The stores for the section `store` of agent.json: {"cluster", "region", "keys"}."""
     return AwsStores(Aws(store["region"]), store["cluster"], store["keys"])
 
@@ -154,10 +154,10 @@ def read_handed(store: Mapping[str, Any], name: str, sleep: Callable[[float], No
 
     `name` is such as `worker/0a1b…`, `store` is that of agent.json. Raises StoreUnavailable.
     """
-    doors, key = AwsStores(Aws(store["region"]), store["cluster"], {}), f"{store['cluster']}/handed/{name}"
+    stores, key = AwsStores(Aws(store["region"]), store["cluster"], {}), f"{store['cluster']}/handed/{name}"
     for pause in (*RETRY_DELAYS, 0.0):
         try:
-            stored = doors.get(key)
+            stored = stores.get(key)
             if stored is not None:
                 return stored[0]
             why = StoreUnavailable("the file that the command line left for this machine is missing", where=key)
