@@ -141,14 +141,14 @@ def wait_for_swarm(session: Session, progress: Progress, *, wait: bool) -> Plan:
 
 def _plan_with_manager(session: Session, progress: Progress) -> Plan:
     """Plan again until a manager responds: while the managers elect a leader, a plan would miss all changes inside."""
-    patience = session.patience(_boot_timeout(session))
-    begun = patience.start()
+    wait_settings = session.wait_settings(_boot_timeout(session))
+    begun = wait_settings.start()
     while (plan := session.plan_with_previews()).unknown:
-        if patience.is_over(begun):
+        if wait_settings.is_over(begun):
             require_known(plan, session.cluster.name)
         with progress:
-            progress.follow(session.wait_formed(patience.timeout - begun.waited))
-        patience.clock.sleep(POLL_INTERVAL)
+            progress.follow(session.wait_formed(wait_settings.timeout - begun.waited))
+        wait_settings.clock.sleep(POLL_INTERVAL)
     return plan
 
 
@@ -296,20 +296,22 @@ def _recheck(run: Run, session: Session, error: BootstrapError) -> Status:
 
 def _wait_for_pool(run: Run, session: Session, progress: Progress, looks: list[Status], scaled: ScaledPool) -> None:
     """Wait for the pool's machines. Other problems of the cluster are printed as a warning."""
-    patience = session.patience(healthy_timeout(session.cluster, looks[0]))
-    begun = patience.start()
-    while not looks[-1]["nodes"] and not patience.is_over(begun):  # an election: the nodes in service are not known
-        patience.clock.sleep(POLL_INTERVAL)
+    wait_settings = session.wait_settings(healthy_timeout(session.cluster, looks[0]))
+    begun = wait_settings.start()
+    while not looks[-1]["nodes"] and not wait_settings.is_over(
+        begun
+    ):  # an election: the nodes in service are not known
+        wait_settings.clock.sleep(POLL_INTERVAL)
         session.ask()
         looks.append(session.status())
     awaited = scaled.awaited(looks[-1]["nodes"], lambda: session.sizes()[scaled.name])
-    progress.follow(wait_in_service(session.status, session.instances, awaited, patience, session.recovery))
+    progress.follow(wait_in_service(session.status, session.instances, awaited, wait_settings, session.machine_repair))
     while (
         _count(looks[-1], scaled.name) > session.sizes()[scaled.name]  # waiting tasks can let it grow again
         and not resume_upkeep(looks[-1])
-        and not patience.is_over(begun)
+        and not wait_settings.is_over(begun)
     ):
-        patience.clock.sleep(
+        wait_settings.clock.sleep(
             POLL_INTERVAL
         )  # a cloud's group deletes a machine only when the leader has removed its node
         looks.append(session.status())

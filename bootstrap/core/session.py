@@ -124,7 +124,7 @@ class Session:
             begin()
         return apply(plan, parallel=parallel, ended=flush)
 
-    def patience(self, timeout: float) -> WaitSettings:
+    def wait_settings(self, timeout: float) -> WaitSettings:
         """Settings for a wait of at most `timeout` seconds. Within one run, each step of a machine is reported once."""
         again = f"bootstrap {self.again} {self.cluster.file}"
         return WaitSettings(timeout, self.clock, self.cluster.name, again, self._reported, self.cluster.file)
@@ -132,9 +132,9 @@ class Session:
     def wait_formed(self, timeout: float) -> Iterator[Event]:
         """Wait until a manager responds with a quorum. The events show the boot steps of the machines."""
         begin()  # a wait repairs engines
-        patience = self.patience(timeout)
-        refusals = Refusals(self.provider, self.clock, patience.again, self._started)
-        return wait_formed(self.provider, patience, self.recovery, refusals)
+        wait_settings = self.wait_settings(timeout)
+        refusals = Refusals(self.provider, self.clock, wait_settings.again, self._started)
+        return wait_formed(self.provider, wait_settings, self.machine_repair, refusals)
 
     def wait_healthy(
         self, timeout: float, seen: Callable[[Status], None] = lambda _: None, *, start_stopped: bool = True
@@ -144,14 +144,14 @@ class Session:
         With `start_stopped`, machines that stop meanwhile are started.
         """
         begin()
-        recovery, patience = self.recovery if start_stopped else None, self.patience(timeout)
-        refusals = Refusals(self.provider, self.clock, patience.again, self._started)
+        machine_repair, wait_settings = self.machine_repair if start_stopped else None, self.wait_settings(timeout)
+        refusals = Refusals(self.provider, self.clock, wait_settings.again, self._started)
 
         def on_status(document: Status) -> None:
             seen(document)
             refusals.check_health(document)
 
-        return wait_healthy(self.status, self.provider.instances, patience, recovery, on_status)
+        return wait_healthy(self.status, self.provider.instances, wait_settings, machine_repair, on_status)
 
     def status(self) -> Status:
         """The status document for waits. It lacks failed snapshots and scaling, which must not block `up` or `roll`."""
@@ -369,7 +369,7 @@ class Session:
         return self.provider.one_pass() if isinstance(self.provider, CachesReads) else nullcontext()
 
     @property
-    def recovery(self) -> MachineRepair:
+    def machine_repair(self) -> MachineRepair:
         repair = EngineRepair(self.cluster, self.provider, self.clock)
         return MachineRepair(self.clock, lambda names: plan_start(self.provider, names), self.apply, repair)
 

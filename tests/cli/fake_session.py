@@ -287,11 +287,11 @@ class FakeSession:
         if not step.idle:
             self.world.trail.append({"who": "me@here", "what": what, "outcome": "done"})
 
-    def patience(self, timeout: float) -> WaitSettings:
+    def wait_settings(self, timeout: float) -> WaitSettings:
         return WaitSettings(timeout, FakeClock(), self.cluster.name)
 
     @property
-    def recovery(self) -> MachineRepair:
+    def machine_repair(self) -> MachineRepair:
         return MachineRepair(FakeClock(), lambda names: Plan(self.cluster.name), lambda plan: iter(()))
 
     def _contact(self) -> None:

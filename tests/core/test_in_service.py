@@ -32,7 +32,7 @@ def service(one: Session, seconds: float, happens: Callable[[float], None]) -> B
 
     checkpoint.watch(poll)
     wait = wait_in_service(
-        one.status, one.provider.instances, lambda _: ["prod-web-1"], one.patience(seconds), one.recovery
+        one.status, one.provider.instances, lambda _: ["prod-web-1"], one.wait_settings(seconds), one.machine_repair
     )
     try:
         list(wait)

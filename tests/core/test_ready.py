@@ -349,6 +349,6 @@ def test_a_task_that_runs_for_a_moment_between_failures_does_not_end_the_wait() 
     failing = {**healthy, "healthy": False, "problems": [problem]}
     answers = [failing, healthy, failing, *[healthy] * 20]
 
-    list(wait_healthy(lambda: answers.pop(0), one.instances, one.patience(60), None, lambda _: None))
+    list(wait_healthy(lambda: answers.pop(0), one.instances, one.wait_settings(60), None, lambda _: None))
 
     assert one.clock.now() == 2 + RECOVERY_TIME

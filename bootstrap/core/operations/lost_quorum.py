@@ -458,9 +458,9 @@ def _add_managers(session: Session, loss: Loss, parallel: int) -> Iterator[Event
     names = {host.name for host in session.provider.desired() if host.kind == "host" and is_manager(host)} - out
     wanted = (lambda _: names) if session.provider.places else grouped(MANAGERS, session.sizes()[MANAGERS], ())
     managers = session.cluster.managers
-    patience = session.patience(float(managers.timeouts.boot + managers.timeouts.healthy))
+    wait_settings = session.wait_settings(float(managers.timeouts.boot + managers.timeouts.healthy))
     machines = partial(_unmark_successors, session, loss)
-    yield from wait_in_service(session.status, machines, wanted, patience, session.recovery)
+    yield from wait_in_service(session.status, machines, wanted, wait_settings, session.machine_repair)
     for name in sorted(out):
         yield Note(
             f"{name}: it does not respond; replace it in {session.cluster.file}, then run `bootstrap up {session.cluster.file}`"

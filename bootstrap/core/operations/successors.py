@@ -214,5 +214,5 @@ def _plan_pool(session: Session, pool: str) -> Plan:
 
 def wait_for_machines(session: Session, wanted: WantedHosts) -> Iterator[Event]:
     limit = float(max(pool.timeouts.boot + pool.timeouts.healthy for pool in session.cluster.groups))
-    patience, recovery = session.patience(limit), session.recovery
-    yield from wait_in_service(session.status, session.provider.instances, wanted, patience, recovery)
+    wait_settings, machine_repair = session.wait_settings(limit), session.machine_repair
+    yield from wait_in_service(session.status, session.provider.instances, wanted, wait_settings, machine_repair)

@@ -28,18 +28,20 @@ def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[
     if pool is None or not (pool.target_groups or pool.name == balanced_pool(cluster)):
         return
     entry = cluster.https is not None and cluster.https.pool == pool.name
-    patience = session.patience(pool.timeouts.healthy if entry else min(TARGET_TIMEOUT, pool.timeouts.healthy))
+    wait_settings = session.wait_settings(
+        pool.timeouts.healthy if entry else min(TARGET_TIMEOUT, pool.timeouts.healthy)
+    )
     nodes = session.nodes()
     names = {node["instance"]: node["hostname"] for node in nodes}
     drained = {node["instance"] for node in nodes if node["availability"] != "active" and LABEL_POOL in node["labels"]}
-    progress = patience.start()
+    progress = wait_settings.start()
     while others := (yield from _list_others(session, {machine.id for machine in leaving}, drained)):
         late = find_late(others, entry=entry)
         named = ((names.get(target.instance, target.instance), target) for target in late)
         lines = {name: f"{target.group} does not use it: {target.reason or target.state}" for name, target in named}
         if not lines:
             return
-        if patience.is_over(progress):
+        if wait_settings.is_over(progress):
             what = shorten_list((f"{name}: {line}" for name, line in lines.items()), "; ")
             if entry and _find_unserved(others):
                 raise _last_target_error(session, leaving, what)
@@ -47,7 +49,7 @@ def wait_for_targets(session: Session, leaving: Sequence[Instance]) -> Iterator[
             return
         yield from progress.explain([Problem("late", name, line, "").as_json() for name, line in lines.items()])
         session.clock.sleep(CHECK_INTERVAL)
-        yield from patience.pause()
+        yield from wait_settings.pause()
 
 
 def _list_others(

@@ -40,7 +40,9 @@ def wait_for_pools(session: Session) -> Iterator[Event]:
 
     limit = min(FIRST_BOOT_TIMEOUT, max(pool.timeouts.boot for pool in session.cluster.groups))
     with suppress(BootstrapError):  # the wait for a healthy cluster reports the cause
-        yield from wait_in_service(session.status, session.instances, wanted, session.patience(limit), session.recovery)
+        yield from wait_in_service(
+            session.status, session.instances, wanted, session.wait_settings(limit), session.machine_repair
+        )
 
 
 def wait_for_tasks(session: Session) -> Iterator[Event]:

@@ -68,14 +68,14 @@ class WaitSettings:
 
 
 def wait_formed(
-    provider: Provider, patience: WaitSettings, recovery: MachineRepair, refusals: Refusals | None = None
+    provider: Provider, wait_settings: WaitSettings, machine_repair: MachineRepair, refusals: Refusals | None = None
 ) -> Iterator[Event]:
     """Wait until a manager responds with a quorum.
 
     BootstrapError at the timeout, or as soon as only a person can solve the problem. During a first boot, the events
     report late machines; afterwards they say why no manager responds.
     """
-    progress = patience.start()
+    progress = wait_settings.start()
     was_formed = (provider.control() or NO_CONTROL)["phase"] == FORMED
     while True:
         reach("wait.quorum")
@@ -87,37 +87,37 @@ def wait_formed(
             return
         managers = [machine for machine in machines if machine.role is Role.MANAGER]
         if managers and all(machine.state == "running" and machine.hostname in view.outside for machine in managers):
-            raise _swarm_lost_error(patience)
+            raise _swarm_lost_error(wait_settings)
         if blocker := find_forming_blocker(control, managers, progress.settled(managers)):
-            raise blocker.error(patience.cluster, patience.again, "not_formed")
+            raise blocker.error(wait_settings.cluster, wait_settings.again, "not_formed")
         if refusals is not None:
             refusals.check_forming(managers=bool(managers))
-        yield from recovery.restore(machines, view.down)
+        yield from machine_repair.restore(machines, view.down)
         short = describe_refusals(provider.lacking())
         missing = [Problem("pool_short", None, reason, "").as_json() for reason in short]
         yield from progress.explain(
-            [*missing, *(_no_quorum(view, patience) if was_formed else _late_machines(machines))], machines
+            [*missing, *(_no_quorum(view, wait_settings) if was_formed else _late_machines(machines))], machines
         )
-        if patience.is_over(progress):
+        if wait_settings.is_over(progress):
             state = "; ".join([PHASES.get(str(phase), "it does not exist"), str(view), *short])
             raise _not_formed_error(
-                f"no manager responded within {patience.timeout:.0f} s ({state})", machines, patience
+                f"no manager responded within {wait_settings.timeout:.0f} s ({state})", machines, wait_settings
             )
-        yield from patience.pause()
+        yield from wait_settings.pause()
 
 
 def wait_healthy(
     status: Callable[[], Status],
     instances: Callable[[], Sequence[Instance]],
-    patience: WaitSettings,
-    recovery: MachineRepair | None,
+    wait_settings: WaitSettings,
+    machine_repair: MachineRepair | None,
     seen: Callable[[Status], None],
 ) -> Iterator[Event]:
     """Wait until the status is healthy. Until the timeout, also wait for updates and targets, which can still fail.
 
     BootstrapError with its problems at the timeout, or as soon as only a person can solve them.
     """
-    progress, failed_at = patience.start(), -math.inf
+    progress, failed_at = wait_settings.start(), -math.inf
     while True:
         reach("wait.health")
         machines = instances()
@@ -127,22 +127,22 @@ def wait_healthy(
         if any(problem["code"] == "stack_failing" for problem in document["problems"]):
             failed_at = progress.waited
         if (is_settled(document) and progress.waited - failed_at >= RECOVERY_TIME) or (
-            document["healthy"] and patience.is_over(progress)
+            document["healthy"] and wait_settings.is_over(progress)
         ):
             return
         _require_disks(document, [machine.hostname for machine in machines])
         if error := _stuck_error(document):
             raise error
         if blocker := find_health_blocker(document, machines, progress.lost(document["problems"])):
-            raise blocker.error(document["cluster"], patience.again, "unhealthy")
-        if recovery is not None:
-            yield from recovery.restore(
+            raise blocker.error(document["cluster"], wait_settings.again, "unhealthy")
+        if machine_repair is not None:
+            yield from machine_repair.restore(
                 machines, [node["hostname"] for node in document["nodes"] if node["state"] != "ready"]
             )
         yield from progress.explain(document["problems"] or _updates(document), machines)
-        if patience.is_over(progress):
-            raise _unhealthy_error(document, patience)
-        yield from patience.pause()
+        if wait_settings.is_over(progress):
+            raise _unhealthy_error(document, wait_settings)
+        yield from wait_settings.pause()
 
 
 def is_settled(document: Status) -> bool:
@@ -190,19 +190,19 @@ def healthy_timeout(cluster: Cluster, document: Status) -> float:
     )
 
 
-def _swarm_lost_error(patience: WaitSettings) -> BootstrapError:
+def _swarm_lost_error(wait_settings: WaitSettings) -> BootstrapError:
     """The error if every present manager is new: the swarm's data is lost."""
-    down, restore = (patience.again.replace(" up ", f" {verb} ", 1) for verb in ("down", "recover"))
+    down, restore = (wait_settings.again.replace(" up ", f" {verb} ", 1) for verb in ("down", "recover"))
     return BootstrapError(
         "all managers of the swarm are gone, and new managers do not create a second swarm automatically",
-        where=patience.cluster,
-        fix=f"run `{restore} --from BACKUP`; without a backup, run `{down}`, then `{patience.again}` to create a new swarm",
+        where=wait_settings.cluster,
+        fix=f"run `{restore} --from BACKUP`; without a backup, run `{down}`, then `{wait_settings.again}` to create a new swarm",
         code="swarm_lost",
     )
 
 
-def _no_quorum(view: Silence, patience: WaitSettings) -> list[ProblemEntry]:
-    recover = patience.again.replace(" up ", " recover ", 1)
+def _no_quorum(view: Silence, wait_settings: WaitSettings) -> list[ProblemEntry]:
+    recover = wait_settings.again.replace(" up ", " recover ", 1)
     message = f"no manager responds with a quorum ({view}); if most managers are lost permanently, run `{recover}`"
     return [{"code": "no_quorum", "node": None, "message": message, "fix": ""}]
 
@@ -213,25 +213,25 @@ def _late_machines(machines: Sequence[Instance]) -> list[ProblemEntry]:
     return [Problem("late", None, f"not joined yet: {shorten_list(late)}", "").as_json()] if late else []
 
 
-def _not_formed_error(what: str, machines: Sequence[Instance], patience: WaitSettings) -> BootstrapError:
+def _not_formed_error(what: str, machines: Sequence[Instance], wait_settings: WaitSettings) -> BootstrapError:
     late = [machine for machine in machines if step(machine) != "joined"]
     slow = ", ".join(f"{machine.hostname} ({step(machine) or machine.state})" for machine in late)
     return BootstrapError(
         f"{what}; not joined yet: {slow or 'none'}",
-        fix=_look(patience, late[0].hostname if late else "", "--boot"),
+        fix=_look(wait_settings, late[0].hostname if late else "", "--boot"),
         code="not_formed",
     )
 
 
-def _unhealthy_error(document: Status, patience: WaitSettings) -> BootstrapError:
+def _unhealthy_error(document: Status, wait_settings: WaitSettings) -> BootstrapError:
     texts = (": ".join(filter(None, (problem["node"], problem["message"]))) for problem in document["problems"])
     problems = "; ".join(texts)
     stuck = any(problem["code"] in STUCK_CODES for problem in document["problems"])
-    again = "" if stuck else f", then `{patience.again}` to continue"  # another run would repeat a stuck update
+    again = "" if stuck else f", then `{wait_settings.again}` to continue"  # another run would repeat a stuck update
     return BootstrapError(
-        f"not healthy within {patience.timeout:.0f} s: {problems}",
+        f"not healthy within {wait_settings.timeout:.0f} s: {problems}",
         where=document["cluster"],
-        fix=f"run `bootstrap status {patience.file}` for the commands that help{again}",
+        fix=f"run `bootstrap status {wait_settings.file}` for the commands that help{again}",
         code="unhealthy",
     )
 
@@ -259,15 +259,15 @@ def wait_in_service(
     status: Callable[[], Status],
     instances: Callable[[], Sequence[Instance]],
     wanted: WantedHosts,
-    patience: WaitSettings,
-    recovery: MachineRepair,
+    wait_settings: WaitSettings,
+    machine_repair: MachineRepair,
 ) -> Iterator[Event]:
     """Wait until the wanted machines are nodes in service.
 
     BootstrapError at the timeout, or as soon as only a person can solve the problem. Of these machines, those that stop
     meanwhile are started.
     """
-    progress = patience.start()
+    progress = wait_settings.start()
     while True:
         reach("wait.service")
         listed = instances()
@@ -289,26 +289,28 @@ def wait_in_service(
         if len(existing) == len(late):
             blocker = blocker or find_service_blocker(document, existing, settled)
         if blocker:
-            raise blocker.error(patience.cluster, patience.again, "unhealthy")
-        yield from recovery.restore(list(machines.values()))
+            raise blocker.error(wait_settings.cluster, wait_settings.again, "unhealthy")
+        yield from machine_repair.restore(list(machines.values()))
         yield from progress.explain(_waiting(document, late), list(machines.values()))
-        if patience.is_over(progress):
-            raise _timeout_error(late, existing, patience)
-        yield from patience.pause()
+        if wait_settings.is_over(progress):
+            raise _timeout_error(late, existing, wait_settings)
+        yield from wait_settings.pause()
 
 
-def _look(patience: WaitSettings, name: str, *options: str) -> str:
+def _look(wait_settings: WaitSettings, name: str, *options: str) -> str:
     """The commands that show the cause, and then continue. `name` is a machine, or "" if there is none."""
-    command = " ".join(["bootstrap", "logs" if name else "status", patience.file, *([name, *options] if name else [])])
-    return f"run `{command}` to see the cause, then `{patience.again}` to continue"
+    command = " ".join(
+        ["bootstrap", "logs" if name else "status", wait_settings.file, *([name, *options] if name else [])]
+    )
+    return f"run `{command}` to see the cause, then `{wait_settings.again}` to continue"
 
 
-def _timeout_error(late: Sequence[str], existing: Sequence[Instance], patience: WaitSettings) -> BootstrapError:
+def _timeout_error(late: Sequence[str], existing: Sequence[Instance], wait_settings: WaitSettings) -> BootstrapError:
     """The error for machines that are `late`. `existing` are those that exist."""
     return BootstrapError(
-        f"not in service within {patience.timeout:.0f} s",
+        f"not in service within {wait_settings.timeout:.0f} s",
         where=", ".join(late),
-        fix=_look(patience, existing[0].hostname if existing else ""),
+        fix=_look(wait_settings, existing[0].hostname if existing else ""),
         code="unhealthy",
     )
 
