@@ -188,7 +188,7 @@ def parse(raw: Any) -> Machine:
     return Machine(**{key: str(raw.get(key, "")) for key in Machine._fields})
 
 
-class Absence:
+class MissingMachines:
     """Completes the lists of a cloud, which shows new instances late and sometimes lacks a running one.
 
     Keeps instances until they have been missing for two minutes, with the data of the last list that had them.

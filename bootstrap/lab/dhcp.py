@@ -16,7 +16,7 @@ MAC_LENGTH = 6
 SERVER_PORT = 67
 CLIENT_PORT = 68
 BROADCAST = 0x8000  # the flag with which a client asks for broadcast answers
-ALL_HOSTS = "255.255.255.255"
+LIMITED_BROADCAST = "255.255.255.255"
 NO_ADDRESS = bytes(4)
 LEASE_DURATION = 3600  # seconds
 MIN_PACKET_SIZE = 300  # bytes; some clients drop shorter BOOTP packets
@@ -137,14 +137,18 @@ def _reply(message: Message, network: Network, kind: int, address: bytes) -> Ans
         (BROADCAST_ADDRESS, network.subnet.broadcast_address.packed),
     ]
     # A client without an address cannot answer ARP yet, so it gets a broadcast.
-    to = ALL_HOSTS if message.client == NO_ADDRESS or message.flags & BROADCAST else str(IPv4Address(message.client))
+    to = (
+        LIMITED_BROADCAST
+        if message.client == NO_ADDRESS or message.flags & BROADCAST
+        else str(IPv4Address(message.client))
+    )
     return Answer(_packet(message, options, server, message.client, address), to, CLIENT_PORT)
 
 
 def _refusal(message: Message, network: Network) -> Answer:
     server = network.server.packed
     options: list[Option] = [(KIND, bytes([NAK])), (SERVER, server)]
-    return Answer(_packet(message, options, server, NO_ADDRESS, NO_ADDRESS), ALL_HOSTS, CLIENT_PORT)
+    return Answer(_packet(message, options, server, NO_ADDRESS, NO_ADDRESS), LIMITED_BROADCAST, CLIENT_PORT)
 
 
 def _packet(message: Message, options: list[Option], server: bytes, client: bytes, address: bytes) -> bytes:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.agent.metadata import MISSING_TIMEOUT, Absence, Machine, is_held
+from bootstrap.agent.metadata import MISSING_TIMEOUT, Machine, MissingMachines, is_held
 from bootstrap.agent.store import control as rules
 from tests.agent.fakes import Cluster, FakeClock, Host, formed_cluster
 
@@ -18,62 +18,62 @@ def clock() -> FakeClock:
 
 
 @pytest.fixture
-def absence(clock: FakeClock) -> Absence:
-    return Absence(clock.now)
+def missing_machines(clock: FakeClock) -> MissingMachines:
+    return MissingMachines(clock.now)
 
 
 def one(instance: str, state: str = "running") -> dict[str, Machine]:
     return {instance: Machine(instance, instance, "worker", "web", "a", "10.0.0.1", state)}
 
 
-def test_a_listed_machine_is_kept_for_two_minutes(clock: FakeClock, absence: Absence) -> None:
-    absence.fill(one("i-1"), ())
+def test_a_listed_machine_is_kept_for_two_minutes(clock: FakeClock, missing_machines: MissingMachines) -> None:
+    missing_machines.fill(one("i-1"), ())
     for _ in range(2):
-        assert absence.fill({}, ()) == one("i-1")
+        assert missing_machines.fill({}, ()) == one("i-1")
         clock.sleep(MISSING_TIMEOUT / 2)
-    assert absence.fill({}, ()) == {}
+    assert missing_machines.fill({}, ()) == {}
 
 
-def test_one_list_without_a_machine_is_not_enough(clock: FakeClock, absence: Absence) -> None:
-    absence.fill(one("i-1"), ())
+def test_one_list_without_a_machine_is_not_enough(clock: FakeClock, missing_machines: MissingMachines) -> None:
+    missing_machines.fill(one("i-1"), ())
     clock.sleep(10 * MISSING_TIMEOUT)
-    assert absence.fill({}, ()) == one("i-1")
+    assert missing_machines.fill({}, ()) == one("i-1")
 
 
-def test_a_known_machine_is_pending_until_it_is_listed(clock: FakeClock, absence: Absence) -> None:
-    found = absence.fill(one("i-1"), ["i-1", "i-2"])
+def test_a_known_machine_is_pending_until_it_is_listed(clock: FakeClock, missing_machines: MissingMachines) -> None:
+    found = missing_machines.fill(one("i-1"), ["i-1", "i-2"])
     assert (found["i-2"].state, found["i-2"].address) == ("pending", "nowhere")
     clock.sleep(MISSING_TIMEOUT)
-    assert absence.fill(one("i-1"), ["i-2"]) == one("i-1")
+    assert missing_machines.fill(one("i-1"), ["i-2"]) == one("i-1")
 
 
-def test_a_machine_that_is_gone_stays_gone(clock: FakeClock, absence: Absence) -> None:
-    absence.fill({}, ["i-1"])
+def test_a_machine_that_is_gone_stays_gone(clock: FakeClock, missing_machines: MissingMachines) -> None:
+    missing_machines.fill({}, ["i-1"])
     for _ in range(100):
         clock.sleep(MISSING_TIMEOUT)
-        absence.fill({}, ["i-9"])
-        assert "i-1" not in absence.fill({}, ["i-1"])
+        missing_machines.fill({}, ["i-9"])
+        assert "i-1" not in missing_machines.fill({}, ["i-1"])
 
 
-def test_a_machine_that_returns_starts_a_new_period(clock: FakeClock, absence: Absence) -> None:
-    absence.fill(one("i-1"), ())
+def test_a_machine_that_returns_starts_a_new_period(clock: FakeClock, missing_machines: MissingMachines) -> None:
+    missing_machines.fill(one("i-1"), ())
     for _ in range(5):
-        assert absence.fill({}, ()) == one("i-1")
+        assert missing_machines.fill({}, ()) == one("i-1")
         clock.sleep(MISSING_TIMEOUT * 0.9)
-        absence.fill(one("i-1"), ())
+        missing_machines.fill(one("i-1"), ())
 
 
-def test_a_terminated_machine_is_not_kept(clock: FakeClock, absence: Absence) -> None:
-    assert absence.fill(one("i-1", "terminated"), ["i-1"])["i-1"].state == "terminated"
+def test_a_terminated_machine_is_not_kept(clock: FakeClock, missing_machines: MissingMachines) -> None:
+    assert missing_machines.fill(one("i-1", "terminated"), ["i-1"])["i-1"].state == "terminated"
     for _ in range(2):
-        assert absence.fill({}, ["i-1"]) == {}
+        assert missing_machines.fill({}, ["i-1"]) == {}
 
 
-def test_old_machines_are_forgotten(clock: FakeClock, absence: Absence) -> None:
+def test_old_machines_are_forgotten(clock: FakeClock, missing_machines: MissingMachines) -> None:
     for number in range(1000):
-        absence.fill(one(f"i-{number}", "terminated" if number % 2 else "running"), ())
+        missing_machines.fill(one(f"i-{number}", "terminated" if number % 2 else "running"), ())
         clock.sleep(MISSING_TIMEOUT)
-    assert len(absence._seen) + len(absence._missing) < 100
+    assert len(missing_machines._seen) + len(missing_machines._missing) < 100
 
 
 @pytest.fixture
@@ -88,11 +88,11 @@ def forget(cluster: Cluster, instance: str) -> None:
 
 
 def _without(cluster: Cluster, host: Host, instance: str) -> Callable[..., dict[str, Machine]]:
-    absence, every = Absence(cluster.clock.now), host.metadata.machines
+    missing_machines, every = MissingMachines(cluster.clock.now), host.metadata.machines
 
     def machines(known: Iterable[str] = ()) -> dict[str, Machine]:
         listed = {key: machine for key, machine in every(known).items() if key != instance}
-        return absence.fill(listed, known)
+        return missing_machines.fill(listed, known)
 
     return machines
 

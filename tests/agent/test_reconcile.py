@@ -11,7 +11,7 @@ import pytest
 
 from bootstrap.agent.errors import Attempts
 from bootstrap.agent.leader import upkeep
-from bootstrap.agent.metadata import Absence
+from bootstrap.agent.metadata import MissingMachines
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.this_node import fingerprint
@@ -80,7 +80,7 @@ def test_a_node_keeps_its_labels_while_the_provider_s_list_lacks_its_machine(for
     before = copy_of(formed.nodes()["i-02"]["Spec"])
     assert before["Availability"] == "pause"
 
-    listed = {**formed.machines, **Absence().fill({}, ["i-02"])}
+    listed = {**formed.machines, **MissingMachines().fill({}, ["i-02"])}
     vars(formed.leader.metadata)["machines"] = lambda _=(): listed
     formed.run(20)
     assert formed.nodes()["i-02"]["Spec"] == before

@@ -11,7 +11,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from bootstrap.agent.files import read_file
-from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, Metadata, MetadataUnavailable, is_held
+from bootstrap.agent.metadata import (
+    NOWHERE,
+    RESERVE,
+    SPOT,
+    Machine,
+    Metadata,
+    MetadataUnavailable,
+    MissingMachines,
+    is_held,
+)
 from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DATA_DEVICE, DRAIN_HOOK, XEN_DATA_DEVICE
 from bootstrap.agent.web import Request
 
@@ -37,8 +46,10 @@ class AwsMetadata(Metadata):
 
     registries = r"([0-9]{12})\.dkr\.ecr\.([a-z0-9-]+)\.amazonaws\.com(\.cn)?"
 
-    def __init__(self, aws: Aws, absence: Absence | None = None, console: str = "/dev/console") -> None:
-        self._aws, self._absence, self._console = aws, absence or Absence(), console
+    def __init__(
+        self, aws: Aws, missing_machines: MissingMachines | None = None, console: str = "/dev/console"
+    ) -> None:
+        self._aws, self._missing_machines, self._console = aws, missing_machines or MissingMachines(), console
         self._me: Machine | None = None
         self._printed = False  # whether this process has printed the host keys
 
@@ -85,7 +96,7 @@ class AwsMetadata(Metadata):
                 # The machines of a group with a reserve answer themselves: see `arrive`.
                 if state == "Pending:Wait" and "bootstrap:reserve" not in _tags(items[instance]):
                     listed[instance] = listed[instance]._replace(awaited_by=group)
-        return self._absence.fill(listed, known)
+        return self._missing_machines.fill(listed, known)
 
     def _print_host_keys(self) -> None:
         """Print the SSH host keys as at the first boot: AWS only keeps the console's output since the last start."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import socket
 import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Callable, Protocol
@@ -23,7 +24,7 @@ UNIT = dockerd.UNIT
 AGENT = "bootstrap-agent.service"
 _PID = "/run/docker.pid"
 _PING_TIMEOUT = 2.0  # seconds in which a running engine answers
-_MAX_RESTARTS = 2
+_MIN_FAILED_STARTS = 2  # restarts by systemd from which the engine counts as unable to start
 _AGENT_TIMEOUT = 60  # seconds in which an agent that has started takes commands
 _COMMAND_TIMEOUT = 180.0  # seconds: an engine with many containers needs time to stop
 _REMOVED = ("desc = node not found", "was removed from swarm")  # answers of the leader and of other managers
@@ -150,13 +151,13 @@ class SystemdService:
         """See Service. An engine that crashes while it runs has another exit status."""
         unit = dockerd.show("Result", "ExecMainStatus", "NRestarts")
         failed = (unit.get("Result"), unit.get("ExecMainStatus")) == ("exit-code", "1")
-        if not failed or int(unit.get("NRestarts") or 0) < _MAX_RESTARTS:
+        if not failed or int(unit.get("NRestarts") or 0) < _MIN_FAILED_STARTS:
             return ""
         return dockerd.last_start_error() or "it does not start with this configuration"
 
     def fails_to_start(self) -> bool:
         unit = dockerd.show("ActiveState", "NRestarts")
-        return unit.get("ActiveState") != "active" and int(unit.get("NRestarts") or 0) >= _MAX_RESTARTS
+        return unit.get("ActiveState") != "active" and int(unit.get("NRestarts") or 0) >= _MIN_FAILED_STARTS
 
     def is_refused(self, node_id: str) -> bool:
         """See Service. The engine asks a manager every few seconds, and only its log has the answers."""
@@ -184,8 +185,6 @@ class SystemdService:
         return None
 
     def reaches(self, address: str, port: int) -> bool:
-        import socket  # rarely needed
-
         with contextlib.suppress(OSError), socket.create_connection((address, port), _PING_TIMEOUT):
             return True
         return False

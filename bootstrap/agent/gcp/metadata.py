@@ -12,7 +12,16 @@ from urllib.parse import urlencode
 
 from bootstrap.agent.engine.dockerd import run
 from bootstrap.agent.errors import log
-from bootstrap.agent.metadata import NOWHERE, RESERVE, SPOT, Absence, Machine, Metadata, MetadataUnavailable, is_held
+from bootstrap.agent.metadata import (
+    NOWHERE,
+    RESERVE,
+    SPOT,
+    Machine,
+    Metadata,
+    MetadataUnavailable,
+    MissingMachines,
+    is_held,
+)
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.protocol.names import DISK_ID_INFIX, DISK_MARK, LEAVING_MARK, RESERVE_MARK
 from bootstrap.agent.store import Store
@@ -57,9 +66,14 @@ class GcpMetadata(Metadata):
     passwords_last = True  # keys of service accounts
 
     def __init__(
-        self, google: Google, project: str, absence: Absence | None = None, store: Store | None = None, bucket: str = ""
+        self,
+        google: Google,
+        project: str,
+        missing_machines: MissingMachines | None = None,
+        store: Store | None = None,
+        bucket: str = "",
     ) -> None:
-        self._google, self._project, self._absence = google, project, absence or Absence()
+        self._google, self._project, self._missing_machines = google, project, missing_machines or MissingMachines()
         self._store, self._bucket = store, bucket
         self._me: Machine | None = None
 
@@ -99,7 +113,7 @@ class GcpMetadata(Metadata):
                 del listed[machine.instance]
         if me.instance not in listed:
             raise MetadataUnavailable("the list lacks this machine", where="compute")
-        return self._absence.fill(listed, known)
+        return self._missing_machines.fill(listed, known)
 
     def disk_device(self, disk_id: str) -> str:
         """See Metadata. Google's images create this link, also for NVMe."""

@@ -90,7 +90,7 @@ def label_changes(control: Control, nodes: list[Node], machines: Machines) -> li
             awaited.pop(worker.labels.get(LABEL_INSTANCE, ""), None)
     for node in nodes:
         machine = machine_of(node, machines)
-        # Without a pool, only its ID is known, because the provider's list lacks it: see metadata.Absence.
+        # Without a pool, only its ID is known, because the provider's list lacks it: see metadata.MissingMachines.
         if machine is None or not machine.pool or machine.state in GONE:
             continue
         if LABEL_POOL not in node.labels and node.state != "ready":

@@ -273,9 +273,9 @@ class Upkeep:
                 partial(removal.demote_and_remove, self._context, node, own_id, lambda: None, duty="reap")
             )
 
-    def _oldest_attempt_first(self, all_nodes: list[Node]) -> list[Node]:
+    def _oldest_attempt_first(self, candidates: list[Node]) -> list[Node]:
         """Sort by time of the last attempt, oldest first. So a node that cannot be changed does not block others."""
-        now, turn = self._context.clock.now(), sorted(all_nodes, key=lambda node: self._tried.get(node.id, 0.0))
+        now, turn = self._context.clock.now(), sorted(candidates, key=lambda node: self._tried.get(node.id, 0.0))
         self._tried = {key: when for key, when in self._tried.items() if now - when < _ATTEMPT_TTL}
         self._tried.update({node.id: now for node in turn[:1]})
         return turn

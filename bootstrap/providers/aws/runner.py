@@ -135,9 +135,9 @@ class SsmRunner:
 
     def _send(self, script: str, timeout: float) -> str:
         """Send a script to the instance and return the command's ID."""
-        given = {"commands": [script], "executionTimeout": [str(round(timeout) + 15)]}
+        params = {"commands": [script], "executionTimeout": [str(round(timeout) + 15)]}
         sent = self._call("send_command", InstanceIds=[self.instance], DocumentName="AWS-RunShellScript",
-                           Parameters=given, TimeoutSeconds=DELIVERY_TIMEOUT)  # fmt: skip
+                           Parameters=params, TimeoutSeconds=DELIVERY_TIMEOUT)  # fmt: skip
         return str(sent["Command"]["CommandId"])
 
     def _wait_for_result(self, command: str, patience: float, pauses: Sequence[float]) -> dict[str, Any]:
@@ -148,16 +148,16 @@ class SsmRunner:
             self.sleep(pause)
             waited, number = waited + pause, number + 1
             try:
-                given = {"CommandId": command, "InstanceId": self.instance}
-                answer = self.aws.call("ssm", "get_command_invocation", **given)
+                params = {"CommandId": command, "InstanceId": self.instance}
+                answer = self.aws.call("ssm", "get_command_invocation", **params)
             except AwsError as error:  # the command is not listed yet
                 if error.reason != "InvocationDoesNotExist":
                     raise
         return answer
 
-    def _call(self, operation: str, **given: Any) -> dict[str, Any]:
+    def _call(self, operation: str, **params: Any) -> dict[str, Any]:
         try:
-            return self.aws.call("ssm", operation, **given)
+            return self.aws.call("ssm", operation, **params)
         except AwsError as error:
             if error.reason != "InvalidInstanceId":
                 raise

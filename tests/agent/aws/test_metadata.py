@@ -13,7 +13,14 @@ from bootstrap.agent.aws import fetch
 from bootstrap.agent.aws.fetch import Aws
 from bootstrap.agent.aws.metadata import AwsMetadata, _machine
 from bootstrap.agent.context import open_metadata
-from bootstrap.agent.metadata import MISSING_TIMEOUT, RESERVE, Absence, Machine, MetadataUnavailable, list_machines
+from bootstrap.agent.metadata import (
+    MISSING_TIMEOUT,
+    RESERVE,
+    Machine,
+    MetadataUnavailable,
+    MissingMachines,
+    list_machines,
+)
 from bootstrap.agent.web import Answer
 from bootstrap.providers.aws.machines.reserve import arrival_hook
 from tests.agent.aws.wire import BUCKET, CLUSTER, UID, Premises, Wire
@@ -36,7 +43,7 @@ def wire(premises: Premises, monkeypatch: pytest.MonkeyPatch) -> Wire:
 
 @pytest.fixture
 def metadata(wire: Wire, clock: FakeClock) -> AwsMetadata:
-    return AwsMetadata(Aws(REGION), Absence(clock.now))
+    return AwsMetadata(Aws(REGION), MissingMachines(clock.now))
 
 
 def worker(metadata: AwsMetadata) -> Machine:
@@ -235,7 +242,7 @@ def stored(premises: Premises, wire: Wire, clock: FakeClock, tmp_path: Path) -> 
     """The metadata of a machine that boots for the reserve of a pool."""
     premises.pool(1, name=RESERVED, pool="jobs", reserve=1)
     wire.instance = premises.groups.describe_warm_pool(AutoScalingGroupName=RESERVED)["Instances"][0]["InstanceId"]
-    return AwsMetadata(Aws(REGION), Absence(clock.now), console=str(tmp_path / "console"))
+    return AwsMetadata(Aws(REGION), MissingMachines(clock.now), console=str(tmp_path / "console"))
 
 
 def test_a_group_stops_a_prepared_machine_and_starts_it_later(

@@ -30,7 +30,7 @@ from bootstrap.providers.fleet import (
 )
 
 VCPU_QUOTA_CODE = "L-1216C47A"  # "Running On-Demand Standard instances", in vCPUs: 5 in a new account
-MAX_FREE_VCPUS = 16  # vCPUs: with a quota up to this, the account may be on the Free plan
+FREE_PLAN_MAX_QUOTA = 16  # vCPUs: with a quota up to this, the account may be on the Free plan
 BATCH_SIZE = 100  # machine types per call
 _STANDARD = re.compile(r"(?!dl|hpc|inf|mac|trn)[acdhimrtz]")  # the families in this quota
 _QUOTA_HINT = f"request a higher quota from AWS (Service Quotas, Amazon EC2, {VCPU_QUOTA_CODE}), or choose fewer or smaller machines"
@@ -156,7 +156,7 @@ def check_quota(cluster: Cluster, aws: Aws) -> Iterator[Finding]:
         f"{used}"
     )
     yield ok("quota", what) if used + sum(needs.values()) <= quota else fail("quota", what, _QUOTA_HINT)
-    if quota <= MAX_FREE_VCPUS:
+    if quota <= FREE_PLAN_MAX_QUOTA:
         yield from _free_plan([pool for pool, _ in missing], types)
 
 

@@ -119,7 +119,11 @@ def _find_scheduled(context: GcpContext) -> list[GcpDisk]:
     """The disks that get snapshots if their pool has a schedule: current ones, and those that their machines still have."""
     current = {stored.disk.id for stored in find_current(context).values()}
     disks = find_disks(context)
-    return [raw for raw in disks if raw.disk.id in current or disk_group(context.cluster, raw.disk.name) in raw.users]
+    return [
+        stored
+        for stored in disks
+        if stored.disk.id in current or disk_group(context.cluster, stored.disk.name) in stored.users
+    ]
 
 
 def pass_schedule(context: GcpContext, name: str) -> None:
