@@ -75,7 +75,7 @@ class Connections:
         return self._open[target]
 
     def verified(self, target: SshTarget) -> SshTarget:
-        """Return the way with the verified host key of each machine on it, for use with any other ssh client."""
+        """Return the target with the verified host keys of its machine and jump hosts, for use with any other ssh client."""
         key = self.connect(target).host_key
         return replace(target, host_key=key, jump=self.verified(target.jump) if target.jump else None)
 

@@ -87,7 +87,7 @@ class RunningScript:
 class SshRunner:
     """Runs commands as root on one machine.
 
-    `find` returns the way to the machine when it is needed, and may raise BootstrapError. `sudo` says whether the login
+    `find` returns the machine's target when it is needed, and may raise BootstrapError. `sudo` says whether the login
     user needs sudo; None means unless the user is root. `password` is the user's password for sudo.
     """
 

@@ -19,7 +19,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import LockInfo, SshTarget
 from bootstrap.remote.target import LoginKeys
 
-WAYS = {"prod-managers-a-1": SshTarget("root", "10.91.0.11", 22, "ssh-ed25519 AAAA", Path("/keys/id"))}
+TARGETS = {"prod-managers-a-1": SshTarget("root", "10.91.0.11", 22, "ssh-ed25519 AAAA", Path("/keys/id"))}
 
 
 @pytest.fixture
@@ -33,17 +33,17 @@ def test_the_include_line_is_at_the_top_and_written_once(home: Path) -> None:
     (home / ".ssh").mkdir()
     (home / ".ssh" / "config").write_text("Host *\n  Compression yes\n")
 
-    assert write_ssh_entries("prod", WAYS, "/root/.docker") is True
+    assert write_ssh_entries("prod", TARGETS, "/root/.docker") is True
 
     text = (home / ".ssh" / "config").read_text()
     assert text.index(INCLUDE) < text.index("Host *\n  Compression yes\n")
-    assert write_ssh_entries("prod", WAYS, "/root/.docker") is False, "the second time changes nothing"
+    assert write_ssh_entries("prod", TARGETS, "/root/.docker") is False, "the second time changes nothing"
     assert (home / ".ssh" / "config").read_text() == text
 
 
 def test_an_entry_has_the_host_key_and_the_clusters_key(home: Path) -> None:
     """An entry names the machine's host key and the cluster's private key, and no other file of known hosts."""
-    write_ssh_entries("prod", WAYS, "/root/.docker")
+    write_ssh_entries("prod", TARGETS, "/root/.docker")
     config = (home / ".ssh/bootstrap/prod/config").read_text()
 
     assert (home / ".ssh/bootstrap/prod/known_hosts").read_text() == "prod-managers-a-1 ssh-ed25519 AAAA\n"
@@ -79,8 +79,8 @@ def test_an_entry_has_keys_and_proxy_of_the_users_configuration(home: Path) -> N
 
 def test_the_last_cluster_removes_the_include_line_and_all_files(home: Path) -> None:
     """With the last cluster, our line and files are removed; another cluster keeps them."""
-    write_ssh_entries("prod", WAYS, "/root/.docker")
-    write_ssh_entries("prod-eu", WAYS, "/root/.docker")
+    write_ssh_entries("prod", TARGETS, "/root/.docker")
+    write_ssh_entries("prod-eu", TARGETS, "/root/.docker")
 
     assert remove_ssh_entries("prod") is True
     assert INCLUDE in (home / ".ssh/config").read_text()
@@ -96,7 +96,7 @@ def test_the_users_ssh_configuration_is_restored(home: Path) -> None:
     (home / "dotfile").chmod(0o644)
     (home / ".ssh/config").symlink_to(home / "dotfile")
 
-    write_ssh_entries("prod", WAYS, "/root/.docker")
+    write_ssh_entries("prod", TARGETS, "/root/.docker")
     assert INCLUDE in (home / "dotfile").read_text()
     remove_ssh_entries("prod")
 
@@ -107,8 +107,8 @@ def test_the_users_ssh_configuration_is_restored(home: Path) -> None:
 
 def test_all_docker_configurations_with_a_context_are_recorded(home: Path) -> None:
     """Contexts under another DOCKER_CONFIG are removed too."""
-    write_ssh_entries("prod", WAYS, "/one")
-    write_ssh_entries("prod", WAYS, "/two")
+    write_ssh_entries("prod", TARGETS, "/one")
+    write_ssh_entries("prod", TARGETS, "/two")
 
     assert docker_folders("prod") == ["/one", "/two"]
 
@@ -118,7 +118,7 @@ def test_bytes_that_are_not_utf_8_are_kept(home: Path) -> None:
     (home / ".ssh").mkdir()
     (home / ".ssh" / "config").write_bytes(b"# M\xfcller\r\nHost x\r\n")
 
-    write_ssh_entries("prod", WAYS, "/root/.docker")
+    write_ssh_entries("prod", TARGETS, "/root/.docker")
 
     assert (home / ".ssh" / "config").read_bytes().endswith(b"# M\xfcller\r\nHost x\r\n")
     remove_ssh_entries("prod")
@@ -131,7 +131,7 @@ def test_a_byte_order_mark_is_removed(home: Path, encoding: str) -> None:
     (home / ".ssh").mkdir()
     (home / ".ssh" / "config").write_bytes("# Müller\r\nHost x\r\n".encode(encoding))
 
-    write_ssh_entries("prod", WAYS, "/root/.docker")
+    write_ssh_entries("prod", TARGETS, "/root/.docker")
 
     assert (home / ".ssh" / "config").read_bytes().endswith("\n\n# Müller\r\nHost x\r\n".encode())
 
@@ -141,7 +141,7 @@ def test_a_home_that_cannot_be_written_is_an_error(home: Path) -> None:
     (home / ".ssh").write_text("a file where the folder should be")
 
     with pytest.raises(BootstrapError) as caught:
-        write_ssh_entries("prod", WAYS, "/root/.docker")
+        write_ssh_entries("prod", TARGETS, "/root/.docker")
 
     assert caught.value.code == "cannot_write"
     assert str(home / ".ssh") in caught.value.where

@@ -16,7 +16,7 @@ KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIN7/xme85Dm/o60FFYrUfR1Zlyvxr0CPmS+Da
 
 @dataclass(frozen=True)
 class Answers:
-    """A runner that returns `answer(way, argv, stdin)`."""
+    """A runner that returns `answer(target, argv, stdin)`."""
 
     answer: Callable[[SshTarget, Sequence[str], str], Result]
     ssh_target: SshTarget
