@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import threading
 import weakref
@@ -65,7 +64,6 @@ class Connections:
     def _connect(self, target: SshTarget) -> Connection:
         gateway = self.connect(target.jump) if target.jump else None
         sock = None if target.jump or target.proxy else _open_socket(target)
-        os.environ.pop("INVOKE_DEBUG", None)  # else the import makes all libraries log their requests
         # The machine starts its sshd process while this imports fabric, which is slow.
         from bootstrap.remote.client import open_connection  # noqa: PLC0415
 
