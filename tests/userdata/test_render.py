@@ -6,6 +6,7 @@ import gzip
 import hashlib
 import json
 from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -46,9 +47,11 @@ def test_the_same_inventory_gives_the_same_script():
 def test_a_new_agent_makes_no_machine_outdated(provider: str, monkeypatch: pytest.MonkeyPatch):
     """It is updated in place."""
     old = rendered(b"old", provider)
-    monkeypatch.setattr(agent_zip, "fetching_program", lambda _: "print('another')\n")
+    module = import_module("bootstrap.userdata.render")  # in the package, the function `render` hides it
+    monkeypatch.setattr(module, "fetching_program", lambda _: "another_program()\n")
     new = rendered(b"new" * 5000, provider)
 
+    assert ("another_program()" in new) == (provider != "local")
     assert old != new
     assert template_hash(old) == template_hash(new)
 
