@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from dataclasses import field, make_dataclass
 from dataclasses import replace as changed
 from pathlib import Path
 
@@ -13,9 +14,10 @@ from bootstrap.cli.nodes import find_member_or_place
 from bootstrap.core.operations.remove import plan_for
 from bootstrap.core.operations.replace import replace
 from bootstrap.core.operations.roll import OutdatedMember, find_successors, roll
-from bootstrap.core.operations.successors import end_enlargement, read_enlarged
+from bootstrap.core.operations.successors import _digest_settings, end_enlargement, read_enlarged
 from bootstrap.errors import BootstrapError
-from bootstrap.model.cluster import Size
+from bootstrap.inventory.schema.blocks import Block
+from bootstrap.model.cluster import Pool, Size
 from tests.core.formed import actions, formed
 from tests.core.test_replace import GroupProvider, KilledError, watched
 from tests.fakes.cluster import pool
@@ -121,6 +123,41 @@ def test_replace_does_not_apply_what_has_changed_since_its_interruption(step, wo
     assert (world.machines, "bootstrap up" in caught.value.fix) == (before, True)
     list(end_enlargement(smaller, 8))
     assert (workers(world), notes(smaller)) == (["prod-web-1"], [])
+
+
+def test_a_digest_of_an_earlier_release_does_not_stop_replace():
+    session, world = busy(Size.of(2))
+    interrupt(session, "replace.enlarged")
+    world.control["enlarged"]["web"]["settings"] = "0123456789abcdef"
+
+    replace_node(session)
+
+    assert (len(workers(world)), read_enlarged(session)) == (2, {})
+
+
+def test_the_digest_depends_only_on_the_values_that_are_set():
+    session, _ = busy(Size.of(2))
+    web = changed(pool("web", 2), labels={"a": "1", "b": "2"})
+    added = [("number", int, 7), ("names", dict, field(default_factory=dict))]
+    later = make_dataclass("Pool", added, bases=(Pool,), frozen=True)
+
+    def digest(web):
+        return _digest_settings(changed(session.cluster, pools=(web,)), "web")
+
+    values = {name: getattr(web, name) for name in Pool.__dataclass_fields__}
+    assert digest(web) == digest(changed(web, labels={"b": "2", "a": "1"})) == digest(later(**values))
+    assert digest(web) not in {digest(changed(web, labels={"a": "1"})), digest(later(**values, number=0))}
+
+
+def test_a_new_key_of_the_provider_changes_the_digest_only_if_it_is_set():
+    session, _ = busy(Size.of(2))
+    earlier = type("Settings", (Block,), {"__annotations__": {"region": str}})
+    later = type("Settings", (earlier,), {"__annotations__": {"number": int}, "number": 7})
+
+    def digest(settings):
+        return _digest_settings(changed(session.cluster, settings=settings), "web")
+
+    assert digest(earlier(region="a")) == digest(later(region="a")) != digest(later(region="a", number=0))
 
 
 @pytest.mark.process

@@ -7,7 +7,9 @@ are only there in between. The control object records it under `enlarged`, so th
 from __future__ import annotations
 
 import hashlib
+import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import MISSING, Field, fields, is_dataclass
 from datetime import UTC, datetime
 
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, Enlargement
@@ -19,11 +21,14 @@ from bootstrap.core.plan.planning import diff
 from bootstrap.core.session import Session
 from bootstrap.core.wait.ready import WantedHosts, grouped, wait_in_service
 from bootstrap.errors import BootstrapError, InterruptedRun
+from bootstrap.inventory.schema.blocks import Block
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Action, Plan
 from bootstrap.providers.base import EnlargesPools, Instance, ReportsRefusals
 from bootstrap.providers.entry import balanced_pool
 from bootstrap.swarm.moves import Absence, ask_interruptions
+
+_DIGEST_LENGTH = 20  # hex digits. Earlier releases stored 16 of another text, which cannot be compared.
 
 
 def can_enlarge(session: Session, members: Sequence[Member]) -> bool:
@@ -76,7 +81,8 @@ def find_enlarged_pool(session: Session, member: Member) -> str:
 def refuse_changed_pool(session: Session, member: Member) -> None:
     """Raise BootstrapError if the end of an enlargement would apply changes of the inventory to the member's pool."""
     pool = find_enlarged_pool(session, member)
-    if pool and read_enlarged(session)[pool].get("settings") not in {None, _digest_settings(session.cluster, pool)}:
+    stored = read_enlarged(session)[pool].get("settings", "") if pool else ""
+    if len(stored) == _DIGEST_LENGTH and stored != _digest_settings(session.cluster, pool):
         what = "the inventory has changed since an interrupted replacement enlarged this pool"
         fix = f"undo the change, or run `bootstrap up {session.cluster.file}` first, which also deletes the additional machines"
         raise BootstrapError(what, where=f"pool {pool}", fix=fix, code="change_in_flight")
@@ -85,7 +91,23 @@ def refuse_changed_pool(session: Session, member: Member) -> None:
 def _digest_settings(cluster: Cluster, pool: str) -> str:
     """A digest of the parts of the inventory that decide the plan for a pool."""
     settings = cluster.pool(pool), cluster.zones, cluster.settings, balanced_pool(cluster) == pool
-    return hashlib.sha256(repr(settings).encode()).hexdigest()[:16]
+    text = json.dumps(_keep_set_values(settings), sort_keys=True, default=str)
+    return hashlib.sha256(text.encode()).hexdigest()[:_DIGEST_LENGTH]
+
+
+def _keep_set_values(value: object) -> object:
+    """The value as maps and lists. Fields with their default are left out, so that a new field changes no digest."""
+    if is_dataclass(value):
+        value = {key.name: held for key in fields(value) if (held := getattr(value, key.name)) != _default_of(key)}
+    elif isinstance(value, Block):
+        value = {key.name: held for key in value.fields.values() if (held := getattr(value, key.name)) != key.default}
+    if isinstance(value, Mapping):
+        return {str(key): _keep_set_values(item) for key, item in value.items()}
+    return [_keep_set_values(item) for item in value] if isinstance(value, list | tuple) else value
+
+
+def _default_of(key: Field[object]) -> object:
+    return key.default if key.default_factory is MISSING else key.default_factory()
 
 
 def read_enlarged(session: Session) -> Mapping[str, Enlargement]:
