@@ -10,13 +10,13 @@ from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.disks import DiskSurvey, check_disks
 from bootstrap.core.health.volumes import _find_emptied
-from bootstrap.core.plan.disks import plan_disks
+from bootstrap.core.plan.disks import DataDisk, plan_disks
 from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Data, KeptDisks, Role
 from bootstrap.model.resource import Action, Plan
 from bootstrap.providers.base import Instance
-from bootstrap.providers.disks import with_former_disks
+from bootstrap.providers.disks import Disk, with_former_disks
 from bootstrap.swarm.view import View
 from bootstrap.swarm.volumes import Fate, _describe
 from tests.fakes.cluster import cluster, pool
@@ -287,3 +287,24 @@ def test_a_machine_is_asked_unless_it_reports_a_sound_disk(monkeypatch, for_wait
     )
 
     assert [problem.code for problem in check_disks(facts, provider).problems] == codes
+
+
+def test_no_disk_is_created_without_a_control_object():
+    cloud = Cloud(stored=None)
+    disk = DataDisk(
+        "db-1",
+        "db",
+        "a",
+        10,
+        "fast",
+        "",
+        used=True,
+        disk=Disk("db-1", "db", "a", 10, "fast", 1, "", ""),
+        cluster="prod",
+        provider=cloud,
+    )
+
+    with pytest.raises(BootstrapError, match="no control object"):
+        disk.create()
+
+    assert (cloud.found, cloud.stored) == ({}, None)

@@ -42,8 +42,8 @@ class DataDisk(Resource):
 
     def create(self) -> None:
         """Announce the disk, create it, and list it. Only the announcement proves later that it is blank."""
-        self._change_entry(lambda entry: {**entry, "creating": self.disk.generation})
         disk = replace(self.disk, owner=self._uid)
+        self._change_entry(lambda entry: {**entry, "creating": self.disk.generation})
         disk = replace(disk, id=self.provider.create_disk(disk))
         self._change_entry(lambda entry: _listed(entry, disk, ours=True))
 
@@ -60,7 +60,11 @@ class DataDisk(Resource):
 
     @property
     def _uid(self) -> str:
-        return str((self.provider.control() or NO_CONTROL)["uid"])
+        """Raises BootstrapError without a control object: a disk without an owner would count as another cluster's."""
+        if uid := (self.provider.control() or NO_CONTROL)["uid"]:
+            return uid
+        fix = "run `bootstrap up` again"
+        raise BootstrapError("the cluster has no control object", where=f"disk {self.name}", fix=fix)
 
     def _change_entry(self, how: Callable[[DiskEntry], DiskEntry]) -> None:
         def change(control: Control) -> Control:
