@@ -13,6 +13,7 @@ import pytest
 
 from bootstrap.agent.commands.verbs import parse
 from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import Workload, parse_workload
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, exists, parse_control, stored_form
 from bootstrap.agent.protocol.report import parse_report
 from bootstrap.agent.recovery.recover import STEPS
@@ -106,3 +107,10 @@ def test_the_agent_knows_each_verb(verb: str, capsys: pytest.CaptureFixture[str]
     known = " ".join(STEPS) if name == "recover" else capsys.readouterr().out
     assert ended.value.code == 0
     assert all(word in known for word in words)
+
+
+def test_the_workload_of_an_older_agent_gets_all_keys() -> None:
+    workload = parse_workload({"version": "1", "health": "1", "services": [], "nodes": {}})
+
+    assert workload.keys() == Workload.__annotations__.keys()
+    assert parse_workload({"version": "1"}) == {"version": "1"}

@@ -205,7 +205,9 @@ def parse_workload(answer: Mapping[str, Any]) -> Workload:
         }
         for service in answer.get("services", ())
     ]
-    return cast("Workload", {"usage": {}, **answer, "services": services} if "services" in answer else answer)
+    return cast(
+        "Workload", {"states": {}, "usage": {}, **answer, "services": services} if "services" in answer else answer
+    )
 
 
 class HttpsState(TypedDict, total=False):
