@@ -104,9 +104,9 @@ def test_the_agent_knows_each_verb(verb: str, capsys: pytest.CaptureFixture[str]
     with pytest.raises(SystemExit) as ended:
         parse([name, "--help"])
 
-    known = " ".join(STEPS) if name == "recover" else capsys.readouterr().out
+    known = STEPS if name == "recover" else re.findall(r"[\w-]+", capsys.readouterr().out)
     assert ended.value.code == 0
-    assert all(word in known for word in words)
+    assert set(words) <= set(known)
 
 
 def test_the_workload_of_an_older_agent_gets_all_keys() -> None:
