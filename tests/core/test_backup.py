@@ -13,12 +13,13 @@ from bootstrap.agent.recovery.backup import pack
 from bootstrap.core.operations.backup import (
     GROUP_LAUNCH_TIMEOUT,
     Backup,
+    _may_be_newer,
     _refuse_survivors,
     check_loss,
     find_new_managers,
     read_backup,
 )
-from bootstrap.core.operations.lost_quorum import find_loss
+from bootstrap.core.operations.lost_quorum import FormerMember, find_loss
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
@@ -119,6 +120,11 @@ def test_data_that_was_set_aside_is_only_better_than_an_older_backup(created: st
             _refuse_survivors(one, created)
     else:
         _refuse_survivors(one, created)
+
+
+@pytest.mark.parametrize("seen", [{}, {"aside": None}, {"aside": {"node_id": "n1"}}])
+def test_data_of_an_unknown_age_may_be_newer_than_a_backup(seen) -> None:
+    assert _may_be_newer(FormerMember("m1", "n1", None, seen, "", aside=True), "2026-01-02T00:00:00Z")
 
 
 def test_a_manager_with_the_swarm_s_data_is_better_than_a_backup() -> None:

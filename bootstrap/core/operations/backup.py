@@ -13,7 +13,7 @@ from bootstrap.agent.protocol import answers, verbs
 from bootstrap.agent.protocol.control import NO_CONTROL, RECOVERING, Control, parse_control
 from bootstrap.agent.protocol.requests import Restore
 from bootstrap.core.events import Event, Note
-from bootstrap.core.operations.lost_quorum import find_loss, restore_quorum
+from bootstrap.core.operations.lost_quorum import FormerMember, find_loss, restore_quorum
 from bootstrap.core.plan.planning import diff
 from bootstrap.core.session import Session
 from bootstrap.core.wait.ready import POLL_INTERVAL
@@ -261,13 +261,18 @@ def _ready_managers(session: Session, lost: str) -> list[Instance]:
     return ready
 
 
+def _may_be_newer(survivor: FormerMember, created: str) -> bool:
+    """Whether its data may be newer than the backup. Only data that was set aside at a known time can be older."""
+    aside = survivor.seen.get("aside") if survivor.aside else None
+    written = (aside or {}).get("written")
+    return not written or written > created
+
+
 def _refuse_survivors(session: Session, created: str) -> None:
     """Raise BootstrapError if a manager still has the swarm's data, or earlier data that is newer than the backup."""
     try:
         survivors = find_loss(session).survivors
-        names = ", ".join(
-            member.name for member in survivors if not member.aside or (member.seen["aside"] or {})["written"] > created
-        )
+        names = ", ".join(member.name for member in survivors if _may_be_newer(member, created))
     except BootstrapError as error:
         if error.code != "swarm_lost":
             raise
