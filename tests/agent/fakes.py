@@ -15,7 +15,7 @@ from typing import Any
 from bootstrap.agent.context import Clock, Context
 from bootstrap.agent.files import Paths
 from bootstrap.agent.metadata import RESERVE, Machine, MetadataUnavailable
-from bootstrap.agent.protocol.control import Control, parse_control
+from bootstrap.agent.protocol.control import NO_CONTROL, Control, parse_control
 from bootstrap.agent.protocol.report import Generation
 from bootstrap.agent.reconcile import Reconciler
 from bootstrap.agent.store import NO_GENERATION, StaleWrite, Store, StoreUnavailable, parse_stored
@@ -109,7 +109,8 @@ class MemoryStore(Store):
 
     def read(self) -> tuple[Control, Generation]:
         self._must_answer()
-        return parse_stored(copy_of(self.control), "memory"), self.generation or NO_GENERATION
+        stored = {} if self.control == NO_CONTROL else copy_of(self.control)
+        return parse_stored(stored, "memory"), self.generation or NO_GENERATION
 
     def swap(self, control: Control, generation: Generation) -> Generation:
         self._must_answer()

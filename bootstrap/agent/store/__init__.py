@@ -7,7 +7,7 @@ import time
 from typing import Any, Protocol
 
 from bootstrap.agent.errors import AgentError, Unavailable, redact
-from bootstrap.agent.protocol.control import Control, parse_control
+from bootstrap.agent.protocol.control import ABSENT, Control, parse_control
 from bootstrap.agent.protocol.report import Beat, Generation
 
 Event = dict[str, Any]  # see `new_event`
@@ -45,7 +45,7 @@ class StoreUnavailable(Unavailable):
 
 def parse_stored(stored: dict[str, Any], where: str) -> Control:
     """Raises StoreUnavailable for a damaged object, which must not count as an absent one."""
-    if stored and "phase" not in stored:
+    if stored and stored.get("phase", ABSENT) == ABSENT:
         raise StoreUnavailable("the control object has no phase", where=where)
     return parse_control(stored)
 

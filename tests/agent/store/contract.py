@@ -21,33 +21,34 @@ class ControlContract:
         generation = store.swap(parse_control({"phase": "EMPTY"}), NO_GENERATION)
         assert store.read() == (parse_control({"phase": "EMPTY"}), generation)
 
-    def test_an_object_without_a_phase_is_not_an_absent_one(self, store: Store) -> None:
+    @pytest.mark.parametrize("damaged", [{"uid": "u1"}, {"uid": "u1", "phase": "ABSENT"}])
+    def test_an_object_without_a_phase_is_not_an_absent_one(self, store: Store, damaged) -> None:
         with suppress(StoreUnavailable):  # the swarm's store reads what it has written
-            store.swap({"uid": "u1"}, NO_GENERATION)
+            store.swap(damaged, NO_GENERATION)
         with pytest.raises(StoreUnavailable, match="no phase"):
             store.read()
 
     def test_create_only_once(self, store: Store) -> None:
-        store.swap(parse_control({"n": 1}), NO_GENERATION)
+        store.swap(parse_control({"phase": "EMPTY", "n": 1}), NO_GENERATION)
         with pytest.raises(StaleWrite):
-            store.swap(parse_control({"n": 2}), NO_GENERATION)
-        assert store.read()[0] == parse_control({"n": 1})
+            store.swap(parse_control({"phase": "EMPTY", "n": 2}), NO_GENERATION)
+        assert store.read()[0] == parse_control({"phase": "EMPTY", "n": 1})
 
     def test_a_stale_generation_is_refused(self, store: Store) -> None:
-        first = store.swap(parse_control({"n": 1}), NO_GENERATION)
-        second = store.swap(parse_control({"n": 2}), first)
-        store.swap(parse_control({"n": 3}), second)
+        first = store.swap(parse_control({"phase": "EMPTY", "n": 1}), NO_GENERATION)
+        second = store.swap(parse_control({"phase": "EMPTY", "n": 2}), first)
+        store.swap(parse_control({"phase": "EMPTY", "n": 3}), second)
         for old in (NO_GENERATION, first, second):
             with pytest.raises(StaleWrite):
-                store.swap(parse_control({"n": 9}), old)
-        assert store.read()[0] == parse_control({"n": 3})
+                store.swap(parse_control({"phase": "EMPTY", "n": 9}), old)
+        assert store.read()[0] == parse_control({"phase": "EMPTY", "n": 3})
 
     def test_one_of_many_writers_succeeds(self, store: Store) -> None:
-        generation = store.swap(parse_control({"n": -1}), NO_GENERATION)
+        generation = store.swap(parse_control({"phase": "EMPTY", "n": -1}), NO_GENERATION)
 
         def write(number: int) -> bool:
             try:
-                store.swap(parse_control({"n": number}), generation)
+                store.swap(parse_control({"phase": "EMPTY", "n": number}), generation)
             except StaleWrite:
                 return False
             return True
@@ -55,7 +56,7 @@ class ControlContract:
         with ThreadPoolExecutor(10) as pool:
             won = list(pool.map(write, range(10)))
         assert won.count(True) == 1
-        assert store.read()[0] == parse_control({"n": won.index(True)})
+        assert store.read()[0] == parse_control({"phase": "EMPTY", "n": won.index(True)})
 
     def test_events_are_sorted_by_time(self, store: Store) -> None:
         assert store.events() == []

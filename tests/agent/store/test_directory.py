@@ -34,10 +34,10 @@ def test_old_control_objects_are_kept(tmp_path: Path) -> None:
     store = DirectoryStore(str(tmp_path))
     generation = NO_GENERATION
     for number in range(12):
-        generation = store.swap(parse_control({"n": number}), generation)
+        generation = store.swap(parse_control({"phase": "EMPTY", "n": number}), generation)
     assert generation == 12
     assert {path.name for path in (tmp_path / "control").iterdir()} == {f"control.{n}.json" for n in range(1, 13)}
-    assert store.read()[0] == parse_control({"n": 11})
+    assert store.read()[0] == parse_control({"phase": "EMPTY", "n": 11})
 
 
 def test_modes_protect_secrets(tmp_path: Path) -> None:
@@ -71,10 +71,10 @@ def test_a_damaged_control_object_is_an_error(tmp_path: Path, text: str) -> None
 
 def test_other_files_are_ignored(tmp_path: Path) -> None:
     store = DirectoryStore(str(tmp_path))
-    store.swap(parse_control({"n": 1}), NO_GENERATION)
+    store.swap(parse_control({"phase": "EMPTY", "n": 1}), NO_GENERATION)
     for name in (".9.abc", "control.99.json~", "control.-5.json", "control.²7.json", "control.x.json"):
         (tmp_path / "control" / name).write_text("{}")
-    assert store.read() == (parse_control({"n": 1}), 1)
+    assert store.read() == (parse_control({"phase": "EMPTY", "n": 1}), 1)
 
 
 def test_open_store_by_configuration(tmp_path: Path) -> None:
@@ -126,16 +126,16 @@ def test_names_cannot_leave_the_folder(tmp_path: Path, name: str) -> None:
 
 def test_temporary_files_of_killed_writers_are_deleted(tmp_path: Path) -> None:
     store = DirectoryStore(str(tmp_path))
-    store.swap(parse_control({"n": 1}), NO_GENERATION)
+    store.swap(parse_control({"phase": "EMPTY", "n": 1}), NO_GENERATION)
     folder, now = tmp_path / "control", (tmp_path / "control" / "control.1.json").stat().st_mtime
     left = {"dead": (2**22 + 1, 60), "fresh": (2**22 + 1, 0), "busy": (os.getpid(), 60), "old": (os.getpid(), 3600)}
     paths = {name: folder / f".{pid}.{number:012x}" for number, (name, (pid, _)) in enumerate(left.items())}
     for name, path in paths.items():
         path.touch()
         os.utime(path, (now - left[name][1], now - left[name][1]))
-    store.swap(parse_control({"n": 2}), 1)
+    store.swap(parse_control({"phase": "EMPTY", "n": 2}), 1)
     assert {name for name, path in paths.items() if path.exists()} == {"fresh", "busy"}
-    assert store.read()[0] == parse_control({"n": 2})
+    assert store.read()[0] == parse_control({"phase": "EMPTY", "n": 2})
 
 
 def test_an_incomplete_backup_is_deleted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
