@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 
+from bootstrap.model.cluster import Cluster
 from bootstrap.model.https import Https
 from bootstrap.providers.background import ReportsBackground
 from bootstrap.providers.gcp.identity import policies
@@ -185,13 +187,21 @@ def test_a_cluster_without_these_features_causes_no_call(project: Project) -> No
     assert (provider.targets(), provider.setbacks(), len(project.gcp.calls)) == ([], [], before)
 
 
+@pytest.fixture
+def shop(prod: Project) -> Iterator[Cluster]:
+    """A second cluster in the backend service of `prod`. It is deleted, because the tests share the project."""
+    cluster = gcp_cluster("shop", {"web": {"count": 3, "target_groups": ["prod-https"]}})
+    prod.up(cluster)
+    prod.gcp.settle(60)
+    yield cluster
+    prod.down(cluster, purge=True)
+    assert not [key for key in prod.gcp.resources if "/shop-" in key]
+
+
 def test_a_new_machine_gets_time_for_the_checks_of_the_users_service(
-    prod: Project, monkeypatch: pytest.MonkeyPatch
+    prod: Project, shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only if the service is healthy on another machine: `up` must not wait for one that is not deployed yet."""
-    shop = gcp_cluster("shop", {"web": {"count": 3, "target_groups": ["prod-https"]}})
-    prod.up(shop)
-    prod.gcp.settle(60)
     old, other, new = (one for key, one in prod.gcp.resources.items() if "/instances/shop-pool-web" in key)
     other["creationTimestamp"] = other["lastStartTimestamp"] = (datetime.now(UTC) - timedelta(hours=1)).isoformat()
 
