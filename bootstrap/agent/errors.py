@@ -52,11 +52,6 @@ def redact_line(text: str) -> str:
     return _URL_ACCESS.sub("", " ".join(redact(text).split()))
 
 
-def printable(text: str) -> str:
-    """The text with a space in place of each control character."""
-    return text if text.isprintable() else "".join(char if char.isprintable() else " " for char in text)
-
-
 def explain(error: BaseException) -> str:
     """An error in one line, without secrets. Unexpected errors are shown with their type."""
     return error.what if isinstance(error, AgentError) else redact(f"{type(error).__name__}: {error}")

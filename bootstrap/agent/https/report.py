@@ -12,9 +12,9 @@ from functools import partial
 from typing import Any, cast
 
 from bootstrap.agent.engine.api import Engine
-from bootstrap.agent.errors import printable
 from bootstrap.agent.protocol.answers import EntryState, HttpsState, RecentTasks, Served, SiteState
 from bootstrap.agent.protocol.https import CERTS, MANAGERS_SITE, PROXY, Report, SiteReport, parse_report
+from bootstrap.agent.protocol.text import printable
 from bootstrap.agent.stacks import record
 from bootstrap.agent.stacks.differences import container_of
 from bootstrap.agent.stacks.tasks import WANTED, find_last_change, read_tasks

@@ -10,11 +10,12 @@ from typing import Any
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
-from bootstrap.agent.errors import AgentError, printable, redact_line
+from bootstrap.agent.errors import AgentError, redact_line
 from bootstrap.agent.logs import containers, messages
 from bootstrap.agent.protocol.constraints import holds
 from bootstrap.agent.protocol.https import CERTS, PROXY
 from bootstrap.agent.protocol.requests import Deployment
+from bootstrap.agent.protocol.text import printable
 from bootstrap.agent.stacks import objects, record
 from bootstrap.agent.stacks.differences import container_of
 from bootstrap.agent.stacks.rehearsal import rehearse

@@ -7,8 +7,8 @@ import json
 import time
 from typing import Any, Callable, NamedTuple, cast
 
-from bootstrap.agent.errors import printable
 from bootstrap.agent.protocol.machine import REPORT_INTERVAL, MachineReport, MachineState
+from bootstrap.agent.protocol.text import printable
 
 MAX_NODES = 800  # each has a connection, and a process may have only 1,024 open files
 MAX_TEXT = 400  # characters

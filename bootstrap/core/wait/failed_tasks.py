@@ -11,6 +11,7 @@ from functools import partial
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import FailedTask
 from bootstrap.agent.protocol.requests import FailedServices
+from bootstrap.agent.protocol.text import printable
 from bootstrap.core.log_output import REDACTED, redact
 from bootstrap.inventory.redaction import TOKEN, URL_PASSWORD
 from bootstrap.model.cluster import Cluster
@@ -71,10 +72,6 @@ def _list_secrets(cluster: Cluster) -> Iterator[str]:
 
 def _clean(lines: list[str]) -> list[str]:
     """Short lines without control characters, commands for a CI system, and what looks like a secret."""
-    text = _CI_COMMAND.sub("# ", "\n".join(map(_printable, lines)))
+    text = _CI_COMMAND.sub("# ", "\n".join(printable(_ESCAPE_SEQUENCE.sub("", line)) for line in lines))
     text = URL_PASSWORD.sub(f"://{REDACTED}@", TOKEN.sub(REDACTED, redact(text)))
     return [line if len(line) <= MAX_LINE_CHARS else f"{line[: MAX_LINE_CHARS - 1]}…" for line in text.split("\n")]
-
-
-def _printable(line: str) -> str:
-    return "".join(char if char.isprintable() else " " for char in _ESCAPE_SEQUENCE.sub("", line))
