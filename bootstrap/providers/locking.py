@@ -8,7 +8,7 @@ from pathlib import Path
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.providers.base import LockInfo
 
-START_TIME_FIELD = 19  # of /proc/PID/stat; the start time distinguishes processes that had the same PID
+START_TIME_FIELD = 22  # of /proc/PID/stat; the start time distinguishes processes that had the same PID
 UNKNOWN_HOLDER = LockInfo("another run", "unknown command", "a moment ago", "unknown")
 
 
@@ -23,7 +23,7 @@ def started(pid: int) -> str | None:
         state, *fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
         return None
-    return None if state in {"Z", "X"} else fields[START_TIME_FIELD - 1]
+    return None if state in {"Z", "X"} else fields[START_TIME_FIELD - 4]  # the state is field 3
 
 
 def held_error(cluster: str, holder: LockInfo | None, frees: str) -> LockedError:

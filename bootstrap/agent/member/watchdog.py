@@ -18,6 +18,8 @@ _REMOVED_SILENCE = 10.0  # the same for a node that was removed from the swarm: 
 _RESTART_INTERVAL = (
     1800.0  # seconds between two restarts of the engine: if one restart does not help, more do not either
 )
+_REMOVED_RESTART_INTERVAL = 60.0  # the same for a node that was removed from the swarm
+_MAX_UNCHECKED = 60.0  # seconds for which an engine may get only pings
 _TURN_SECONDS = 300.0  # seconds of each manager's turn on ssh, in which no other one restarts its engine
 _RESTART_WINDOW = (
     120.0  # seconds after the beginning of its turn in which it may restart: that takes up to three minutes
@@ -26,7 +28,7 @@ _RESTART_WINDOW = (
 
 def longest_unchecked(control: Control) -> float:
     """Seconds for which an engine may get only pings: half of the time until a restart, and at most a minute."""
-    return min(_MIN_SILENCE, _silence_limit(control) / 2)
+    return min(_MAX_UNCHECKED, _silence_limit(control) / 2)
 
 
 def _silence_limit(control: Control) -> float:
@@ -63,7 +65,9 @@ class Watchdog:
 
     def _restart_if_due(self, control: Control, silence: float) -> None:
         void = this_node.recall(self._context).get("node_id") in control["removed"]
-        pause, limit = (_MIN_SILENCE, _REMOVED_SILENCE) if void else (_RESTART_INTERVAL, _silence_limit(control))
+        pause, limit = (
+            (_REMOVED_RESTART_INTERVAL, _REMOVED_SILENCE) if void else (_RESTART_INTERVAL, _silence_limit(control))
+        )
         if silence < limit or self._last() < pause or self._context.service.state() == "inactive":
             return  # inactive: an operator stopped it on purpose
         if not void and not self._has_turn(control):

@@ -60,6 +60,7 @@ class InstanceRole(Resource):
 
         If an answer is lost, botocore repeats the call. IAM refuses that, since the first one was successful.
         """
+        # This patience allows exactly one more attempt, which finds what the first one has created.
         self.context.retry(self._complete, lambda error: error.reason in ALREADY_DONE, patience=RETRY_INTERVAL)
 
     def _complete(self) -> None:

@@ -43,7 +43,9 @@ MAX_MANAGERS = 9  # not a limit: only the desired size of a managers' group matt
 CPU_POLICY = "cpu"
 REBALANCING = "AZRebalance"  # a process
 PINNED = "bootstrap:pinned"  # the tag of groups in which `up` suspends that process
+DEFAULT_DRAIN_TIMEOUT = 900.0  # seconds for tasks to end if the control object has no value for their pool
 SHUTDOWN_TIMEOUT = 900.0  # seconds for machines to terminate after their tasks have ended
+DETACH_TIMEOUT = 900.0  # seconds for machines to leave a load balancer
 NEW_ROLE_TIMEOUT = 300.0  # seconds until Auto Scaling can use a new role
 POLL_INTERVAL = 5.0
 ZERO_SIZE = {"MinSize": 0, "MaxSize": 0, "DesiredCapacity": 0}
@@ -148,7 +150,7 @@ class ScalingGroup(Resource):
         if current is None:
             return
         if control is not None and control["phase"] != DESTROYED:
-            drain = float(control["pools"].get(self.pool, {}).get("drain", SHUTDOWN_TIMEOUT))
+            drain = float(control["pools"].get(self.pool, {}).get("drain", DEFAULT_DRAIN_TIMEOUT))
             self._call("update_auto_scaling_group", **ZERO_SIZE)
             self._wait_until("its machines are still running", drain + SHUTDOWN_TIMEOUT, self._is_empty)
         if not current.get("Status"):  # else a previous run has already requested it
@@ -179,7 +181,7 @@ class ScalingGroup(Resource):
             self._call("detach_load_balancer_target_groups", TargetGroupARNs=target_arns(self.context, gone))
         if own := set(target_arns(self.context, gone & set(target_names(self.context.cluster).values()))):
             what = "its machines are still in the load balancer"
-            self._wait_until(what, SHUTDOWN_TIMEOUT, lambda group: own.isdisjoint(group.get("TargetGroupARNs") or ()))
+            self._wait_until(what, DETACH_TIMEOUT, lambda group: own.isdisjoint(group.get("TargetGroupARNs") or ()))
 
     def _set_cpu_target(self, before: int | None, *, only_adds: bool) -> None:
         """Enable or disable scaling by CPU load. The arguments are the present settings."""

@@ -29,6 +29,7 @@ from bootstrap.providers.gcp.machines.templates import insert_group
 from bootstrap.providers.gcp.network.load_balancer import BackendService, backends_of
 
 MAX_BASE_LENGTH = 54  # characters of a machine's name before its random suffix
+DEFAULT_DRAIN_TIMEOUT = 900.0  # seconds for tasks to end if the control object has no value for their pool
 SHUTDOWN_TIMEOUT = 900.0  # seconds for machines to shut down after their tasks have ended
 POLL_INTERVAL = 5.0
 UNUSED_TARGET = 60  # target of an autoscaler that is off: it must have one
@@ -180,7 +181,7 @@ class InstanceGroup(Resource):
             if self.reserve:
                 self.context.gcp.change(self._path, "patch", reserve_fields(0, 0))
             self.context.gcp.change(self._path, "resize", size=0)
-            drain = control["pools"].get(self.pool, {}).get("drain", SHUTDOWN_TIMEOUT)
+            drain = control["pools"].get(self.pool, {}).get("drain", DEFAULT_DRAIN_TIMEOUT)
             self._wait_until_empty(float(drain) + SHUTDOWN_TIMEOUT)
         self.context.delete(self._path, no_graceful_shutdown=True)
 

@@ -29,6 +29,7 @@ from bootstrap.providers.gcp.identity import (
 )
 
 API = "cloudresourcemanager"
+OPERATION_TIMEOUT = 120.0  # seconds until a change of tags is done
 ERRORS = {5: (404, "NOT_FOUND"), 6: (409, "ALREADY_EXISTS"), 7: (403, "PERMISSION_DENIED")}  # of operations
 
 
@@ -227,7 +228,7 @@ def _list(context: GcpContext, kind: str, parent: str, service: str = API) -> li
 def _change(context: GcpContext, service: str, method: str, path: str, body: Mapping[str, str] | None = None) -> None:
     """Change tags, and wait until the operation is done."""
     operation = context.gcp.rest(service, method, f"v3/{path}", body).data
-    for _ in range(round(LISTING_TIMEOUT / RETRY_INTERVAL)):
+    for _ in range(round(OPERATION_TIMEOUT / RETRY_INTERVAL)):
         if operation.get("done"):
             break
         context.sleep(RETRY_INTERVAL)
