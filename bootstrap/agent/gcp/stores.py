@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode
 
+from bootstrap.agent.protocol.names import UNLOCK_KEY
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
 from bootstrap.agent.web import Request
 
@@ -88,7 +89,7 @@ class GcpStores:
 
     def _destroy_older(self, secret: str, newest: int, name: str) -> None:
         """Destroy versions that no node reads any more, since Google bills each one. The newest come first."""
-        kept = _KEPT_UNLOCK_KEYS if name == "unlock-key" else _KEPT_VERSIONS
+        kept = _KEPT_UNLOCK_KEYS if name == UNLOCK_KEY else _KEPT_VERSIONS
         listed = self._ask(SECRETS, Request("GET", f"{secret}/versions", "pageSize=25"), name)
         for version in listed.get("versions", ()):
             number = int(str(version["name"]).rsplit("/", 1)[1])

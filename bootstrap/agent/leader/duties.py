@@ -168,7 +168,7 @@ def _choose_availability(control: Control, node: Node, desired: str) -> tuple[st
         # After a machine has joined again, this label names the machine itself. If it stayed so, the machine would
         # count as its own successor when it is replaced.
         own = node.labels.get(LABEL_INSTANCE)
-        rejoined = node.labels[LABEL_HOLD] == f"by-hand:{own}" and own not in (control["held"])
+        rejoined = node.labels[LABEL_HOLD] == f"by-hand:{own}" and own not in control["held"]
         return node.availability, {LABEL_HOLD: "by-hand"} if rejoined else {}
     if node.id in control["adopted"] and APPLIED not in node.labels:
         hold = {} if node.availability == desired else {LABEL_HOLD: "by-hand"}

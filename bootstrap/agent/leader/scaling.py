@@ -300,7 +300,7 @@ class Scaling:
         reach("scaling.decided")
 
     def _record_stuck(self, stuck: dict[str, str], own_id: str) -> None:
-        if stuck != (self._context.store.read()[0]["stuck"]):
+        if stuck != self._context.store.read()[0]["stuck"]:
             rules.swap(self._context.store, lambda stored: {**stored, "stuck": stuck}, own_id)
 
 

@@ -41,8 +41,8 @@ if TYPE_CHECKING:
 _SCHEDULING_DELAY = 0.3  # seconds after the change of a service in which swarm finds out that its tasks have to wait
 _ATTEMPT_TTL = 900.0  # seconds for which the attempts to change a node are remembered
 _DESCRIPTION_GRACE = 30.0  # seconds with a wrong description: usually the engine opens a new session before that
-_ATTACH_GRACE = 120.0  # seconds after which a refused attachment is reported: new permissions and tags need time
 _RESEND_INTERVAL = 300.0  # seconds between two attempts to correct it; the engine looks for changes every 20 s
+_ATTACH_GRACE = 120.0  # seconds after which a refused attachment is reported: new permissions and tags need time
 
 
 class Upkeep:

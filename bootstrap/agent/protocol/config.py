@@ -1,4 +1,4 @@
-"""agent.json: the settings of one node, without secrets. The command line writes all keys into the boot script."""
+"""agent.json: the settings of one node, without secrets. The command line writes it into the boot script."""
 
 from __future__ import annotations
 

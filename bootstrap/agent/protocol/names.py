@@ -36,6 +36,8 @@ XEN_DATA_DEVICE = "/dev/xvdf"
 RESERVE_MARK = "bootstrap-reserve"  # its group has a reserve
 DISK_MARK = "bootstrap-disk"  # the name of its data disk
 LEAVING_MARK = "bootstrap-leaving"  # it is about to be deleted
+
+# On GCP: names of resources
 DISK_ID_INFIX = "-data-"  # the ID of a data disk, which is also the name of its device, ends with this and a number
 
 

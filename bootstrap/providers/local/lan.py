@@ -78,7 +78,7 @@ class Lan(Resource):
 
 
 def existing_lan(cluster: str, *, scales: bool = False) -> list[Lan]:
-    """Return the LAN if the cluster's directory exists. `scales`: see LAN."""
+    """Return the LAN if the cluster's directory exists. `scales`: see `Lan`."""
     if not paths.cluster_dir(cluster).exists():
         return []
     return [Lan(cluster, bool(records.read_or_none(partial(lan.running, scales=scales), cluster)))]

@@ -1,6 +1,6 @@
 """`doctor` on ssh: check whether the hosts can become a cluster. Nothing is changed.
 
-engine/doctor checks the clocks and the connections between the hosts, as for the nodes of an existing cluster.
+core/doctor checks the clocks and the connections between the hosts, as for the nodes of an existing cluster.
 """
 
 from __future__ import annotations
