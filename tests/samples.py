@@ -22,9 +22,8 @@ def _commit() -> str:
     ).stdout.strip()
 
 
-SEED = (
-    os.environ.get("CHAOS_SEED") or _commit() or "no commit"
-)  # read at the import, because unit tests start no process
+# Read at the import, because unit tests start no process.
+SEED = os.environ.get("CHAOS_SEED") or _commit() or "no commit"
 
 
 def some(steps: Iterable[Step], every: int) -> list[Step]:

@@ -27,9 +27,8 @@ DOCKER_TIMEOUT = 30.0  # seconds; it only reads and writes small files
 OWNER_MARK = "made by `bootstrap context`"  # in the description of our contexts; others are never changed or removed
 _NOT_FOUND = "not found"
 INCLUDE = "Include bootstrap/*/config"  # relative to ~/.ssh, as ssh_config(5) says
-INCLUDE_COMMENT = (
-    "# the machines of `bootstrap context`; it goes with the last of them\n"  # earlier releases wrote the same
-)
+# Earlier releases wrote the same.
+INCLUDE_COMMENT = "# the machines of `bootstrap context`; it goes with the last of them\n"
 CONFIG_HEADER = "# Written by `bootstrap context`; `bootstrap context FILE --remove` removes it.\n"
 FOLDER_PREFIX = "# docker: "  # precedes the folder of each docker configuration that has a context of this cluster
 

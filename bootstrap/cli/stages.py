@@ -311,9 +311,8 @@ def _wait_for_pool(run: Run, session: Session, progress: Progress, looks: list[S
         and not resume_upkeep(looks[-1])
         and not wait_settings.is_over(begun)
     ):
-        wait_settings.clock.sleep(
-            POLL_INTERVAL
-        )  # a cloud's group deletes a machine only when the leader has removed its node
+        # A cloud's group deletes a machine only when the leader has removed its node.
+        wait_settings.clock.sleep(POLL_INTERVAL)
         looks.append(session.status())
     try:
         progress.follow(session.wait_healthy(SETTLE_TIMEOUT, looks.append, start_stopped=False))

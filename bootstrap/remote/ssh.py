@@ -23,9 +23,8 @@ if TYPE_CHECKING:
 SUDO_RS_NEEDS_PASSWORD = "interactive authentication is required"  # noqa: S105 - a message
 LINE_HANDLED = ord(".")  # the answer of a script that keeps running to a line that it has handled
 ANSWER_TIMEOUT = 60.0  # seconds to wait for one of its answers
-MAX_COMMAND_LINE = (
-    200  # characters of arguments. Longer ones can be scripts or settings, and sudo logs its command line
-)
+# Characters of arguments. Longer ones can be scripts or settings, and sudo logs its command line.
+MAX_COMMAND_LINE = 200
 KILL_DELAY = 10  # seconds after our own timeout at which the machine ends the command if the connection is lost
 
 

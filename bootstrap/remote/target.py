@@ -7,9 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 CONNECT_TIMEOUT = 10.0  # seconds for a TCP connection
-STEP_TIMEOUT = (
-    30.0  # seconds for each later step: a busy machine still accepts connections, but starts processes slowly
-)
+# Seconds for each later step: a busy machine still accepts connections, but starts processes slowly.
+STEP_TIMEOUT = 30.0
 # The start of an error. A host that boots does this to all users but root.
 CLOSED_DURING_LOGIN = "the host closed the connection before all keys were tried"
 

@@ -82,9 +82,8 @@ class FakeEngine(FakeManager):
         old = self.home
         if old is None or self.state != "active" or self.node_id not in old.raft:
             raise EngineError("This node is not a swarm manager.", status=503)
-        new = replace(
-            old, nodes={**old.nodes}, raft=[self.node_id], demoting=set(), generation=old.generation + 1
-        )  # the other managers stay in the list of nodes
+        # The other managers stay in the list of nodes.
+        new = replace(old, nodes={**old.nodes}, raft=[self.node_id], demoting=set(), generation=old.generation + 1)
         self.world.swarms[new.id] = new
         for one in self.world.engines:
             if one.home is old and (one is self or one.node_id not in old.raft):

@@ -41,9 +41,8 @@ class Swarm:
     unlock_key: str = ""  # of an autolocked swarm
     issuer: str = "ca-1"  # the public key of the CA that issues certificates; during a rotation, that of the next one
     rotating: bool = False
-    certified: dict[str, str] = field(
-        default_factory=dict
-    )  # node ID -> issuer of its certificate, if not the first one
+    # Node ID -> issuer of its certificate, if not the first one.
+    certified: dict[str, str] = field(default_factory=dict)
     has_key: bool = True  # of its CA; missing if the engine was killed in `swarm init`, and then no node can join
     generation: int = 1  # increases when one manager recovers a lost quorum with its raft log
     issued: dict[str, str] = field(default_factory=dict)  # each join token ever issued -> its CA

@@ -81,9 +81,8 @@ class Candidates:
 
     def release(self) -> None:
         """Let all stopped agents continue."""
-        doors = [
-            _inside(one, "checkpoint") for one in self.hosts
-        ]  # found first, so that all hosts continue at the same time
+        # Found first, so that all hosts continue at the same time.
+        doors = [_inside(one, "checkpoint") for one in self.hosts]
         for door in doors:
             with suppress(OSError):
                 door.unlink(missing_ok=True)

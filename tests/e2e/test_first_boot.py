@@ -88,9 +88,8 @@ def test_hosts_that_were_killed_in_their_first_boot_join_later(face: Face, tmp_p
     assert sorted(node["hostname"] for node in document["nodes"]) == sorted(KILLS)
     for name in KILLS:
         ended(face, name)
-        assert (
-            face.ssh(name, "sysctl", "-n", "net.core.somaxconn").strip() == "5000"
-        )  # still there after the second boot
+        # Still there after the second boot.
+        assert face.ssh(name, "sysctl", "-n", "net.core.somaxconn").strip() == "5000"
         root = Path(f"/proc/{state.init_pid(found(name))}/root")
         assert not (root / COPY).exists()
         assert (root / PREPARED).exists()

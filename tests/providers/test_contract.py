@@ -48,9 +48,8 @@ class Subject:
     fail: Callable[[str, bool], None]
     kinds: frozenset[str]  # the kinds of resources that are compared; test doubles lack some
     age: Callable[[], None] = lambda: None  # makes existing machines older than new ones
-    once: Callable[[str, Callable[[], object]], object] = lambda _name, create: (
-        create()
-    )  # see tests/simulators/aws/saved.py
+    # See tests/simulators/aws/saved.py.
+    once: Callable[[str, Callable[[], object]], object] = lambda _name, create: create()
     clock: Any = None  # of a cloud
     arrive: Callable[[], None] = lambda: None  # tells the groups that their new machines have joined
     delay_targets: Callable[[float], None] = lambda _seconds: None  # until a load balancer uses a new machine

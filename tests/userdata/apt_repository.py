@@ -65,9 +65,8 @@ class Repository:
         tree = self.root / "tree"
         (tree / "DEBIAN").mkdir(parents=True)
         (tree / "usr/share" / name).mkdir(parents=True)
-        (tree / "usr/share" / name / "version").write_text(
-            version
-        )  # dpkg forgets a package that has no file of its own
+        # dpkg forgets a package that has no file of its own.
+        (tree / "usr/share" / name / "version").write_text(version)
         (tree / "DEBIAN/control").write_text(
             f"Package: {name}\nVersion: {version}\nArchitecture: all\nMaintainer: t <t@example.com>\nDescription: t\n"
         )

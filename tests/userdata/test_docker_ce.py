@@ -144,9 +144,8 @@ def test_another_key_is_refused(machine: Machine, keys: tuple[str, ...]):
 
     done = machine.run(SCRIPT)
 
-    assert done.returncode == (
-        78 if keys else 1
-    )  # without any key, it may be the page of a proxy, so systemd tries again
+    # Without any key, it may be the page of a proxy, so systemd tries again.
+    assert done.returncode == (78 if keys else 1)
     assert "nothing was installed" in done.stderr
     assert not machine.file("/etc/apt/keyrings/bootstrap-docker.asc").exists()
     assert not [call for call in machine.calls if "docker-ce" in call]

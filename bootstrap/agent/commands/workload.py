@@ -30,9 +30,8 @@ POLL_INTERVAL = 1.5  # seconds between two checks for changes
 MAX_WAIT = 60.0  # seconds of a wait. In the resident agent, it continues after its caller has ended
 _CALL_TIMEOUT = 5.0  # seconds for each call to the engine
 _BATCH_SIZE = 10  # services whose tasks are read in one call, which limits the memory
-_SETTLED_INTERVAL = (
-    300.0  # seconds until tasks are read again anyway: one that is replaced within a round changes no number
-)
+# Seconds until tasks are read again anyway: one that is replaced within a round changes no number.
+_SETTLED_INTERVAL = 300.0
 _TASKS_PER_SECOND = 20  # read of services that are not settled, which limits the cost if there are many
 _MAX_INTERVAL = 30.0  # seconds between two reads of such a service
 _RELIST_INTERVAL = 60.0  # seconds until nodes and services are listed again without a sign of a change

@@ -16,9 +16,8 @@ from bootstrap.agent.swarm.nodes import APPLIED, POOL_KEYS, Machines, Node, hold
 from bootstrap.agent.swarm.watch import History
 from bootstrap.agent.this_node import fingerprint, root_digest
 
-_MAX_DOUBTFUL_SHARE = (
-    0.4  # of all machines: if swarm and provider disagree about more, one of them has wrong information
-)
+# A share of all machines. If swarm and provider disagree about more, one of them has wrong information.
+_MAX_DOUBTFUL_SHARE = 0.4
 
 
 class LabelChange(NamedTuple):

@@ -287,9 +287,8 @@ class Upkeep:
         for node in self._oldest_attempt_first(duties.to_promote(control, all_nodes, machines))[:1]:
             log(f"promote {node.hostname} ({node.id}) again")
             reach("reconcile.promote")
-            nodes.change(
-                self._context.engine, node.id, lambda spec: spec.update(Role="manager"), version=node.version
-            )  # the version protects a node that was demoted on purpose in the meantime
+            # The version protects a node that was demoted on purpose in the meantime.
+            nodes.change(self._context.engine, node.id, lambda spec: spec.update(Role="manager"), version=node.version)
             self._context.record("promote", node=node.hostname, detail=node.id)
             reach("reconcile.promoted")
 

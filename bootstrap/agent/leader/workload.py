@@ -99,9 +99,10 @@ class Room:
 def _is_supported(platforms: tuple[tuple[str, str], ...], facts: Mapping[str, str]) -> bool:
     """Whether the node runs one of the image's platforms. An image without any runs everywhere."""
     arch, system = plain_arch(facts.get("node.platform.arch", "")), facts.get("node.platform.os", "")
+    # The architecture is unknown until a machine of the pool has joined.
     return not platforms or any(
         (not arch or plain_arch(cpu) in ("", arch)) and os_name in ("", system) for cpu, os_name in platforms
-    )  # the architecture is unknown until a machine of the pool has joined
+    )
 
 
 def plain_arch(name: str) -> str:

@@ -20,9 +20,8 @@ from . import daemon, gossip, mtu
 
 NOTE = "bootstrap.json"  # in swarm data that was set aside: the node that it belongs to
 FORMER = "former"  # suffix of data from before this machine was identified
-_WORKER_STORE_TIMEOUT = (
-    60.0  # seconds that a worker waits for the store: its swarm directory holds no data of the cluster
-)
+# Seconds that a worker waits for the store: its swarm directory holds no data of the cluster.
+_WORKER_STORE_TIMEOUT = 60.0
 
 
 def run(context: Context) -> None:

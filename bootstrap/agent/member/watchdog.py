@@ -15,15 +15,13 @@ from . import enter
 
 _MIN_SILENCE = 60.0  # minimum number of seconds without a response before the engine is restarted
 _REMOVED_SILENCE = 10.0  # the same for a node that was removed from the swarm: it has nothing to lose
-_RESTART_INTERVAL = (
-    1800.0  # seconds between two restarts of the engine: if one restart does not help, more do not either
-)
+# Seconds between two restarts of the engine: if one restart does not help, more do not either.
+_RESTART_INTERVAL = 1800.0
 _REMOVED_RESTART_INTERVAL = 60.0  # the same for a node that was removed from the swarm
 _MAX_UNCHECKED = 60.0  # seconds for which an engine may get only pings
 _TURN_SECONDS = 300.0  # seconds of each manager's turn on ssh, in which no other one restarts its engine
-_RESTART_WINDOW = (
-    120.0  # seconds after the beginning of its turn in which it may restart: that takes up to three minutes
-)
+# Seconds after the beginning of its turn in which it may restart: that takes up to three minutes.
+_RESTART_WINDOW = 120.0
 
 
 def longest_unchecked(control: Control) -> float:

@@ -321,9 +321,8 @@ class Remains(TypedDict, total=False):
     error: str  # of its swarm node
     quorum: bool  # a write was committed
     has_log: bool
-    log: dict[
-        str, Any
-    ]  # the last `term` and `index` of its raft log, until when it was `led`, and when it was `written`
+    # The last `term` and `index` of its raft log, until when it was `led`, and when it was `written`.
+    log: dict[str, Any]
     aside: dict[str, Any] | None  # the newest log that was set aside: path, node_id, epoch, swarm_id, written
     recovery: dict[str, Any] | None  # its notes, while it recovers the swarm
     beats: dict[str, Beat]  # by instance, if the store is outside of the swarm

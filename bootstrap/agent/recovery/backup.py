@@ -51,9 +51,8 @@ FORMAT = 1
 DESCRIPTION = "backup.json"
 ARCHIVE = "swarm.tar.gz"
 _APPOINTMENT_TTL = 1800.0  # seconds after which another manager gets a scheduled backup that was not made
-_RETRY_INTERVAL = (
-    6 * 3600.0
-)  # the same after an attempt that may have restarted an engine, since the next one could fail too
+# The same after an attempt that may have restarted an engine, since the next one could fail too.
+_RETRY_INTERVAL = 6 * 3600.0
 _STABLE_TIMEOUT = 120.0  # seconds to wait until the other managers are stable
 
 

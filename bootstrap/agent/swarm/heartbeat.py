@@ -19,12 +19,10 @@ from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.this_node import Local
 
 _STOP_WINDOWS = 10  # health windows for which a stop of the raft node counts: ten minutes in production
-_MAX_SILENT_SAMPLES = (
-    4.5  # pauses between samples until a report is too old: 45 seconds in production, less than a window
-)
-_UNHEALTHY_RESTARTS = (
-    2  # a single restart may be a crash that healed, and then a whole window without another one follows
-)
+# Pauses between samples until a report is too old: 45 seconds in production, less than a window.
+_MAX_SILENT_SAMPLES = 4.5
+# A single restart may be a crash that healed, and then a whole window without another one follows.
+_UNHEALTHY_RESTARTS = 2
 _MIN_FREE_BYTES = 2 << 30  # bytes
 _CONTAINERD = "/var/lib/containerd"
 _MIN_BEAT_INTERVAL = 1.0  # minimum number of seconds between two reports

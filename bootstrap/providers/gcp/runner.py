@@ -28,9 +28,8 @@ from bootstrap.providers.gcp.machines.instances import is_shutting_down, machine
 USER = "bootstrap"  # Google's agent creates it and allows it to use sudo
 KEY = Path("~/.ssh/google_compute_engine")  # the key pair of `gcloud compute ssh`
 SSH_KEYS = "ssh-keys"  # metadata: a line `USER:KEY` for each login
-MAX_LOGINS = (
-    100  # keys that a machine keeps: each client adds its own, such as every CI job, and Google limits the size
-)
+# Keys that a machine keeps: each client adds its own, such as every CI job, and Google limits the size.
+MAX_LOGINS = 100
 KEY_TYPES = ("ssh-ed25519", "ecdsa-sha2-nistp256", "ssh-rsa")  # in order of preference
 NEW_LOGIN_TIMEOUT = 90.0  # seconds until Google's agent has created a new login
 RETRY_INTERVAL = 3.0

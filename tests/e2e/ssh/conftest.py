@@ -64,9 +64,8 @@ class Racks(Bare):
 
     def _hide(self, hidden: str) -> None:
         """Let two workers reach the managers from other addresses than their own."""
-        managers = " ".join(
-            self.by_name[name].address for name in (*MANAGERS, "full")
-        )  # the last one later replaces a manager
+        # The last one later replaces a manager.
+        managers = " ".join(self.by_name[name].address for name in (*MANAGERS, "full"))
         second = str(IPv4Network(self.lan.subnet)[-10])
         output_of(self.by_name["w1"], SECOND.format(second=second, managers=managers))
         output_of(self.by_name["w4"], BEHIND.format(router=self.lan.gateway, managers=managers))

@@ -32,9 +32,8 @@ def test_up_an_empty_plan_and_down(name, tmp_path):
     region = spec.settings.region
     with install(Cloud(now=clock.now, sleep=clock.sleep)):
         provider = AwsProvider(spec, lambda _: None, Aws(region), clock.sleep)
-        provider.api.call(
-            "ec2", "create_volume", AvailabilityZone=f"{region}a", Size=1, Encrypted=True
-        )  # AWS's own key
+        # AWS's own key.
+        provider.api.call("ec2", "create_volume", AvailabilityZone=f"{region}a", Size=1, Encrypted=True)
         assert plan(provider)  # also creates the parameters of images
         empty = standing(lambda service: boto3.client(service, region_name=region))
         up(provider)

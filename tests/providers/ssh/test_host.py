@@ -250,9 +250,8 @@ def test_the_data_of_an_earlier_engine_is_not_ours(tmp_path, folder, containerd,
 def test_a_cluster_without_a_swarm_can_be_ejected(swarm, failed):
     """Its hosts may be in another swarm, which has no quorum."""
     runner = SimpleNamespace(run=lambda argv, **_: Result(1 if "docker node ls" in argv[2] else 0))
-    state = FleetState(
-        (host_state("m1"),), parse_control({"phase": "DESTROYED", "swarm_id": swarm})
-    )  # after an unfinished `down`
+    # After an unfinished `down`.
+    state = FleetState((host_state("m1"),), parse_control({"phase": "DESTROYED", "swarm_id": swarm}))
     fleet = SimpleNamespace(inspect=lambda **_: state, runner=lambda _: runner, forget=lambda **_: None)
     with pytest.raises(BootstrapError) if failed else nullcontext():
         SshControl("prod", 1, {}, {}, fleet=fleet, stays=True).delete()

@@ -114,9 +114,8 @@ def session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
     monkeypatch.setenv("HOME", str(tmp_path))
     opened: Any = ssh_scale.open_cluster(tmp_path, SIZE)
     monkeypatch.setattr(opened.provider.fleet, "_clock", lambda: 0.0)  # on a busy machine, a state could be too old
-    monkeypatch.setattr(
-        "bootstrap.providers.ssh.fleet.ONE_MANAGER_TIMEOUT", 60.0
-    )  # likewise, an answer could be too late
+    # Likewise, an answer could be too late.
+    monkeypatch.setattr("bootstrap.providers.ssh.fleet.ONE_MANAGER_TIMEOUT", 60.0)
     return opened
 
 

@@ -277,9 +277,8 @@ class Cloud:
     allowance: Allowance = field(default_factory=Allowance)
     known: dict[str, float] = field(default_factory=dict)  # time of each principal's first request
     linked: dict[str, float] = field(default_factory=dict)  # creation time of service-linked roles
-    keeps: Callable[[str], bool] = lambda _policy: (
-        True
-    )  # whether the current caller could change such a key policy later
+    # Whether the current caller could change such a key policy later.
+    keeps: Callable[[str], bool] = lambda _policy: True
     checked: bool = False  # whether signatures and permissions are checked
 
 
