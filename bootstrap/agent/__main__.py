@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 _INVITATION_TIMEOUT = 30.0  # seconds in which `bootstrap up` lets a new host on ssh join
 _REPORT_DELAY = 2.0  # seconds in which the first round of the main loop has the CPU for itself
+_ALERTS_DELAY = 10.0  # seconds until a manager checks for alerts
 _NEW_WORKER_DELAY = 15.0  # seconds between the join of a new worker and its main loop
 
 
@@ -94,6 +95,7 @@ def _stay(context: Context, version: str) -> None:
     if new and context.role == "manager":  # all modules are loaded by now, since other hosts wait for its main loop
         wake.wait(_INVITATION_TIMEOUT)
     threading.Thread(target=_report, args=(context, reconciler), daemon=True).start()
+    threading.Thread(target=_keep_alerts, args=(context, reconciler), daemon=True).start()
     reconciler.run(wake)
 
 
@@ -108,6 +110,16 @@ def _report(context: Context, reconciler: Reconciler) -> None:
     from . import report_loop
 
     report_loop.run(context, lambda: reconciler.local)
+
+
+def _keep_alerts(context: Context, reconciler: Reconciler) -> None:
+    """A worker only checks whether it was promoted."""
+    while True:
+        context.clock.sleep(_ALERTS_DELAY)
+        if reconciler.manager_id() is not None:
+            from . import alert_loop
+
+            alert_loop.run(context, reconciler.manager_id)
 
 
 def _wait_for_invitation(context: Context, wake: Event) -> None:

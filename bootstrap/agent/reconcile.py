@@ -44,6 +44,10 @@ class Reconciler:
 
         return Upkeep(self._context, self._attempts)
 
+    def manager_id(self) -> str | None:
+        """The ID of this node as last seen, or "" if it is unknown; None on a worker."""
+        return None if self.upkeep is None else self.local.node_id if self.local else ""
+
     def run(self, wake: threading.Event) -> None:
         """Run ticks until the process ends. `wake` ends the pause between two of them."""
         while True:

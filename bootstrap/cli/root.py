@@ -27,6 +27,7 @@ COMMANDS = {
     "plan": "Show what `up` would change.",
     "up": "Create or update the cluster.",
     "status": "Show nodes, quorum and problems.",
+    "alerts": "Send a test alert, or pause the alerts.",
     "dashboard": "Show clusters live in a browser.",
     "graph": "Draw zones, managers and pools.",
     "scale": "Change the size of a pool.",

@@ -10,7 +10,7 @@ from typing import Any
 from bootstrap.inventory.draft import Draft, Group, packages_of
 from bootstrap.inventory.files import MOMENTS
 from bootstrap.inventory.rules.logs import build_logs, with_logs
-from bootstrap.inventory.schema.document import SwarmBlock, TokensBlock
+from bootstrap.inventory.schema.document import AlertsBlock, SwarmBlock, TokensBlock
 from bootstrap.inventory.schema.groups import DataBlock, HostBlock, PoolBlock
 from bootstrap.model import cluster as model
 
@@ -35,6 +35,7 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         registries={name: login.as_map(written=True) for name, login in (file.registries or {}).items()},
         metrics=file.metrics,
         logs=build_logs(draft),
+        alerts=_build_alerts(file.alerts) if file.alerts else None,
         rotate_every=tokens.rotate_every,
         upkeep={} if file.upkeep is None else file.upkeep.as_map(written=True),
         backup=model.Backup(**file.backup.as_map()) if file.backup else model.Backup(),
@@ -43,6 +44,11 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         path=path,
     )
     return _add_https(draft, cluster)
+
+
+def _build_alerts(block: AlertsBlock) -> model.Alerts:
+    to = tuple(reference.source for reference in block.to or ())
+    return model.Alerts(to, block.heartbeat.source if block.heartbeat else None, block.after)
 
 
 def _add_https(draft: Draft, cluster: model.Cluster) -> model.Cluster:

@@ -293,6 +293,15 @@ class Backup:
 
 
 @dataclass(frozen=True)
+class Alerts:
+    """References to the URLs for messages and for the heartbeat, and the seconds for which a problem must last."""
+
+    to: tuple[Mapping[str, Any], ...] = ()
+    heartbeat: Mapping[str, Any] | None = None
+    after: int = 120
+
+
+@dataclass(frozen=True)
 class Cluster:
     """The content of an inventory. `settings` is the provider's block, in the provider's own type."""
 
@@ -308,6 +317,7 @@ class Cluster:
     https: Https | None = None
     metrics: bool = False
     logs: Logs | None = None
+    alerts: Alerts | None = None
     rotate_every: int | None = 24 * 3600  # interval of the token rotation in seconds; None: off
     upkeep: Mapping[str, int] = field(default_factory=dict)  # the timers that the inventory sets, in seconds
     backup: Backup = Backup()

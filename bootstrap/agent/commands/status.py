@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, cast
 
 from bootstrap.agent import this_node
+from bootstrap.agent.alerts import stored as stored_alerts
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError
@@ -93,7 +94,7 @@ def _describe_swarm(
     engine = context.engine
     try:
         all_nodes, swarm = identify(control, nodes.read(engine), machines), engine.swarm()
-        services = read_deployed(engine)
+        services, alerts = read_deployed(engine), stored_alerts.read(engine)
         overlays = networks.read(engine, context.config["cluster"])
         document: SwarmReport = {
             "id": swarm["ID"],
@@ -111,6 +112,7 @@ def _describe_swarm(
                 "replicated": sum(replicas_of(service["Spec"]) > 1 for service in services),
             },
             "machines": {node.id: state for node in all_nodes if (state := INBOX.state(node.id))},
+            "alerts": stored_alerts.describe(alerts, context.clock.wall()) if alerts else None,
         }
     except EngineError as error:
         problems.append(_describe_problem(error))

@@ -104,6 +104,13 @@ def _add_data_verbs(verb: Callable[..., None]) -> None:
     verb("workload", "print the services and their tasks", after, ("--timeout", {"type": float, "default": 0.0}))
     verb("running-tasks", "print the containers of a service with their nodes; JSON on stdin")
     verb("failed-tasks", "print the last log lines of the failed tasks of services; JSON on stdin")
+    action = ("action", {"choices": ("configure", "remove", "test", "mute")})
+    verb(
+        "alerts",
+        "store the settings of alerts (JSON on stdin), remove, test or mute them",
+        action,
+        ("--seconds", {"type": float, "default": 0.0}),
+    )
     verb("usage", "print the CPU, memory and disk space that are in use on this machine")
     verb("send-logs", "send the logs of this node's tasks to the cluster's store")
     verb("configure-logs", "change the settings within `logs`, without a restart of the engine; JSON on stdin")
@@ -344,6 +351,22 @@ def _https(context: Context, args: SimpleNamespace) -> Any:
     return describe_https(context.engine) if args.verb == "https" else list_sites(context.engine)
 
 
+def _alerts(context: Context, args: SimpleNamespace) -> Any:
+    from bootstrap.agent.alerts import stored
+
+    from .alerts import mute, send_test
+
+    if args.action == "test":
+        return {"deliveries": send_test(context)}
+    if args.action == "mute":
+        return {"muted_until": mute(context, args.seconds)}
+    if args.action == "configure":
+        stored.configure(context.engine, read_document(args.input))
+    else:
+        stored.remove(context.engine)
+    return {"done": True}
+
+
 def _volumes(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.stacks.volumes import find_volumes
 
@@ -448,7 +471,7 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "found": _found, "invite": _invite, "control": _control, "recover": _recover, "give-back": _give_back,
     "handed": _handed, "volumes": _volumes, "data-disk": _data_disk, "workload": _workload, "usage": _usage,
     "send-logs": _logs, "logs-state": _logs, "read-logs": _logs, "https": _https, "https-sites": _https,
-    "interruptions": _move,
+    "interruptions": _move, "alerts": _alerts,
     "vacate": _move, "await-tasks": _move, "spread": _move, "running-tasks": _tasks, "failed-tasks": _tasks,
     "configure-logs": _configure_logs, "stack-preview": _preview_stack, "compare-volumes": _compare_volumes,
 }  # fmt: skip

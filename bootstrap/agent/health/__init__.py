@@ -10,7 +10,7 @@ import re
 import shlex
 import time
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, field
 from datetime import datetime
 from functools import cached_property
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
@@ -24,6 +24,10 @@ from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status
 
 MAX_LISTED = 3  # items in one sentence
 UNSEEN = "unseen"  # the code of what could not be read
+# The ways in which a node is out of service.
+ABSENCE_CODES = frozenset(
+    {"ghost", "machine_fault", "machine_stopped", "manager_ailing", "manager_unreachable", "node_not_ready"}
+)
 RESTART_TIME = 180.0  # seconds in which a machine that was started again is back in service
 SETTLE_TIME = 60.0  # seconds in which the swarm, its networks and tasks adapt to a change of a node
 _Function = TypeVar("_Function", bound=Callable[..., Any])
@@ -43,6 +47,14 @@ def parse_time(stamp: str) -> float:
     fraction = _FRACTION.search(stamp)
     whole = datetime.fromisoformat(_FRACTION.sub("", stamp).replace("Z", "+00:00"))
     return whole.timestamp() + (float(fraction[0]) if fraction else 0.0)
+
+
+def node_subject(hostname: str) -> str:
+    return f"node {hostname}"
+
+
+def service_subject(name: str) -> str:
+    return f"service {name}"
 
 
 def may_respond(machine: Instance) -> bool:
@@ -103,6 +115,14 @@ class Problem:
     message: str
     fix: str
     passing: Passing | None = None
+    subject: str = field(default="", compare=False)  # see `key`
+
+    @property
+    def key(self) -> str:
+        """What the problem is about. It stays the same while its code and message change, and is that of its cause."""
+        if self.subject:
+            return self.subject
+        return node_subject(self.node) if self.node and self.code in ABSENCE_CODES else f"{self.code} {self.node or ''}"
 
     def as_json(self) -> ProblemEntry:
         return {"code": self.code, "node": self.node, "message": self.message, "fix": self.fix}

@@ -5,7 +5,17 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 
-from bootstrap.agent.health import DURING_RUN, SETTLE_TIME, Facts, HasFile, Note, Passing, Problem, grace
+from bootstrap.agent.health import (
+    DURING_RUN,
+    SETTLE_TIME,
+    Facts,
+    HasFile,
+    Note,
+    Passing,
+    Problem,
+    grace,
+    service_subject,
+)
 from bootstrap.agent.protocol.answers import FailureSeries, ServiceSummary
 from bootstrap.agent.protocol.report import Cause
 
@@ -52,7 +62,14 @@ def describe_series(facts: Facts, service: ServiceSummary) -> Problem | None:
     failed_on = {failure["node"] for failure in service["failures"]}
     ages = (facts.node_age(node) for node in facts.nodes if node["id"] in failed_on)
     passing = limit_passing(series["cause"], grace(SETTLE_TIME, facts.last_change, *ages))
-    return Problem("service_failing", None, message, find_cure(facts.outline, name, series["cause"]), passing)
+    return Problem(
+        "service_failing",
+        None,
+        message,
+        find_cure(facts.outline, name, series["cause"]),
+        passing,
+        service_subject(name),
+    )
 
 
 def _is_problem(series: FailureSeries) -> bool:

@@ -23,6 +23,7 @@ from bootstrap.agent.health import (
     longest,
     placement,
     service_command,
+    service_subject,
     shorten_list,
     time_left,
 )
@@ -114,7 +115,13 @@ class HttpsSurvey:
                     facts, PROXY, problem, *(self.report["now"] - self._sites[name]["stored"] for name in late)
                 )
         for name in self._find_lapsed(facts) if not facts.for_wait else ():
-            yield Problem("certificate_expired", None, self._describe_end(name, "expired"), self._renew(facts, name))
+            yield Problem(
+                "certificate_expired",
+                None,
+                self._describe_end(name, "expired"),
+                self._renew(facts, name),
+                subject=f"certificate {name}",
+            )
 
     def _has_valid(self, name: str) -> bool:
         """Whether the certificate service has a valid certificate for a site."""
@@ -221,7 +228,8 @@ class HttpsSurvey:
             return _caused_by(cause, problem)
         used = [*self._nodes(facts, service, problem.node), *self._nodes(facts, PROXY, problem.node)]
         tasks = grace(SETTLE_TIME, self._age(facts, service), self._age(facts, PROXY))
-        return replace(problem, passing=longest(tasks, *map(facts.settling, used)))
+        subject = "" if problem.node else service_subject(service)
+        return replace(problem, passing=longest(tasks, *map(facts.settling, used)), subject=subject)
 
     def _find_cause(self, facts: Facts, service: str, hostname: str | None) -> Problem | None:
         """The problem of a node or of the service that explains why the service does not work."""
@@ -246,9 +254,15 @@ class HttpsSurvey:
         for name, site in self._sites.items():
             if site["failure"]:
                 message = f"cannot obtain a certificate for {name}: {site['failure']}"
-                yield Note("certificate_failed", None, message, self._renew(facts, name))
+                yield Note("certificate_failed", None, message, self._renew(facts, name), subject=f"certificate {name}")
             if self._state(name) == "expiring":
-                yield Note("certificate_expiring", None, self._describe_end(name, "expires"), self._renew(facts, name))
+                yield Note(
+                    "certificate_expiring",
+                    None,
+                    self._describe_end(name, "expires"),
+                    self._renew(facts, name),
+                    subject=f"certificate {name}",
+                )
         for name in self._find_lapsed(facts) if facts.for_wait else ():
             yield Note("certificate_expired", None, self._describe_end(name, "expired"), self._renew(facts, name))
         for problem in self._visit_problems(facts) if facts.for_wait else ():
@@ -279,7 +293,7 @@ class HttpsSurvey:
 
 
 def _caused_by(cause: Problem, problem: Problem) -> Problem:
-    return replace(problem, fix=cause.fix, passing=cause.passing)
+    return replace(problem, fix=cause.fix, passing=cause.passing, subject=cause.key)
 
 
 def proxies_changing(facts: Facts) -> Passing:

@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from bootstrap.agent.health import Facts, Note, Passing, Problem, placement, service_command, time_left
+from bootstrap.agent.health import Facts, Note, Passing, Problem, placement, service_command, service_subject, time_left
 from bootstrap.agent.health.causes import find_cure, limit_passing, logs_command
 from bootstrap.agent.health.observed import SwarmView
 from bootstrap.agent.protocol.report import LateService
 
 STUCK_CODES = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired"})  # need a person
-SERVICE_CODES = STUCK_CODES | {"stack_starting", "stack_failing", "https_starting", "entry_down", "site_down"}
+SERVICE_CODES = frozenset(
+    {*STUCK_CODES, "stack_starting", "stack_failing", "https_starting", "entry_down", "site_down"}
+)
 UPDATING = "service_updating"
 
 
@@ -24,7 +26,9 @@ def describe_rollback(facts: Facts, stack: str, service: str, error: str) -> Pro
     message = f"swarm has rolled back the update of service {service}: {error}"
     if not error:
         message = f"service {service} was rolled back by hand, so it does not run the version in the inventory"
-    return Problem("stack_rolled_back", None, message, f"{fix}; {_list_tasks(facts, service)}")
+    return Problem(
+        "stack_rolled_back", None, message, f"{fix}; {_list_tasks(facts, service)}", subject=service_subject(service)
+    )
 
 
 def services(facts: Facts) -> Iterator[Problem]:
@@ -44,6 +48,11 @@ def starting(facts: Facts, service: LateService, advice: str = "") -> Passing:
 
 
 def judge_late(facts: Facts, service: LateService) -> Problem:
+    problem = _explain_late(facts, service)
+    return replace(problem, subject=problem.subject or service_subject(service["name"]))
+
+
+def _explain_late(facts: Facts, service: LateService) -> Problem:
     name, error, look = service["name"], service["error"], _list_tasks(facts, service["name"])
     message = f"service {name} runs {service['running']} of {service['desired']} tasks"
     if not error:
@@ -51,7 +60,8 @@ def judge_late(facts: Facts, service: LateService) -> Problem:
         return Problem("stack_starting", None, message, fix, starting(facts, service, f"{facts.wait}; {look}"))
     if (unplaced := service["unplaced"]) and not service["paused"]:
         if cause := placement.find_awaited(facts, name, unplaced):
-            return replace(cause, code="stack_starting", node=None, message=f"{message}: it waits for {cause.message}")
+            message = f"{message}: it waits for {cause.message}"
+            return replace(cause, code="stack_starting", node=None, message=message, subject=cause.key)
         fix = f"`{facts.command('status', '--services')}` shows what the nodes lack; {placement.CHANGE_SERVICE}"
         passing = placement.room_coming(facts, name, unplaced)
         return Problem(

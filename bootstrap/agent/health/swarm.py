@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from bootstrap.agent.health import (
     DURING_RUN,
@@ -180,7 +181,9 @@ def sizes(facts: Facts) -> Iterator[Problem]:
 def check_size(facts: Facts, pool: str) -> Problem | None:
     have = sum(1 for node in facts.nodes if node["pool"] == pool and node["instance"])
     wanted = facts.sizes.get(pool, have)
-    return None if have == wanted else (_short if have < wanted else _long)(facts, pool, have, wanted)
+    if have == wanted:
+        return None
+    return replace((_short if have < wanted else _long)(facts, pool, have, wanted), subject=f"pool {pool}")
 
 
 def _long(facts: Facts, pool: str, have: int, wanted: int) -> Problem:
@@ -280,7 +283,11 @@ def spread(facts: Facts) -> Iterator[Problem]:
     if counts and max(counts.values()) - min(counts.values()) > 1:
         shown = ", ".join(f"{zone} {count}" for zone, count in counts.items())
         message, cause = f"the managers are not evenly spread across the zones: {shown}", check_size(facts, MANAGERS)
-        yield Problem("zones", None, message, cause.fix if cause else facts.up, cause.passing if cause else DURING_RUN)
+        yield (
+            replace(cause, code="zones", message=message)
+            if cause
+            else Problem("zones", None, message, facts.up, DURING_RUN)
+        )
 
 
 def tokens(facts: Facts) -> Iterator[Problem]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime, timedelta, timezone
 
-from bootstrap.agent.health import DURING_RUN, Facts, Note, placement
+from bootstrap.agent.health import DURING_RUN, Facts, Note, placement, service_subject
 from bootstrap.agent.health.stacks import find_late
 from bootstrap.agent.protocol.control import NO_CONTROL, last_backup_time
 from bootstrap.agent.protocol.report import ANYWHERE
@@ -50,7 +50,7 @@ def scaling(facts: Facts) -> Iterator[Note]:
         if decision.get("failure") and name in following:
             fix = "correct the cause, such as a missing permission of the managers; the leader tries again every 15 seconds"
             message = f"pool {name} should have {decision['size']} machines, but its size cannot be changed: {decision['failure']}"
-            yield Note("scaling_failed", None, message, fix)
+            yield Note("scaling_failed", None, message, fix, subject=f"scaling {name}")
         elif decision["at"] >= oldest and not decision.get("failure"):
             message = f"pool {name} was changed from {decision['from']} to {decision['size']} machines at {decision['at'][11:16]} UTC"
             yield Note("scaled", None, f"{message}: {decision['why']}", events)
@@ -64,4 +64,11 @@ def _stuck(facts: Facts, service: str, why: str) -> Iterator[Note]:
     unplaced = late["unplaced"] if late else ANYWHERE
     if unplaced and not placement.find_cause(facts, unplaced):
         passing = placement.room_coming(facts, service, unplaced)
-        yield Note("tasks_wait", None, f"tasks of service {service} wait: {why}", placement.CHANGE_SERVICE, passing)
+        yield Note(
+            "tasks_wait",
+            None,
+            f"tasks of service {service} wait: {why}",
+            placement.CHANGE_SERVICE,
+            passing,
+            service_subject(service),
+        )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypedDict, Union, cast
 
+from .alerts import AlertsReport
 from .control import Control, parse_control
 from .machine import MachineState
 from .names import recorded_versions
@@ -83,6 +84,7 @@ class SwarmReport(TypedDict):
     moving: list[str]  # the services whose tasks are being moved
     counts: dict[str, int] | None  # of all `services`, and of the `replicated` ones with several tasks
     machines: dict[str, MachineState]  # by node ID: what the nodes have reported to this manager in the last seconds
+    alerts: AlertsReport | None  # also None if the cluster has no alerts
 
 
 class SwarmOptions(TypedDict):
@@ -232,7 +234,7 @@ def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
     ]
     defaults: dict[str, Any] = {"options": None, "fixed": None, "services": [], "moving": [], "counts": None}
     stacks = [_parse_stack(stack) for stack in swarm["stacks"]]
-    return {"changed_at": None, "machines": {}, **defaults, **swarm, "nodes": nodes, "stacks": stacks}
+    return {"changed_at": None, "machines": {}, "alerts": None, **defaults, **swarm, "nodes": nodes, "stacks": stacks}
 
 
 # For tasks of which nothing is known.

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Generic, TypeVar
 
 from . import answers, requests
+from .alerts import AlertSettings, Delivery
 from .answers import Done
 from .control import LastBackup
 from .machine import DataDiskState, LogsState, Usage
@@ -70,6 +71,12 @@ PREVIEW_STACK: Verb[requests.Deployment, answers.Preview] = Verb("stack-preview"
 REMOVE_STACK: Verb[None, Done] = Verb("stack-remove")
 HTTPS: Verb[None, answers.HttpsState] = Verb("https")
 HTTPS_SITES: Verb[None, dict[str, str]] = Verb("https-sites")
+
+# Alerts, on a manager
+CONFIGURE_ALERTS: Verb[AlertSettings, Done] = Verb("alerts configure")
+REMOVE_ALERTS: Verb[None, Done] = Verb("alerts remove")
+TEST_ALERTS: Verb[None, dict[str, list[Delivery]]] = Verb("alerts test")  # deliveries
+MUTE_ALERTS: Verb[None, dict[str, str | None]] = Verb("alerts mute")  # muted_until
 
 # Backups
 CHOOSE_BACKUP: Verb[None, answers.BackupPlace] = Verb("backup --choose")

@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple
 from bootstrap.agent.health import faults
 from bootstrap.agent.health.advice import advise, advise_note
 from bootstrap.agent.protocol.status import Status
-from bootstrap.core.health import FeatureHealth, InventoryFacts, background, disks, https, logs, unapplied
+from bootstrap.core.health import FeatureHealth, InventoryFacts, alerts, background, disks, https, logs, unapplied
 from bootstrap.providers.base import Provider
 
 
@@ -41,6 +41,7 @@ FEATURES = (
     Feature(_check_faults, When.REPORT, causes_others=True),
     Feature(background.check_setbacks, When.REPORT),
     Feature(unapplied.check_networks, When.REPORT),
+    Feature(alerts.check_alerts, When.REPORT),
     Feature(logs.check_logs, When.REQUEST),
 )
 

@@ -31,6 +31,7 @@ from bootstrap.model.resource import Action, Change, FieldChange, Outdated, Plan
 from bootstrap.providers.base import CanEject, Instance, Provider
 from bootstrap.providers.logs import StoresLogs
 from bootstrap.swarm.agents import outdated_agents
+from bootstrap.swarm.alerts import plan_alerts
 from bootstrap.swarm.network import desired_networks, existing_networks
 from bootstrap.swarm.node import (
     Leaving,
@@ -120,14 +121,15 @@ def _plan_with_resources(
         listed = replace(listed, desired=desired, existing=existing)
     disks = plan_disks(cluster, provider, control, listed.instances)
     logs = provider.plan_logs() if cluster.logs_in_cloud and isinstance(provider, StoresLogs) else ((), ())
+    alerts = plan_alerts(cluster, view, say, is_new=not listed.existing)
     plan = diff(
         cluster.name,
-        [*listed.desired, *disks.desired, *logs[0]],
-        [*listed.existing, *disks.existing, *logs[1]],
+        [*listed.desired, *disks.desired, *logs[0], *alerts.desired],
+        [*listed.existing, *disks.existing, *logs[1], *alerts.existing],
         outdated=[old for old in _outdated(cluster, provider, view, listed) if old.name not in listed.leaving],
         unknown=() if isinstance(view, View) else unknown_kinds(cluster, exists=bool(listed.existing)),
     )
-    refusals = (*disks.refusals, *find_refusals(cluster, control, view, plan.changes))
+    refusals = (*disks.refusals, *alerts.refusals, *find_refusals(cluster, control, view, plan.changes))
     notes = (
         *mixed_engines(cluster, control, view, listed.desired),
         *newer_agent(view),
@@ -247,7 +249,7 @@ def refuse_unfinished_run(cluster: Cluster, control: Control | None) -> None:
 
 def unknown_kinds(cluster: Cluster, *, exists: bool) -> tuple[str, ...]:
     """The kinds of resources that cannot be compared without a manager."""
-    kinds = (("node", exists), ("network", cluster.networks), ("stack", cluster.stacks))
+    kinds = (("node", exists), ("network", cluster.networks), ("stack", cluster.stacks), ("alerts", cluster.alerts))
     return ("swarm", *(kind for kind, wanted in kinds if wanted))
 
 

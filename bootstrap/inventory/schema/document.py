@@ -15,6 +15,7 @@ from bootstrap.inventory.schema.value_types import (
     CertExpiry,
     Cidr,
     ClusterName,
+    Duration,
     FilePath,
     FolderPath,
     Line,
@@ -26,7 +27,7 @@ from bootstrap.inventory.schema.value_types import (
     UpkeepTime,
     VariableName,
 )
-from bootstrap.model.cluster import Backup, Cluster, SwarmSettings
+from bootstrap.model.cluster import Alerts, Backup, Cluster, SwarmSettings
 
 Command = Annotated[tuple[Line, ...], Within(1, 64)]
 
@@ -137,7 +138,7 @@ class SecretReference(Block):
         """The map, which must have exactly one key. InvalidValue for text, which could be the secret itself."""
         hint = "write {env: NAME}, or file, command, ssm, gsm"
         if isinstance(value, str):
-            raise InvalidValue("E051", "an inventory must not contain a password", hint)
+            raise InvalidValue("E051", "an inventory must not contain a password or another secret", hint)
         if isinstance(value, dict) and len(value) != 1:
             raise InvalidValue("E022", "expected exactly one of env, file, command, ssm, gsm", hint)
         return value
@@ -153,6 +154,30 @@ class RegistryBlock(Block):
 
     username: Line | None = field(default=None, description="User name.")
     password: SecretReference | None = field(default=None, description="Source of the password.")
+
+
+class AlertsBlock(Block):
+    """Messages about problems that need a person."""
+
+    to: (
+        Annotated[tuple[SecretReference, ...], Within(1, 10), ShortForms({"$ref": "#/$defs/SecretReference"})] | None
+    ) = field(
+        default=None, description="Source of the URL of a chat's webhook or of another server, or a list of them."
+    )
+    heartbeat: SecretReference | None = field(
+        default=None, description="Source of a URL that the leader calls every minute, as for healthchecks.io."
+    )
+    after: Annotated[int, Duration("10s", "1d")] = field(
+        default=Alerts.after, description="Time for which a problem must need a person before it is sent. Default: 2m."
+    )
+
+    @classmethod
+    def long_form(cls, value: object) -> object:
+        if not isinstance(value, dict):
+            return value
+        if not value.keys() - {"after"}:
+            raise InvalidValue("E020", "'to' is missing", "add `to: {env: NAME}`, `heartbeat: {env: NAME}`, or both")
+        return {**value, "to": [value["to"]]} if isinstance(value.get("to"), dict | str) else value
 
 
 VERSION = 1
@@ -200,6 +225,7 @@ class Inventory(Layer):
     logs: Annotated[LogsBlock, ShortForms({"type": "boolean"})] | None = field(
         default=None, description="Keep the logs of all services in one place: true, or a map. Default: false."
     )
+    alerts: AlertsBlock | None = field(default=None, description="Messages to a chat when the cluster needs a person.")
     registries: dict[RegistryName, RegistryBlock] | None = field(
         default=None,
         description="Logins to image registries by host. On aws and gcp, `{}` is enough for the cloud's own registry.",

@@ -52,6 +52,7 @@ CHANGE = ("autoscaling:*", "ec2:*")  # for resources with the cluster's tag
 
 # Tags of a new key take effect after minutes, so only harmful actions depend on them.
 NEW_KEYS = ("kms:CreateKey", "kms:TagResource")
+_SCALING = ("autoscaling:SetDesiredCapacity", "autoscaling:TerminateInstanceInAutoScalingGroup")
 OUR_KEYS = ("kms:PutKeyPolicy", "kms:ScheduleKeyDeletion")
 
 
@@ -68,13 +69,23 @@ class Scope:
     reserves: bool = False  # whether a pool has machines in reserve
     disks: bool = False  # whether a pool has data disks
     logs: bool = False  # whether the cluster has a log group
+    alerts: bool = False
 
     @classmethod
     def of(cls, cluster: Cluster, account: str) -> Scope:
         """The scope for an inventory and a 12-digit account ID."""
         settings = settings_of(cluster)
         needs = cluster.follows_tasks, any(map(reserve_of, cluster.pools)), any(pool.data for pool in cluster.pools)
-        return cls(cluster.name, settings.region, account, settings, cluster.registries, *needs, cluster.logs_in_cloud)
+        return cls(
+            cluster.name,
+            settings.region,
+            account,
+            settings,
+            cluster.registries,
+            *needs,
+            cluster.logs_in_cloud,
+            bool(cluster.alerts),
+        )
 
     @property
     def partition(self) -> str:
@@ -167,7 +178,8 @@ def manager_policy(scope: Scope) -> Document:
         allow("Drain", ["autoscaling:CompleteLifecycleAction", "autoscaling:RecordLifecycleActionHeartbeat"],
               scope.arn("autoscaling", "autoScalingGroup:*"), tagged),
         *_images(scope),
-        *(_scaling(scope, tagged) if scope.scales else ()),
+        *([allow("Scale", list(_SCALING), scope.pools, tagged)] if scope.scales else ()),  # not the groups of the managers
+        *([allow("Busy", "s3:GetObject", scope.objects("lock/operator.json"), own)] if scope.scales or scope.alerts else ()),
         *(_attaching(scope) if scope.disks else ()),
     )  # fmt: skip
 
@@ -185,15 +197,6 @@ def use_disk_key(scope: Scope, *more: str) -> Statement:
     services = sorted({f"ec2.{scope.region}.amazonaws.com", scope.service(f"ec2.{scope.region}")})
     keys = f"arn:{scope.partition}:kms:{scope.region}:*:key/*"  # the key may belong to another account
     return allow("DiskKey", actions, keys, {"StringEquals": {"kms:ViaService": services}})
-
-
-def _scaling(scope: Scope, tagged: Mapping[str, Any]) -> list[Statement]:
-    """Change the size of the cluster's pools, but not of its managers' groups, and see whether a command runs."""
-    actions = ["autoscaling:SetDesiredCapacity", "autoscaling:TerminateInstanceInAutoScalingGroup"]
-    return [
-        allow("Scale", actions, scope.pools, tagged),
-        allow("Busy", "s3:GetObject", scope.objects("lock/operator.json"), scope.own_account()),
-    ]
 
 
 def _images(scope: Scope) -> list[Statement]:

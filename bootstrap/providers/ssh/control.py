@@ -59,7 +59,7 @@ for node in $nodes; do
   done
   [ $# = 0 ] || docker node update "$@" "$node" >/dev/null || exit 1
 done
-for label in control health; do
+for label in control health alerts; do
   for one in $(docker config ls --quiet --filter "label=bootstrap.$label"); do docker config rm "$one" >/dev/null || exit 1; done
 done
 """

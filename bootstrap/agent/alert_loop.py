@@ -1,0 +1,59 @@
+"""Run the alerts on a manager. The rules are only loaded if the cluster has alerts."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Callable
+
+from .alerts import stored
+from .context import Context, open_context
+from .engine.api import EngineError
+from .errors import Attempts, explain
+
+if TYPE_CHECKING:
+    from .alert_watch import AlertWatch
+
+TICK_INTERVAL = 5.0  # seconds
+_IDLE_INTERVAL = 15.0  # seconds between two checks whether the cluster has got alerts
+_CALL_TIMEOUT = 5.0  # seconds
+
+
+def run(shared: Context, own_id: Callable[[], str | None]) -> None:
+    """Work until `own_id`, the ID of this node, is None: it is a worker then.
+
+    The thread has its own context, because the readers of the status change its timeouts.
+    """
+    context = open_context(shared.paths.root, agent=shared.agent)
+    loop, attempts = AlertLoop(context), Attempts(context.clock.now)
+    while (node_id := own_id()) is not None:
+        try:
+            attempts.run(partial(loop.tick, node_id))
+        except (RuntimeError, MemoryError, ImportError, ArithmeticError) as error:
+            attempts.log_once(f"cannot check for alerts: {explain(error)}")
+        context.clock.sleep(TICK_INTERVAL if loop.copy.settings else _IDLE_INTERVAL)
+    loop.copy.follow(None)
+
+
+class AlertLoop:
+    """Follows the settings, and has an AlertWatch for the present ones."""
+
+    def __init__(self, context: Context) -> None:
+        self._context, self.copy = context, stored.Copy(context)
+        self._watch: AlertWatch | None = None
+
+    def tick(self, node_id: str) -> None:
+        self._context.engine.deadline = _CALL_TIMEOUT
+        try:
+            present: stored.Stored | EngineError | None = stored.read(self._context.engine)
+        except EngineError as error:
+            present = error
+        if not isinstance(present, EngineError):
+            self.copy.follow(present)
+        if present is None or self.copy.settings is None:
+            self._watch = None
+            return
+        if self._watch is None or self._watch.settings != self.copy.settings:
+            from .alert_watch import AlertWatch
+
+            self._watch = AlertWatch(self._context, self.copy, self.copy.settings)
+        self._watch.tick(present, node_id)

@@ -1,0 +1,202 @@
+"""The rounds of alerts: the leader looks at the cluster as `status` does, and each manager at the quorum."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from .alerts import findings, stored
+from .alerts.findings import Findings
+from .alerts.incidents import Tracker
+from .alerts.outbox import Sender, list_targets
+from .alerts.quorum import Survivors
+from .alerts.replacements import follow_machines
+from .alerts.survey import Surveyor
+from .commands import status, workload
+from .context import Context
+from .engine.api import EngineError
+from .errors import RETRYABLE, Attempts, Unavailable, explain
+from .health import Facts
+from .health.observed import Silence, SwarmView
+from .health.swarm import unresponsive
+from .https.report import describe_https
+from .protocol.alerts import AlertSettings
+from .protocol.answers import HttpsState
+from .protocol.control import FORMED, RECOVERING, Control
+from .protocol.https import STACK
+from .protocol.outline import parse_outline
+from .protocol.report import Report, parse_report
+from .swarm import nodes
+
+HEARTBEAT_INTERVAL = 60.0  # seconds
+_MIN_ROUND_INTERVAL, _MAX_ROUND_INTERVAL = 4.0, 30.0  # seconds; between them, a quarter of `after`
+_MAX_GAP = 120.0  # seconds between two rounds, after which nothing is known about that time
+_QUORUM = "quorum"  # a scope
+
+
+class Rounds:
+    """When the next round is due, and the time since the last one."""
+
+    def __init__(self, context: Context, after: float) -> None:
+        self._now, self._interval = context.clock.now, min(max(after / 4, _MIN_ROUND_INTERVAL), _MAX_ROUND_INTERVAL)
+        self._tried = self._done = float("-inf")
+
+    def begin(self) -> bool:
+        """Whether a round is due."""
+        due = self._now() - self._tried >= self._interval
+        self._tried = self._now() if due else self._tried
+        return due
+
+    def end(self) -> float:
+        """The seconds that this round stands for."""
+        elapsed, self._done = self._now() - self._done, self._now()
+        return elapsed if elapsed <= _MAX_GAP else 0.0
+
+    @property
+    def works(self) -> bool:
+        return self._now() - self._done <= _MAX_GAP
+
+
+class AlertWatch:
+    """One manager's work with one version of the settings."""
+
+    def __init__(self, context: Context, copy: stored.Copy, settings: AlertSettings) -> None:
+        self._context, self.settings, self._attempts = context, settings, Attempts(context.clock.now)
+        self._quorum = QuorumWatch(context, copy, settings)
+        self._leader: LeaderWatch | None = None
+
+    def tick(self, present: stored.Stored | EngineError, node_id: str) -> None:
+        """`present` is the result of reading the swarm's configs, which needs a leader."""
+        self._attempts.run(partial(self._quorum.tick, present if isinstance(present, EngineError) else None))
+        if isinstance(present, EngineError) or not node_id:
+            return
+        if nodes.parse(self._context.engine.request("GET", f"/nodes/{node_id}")).leader:
+            self._leader = self._leader or LeaderWatch(self._context, self.settings)
+            self._leader.tick(present)
+        elif self._leader:
+            self._leader.record()
+            self._leader = None
+
+
+class LeaderWatch:
+    """Finds problems, sends messages, and calls the heartbeat."""
+
+    def __init__(self, context: Context, settings: AlertSettings) -> None:
+        self._context, self._settings, self._attempts = context, settings, Attempts(context.clock.now)
+        self._surveyor = Surveyor(context, parse_outline(settings["outline"]))
+        self._tracker, self._sender = Tracker(settings["after"]), Sender(settings, context.clock)
+        self._rounds, self._workload = Rounds(context, settings["after"]), workload.Workload()
+        self._beat_due = 0.0
+        self._control: Control | None = None
+        self._unrecorded: list[stored.Edit] = []
+
+    def tick(self, present: stored.Stored) -> None:
+        """Nothing more is sent until the results of earlier requests are stored, so that none is repeated."""
+        engine, clock = self._context.engine, self._context.clock
+        if self._rounds.begin():
+            self._attempts.run(self._run_round)
+        elif not (self._unrecorded or present.ledger["outbox"] or clock.now() >= self._beat_due):
+            return
+        self.record()
+        self._unrecorded += self._sender.deliver(stored.read_existing(engine).ledger)
+        if self._rounds.works and clock.now() >= self._beat_due:
+            self._beat_due = max(self._beat_due, clock.now() - _MIN_ROUND_INTERVAL) + HEARTBEAT_INTERVAL
+            self._unrecorded += self._sender.beat()
+        self.record()
+
+    def record(self) -> None:
+        while self._unrecorded:
+            stored.change(self._context.engine, self._unrecorded[0])
+            del self._unrecorded[0]
+
+    def _run_round(self) -> None:
+        context, report = self._context, status.report(self._context, self._context.agent)
+        if report["swarm"] is None or not report["leader"]:
+            raise Unavailable("this manager has lost the lead")
+        control = self._find_control(report)
+        if control["phase"] != FORMED:
+            return
+        facts = self._surveyor.survey(control, SwarmView(parse_report(report)))
+        found = findings.find_all(facts, self._workload.read(context)["services"], self._ask_https(facts))
+        present, now = stored.read_existing(context.engine), context.clock.wall()
+        lost, events = follow_machines(facts, present.ledger, now)
+        ledger = self._tracker.advance(
+            {**present.ledger, "lost": lost}, self._deliverable(found, present.ledger), now, self._rounds.end(), events
+        )
+        stored.write(context.engine, present, ledger)
+
+    def _find_control(self, report: Report) -> Control:
+        """Alerts continue with the last one while the store does not answer."""
+        if report["control"] or not report["problems"]:
+            self._control = report["control"]
+        if self._control is None:
+            raise Unavailable("the control object cannot be read")
+        return self._control
+
+    def _ask_https(self, facts: Facts) -> HttpsState:
+        if not any(stack["name"] == STACK for stack in facts.stacks):
+            return {}
+        try:
+            return describe_https(self._context.engine)
+        except RETRYABLE as error:
+            return {"error": explain(error)}
+
+    def _deliverable(self, found: Findings, ledger: stored.Ledger) -> Findings:
+        """A message about failed deliveries is only useful if another URL works."""
+        if any(target.key not in ledger["failures"] for target in list_targets(self._settings)):
+            return found
+        return found._replace(
+            by_subject={key: finding for key, finding in found.by_subject.items() if finding.code != "alerts_failing"}
+        )
+
+
+class QuorumWatch:
+    """Says that the quorum is lost, and that it is back. Its ledger is a file of this manager."""
+
+    def __init__(self, context: Context, copy: stored.Copy, settings: AlertSettings) -> None:
+        self._context, self._copy, self._outline = context, copy, parse_outline(settings["outline"])
+        self._tracker, self._sender = Tracker(settings["after"]), Sender(settings, context.clock)
+        self._rounds = Rounds(context, settings["after"])
+        self._outage: tuple[float, Surveyor, Survivors] | None = None  # since when, and what has followed it
+
+    def tick(self, error: EngineError | None) -> None:
+        self._outage = self._outage if error else None
+        if self._rounds.begin():
+            found = self._find(error) if error else Findings({})
+            self._copy.ledger = self._tracker.advance(
+                self._copy.ledger, found, self._context.clock.wall(), self._rounds.end()
+            )
+            self._copy.save()
+        for edit in self._sender.deliver(self._copy.ledger):
+            self._copy.ledger = edit(self._copy.ledger)
+            self._copy.save()
+
+    def _find(self, error: EngineError) -> Findings:
+        context, unknown = self._context, Findings({}, frozenset({_QUORUM}))
+        self._outage = self._outage or (context.clock.now(), Surveyor(context, self._outline), Survivors(context))
+        (since, surveyor, survivors), control, me = (
+            self._outage,
+            context.store.read_without_engine(),
+            context.metadata.identity(),
+        )
+        is_down = error.code == "engine_down"
+        is_member = not is_down and error.kind not in ("not_in_swarm", "not_manager", "locked")
+        if control["phase"] not in (FORMED, RECOVERING) or not survivors.speaks(
+            control, me.instance, engine_answers=is_member
+        ):
+            return unknown
+        own, none = frozenset({me.hostname}), frozenset[str]()
+        why = (
+            "the engine is down"
+            if is_down
+            else "the engine is locked"
+            if error.kind == "locked"
+            else "it has no leader"
+        )
+        silence = Silence(
+            {me.hostname: why},
+            down=own if is_down else none,
+            locked=own if error.kind == "locked" else none,
+            lost_s=context.clock.now() - since,
+        )
+        facts = surveyor.survey(control, silence)
+        return Findings(findings.group(facts, ((_QUORUM, problem) for problem in unresponsive(facts))))

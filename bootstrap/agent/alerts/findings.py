@@ -1,0 +1,124 @@
+"""Apply the rules of `status`, and group what they find by its subject."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from bootstrap.agent.health import (
+    ABSENCE_CODES,
+    Facts,
+    Problem,
+    causes,
+    disks,
+    faults,
+    logs,
+    node_subject,
+    stacks,
+    upkeep,
+)
+from bootstrap.agent.health.advice import advise
+from bootstrap.agent.health.alerts import find_failed_deliveries
+from bootstrap.agent.health.https import HttpsSurvey
+from bootstrap.agent.health.observed import SwarmView
+from bootstrap.agent.health.status import find_problems
+from bootstrap.agent.protocol.answers import HttpsState, ServiceSummary
+from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.agent.protocol.status import ProblemEntry
+
+HTTPS = "https/"  # the scope of what the certificate service reports; no hostname has a slash
+# The notes that need a person. They are no problems, so that they keep neither `up` nor `roll` waiting.
+URGENT_NOTES = frozenset({
+    "backup_late", "certificate_expiring", "certificate_failed", "logs_dropped", "logs_stopped", "logs_uncollected",
+    "logs_waiting", "rotation_late", "scaling_failed", "tasks_wait",
+})  # fmt: skip
+_OUTAGE_CODES = frozenset({*ABSENCE_CODES, *faults.SETUP_CODES, "disk_full", "disk_unusable", "disk_waiting"})
+_CONSEQUENCE_CODES = frozenset({
+    "entry_down", "https_starting", "logs_stopped", "logs_waiting", "pool_short", "service_failing", "site_down",
+    "stack_failing", "stack_starting", "target_unhealthy", "tasks_wait", "unseen", "zone_unknown", "zones",
+})  # fmt: skip
+
+
+class Finding(NamedTuple):
+    """The problems of one subject. `entries` are those that need a person, the cause first.
+
+    `scope` is the source that must answer before the problem counts as ended: the hostname of a node that reports, the
+    subject of a node whose state the leader must know, HTTPS, or "".
+    """
+
+    code: str
+    scope: str
+    entries: list[ProblemEntry]
+
+    @property
+    def is_outage(self) -> bool:
+        return self.code in _OUTAGE_CODES
+
+    @property
+    def is_consequence(self) -> bool:
+        """Whether an outage can have caused it."""
+        return self.code in _CONSEQUENCE_CODES
+
+
+class Findings(NamedTuple):
+    """The result of one round. Nothing is known about the scopes in `unseen`."""
+
+    by_subject: dict[str, Finding]
+    unseen: frozenset[str] = frozenset()
+
+
+def find_all(facts: Facts, services: Sequence[ServiceSummary], https: HttpsState) -> Findings:
+    """What the leader finds."""
+    of_nodes = [*faults.find_faults(facts), *_find_in_reports(facts)]
+    general = [*find_problems(facts), *causes.repeated_failures(facts, services), *_find_in_upkeep(facts)]
+    scoped = [
+        *((problem.node or "", problem) for problem in of_nodes),
+        *(("", problem) for problem in general),
+        *((HTTPS, problem) for problem in _find_in_https(facts, https)),
+    ]
+    silent = {node["hostname"] for node in facts.nodes} - facts.reports_by_name.keys()
+    unknown = {node_subject(node["hostname"]) for node in facts.nodes if node["state"] == "unknown"}
+    return Findings(
+        group(facts, scoped), frozenset(silent | unknown | ({HTTPS} if https and "sites" not in https else set()))
+    )
+
+
+def group(facts: Facts, scoped: Iterable[tuple[str, Problem]]) -> dict[str, Finding]:
+    found: dict[str, Finding] = {}
+    for scope, problem in scoped:
+        own_scope = problem.key if problem.code in ABSENCE_CODES else scope
+        finding = found.setdefault(problem.key, Finding(problem.code, own_scope, []))
+        advised = advise(facts, problem)
+        if advised["needs_action"]:
+            finding.entries.append(
+                {**problem.as_json(), "fix": advised["fix"].replace(" FILE", f" {facts.outline.file}")}
+            )
+    return found
+
+
+def _find_in_reports(facts: Facts) -> Iterator[Problem]:
+    control = facts.control or NO_CONTROL
+    for machine in (machine for machine in facts.instances if machine.disk):
+        state = facts.reports.get(machine.id)
+        report = (state["data_disk"] if state else None) or {}
+        yield from disks.judge_disk(facts.outline, machine, report, control["unattached"].get(machine.id, ""))
+    if facts.outline.has_logs:
+        yield from logs.judge_logs(facts, {name: state["logs"] for name, state in facts.reports_by_name.items()})
+
+
+def _find_in_upkeep(facts: Facts) -> Iterator[Problem]:
+    notes = (*upkeep.late_rotation(facts), *upkeep.missing_backup(facts), *upkeep.scaling(facts))
+    yield from (note for note in notes if note.code in URGENT_NOTES)
+    for stack in facts.stacks:  # without an error, a person has asked for the rollback
+        yield from (
+            stacks.describe_rollback(facts, stack["name"], *pair) for pair in stack["rolled_back"].items() if pair[1]
+        )
+    if isinstance(facts.view, SwarmView) and facts.view.swarm["alerts"]:
+        yield from find_failed_deliveries(facts, facts.view.swarm["alerts"])
+
+
+def _find_in_https(facts: Facts, https: HttpsState) -> Iterator[Problem]:
+    if facts.outline.https and https:
+        survey = HttpsSurvey(facts.outline.https, (), https)
+        yield from survey.problems(facts)
+        yield from (note for note in survey.notes(facts) if note.code in URGENT_NOTES)

@@ -1,0 +1,129 @@
+"""Deliver the messages of a ledger to each URL in their order, retry, and record what fails."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Mapping
+from typing import Callable, NamedTuple
+
+from bootstrap.agent.context import Clock
+from bootstrap.agent.errors import log
+from bootstrap.agent.protocol.alerts import HEARTBEAT, AlertSettings, Delivery, DeliveryFailure
+from bootstrap.agent.store.control import stamp
+
+from . import webhook
+from .formats import TEST, Letter, Request, build_request, choose_format
+from .stored import Edit, Ledger, Message
+
+_MESSAGE_TTL = 86400.0  # seconds for which a delivery is retried
+_FIRST_RETRY, _LAST_RETRY = 5.0, 300.0  # seconds between two attempts
+
+
+class Target(NamedTuple):
+    """A URL with its fingerprint, and its name for people."""
+
+    key: str
+    name: str
+    url: str
+
+
+def list_targets(settings: AlertSettings) -> list[Target]:
+    urls = list(dict.fromkeys(settings["urls"]["to"] if settings["urls"] else ()))
+    return [
+        Target(
+            hashlib.sha256(url.encode()).hexdigest()[:12], f"URL {number} of alerts.to ({choose_format(url)[0]})", url
+        )
+        for number, url in enumerate(urls, 1)
+    ]
+
+
+def find_heartbeat(settings: AlertSettings) -> Target | None:
+    url = settings["urls"]["heartbeat"] if settings["urls"] else None
+    return Target(HEARTBEAT, "the URL of alerts.heartbeat", url) if url else None
+
+
+class Sender:
+    """Each method returns or yields the changes of the ledger, which the caller must store before it continues."""
+
+    def __init__(
+        self,
+        settings: AlertSettings,
+        clock: Clock,
+        call: Callable[[Request, Mapping[str, str]], webhook.Result] = webhook.call,
+    ) -> None:
+        self._settings, self._clock, self._call = settings, clock, call
+        self._targets = list_targets(settings)
+        self._retries: dict[str, tuple[float, float]] = {}  # by target: the last pause, and when it ends
+
+    def deliver(self, ledger: Ledger) -> Iterator[Edit]:
+        """Send the oldest waiting message to each URL, unless that has just failed. Slack accepts one a second."""
+        if self._tidy(ledger) != ledger:
+            yield self._tidy
+        for target in self._targets if self._clock.wall() >= ledger["muted_until"] else ():
+            pause, due = self._retries.get(target.key, (0.0, 0.0))
+            waiting = [message for message in self._tidy(ledger)["outbox"] if target.key not in message["delivered"]]
+            if not waiting or self._clock.now() < due:
+                continue
+            result = self._send(target, waiting[0])
+            pause = max(min(2 * pause, _LAST_RETRY), _FIRST_RETRY) if result.error else 0.0
+            self._retries[target.key] = pause, self._clock.now() + max(pause, result.retry_after)
+            yield self._record(target, result, waiting[0]["at"] if result.final or not result.error else None)
+
+    def beat(self) -> Iterator[Edit]:
+        if target := find_heartbeat(self._settings):
+            yield self._record(target, self._call(Request(target.url, b""), self._settings["proxies"]))
+
+    def test(self) -> Iterator[tuple[Delivery, Edit]]:
+        """Send a message to each URL now, even while alerts are muted, and call the heartbeat."""
+        message: Message = {
+            "at": self._clock.wall(),
+            "problems": [],
+            "omitted": 0,
+            "resolved": [],
+            "events": [TEST],
+            "delivered": [],
+        }
+        results = [(target, self._send(target, message)) for target in self._targets]
+        if heartbeat := find_heartbeat(self._settings):
+            results.append((heartbeat, self._call(Request(heartbeat.url, b""), self._settings["proxies"])))
+        for target, result in results:
+            yield {"name": target.name, "error": result.error or None}, self._record(target, result)
+
+    def _send(self, target: Target, message: Message) -> webhook.Result:
+        outline = self._settings["outline"]
+        letter = Letter(outline["name"], outline["file"], message)
+        result = self._call(build_request(target.url, letter), self._settings["proxies"])
+        log(f"alert '{letter.title}' to {target.name}: {result.error or 'sent'}")
+        return result
+
+    def _record(self, target: Target, result: webhook.Result, done: float | None = None) -> Edit:
+        """`done` is the time of the message that needs no further attempt."""
+        now = stamp(self._clock.wall())
+
+        def edit(ledger: Ledger) -> Ledger:
+            failures = dict(ledger["failures"])
+            earlier = failures.pop(target.key, None)
+            if result.error:
+                failures[target.key] = DeliveryFailure(
+                    name=target.name, since=earlier["since"] if earlier else now, error=result.error
+                )
+            outbox: list[Message] = [
+                {**message, "delivered": [*message["delivered"], target.key]} if message["at"] == done else message
+                for message in ledger["outbox"]
+            ]
+            return self._tidy({**ledger, "outbox": outbox, "failures": failures})
+
+        return edit
+
+    def _tidy(self, ledger: Ledger) -> Ledger:
+        """Remove delivered and old messages, and the failures of former URLs."""
+        keys, oldest = {target.key for target in self._targets}, self._clock.wall() - _MESSAGE_TTL
+        outbox = [
+            message for message in ledger["outbox"] if message["at"] > oldest and keys - set(message["delivered"])
+        ]
+        used = keys | ({HEARTBEAT} if find_heartbeat(self._settings) else set())
+        return {
+            **ledger,
+            "outbox": outbox,
+            "failures": {key: failure for key, failure in ledger["failures"].items() if key in used},
+        }

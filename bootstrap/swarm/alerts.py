@@ -1,0 +1,125 @@
+"""The settings of alerts, which the managers keep in the swarm."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import shlex
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path
+from typing import Any, ClassVar
+from urllib.parse import urlsplit
+
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.alerts import FORMATS, AlertSettings, Summary, Urls
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Alerts, Cluster
+from bootstrap.model.resource import Resource
+from bootstrap.model.secret import Secret
+from bootstrap.remote.agent import Agent
+from bootstrap.swarm.view import Silence, View
+
+_URL = r"https?://[!-~]{1,2000}"
+
+
+@dataclass(frozen=True)
+class SwarmAlerts(Resource):
+    """The fields are those of Summary. `settings` is their JSON, which has the URLs."""
+
+    kind: ClassVar[str] = "alerts"
+    digests: ClassVar[frozenset[str]] = frozenset({"sources", "urls", "cluster"})
+
+    sources: str
+    urls: str
+    after_s: int
+    cluster: str
+    agent: Agent = field(compare=False, repr=False, kw_only=True)
+    settings: Secret | None = field(default=None, compare=False, repr=False, kw_only=True)
+
+    def create(self) -> None:
+        assert self.settings is not None  # noqa: S101 - only existing resources have none
+        self.agent.call(verbs.CONFIGURE_ALERTS, document=json.loads(self.settings.reveal()))
+
+    def delete(self) -> None:
+        self.agent.call(verbs.REMOVE_ALERTS)
+
+
+@dataclass(frozen=True)
+class PlannedAlerts:
+    """Both sides of a plan, and the error of a new URL that cannot be read."""
+
+    desired: tuple[SwarmAlerts, ...] = ()
+    existing: tuple[SwarmAlerts, ...] = ()
+    refusals: tuple[BootstrapError, ...] = ()
+
+
+def plan_alerts(cluster: Cluster, view: View | Silence, say: Callable[[str], None], *, is_new: bool) -> PlannedAlerts:
+    """The URLs of a new cluster are read too, so that `up` fails before it creates anything."""
+    report = view.swarm["alerts"] if isinstance(view, View) else None
+    existing = (
+        (SwarmAlerts(cluster.name, **report["summary"], agent=view.current_agent),)
+        if report and isinstance(view, View)
+        else ()
+    )
+    if cluster.alerts is None or (isinstance(view, Silence) and not is_new):
+        return PlannedAlerts(existing=existing)
+    urls = None
+    try:
+        urls = read_urls(cluster, cluster.alerts)
+    except BootstrapError as error:
+        if not report or report["summary"]["sources"] != _digest_sources(cluster.alerts):
+            return PlannedAlerts(existing, existing, refusals=(error,))
+        say(f"the URLs of the alerts are not compared: {error.what}")
+    if isinstance(view, Silence):
+        return PlannedAlerts()
+    settings = build_settings(cluster, cluster.alerts, urls, report["summary"]["urls"] if report else "")
+    desired = SwarmAlerts(
+        cluster.name, **settings["summary"], agent=view.current_agent, settings=Secret(json.dumps(settings))
+    )
+    return PlannedAlerts((desired,), existing)
+
+
+def build_settings(cluster: Cluster, alerts: Alerts, urls: Urls | None, kept: str) -> AlertSettings:
+    """Without `urls`, those with the digest `kept` stay. The inventory's folder differs between users, so it is left out."""
+    proxy = cluster.managers.docker.proxy
+    named = {"http": proxy.http, "https": proxy.https, "no_proxy": ",".join(proxy.no_proxy)}
+    proxies = {key: value for key, value in named.items() if value}
+    outline = asdict(replace(cluster.outline, file=shlex.quote(cluster.path.name) if cluster.path else "FILE"))
+    summary: Summary = {
+        "sources": _digest_sources(alerts), "urls": _digest(urls) if urls else kept, "after_s": alerts.after,
+        "cluster": _digest([{**outline, "file": ""}, proxies]),
+    }  # fmt: skip
+    return {"summary": summary, "urls": urls, "after": alerts.after, "proxies": proxies, "outline": outline}
+
+
+def read_urls(cluster: Cluster, alerts: Alerts) -> Urls:
+    """Raises BootstrapError E053 if one cannot be read, or is no URL."""
+    prefix = f"(({'|'.join(FORMATS)})\\+)?"
+    to = [_read_url(cluster, source, "alerts.to", prefix + _URL) for source in alerts.to]
+    return {
+        "to": to,
+        "heartbeat": _read_url(cluster, alerts.heartbeat, "alerts.heartbeat", _URL) if alerts.heartbeat else None,
+    }
+
+
+def _read_url(cluster: Cluster, source: Mapping[str, Any], where: str, pattern: str) -> str:
+    from bootstrap.providers.secret_source import read_secret  # noqa: PLC0415 - it loads the inventory's schema
+
+    folder = cluster.path.parent if cluster.path else Path()
+    url = read_secret(source, folder, where=where, settings=cluster.settings).reveal().strip()
+    with suppress(ValueError):
+        if re.fullmatch(pattern, url) and urlsplit(url).hostname and urlsplit(url).port != 0:
+            return url
+    fix = "store the whole URL, such as https://hooks.slack.com/services/..., then run the same command again"
+    raise BootstrapError(f"the value of its {next(iter(source))} is not a URL", where=where, fix=fix, code="E053")
+
+
+def _digest_sources(alerts: Alerts) -> str:
+    return _digest([alerts.to, alerts.heartbeat])
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:12]
