@@ -21,10 +21,10 @@ from .health.swarm import unresponsive
 from .https.report import describe_https
 from .protocol.alerts import AlertSettings
 from .protocol.answers import HttpsState
-from .protocol.control import FORMED, RECOVERING, Control
+from .protocol.control import FORMED, NO_CONTROL, RECOVERING
 from .protocol.https import STACK
 from .protocol.outline import parse_outline
-from .protocol.report import Report, parse_report
+from .protocol.report import parse_report
 from .swarm import nodes
 
 HEARTBEAT_INTERVAL = 60.0  # seconds
@@ -50,10 +50,6 @@ class Rounds:
         """The seconds that this round stands for."""
         elapsed, self._done = self._now() - self._done, self._now()
         return elapsed if elapsed <= _MAX_GAP else 0.0
-
-    @property
-    def works(self) -> bool:
-        return self._now() - self._done <= _MAX_GAP
 
 
 class AlertWatch:
@@ -86,7 +82,7 @@ class LeaderWatch:
         self._tracker, self._sender = Tracker(settings["after"]), Sender(settings, context.clock)
         self._rounds, self._workload = Rounds(context, settings["after"]), workload.Workload()
         self._beat_due = 0.0
-        self._control: Control | None = None
+        self._worked = float("-inf")  # when a round last succeeded
         self._unrecorded: list[stored.Edit] = []
 
     def tick(self, present: stored.Stored) -> None:
@@ -98,7 +94,7 @@ class LeaderWatch:
             return
         self.record()
         self._unrecorded += self._sender.deliver(stored.read_existing(engine).ledger)
-        if self._rounds.works and clock.now() >= self._beat_due:
+        if clock.now() - self._worked <= _MAX_GAP and clock.now() >= self._beat_due:
             self._beat_due = max(self._beat_due, clock.now() - _MIN_ROUND_INTERVAL) + HEARTBEAT_INTERVAL
             self._unrecorded += self._sender.beat()
         self.record()
@@ -109,28 +105,22 @@ class LeaderWatch:
             del self._unrecorded[0]
 
     def _run_round(self) -> None:
-        context, report = self._context, status.report(self._context, self._context.agent)
+        context, report = self._context, parse_report(status.report(self._context, self._context.agent))
         if report["swarm"] is None or not report["leader"]:
             raise Unavailable("this manager has lost the lead")
-        control = self._find_control(report)
-        if control["phase"] != FORMED:
+        if report["control"] and report["control"]["phase"] != FORMED:
             return
-        facts = self._surveyor.survey(control, SwarmView(parse_report(report)))
+        facts = self._surveyor.survey(report["control"] or {**NO_CONTROL, "phase": FORMED}, SwarmView(report))
         found = findings.find_all(facts, self._workload.read(context)["services"], self._ask_https(facts))
+        if not report["control"]:
+            failure = next((failure for failure in report["problems"] if failure["code"] == "unavailable"), None)
+            found = findings.without_control(facts, found, failure)
         present, now = stored.read_existing(context.engine), context.clock.wall()
         lost, events = follow_machines(facts, present.ledger, now)
-        ledger = self._tracker.advance(
-            {**present.ledger, "lost": lost}, self._deliverable(found, present.ledger), now, self._rounds.end(), events
-        )
+        found = self._deliverable(found, present.ledger)
+        ledger = self._tracker.advance({**present.ledger, "lost": lost}, found, now, self._rounds.end(), events)
         stored.write(context.engine, present, ledger)
-
-    def _find_control(self, report: Report) -> Control:
-        """Alerts continue with the last one while the store does not answer."""
-        if report["control"] or not report["problems"]:
-            self._control = report["control"]
-        if self._control is None:
-            raise Unavailable("the control object cannot be read")
-        return self._control
+        self._worked = context.clock.now()
 
     def _ask_https(self, facts: Facts) -> HttpsState:
         if not any(stack["name"] == STACK for stack in facts.stacks):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from bootstrap.agent.health import (
@@ -14,6 +15,7 @@ from bootstrap.agent.health import (
     faults,
     logs,
     node_subject,
+    service_subject,
     stacks,
     upkeep,
 )
@@ -22,25 +24,29 @@ from bootstrap.agent.health.alerts import find_failed_deliveries
 from bootstrap.agent.health.https import HttpsSurvey
 from bootstrap.agent.health.observed import SwarmView
 from bootstrap.agent.health.status import find_problems
+from bootstrap.agent.health.swarm import missing_control
 from bootstrap.agent.protocol.answers import HttpsState, ServiceSummary
 from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.agent.protocol.report import Failure
 from bootstrap.agent.protocol.status import ProblemEntry
 
 HTTPS = "https/"  # the scope of what the certificate service reports; no hostname has a slash
+_STORE = "store/"
 # The notes that need a person. They are no problems, so that they keep neither `up` nor `roll` waiting.
 URGENT_NOTES = frozenset({
     "backup_late", "certificate_expiring", "certificate_failed", "logs_dropped", "logs_stopped", "logs_uncollected",
     "logs_waiting", "rotation_late", "scaling_failed", "tasks_wait",
 })  # fmt: skip
-_OUTAGE_CODES = frozenset({*ABSENCE_CODES, *faults.SETUP_CODES, "disk_full", "disk_unusable", "disk_waiting"})
+# Problems that a lost node can cause without a rule that says so.
 _CONSEQUENCE_CODES = frozenset({
-    "entry_down", "https_starting", "logs_stopped", "logs_waiting", "pool_short", "service_failing", "site_down",
-    "stack_failing", "stack_starting", "target_unhealthy", "tasks_wait", "unseen", "zone_unknown", "zones",
+    "https_starting", "logs_stopped", "logs_waiting", "pool_short", "service_failing", "stack_failing", "stack_starting",
+    "tasks_wait", "unseen", "zone_unknown", "zones",
 })  # fmt: skip
+_GRAVE_CODES = frozenset({"certificate_expired", "site_down"})  # visitors notice them
 
 
 class Finding(NamedTuple):
-    """The problems of one subject. `entries` are those that need a person, the cause first.
+    """The problems of one subject. `entries` are those that need a person. `cause` is the subject that explains them.
 
     `scope` is the source that must answer before the problem counts as ended: the hostname of a node that reports, the
     subject of a node whose state the leader must know, HTTPS, or "".
@@ -49,14 +55,14 @@ class Finding(NamedTuple):
     code: str
     scope: str
     entries: list[ProblemEntry]
+    cause: str = ""
 
     @property
-    def is_outage(self) -> bool:
-        return self.code in _OUTAGE_CODES
+    def is_absence(self) -> bool:
+        return self.code in ABSENCE_CODES
 
     @property
-    def is_consequence(self) -> bool:
-        """Whether an outage can have caused it."""
+    def may_follow_absence(self) -> bool:
         return self.code in _CONSEQUENCE_CODES
 
 
@@ -84,16 +90,33 @@ def find_all(facts: Facts, services: Sequence[ServiceSummary], https: HttpsState
 
 
 def group(facts: Facts, scoped: Iterable[tuple[str, Problem]]) -> dict[str, Finding]:
+    """A grave problem has a second subject, so that it is sent although a milder one of the first subject is open."""
+    waiting = (late for stack in facts.stacks for late in stack["waiting"])
+    stopped = {service_subject(late["name"]) for late in waiting if not late["running"]}
     found: dict[str, Finding] = {}
-    for scope, problem in scoped:
-        own_scope = problem.key if problem.code in ABSENCE_CODES else scope
-        finding = found.setdefault(problem.key, Finding(problem.code, own_scope, []))
+    for source, problem in scoped:
+        scope, subjects = problem.key if problem.code in ABSENCE_CODES else source, {problem.key: problem.cause}
+        if problem.code in _GRAVE_CODES or problem.key in stopped:
+            subjects[f"{problem.key} (grave)"] = problem.key
         advised = advise(facts, problem)
-        if advised["needs_action"]:
-            finding.entries.append(
-                {**problem.as_json(), "fix": advised["fix"].replace(" FILE", f" {facts.outline.file}")}
-            )
+        for subject, cause in subjects.items():
+            finding = found.setdefault(subject, Finding(problem.code, scope, [], cause))
+            if advised["needs_action"]:
+                fix = advised["fix"].replace(" FILE", f" {facts.outline.file}")
+                finding.entries.append({**problem.as_json(), "fix": fix})
     return found
+
+
+def without_control(facts: Facts, found: Findings, failure: Failure | None) -> Findings:
+    """The findings of a leader that cannot read the control object, or finds none. Some problems are only known from it."""
+    problems = (
+        [Problem("store_unavailable", None, f"the cluster's store does not answer: {failure['what']}", failure["fix"])]
+        if failure
+        else missing_control(facts)
+    )
+    return Findings(
+        {**found.by_subject, **group(facts, ((_STORE, problem) for problem in problems))}, found.unseen | {""}
+    )
 
 
 def _find_in_reports(facts: Facts) -> Iterator[Problem]:
@@ -101,7 +124,8 @@ def _find_in_reports(facts: Facts) -> Iterator[Problem]:
     for machine in (machine for machine in facts.instances if machine.disk):
         state = facts.reports.get(machine.id)
         report = (state["data_disk"] if state else None) or {}
-        yield from disks.judge_disk(facts.outline, machine, report, control["unattached"].get(machine.id, ""))
+        problems = disks.judge_disk(facts.outline, machine, report, control["unattached"].get(machine.id, ""))
+        yield from (replace(problem, subject=f"{problem.code} of {machine.disk}") for problem in problems)
     if facts.outline.has_logs:
         yield from logs.judge_logs(facts, {name: state["logs"] for name, state in facts.reports_by_name.items()})
 

@@ -15,7 +15,7 @@ MAX_OUTBOX = 20  # messages that wait for their delivery
 _MAX_CLEAR_DELAY = 120.0  # seconds for which a problem must be absent before it has ended
 _FLAP_FACTOR = 30  # this many times as long, for a problem that has returned within that time
 _SAME_TIME = 60.0  # seconds within which nodes fail for one cause
-_CONSEQUENCE_TIME = 600.0  # seconds after an outage in which its consequences appear
+_CONSEQUENCE_TIME = 600.0  # seconds after a problem in which its consequences appear
 
 
 @dataclass
@@ -43,15 +43,16 @@ class Tracker:
         self._measure(ledger, findings, now, elapsed)
         if now < ledger["muted_until"]:
             return ledger
-        resolved = self._close(ledger, now)
+        resolved = self._close(ledger, findings, now)
         self._hold(ledger, findings)
-        entries = [entry for finding in self._open(ledger, findings) for entry in finding.entries]
+        announced = (entry for finding in self._open(ledger, findings, now) for entry in finding.entries)
+        entries = list({(entry["node"], entry["message"]): entry for entry in announced}.values())
         if entries or resolved or events:
             message: Message = {
                 "at": now, "problems": entries[:MAX_ENTRIES], "omitted": len(entries[MAX_ENTRIES:]),
-                "resolved": resolved[:MAX_ENTRIES], "events": list(events), "delivered": [],
+                "resolved": resolved[: MAX_ENTRIES + 1], "events": list(events), "delivered": [], "accepted": False,
             }  # fmt: skip
-            ledger["outbox"] = [*ledger["outbox"], message][-MAX_OUTBOX:]
+            ledger["outbox"] = _limit([*ledger["outbox"], message], list_open(ledger))
         return ledger
 
     def _measure(self, ledger: Ledger, findings: Findings, now: float, elapsed: float) -> None:
@@ -70,7 +71,7 @@ class Tracker:
         for subject in {*findings.by_subject, *tracked} - self._sightings.keys():
             self._sightings[subject] = _Sighting(now)
 
-    def _close(self, ledger: Ledger, now: float) -> list[str]:
+    def _close(self, ledger: Ledger, findings: Findings, now: float) -> list[str]:
         """Remove the subjects that have ended, and the incidents without any. Returns the lines of those incidents."""
         memory = _FLAP_FACTOR * self._clear_delay
         ledger["ended"] = {subject: at for subject, at in ledger["ended"].items() if now - at < memory}
@@ -82,42 +83,68 @@ class Tracker:
                 if self._sightings[subject].absent >= incident["clear_after"]:
                     del incident["subjects"][subject]
                     ledger["ended"][subject] = now
-        lines = [line for incident in ledger["incidents"] if not incident["subjects"] for line in incident["lines"]]
+        closed = (incident for incident in ledger["incidents"] if not incident["subjects"])
+        lines = [line for incident in closed for line in _describe_end(incident, findings)]
         ledger["incidents"] = [incident for incident in ledger["incidents"] if incident["subjects"]]
         return lines
 
     def _hold(self, ledger: Ledger, findings: Findings) -> None:
-        """Add later problems to the outage that explains them. If they outlast it, they are announced then."""
+        """Add later problems to the incident that explains them. If they outlast it, they are announced then."""
+        present = [
+            incident
+            for incident in ledger["incidents"]
+            if any(not self._sightings[key].absent for key in incident["subjects"])
+        ]
         for subject in sorted(findings.by_subject.keys() - _list_known(ledger)):
             finding, since = findings.by_subject[subject], self._sightings[subject].since
-            latest = _CONSEQUENCE_TIME if finding.is_consequence else min(_SAME_TIME, 3 * self._after)
-            outages = (incident for incident in ledger["incidents"] if self._is_present_outage(incident))
-            cause = next((incident for incident in outages if -_SAME_TIME <= since - incident["since"] <= latest), None)
-            if cause and (finding.is_consequence or finding.is_outage):
+            if cause := next((incident for incident in present if self._explains(incident, finding, since)), None):
                 cause["held"].append(subject)
 
-    def _is_present_outage(self, incident: Incident) -> bool:
-        return incident["outage"] and any(not self._sightings[subject].absent for subject in incident["subjects"])
+    def _explains(self, incident: Incident, finding: Finding, since: float) -> bool:
+        delay = since - incident["since"]
+        if finding.cause in incident["subjects"] or finding.cause in incident["held"]:
+            return delay <= _CONSEQUENCE_TIME
+        if finding.is_absence:
+            return incident["absence"] and abs(delay) <= min(_SAME_TIME, 3 * self._after)
+        return incident["absence"] and finding.may_follow_absence and -_SAME_TIME <= delay <= _CONSEQUENCE_TIME
 
-    def _open(self, ledger: Ledger, findings: Findings) -> list[Finding]:
-        """If a new problem has lasted long enough, open an incident with all new ones, and return these."""
+    def _open(self, ledger: Ledger, findings: Findings, now: float) -> list[Finding]:
+        """If a new problem has lasted long enough, open an incident with all that two rounds have seen, and return these."""
         known = _list_known(ledger)
-        new = {
+        urgent = {
             subject: found for subject, found in findings.by_subject.items() if found.entries and subject not in known
         }
+        new = {subject: found for subject, found in urgent.items() if self._sightings[subject].urgent}
         if not any(self._sightings[subject].urgent >= self._after for subject in new):
             return []
-        lines = [describe_entry(finding.entries[0]) for finding in new.values()]
-        flaps = new.keys() <= ledger["ended"].keys()
+        by_line = {describe_entry(finding.entries[0]): subject for subject, finding in reversed(new.items())}
+        lines = [(subject, line) for line, subject in reversed(by_line.items())]
         ledger["incidents"].append({
-            "since": min(self._sightings[subject].since for subject in new),
-            "subjects": {subject: finding.scope for subject, finding in new.items()},
-            "held": [],
-            "outage": any(finding.is_outage for finding in new.values()),
-            "lines": lines if len(lines) <= MAX_ENTRIES else [*lines[: MAX_ENTRIES - 1], f"{len(lines) - MAX_ENTRIES + 1} more problems"],
-            "clear_after": self._clear_delay * (_FLAP_FACTOR if flaps else 1),
+            "since": min(self._sightings[subject].since for subject in new), "sent": now,
+            "subjects": {subject: finding.scope for subject, finding in new.items()}, "held": [],
+            "absence": any(finding.is_absence for finding in new.values()),
+            "lines": dict(lines[:MAX_ENTRIES]), "omitted": len(lines[MAX_ENTRIES:]),
+            "clear_after": self._clear_delay * (_FLAP_FACTOR if new.keys() <= ledger["ended"].keys() else 1),
         })  # fmt: skip
         return list(new.values())
+
+
+def _describe_end(incident: Incident, findings: Findings) -> list[str]:
+    """A problem can have returned while another one kept the incident open."""
+    lines = [line for subject, line in sorted(incident["lines"].items()) if subject not in findings.by_subject]
+    return [*lines, *([f"{incident['omitted']} more problems"] if incident["omitted"] else [])]
+
+
+def list_open(ledger: Ledger) -> set[float]:
+    """The times of the messages whose problems have not ended."""
+    return {incident["sent"] for incident in ledger["incidents"]}
+
+
+def _limit(outbox: list[Message], still_open: set[float]) -> list[Message]:
+    """Drop the oldest message if there are too many, if possible one that is no longer true."""
+    if len(outbox) > MAX_OUTBOX:
+        outbox.remove(next((message for message in outbox[:-1] if message["at"] not in still_open), outbox[0]))
+    return outbox
 
 
 def _list_known(ledger: Ledger) -> set[str]:

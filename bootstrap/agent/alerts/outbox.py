@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Mapping
-from typing import Callable, NamedTuple
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from bootstrap.agent.context import Clock
 from bootstrap.agent.errors import log
@@ -13,6 +13,7 @@ from bootstrap.agent.store.control import stamp
 
 from . import webhook
 from .formats import TEST, Letter, Request, build_request, choose_format
+from .incidents import list_open
 from .stored import Edit, Ledger, Message
 
 _MESSAGE_TTL = 86400.0  # seconds for which a delivery is retried
@@ -45,13 +46,8 @@ def find_heartbeat(settings: AlertSettings) -> Target | None:
 class Sender:
     """Each method returns or yields the changes of the ledger, which the caller must store before it continues."""
 
-    def __init__(
-        self,
-        settings: AlertSettings,
-        clock: Clock,
-        call: Callable[[Request, Mapping[str, str]], webhook.Result] = webhook.call,
-    ) -> None:
-        self._settings, self._clock, self._call = settings, clock, call
+    def __init__(self, settings: AlertSettings, clock: Clock) -> None:
+        self._settings, self._clock = settings, clock
         self._targets = list_targets(settings)
         self._retries: dict[str, tuple[float, float]] = {}  # by target: the last pause, and when it ends
 
@@ -71,7 +67,7 @@ class Sender:
 
     def beat(self) -> Iterator[Edit]:
         if target := find_heartbeat(self._settings):
-            yield self._record(target, self._call(Request(target.url, b""), self._settings["proxies"]))
+            yield self._record(target, webhook.call(Request(target.url, b""), self._settings["proxies"]))
 
     def test(self) -> Iterator[tuple[Delivery, Edit]]:
         """Send a message to each URL now, even while alerts are muted, and call the heartbeat."""
@@ -82,17 +78,18 @@ class Sender:
             "resolved": [],
             "events": [TEST],
             "delivered": [],
+            "accepted": False,
         }
         results = [(target, self._send(target, message)) for target in self._targets]
         if heartbeat := find_heartbeat(self._settings):
-            results.append((heartbeat, self._call(Request(heartbeat.url, b""), self._settings["proxies"])))
+            results.append((heartbeat, webhook.call(Request(heartbeat.url, b""), self._settings["proxies"])))
         for target, result in results:
             yield {"name": target.name, "error": result.error or None}, self._record(target, result)
 
     def _send(self, target: Target, message: Message) -> webhook.Result:
         outline = self._settings["outline"]
         letter = Letter(outline["name"], outline["file"], message)
-        result = self._call(build_request(target.url, letter), self._settings["proxies"])
+        result = webhook.call(build_request(target.url, letter), self._settings["proxies"])
         log(f"alert '{letter.title}' to {target.name}: {result.error or 'sent'}")
         return result
 
@@ -108,7 +105,13 @@ class Sender:
                     name=target.name, since=earlier["since"] if earlier else now, error=result.error
                 )
             outbox: list[Message] = [
-                {**message, "delivered": [*message["delivered"], target.key]} if message["at"] == done else message
+                {
+                    **message,
+                    "delivered": [*message["delivered"], target.key],
+                    "accepted": message["accepted"] or not result.error,
+                }
+                if message["at"] == done
+                else message
                 for message in ledger["outbox"]
             ]
             return self._tidy({**ledger, "outbox": outbox, "failures": failures})
@@ -116,14 +119,17 @@ class Sender:
         return edit
 
     def _tidy(self, ledger: Ledger) -> Ledger:
-        """Remove delivered and old messages, and the failures of former URLs."""
+        """Remove delivered and old messages, and the failures of former URLs.
+
+        The message of a lasting problem stays until a URL has accepted it, which can be one that is added later.
+        """
         keys, oldest = {target.key for target in self._targets}, self._clock.wall() - _MESSAGE_TTL
-        outbox = [
-            message for message in ledger["outbox"] if message["at"] > oldest and keys - set(message["delivered"])
-        ]
+        still_open = list_open(ledger)
+
+        def stays(message: Message) -> bool:
+            is_due = message["at"] > oldest and bool(keys - set(message["delivered"]))
+            return is_due or (message["at"] in still_open and not message["accepted"])
+
         used = keys | ({HEARTBEAT} if find_heartbeat(self._settings) else set())
-        return {
-            **ledger,
-            "outbox": outbox,
-            "failures": {key: failure for key, failure in ledger["failures"].items() if key in used},
-        }
+        failures = {key: failure for key, failure in ledger["failures"].items() if key in used}
+        return {**ledger, "outbox": list(filter(stays, ledger["outbox"])), "failures": failures}

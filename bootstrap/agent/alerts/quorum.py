@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import socket
+
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Unavailable
+from bootstrap.agent.guard import majority
 from bootstrap.agent.protocol.control import Control
 from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.reports.inbox import INBOX
 
+_SWARM_PORT = 2377
+_CONNECT_TIMEOUT = 2.0  # seconds
 _BEAT_TTL = 90.0  # seconds; without a quorum, a manager's main loop is slow
 
 
@@ -19,17 +24,19 @@ class Survivors:
         self._changed: dict[str, tuple[Beat, float]] = {}  # by instance: the last report, and when it was new
 
     def speaks(self, control: Control, instance: str, *, engine_answers: bool) -> bool:
-        """True if no other manager is known to have a leader, and none with a lower node ID is known to be alive."""
-        beats = self._read_recent()
+        """True if no other manager is known to have a leader, and none with a lower node ID is known to send the message."""
         own = next((manager["node_id"] for manager in control["managers"] if manager["instance"] == instance), None)
         others = [manager for manager in control["managers"] if manager["instance"] != instance]
-        if own is None or (others and beats is None and not engine_answers):  # it is no member, or knows nothing
+        beats = self._read_recent()
+        if own is None or any(beat.get("led") for key, beat in (beats or {}).items() if key != instance):
             return False
-        recent = beats or {}
-        if any(beat.get("led") for key, beat in recent.items() if key != instance):
-            return False
-        alive = (other["node_id"] for other in others if other["instance"] in recent or INBOX.get(other["node_id"]))
-        return all(own < node_id for node_id in alive)
+        alive = [other for other in others if other["instance"] in (beats or ()) or INBOX.get(other["node_id"])]
+        if beats is None:
+            listening = [other for other in others if _listens(other["address"])]
+            if len(listening) + engine_answers >= majority(len(others) + 1):
+                # Only a manager whose engine runs knows that there is no leader.
+                return engine_answers and all(own < other["node_id"] for other in alive if other in listening)
+        return all(own < other["node_id"] for other in alive)
 
     def _read_recent(self) -> dict[str, Beat] | None:
         try:
@@ -44,3 +51,12 @@ class Survivors:
             if earlier is None or earlier[0] != beat:
                 self._changed[key] = beat, now if earlier else float("-inf")
         return {key: beat for key, beat in beats.items() if now - self._changed[key][1] < _BEAT_TTL}
+
+
+def _listens(address: str) -> bool:
+    """Whether the engine of a manager accepts connections. One that is locked does not."""
+    try:
+        socket.create_connection((address, _SWARM_PORT), _CONNECT_TIMEOUT).close()
+    except OSError:
+        return False
+    return True

@@ -35,8 +35,10 @@ class Incident(TypedDict):
     since: float  # the Unix time at which the first one was seen
     subjects: dict[str, str]  # those that have not ended, each with its scope: see findings.py
     held: list[str]  # later subjects that probably have the same cause
-    outage: bool  # a node has failed, which can cause other problems
-    lines: list[str]  # for the all-clear
+    absence: bool  # a node is out of service, which can cause other problems
+    lines: dict[str, str]  # for the all-clear, by subject; only for the first ones
+    omitted: int  # the number of the others
+    sent: float  # the time of its message
     clear_after: float  # seconds for which a problem must be absent
 
 
@@ -49,6 +51,7 @@ class Message(TypedDict):
     resolved: list[str]
     events: list[str]
     delivered: list[str]  # the fingerprints of the URLs that need no further attempt
+    accepted: bool  # by one of them
 
 
 class LostMachine(TypedDict):

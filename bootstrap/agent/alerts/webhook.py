@@ -87,4 +87,4 @@ def _trust() -> ssl.SSLContext:
 def _describe(error: object) -> str:
     if isinstance(error, ssl.SSLError):
         return f"TLS has failed ({error.reason})"
-    return getattr(error, "strerror", None) or type(error).__name__
+    return getattr(error, "strerror", None) or "the server or the proxy has refused or ended the connection"

@@ -116,10 +116,11 @@ class Problem:
     fix: str
     passing: Passing | None = None
     subject: str = field(default="", compare=False)  # see `key`
+    cause: str = field(default="", compare=False)  # the key of the problem that explains this one
 
     @property
     def key(self) -> str:
-        """What the problem is about. It stays the same while its code and message change, and is that of its cause."""
+        """What the problem is about. It stays the same while its code and message change."""
         if self.subject:
             return self.subject
         return node_subject(self.node) if self.node and self.code in ABSENCE_CODES else f"{self.code} {self.node or ''}"

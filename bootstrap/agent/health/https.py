@@ -224,12 +224,12 @@ class HttpsSurvey:
 
     def _silent(self, facts: Facts, service: str, problem: Problem) -> Problem:
         """For a service that does not answer. That is normal just after its tasks, the proxies or their nodes have started."""
+        problem = problem if problem.node else replace(problem, subject=service_subject(service))
         if cause := self._find_cause(facts, service, problem.node):
             return _caused_by(cause, problem)
         used = [*self._nodes(facts, service, problem.node), *self._nodes(facts, PROXY, problem.node)]
         tasks = grace(SETTLE_TIME, self._age(facts, service), self._age(facts, PROXY))
-        subject = "" if problem.node else service_subject(service)
-        return replace(problem, passing=longest(tasks, *map(facts.settling, used)), subject=subject)
+        return replace(problem, passing=longest(tasks, *map(facts.settling, used)))
 
     def _find_cause(self, facts: Facts, service: str, hostname: str | None) -> Problem | None:
         """The problem of a node or of the service that explains why the service does not work."""
@@ -293,7 +293,7 @@ class HttpsSurvey:
 
 
 def _caused_by(cause: Problem, problem: Problem) -> Problem:
-    return replace(problem, fix=cause.fix, passing=cause.passing, subject=cause.key)
+    return replace(problem, fix=cause.fix, passing=cause.passing, cause=cause.key)
 
 
 def proxies_changing(facts: Facts) -> Passing:

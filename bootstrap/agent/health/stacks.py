@@ -27,7 +27,7 @@ def describe_rollback(facts: Facts, stack: str, service: str, error: str) -> Pro
     if not error:
         message = f"service {service} was rolled back by hand, so it does not run the version in the inventory"
     return Problem(
-        "stack_rolled_back", None, message, f"{fix}; {_list_tasks(facts, service)}", subject=service_subject(service)
+        "stack_rolled_back", None, message, f"{fix}; {_list_tasks(facts, service)}", subject=f"rollback {service}"
     )
 
 
@@ -48,8 +48,7 @@ def starting(facts: Facts, service: LateService, advice: str = "") -> Passing:
 
 
 def judge_late(facts: Facts, service: LateService) -> Problem:
-    problem = _explain_late(facts, service)
-    return replace(problem, subject=problem.subject or service_subject(service["name"]))
+    return replace(_explain_late(facts, service), subject=service_subject(service["name"]))
 
 
 def _explain_late(facts: Facts, service: LateService) -> Problem:
@@ -61,7 +60,7 @@ def _explain_late(facts: Facts, service: LateService) -> Problem:
     if (unplaced := service["unplaced"]) and not service["paused"]:
         if cause := placement.find_awaited(facts, name, unplaced):
             message = f"{message}: it waits for {cause.message}"
-            return replace(cause, code="stack_starting", node=None, message=message, subject=cause.key)
+            return replace(cause, code="stack_starting", node=None, message=message, cause=cause.key)
         fix = f"`{facts.command('status', '--services')}` shows what the nodes lack; {placement.CHANGE_SERVICE}"
         passing = placement.room_coming(facts, name, unplaced)
         return Problem(

@@ -111,6 +111,10 @@ def await_success(context: Context, service: str, constraints: Sequence[str], se
         waiting, waited = sorted(names[node] for node in names.keys() - complete), context.clock.now() - begin
         if names and not waiting:
             return
+        if stopped := {task["NodeID"] for task in tasks} - {
+            task["NodeID"] for task in tasks if state_of(task) != "shutdown"
+        }:
+            raise _refuse(names[min(stopped)], "swarm has stopped the trial", "check that the node stays ready")
         if not names and waited >= _NODE_TIMEOUT:
             fix = "the proxies are unchanged; add or activate a node of `https.pool`, then run the same command again"
             raise AgentError("the entry pool has no active node", where="https", fix=fix, code="stack_failed")

@@ -80,7 +80,7 @@ def test_a_node_whose_tasks_are_being_moved_is_refused(swarm):
 
 @pytest.mark.parametrize(
     ("tasks", "node"),
-    [(["pending"], {"state": "unknown"}), (["shutdown"], {}), ([], {}), ([], {"availability": "pause"})],
+    [(["pending"], {"state": "unknown"}), ([], {}), ([], {"availability": "pause"})],
 )
 def test_each_entry_node_must_complete_its_task(swarm, tasks, node):
     swarm.add("e1", "complete")
@@ -88,6 +88,14 @@ def test_each_entry_node_must_complete_its_task(swarm, tasks, node):
 
     with pytest.raises(AgentError, match="on e2: it has not ended"):
         swarm.wait(serving=["e1", "e2"])
+
+
+def test_a_task_that_swarm_has_stopped_is_no_success(swarm):
+    swarm.add("e1", "shutdown", "complete")
+    swarm.add("e2", "shutdown")
+
+    with pytest.raises(AgentError, match="on e2: swarm has stopped"):
+        swarm.wait()
 
 
 def test_nodes_that_get_no_proxy_are_not_awaited(swarm):
