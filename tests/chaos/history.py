@@ -20,6 +20,7 @@ from bootstrap.agent.this_node import ca_digests
 from bootstrap.lab import paths, records, state
 from bootstrap.lab.records import HostRecord
 
+SAMPLES_PER_READ = 10  # of the versions of the control object
 PERIOD = 1.0  # seconds between two samples
 PATIENCE = 1.5  # seconds for an engine's answer
 ROOT_CA = "var/lib/docker/swarm/certificates/swarm-root-ca.crt"
@@ -159,14 +160,22 @@ class Recorder:
     def read_store(self) -> None:
         """Read all versions of the control object and all events."""
         store = paths.cluster_dir(self._cluster) / "store"
-        self.history.generations = generations(store / "control")
+        self._read_generations()
         self.history.events = [json.loads(path.read_text()) for path in sorted((store / "audit").glob("[!.]*.json"))]
+
+    def _read_generations(self) -> None:
+        """Add the new versions. The store keeps only the newest ones."""
+        known = self.history.generations
+        present = generations(paths.cluster_dir(self._cluster) / "store" / "control")
+        self.history.generations = [one for one in known if present and one.number < present[0].number] + present
 
     def _watch(self) -> None:
         with ThreadPoolExecutor(8) as pool:
             while not self._stop.is_set():
                 began = time.monotonic()
                 self.history.samples.append(self._sample(pool))
+                if len(self.history.samples) % SAMPLES_PER_READ == 0:
+                    self._read_generations()
                 self._stop.wait(max(0.0, PERIOD - (time.monotonic() - began)))
 
     def _sample(self, pool: ThreadPoolExecutor) -> Sample:
@@ -234,8 +243,9 @@ def generations(folder: Path) -> list[Generation]:
     """Return all versions of the control object in a directory, oldest first."""
     found = []
     for path in folder.glob("control.*.json"):
-        control: dict[str, Any] = json.loads(path.read_text())
-        found.append(Generation(int(path.name.split(".")[1]), path.stat().st_mtime, control))
+        with contextlib.suppress(FileNotFoundError):  # the store has just deleted an old one
+            control: dict[str, Any] = json.loads(path.read_text())
+            found.append(Generation(int(path.name.split(".")[1]), path.stat().st_mtime, control))
     return sorted(found, key=lambda one: one.number)
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from bootstrap.agent.files import parse_object
 from bootstrap.agent.protocol.control import Control, parse_control, stored_form
-from bootstrap.agent.protocol.names import BACKUP_SUFFIX
+from bootstrap.agent.protocol.names import BACKUP_SUFFIX, JOIN_TOKEN
 from bootstrap.agent.protocol.report import Beat, Generation
 
 from . import NO_GENERATION, Event, StaleWrite, Store, StoreUnavailable, parse_stored
@@ -23,6 +23,7 @@ _FILES = {"control": 0o644, "worker": 0o644, "manager": 0o600, "audit": 0o600, "
 _ORPHAN_TTL = 5.0  # seconds after which a temporary file is deleted if its process is gone
 _TEMPORARY_TTL = 600.0  # and in any case
 MAX_EVENTS = 5000  # number of events that are kept: about a month of a busy cluster, at most 20 MB
+MAX_VERSIONS = 100  # number of versions that are kept of the control object and of each join token
 _STAGED = re.compile(r"\.(\d+)\.[0-9a-f]{12}")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 
@@ -30,8 +31,8 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 class DirectoryStore(Store):
     """`control/control.N.json`, of which the highest N counts; `ROLE/NAME.VERSION` for secrets; `audit/TIME-ID.json`.
 
-    Files are never overwritten, except `health/INSTANCE.json`. Old control objects are kept: if one were deleted,
-    a writer that was frozen in the meantime could create it again. Of the events, the newest `MAX_EVENTS` are kept.
+    Files are never overwritten, except `health/INSTANCE.json`. The newest `MAX_VERSIONS` of the control object and of
+    the join tokens are kept, and the newest `MAX_EVENTS` events. All unlock keys stay, because backups need them.
     """
 
     reads_are_cheap = True
@@ -55,6 +56,9 @@ class DirectoryStore(Store):
         text = json.dumps(stored_form(control), indent=1, sort_keys=True) + "\n"
         if not self._create("control", f"control.{number + 1}.json", text):
             raise StaleWrite(self._path)
+        if number + 1 in self._delete_old_versions("control", "control", ".json"):
+            # This writer was frozen: before its write, which has then created a deleted version again, or after it.
+            raise StoreUnavailable("it is unknown whether the control object was written", where=self._path)
         return number + 1
 
     def read_secret(self, role: str, name: str, version: str) -> str:
@@ -63,7 +67,9 @@ class DirectoryStore(Store):
     def write_secret(self, role: str, name: str, value: str) -> str:
         while True:  # if the file exists, another writer has created that version
             version = self._latest(role, name) + 1
-            if self._create(role, f"{name}.{version}", value):
+            if not self._create(role, f"{name}.{version}", value):
+                continue
+            if name != JOIN_TOKEN or version not in self._delete_old_versions(role, name):
                 return str(version)
 
     def record(self, event: Event) -> None:
@@ -141,7 +147,7 @@ class DirectoryStore(Store):
         return [name for name in names if name.endswith(".json") and not name.startswith(".")]
 
     def _forget(self, folder: str, name: str) -> None:
-        with contextlib.suppress(OSError):  # deleted by another host, or the disk is full: the next event tries again
+        with contextlib.suppress(OSError):  # deleted by another host, or the disk is full: the next write tries again
             os.unlink(self._file(folder, name))
 
     def _delete_leftovers(self, own_file: str) -> None:
@@ -162,14 +168,26 @@ class DirectoryStore(Store):
     def _file(self, folder: str, name: str) -> str:
         return os.path.join(self._path, folder, name)
 
+    def _delete_old_versions(self, folder: str, stem: str, end: str = "") -> range:
+        """Delete all but the newest versions, and return the numbers of the old ones, even if another writer was faster."""
+        versions = self._versions(folder, stem, end)
+        last_old = max(versions, default=0) - MAX_VERSIONS
+        for version in sorted(versions):
+            if version <= last_old:
+                self._forget(folder, f"{stem}.{version}{end}")
+        return range(last_old + 1)
+
     def _latest(self, folder: str, stem: str, end: str = "") -> int:
+        return max(self._versions(folder, stem, end), default=0)
+
+    def _versions(self, folder: str, stem: str, end: str) -> list[int]:
         try:
             names = os.listdir(os.path.join(self._path, folder))
         except FileNotFoundError:
-            return 0
+            return []
         except OSError as error:
             raise StoreUnavailable(f"cannot list {folder}: {error.strerror}", where=self._path) from None
-        return max((_number(name, stem, end) or 0 for name in names), default=0)
+        return [number for name in names if (number := _number(name, stem, end))]
 
     def _text(self, folder: str, name: str) -> str:
         try:

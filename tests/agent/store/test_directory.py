@@ -30,13 +30,61 @@ class TestMemory(StoreContract):
         return MemoryStore()
 
 
-def test_old_control_objects_are_kept(tmp_path: Path) -> None:
+@pytest.fixture
+def few_versions(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(directory, "MAX_VERSIONS", 3)
+
+
+def freeze_next_write(monkeypatch: pytest.MonkeyPatch, meanwhile) -> None:
+    """Call `meanwhile` just before the next file gets its name."""
+    link = os.link
+
+    def late_link(source: str, target: str) -> None:
+        monkeypatch.setattr(os, "link", link)
+        meanwhile()
+        link(source, target)
+
+    monkeypatch.setattr(os, "link", late_link)
+
+
+def test_a_frozen_writer_does_not_succeed_with_a_deleted_version(tmp_path, monkeypatch, few_versions) -> None:
+    store = DirectoryStore(str(tmp_path))
+    store.swap(parse_control({"phase": "EMPTY", "n": 0}), NO_GENERATION)
+    freeze_next_write(
+        monkeypatch, lambda: [store.swap(parse_control({"phase": "EMPTY", "n": n}), n) for n in range(1, 5)]
+    )
+
+    with pytest.raises(StoreUnavailable):
+        store.swap(parse_control({"phase": "EMPTY", "n": "late"}), 1)
+
+    assert store.read() == (parse_control({"phase": "EMPTY", "n": 4}), 5)
+    assert len(list((tmp_path / "control").iterdir())) == 3
+
+
+def test_a_frozen_writer_of_a_token_gets_a_new_version(tmp_path, monkeypatch, few_versions) -> None:
+    store = DirectoryStore(str(tmp_path))
+    freeze_next_write(monkeypatch, lambda: [store.write_secret("worker", "join-token", "other") for _ in range(4)])
+
+    assert store.write_secret("worker", "join-token", "late") == "5"
+    assert store.read_secret("worker", "join-token", "5") == "late"
+
+
+def test_old_join_tokens_are_deleted_but_no_unlock_key(tmp_path: Path, few_versions: None) -> None:
+    store = DirectoryStore(str(tmp_path))
+    for name in ("join-token", "unlock-key") * 5:
+        store.write_secret("manager", name, "value")
+
+    kept = {*(f"join-token.{n}" for n in (3, 4, 5)), *(f"unlock-key.{n}" for n in range(1, 6))}
+    assert {path.name for path in (tmp_path / "manager").iterdir()} == kept
+
+
+def test_only_the_newest_control_objects_are_kept(tmp_path: Path, few_versions: None) -> None:
     store = DirectoryStore(str(tmp_path))
     generation = NO_GENERATION
     for number in range(12):
         generation = store.swap(parse_control({"phase": "EMPTY", "n": number}), generation)
     assert generation == 12
-    assert {path.name for path in (tmp_path / "control").iterdir()} == {f"control.{n}.json" for n in range(1, 13)}
+    assert {path.name for path in (tmp_path / "control").iterdir()} == {f"control.{n}.json" for n in (10, 11, 12)}
     assert store.read()[0] == parse_control({"phase": "EMPTY", "n": 11})
 
 
