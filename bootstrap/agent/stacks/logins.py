@@ -29,17 +29,19 @@ def deployed_logins(engine: Engine) -> dict[str, set[str]]:
 def renew_logins(context: Context, renewed: dict[str, float], logins: Mapping[str, Set[str]] | None = None) -> None:
     """Give a new login to services whose tasks cannot pull: that of a cloud's own registry expires after hours.
 
-    Running tasks continue. `renewed` has the time of the last attempt for each service. With `logins`, from
+    Running tasks continue. `renewed` has the time of each service's recent attempt. With `logins`, from
     `deployed_logins`, passwords that may still be valid are not replaced, since this machine may not be allowed to pull.
     Logins are not renewed in advance, because a service could then not be rolled back any more: for swarm, each renewal
     is a new version.
     """
     engine, now = context.engine, context.clock.now()
+    for name in [name for name, when in renewed.items() if now - when >= _RENEW_INTERVAL]:
+        del renewed[name]
     services = engine.request("GET", "/services", status="true") or []
     late = {service["name"] for service in waiting(engine, services) if service["rejected"]}
     for service in services:
         spec = service["Spec"]
-        if spec["Name"] not in late or now - renewed.get(spec["Name"], -_RENEW_INTERVAL) < _RENEW_INTERVAL:
+        if spec["Name"] not in late or spec["Name"] in renewed:
             continue
         if (registry := _find_renewable(context, service, logins)) and _is_settled(engine, service):
             renewed[spec["Name"]] = now

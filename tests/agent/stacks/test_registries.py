@@ -94,6 +94,18 @@ def test_a_login_is_renewed_when_a_task_cannot_pull() -> None:
     assert engine.logins["app"] == ["token-1", "token-2"]
 
 
+def test_attempts_for_removed_services_are_forgotten() -> None:
+    node, renewed = machine(Services(app=f"{CLOUD}/team/app:1")), dict[str, float]()
+    renew_logins(node, renewed)
+    assert list(renewed) == ["app"]
+
+    node.engine = Services()
+    node.clock.sleep(3600)
+    renew_logins(node, renewed)
+
+    assert renewed == {}
+
+
 @pytest.mark.parametrize(
     ("state", "image", "renewed"),
     [("updating", "new", False), ("paused", "old", False), ("paused", "new", True), ("completed", "new", True)],
