@@ -39,6 +39,7 @@ CHECK_INTERVAL = 5.0  # seconds between two checks whether the LAN's record stil
 Outside = Mapping[int, socket.socket]  # by address family
 SIOCGIFADDR = 0x8915
 MAX_DATAGRAM_SIZE = 65535  # bytes of a datagram
+MAX_LOG_BYTES = 1 << 20  # of `services.log`
 Handled = TypeVar("Handled")
 
 
@@ -156,7 +157,13 @@ def _on_record(roster: Roster, lan: LanRecord) -> bool:
 
 
 def log(text: str) -> None:
-    """Write one line to stderr. Errors are ignored, so that a full disk does not end the services."""
+    """Write one line to stderr. Errors are ignored, so that a full disk does not end the services.
+
+    A full log file is emptied first. It is opened for appending, so the line is then at its start.
+    """
+    with suppress(OSError, ValueError):
+        if os.fstat(sys.stderr.fileno()).st_size >= MAX_LOG_BYTES:
+            os.ftruncate(sys.stderr.fileno(), 0)
     with suppress(OSError, ValueError):
         sys.stderr.write(f"{time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime())} {text}\n")
         sys.stderr.flush()

@@ -24,6 +24,17 @@ def _signals(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("signal.pthread_sigmask", lambda *_: set())
 
 
+def test_the_log_file_has_a_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file = tmp_path / "services.log"
+    with file.open("a") as stderr, monkeypatch.context() as patch:
+        patch.setattr("sys.stderr", stderr)
+        for number in range(3000):
+            services.log(f"{'x' * 1000} {number}")
+
+    assert file.stat().st_size < services.MAX_LOG_BYTES + 1100
+    assert file.read_text().endswith(" 2999\n")
+
+
 @pytest.mark.usefixtures("_signals")
 def test_wrong_arguments(capsys: pytest.CaptureFixture[str]) -> None:
     assert services.main([]) == 2
