@@ -31,7 +31,7 @@ RUN      := .venv/.run-$(WANTED)
 DEV      := .venv/.dev-$(WANTED)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up down test long sweep unit quick lint e2e real bench fuzz chaos packages browser
+.PHONY: help setup up down test long sweep unit quick lint e2e real bench fuzz chaos year packages browser
 
 help: ## list all targets
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 10
@@ -132,6 +132,10 @@ chaos: $(DEV) $(if $(filter fuzz,$(PIECES)),fuzz) ## inject faults at every step
 	[ $$worst = 0 ] || { echo 'some tests failed: see $(RESULTS)/report.md' >&2; exit 1; }
 	@$(if $(MINUTES)$(filter-out $(PIECES),$(ALL_PIECES)),,rm -f $(RESULTS)/*.jsonl)
 
+# An interrupted run continues with the results in year.results/. `make year ARGS=--help` lists the options.
+year: $(DEV) ## run a local cluster through a year of changes; the report is in year.results/
+	$(ROOT) $(TRIALS).year $(ARGS)
+
 # ---- system packages ---------------------------------------------------------------------------------------
 
 # Only the tests of the dashboard need a browser.
@@ -148,7 +152,7 @@ packages browser:
 
 # Only the tests of `https` need these: a certificate authority, a tool for the browser's certificates, and a load generator.
 .PHONY: https-tools
-sweep e2e bench: https-tools
+sweep e2e bench year: https-tools
 https-tools:
 	@$(MAKE) --no-print-directory packages PACKAGES='jq libnss3-tools pebble wrk'
 

@@ -1,0 +1,98 @@
+"""Decides whether a year has passed: the figures of its end are compared with those of its first quarter."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from fnmatch import fnmatchcase
+from statistics import median_high
+from typing import NamedTuple
+
+from bootstrap.agent.store.directory import MAX_EVENTS, MAX_VERSIONS
+from bootstrap.lab.services import MAX_LOG_BYTES
+from tests.year.outside import count_renewals
+from tests.year.schedule import KINDS, Year, count_done
+
+MAX_GROWTH = 1.2
+LAST_SAMPLES = (
+    3  # of a quarter; their median counts, since a sample can coincide with an update or a garbage collection
+)
+
+
+class Bound(NamedTuple):
+    pattern: str  # for the names of figures
+    limit: float
+    reason: str
+
+
+# A figure with a bound must stay within it in every sample. The manual has this table.
+BOUNDS = (
+    Bound("app: disk, %", 85, "a node removes images above 80 %; more releases can arrive before it looks again"),
+    Bound("app: images", 70, "no more releases fit on that disk"),
+    Bound("*: containers", 18, "swarm keeps five tasks of a service and the new one; a node has up to three services"),
+    Bound("swarm: tasks", 36, "likewise, for six services"),
+    Bound("*: journal, MiB", 20, "journald keeps 16 MiB on `local`, besides the file that it writes"),
+    Bound("*: unsent logs, MiB", 256, "`logs.buffer`"),
+    Bound("managers: raft, MiB", 320, "swarm deletes its log, in files of 64 MB, at a snapshot after 10,000 entries"),
+    Bound("store: data disk, MiB", 256, "the rows, and the logs until `logs.keep`, which is longer than the run"),
+    Bound("control object: removed nodes", 200, "the last 200 are kept"),
+    Bound("control object: versions", MAX_VERSIONS + 1, f"the last {MAX_VERSIONS} are kept"),
+    Bound("cluster: versions of the join tokens", 2 * MAX_VERSIONS + 2, f"the last {MAX_VERSIONS} of each are kept"),
+    Bound("cluster: events in the audit trail", MAX_EVENTS + 1, f"the last {MAX_EVENTS:,} are kept"),
+    Bound("machine: log of the network, KiB", MAX_LOG_BYTES // 1024 + 1, "a full file is emptied"),
+)
+
+
+class Figure(NamedTuple):
+    name: str
+    quarters: list[float | None]  # None if a quarter has no such figure
+    highest: float
+    bound: Bound | None
+
+    @property
+    def problem(self) -> str:
+        first, last = self.quarters[0], self.quarters[-1]
+        if first is None or last is None:
+            return f"{self.name} was not measured in the first and the last quarter"
+        if self.bound:
+            is_over = self.highest > self.bound.limit
+            return f"{self.name} has reached {self.highest:g}, above its bound of {self.bound.limit}" * is_over
+        return f"{self.name} has grown from {first:g} to {last:g}" * (last > MAX_GROWTH * first)
+
+
+def compare_figures(samples: list[dict], quarters: int) -> list[Figure]:
+    newest = list({one["number"]: one for one in samples}.values())  # an interruption can repeat a sample
+    ends = [[one for one in newest if one["quarter"] == n + 1][-LAST_SAMPLES:] for n in range(quarters)]
+    return [
+        Figure(name, [_find_median(end, name) for end in ends], max(_list_values(samples, name)), _find_bound(name))
+        for name in sorted({name for one in samples for name in one["figures"]})
+    ]
+
+
+def _list_values(samples: list[dict], name: str) -> list[float]:
+    return [one["figures"][name] for one in samples if name in one["figures"]]
+
+
+def _find_median(samples: list[dict], name: str) -> float | None:
+    values = _list_values(samples, name)
+    return median_high(values) if values else None
+
+
+def _find_bound(name: str) -> Bound | None:
+    return next((bound for bound in BOUNDS if fnmatchcase(name, bound.pattern)), None)
+
+
+def find_gaps(year: Year, recorded: Mapping[str, list[dict]]) -> list[str]:
+    """What the year has not done, and what it has lost. `recorded` has the journal's entries by name."""
+    done, renewals = count_done(recorded["steps"]), count_renewals(recorded["requests"])
+    gaps = [f"{kind}: {done[kind]} of {wanted} steps" for kind in KINDS if done[kind] < (wanted := getattr(year, kind))]
+    gaps += [f"{site}: {count} of {year.renew} renewals" for site, count in renewals.items() if count < year.renew]
+    if not recorded["end"] or not recorded["end"][-1]["acknowledged"]:
+        return [*gaps, "no rows were checked"]
+    lost = recorded["end"][-1]["lost"]
+    return gaps + [f"{len(lost)} acknowledged rows are lost, such as {row}" for row in lost[:1]]
+
+
+def find_problems(year: Year, recorded: Mapping[str, list[dict]]) -> list[str]:
+    """Why the year has not passed; empty if it has."""
+    figures = compare_figures(recorded["samples"], year.quarters)
+    return find_gaps(year, recorded) + [figure.problem for figure in figures if figure.problem]
