@@ -6,18 +6,20 @@ when it is complete, so an unfinished one is never used. If it cannot be created
 
 from __future__ import annotations
 
+import fcntl
 import os
 from collections.abc import Collection
 from typing import Callable
 
 RUN = "/run/bootstrap"
 PREFIX = "agent-"
+IN_USE = "in-use"  # a file in the folder, which each process that imports from there keeps locked
 
 
 def unpack(version: str, names: Collection[str], read: Callable[[str], bytes], run: str = RUN) -> str | None:
     """The folder with the sources of that version, created if necessary; None if that is not possible.
 
-    `names` are paths in the archive, and `read` reads one. Folders of older versions are kept for running processes.
+    `names` are paths in the archive, and `read` reads one. The folder is kept for as long as this process runs.
     """
     folder = os.path.join(run, PREFIX + version)
     try:
@@ -25,8 +27,12 @@ def unpack(version: str, names: Collection[str], read: Callable[[str], bytes], r
             return None
         if not os.path.isdir(folder):
             _sweep(run)
+            _delete_unused(run)
             _make(folder, names, read)
-        return folder if _is_ours(folder) else None
+        if not _is_ours(folder):
+            return None
+        _lock(folder, fcntl.LOCK_SH)
+        return folder if os.path.isdir(folder) else None  # another version may have deleted it before the lock
     except Exception:  # noqa: BLE001 - if the archive is being replaced, zipimport and zlib raise errors of their own
         return None
 
@@ -49,6 +55,7 @@ def _make(folder: str, names: Collection[str], read: Callable[[str], bytes]) -> 
         for name in names:
             with open(os.path.join(making, name), "wb") as file:
                 file.write(read(name))
+        os.close(os.open(os.path.join(making, IN_USE), os.O_CREAT | os.O_WRONLY, 0o600))
         os.rename(making, folder)
     except OSError:
         if not os.path.isdir(folder):  # otherwise another process has created the same folder
@@ -64,6 +71,31 @@ def _sweep(run: str) -> None:
         whole, _, pid = name.rpartition(".")
         if whole.startswith(PREFIX) and pid.isdigit() and not os.path.isdir(f"/proc/{pid}"):
             _remove(os.path.join(run, name))
+
+
+def _lock(folder: str, mode: int) -> int:
+    """The descriptor that holds the folder's lock. Raises OSError instead of waiting."""
+    descriptor = os.open(os.path.join(folder, IN_USE), os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, mode | fcntl.LOCK_NB)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+def _delete_unused(run: str) -> None:
+    """Delete the versions that no process uses. Those of releases without the lock stay until a reboot."""
+    for folder in (os.path.join(run, name) for name in os.listdir(run) if name.startswith(PREFIX) and "." not in name):
+        try:
+            descriptor = _lock(folder, fcntl.LOCK_EX)
+        except OSError:
+            continue
+        try:
+            os.rename(folder, f"{folder}.{os.getpid()}")  # so that half a folder is never used
+        finally:
+            os.close(descriptor)
+        _remove(f"{folder}.{os.getpid()}")
 
 
 def _remove(folder: str) -> None:

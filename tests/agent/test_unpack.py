@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.agent.unpack import unpack
+from bootstrap.agent.unpack import IN_USE, unpack
 from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
 
 SOURCES = {"bootstrap/agent/one.py": b"ONE = 1\n", "bootstrap/agent/store/__init__.py": b""}
@@ -51,6 +51,7 @@ def test_two_processes_may_unpack_at_the_same_time(run: Path) -> None:
     def overtaken(name: str) -> bytes:
         if not (run / "agent-abc").exists():
             (run / "agent-abc/bootstrap").mkdir(0o755, parents=True)
+            (run / "agent-abc" / IN_USE).touch()
         return SOURCES[name]
 
     assert unpack("abc", SOURCES, overtaken, str(run)) == str(run / "agent-abc")
@@ -102,6 +103,17 @@ def test_folders_of_killed_processes_are_deleted(run: Path) -> None:
     assert unpack("abc", SOURCES, SOURCES.__getitem__, str(run)) == str(run / "agent-abc")
 
     assert {path.name for path in run.iterdir()} == {lives, "agent-old", f"stack.{1 << 22}", "agent-abc"}
+
+
+@pytest.mark.process
+def test_a_new_version_deletes_those_that_no_process_uses(run: Path) -> None:
+    script = "import sys; from bootstrap.agent.unpack import unpack; assert unpack(sys.argv[1], [], None, sys.argv[2])"
+    unpack("running", SOURCES, SOURCES.__getitem__, str(run))
+
+    for version in ("1", "2", "3"):
+        subprocess.run([sys.executable, "-c", script, version, str(run)], check=True, timeout=60)
+
+    assert {path.name for path in run.iterdir()} == {"agent-running", "agent-3"}
 
 
 @pytest.mark.process
