@@ -18,7 +18,7 @@ from tests.year.samples import take_sample
 from tests.year.schedule import Step, Year, count_done
 
 PATIENCE = 600  # seconds for anything on a busy machine
-REPLACED_POOLS = ("managers", "store", "edge")  # in turn
+REPLACED_POOLS = ("store", "managers", "store", "edge", "store", "managers")  # in turn; an entry node takes longest
 
 
 class Cluster:

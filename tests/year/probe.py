@@ -53,7 +53,7 @@ def measure_node():
         "disk, %": 100 * disk.used / (disk.used + disk.free),
         "images": len(ask_engine("/images/json")),
         "containers": len(ask_engine("/containers/json?all=1")),
-        "network namespaces": len(list(Path("/run/docker/netns").glob("*"))),
+        "network namespaces": Path("/proc/1/mounts").read_text().count(" nsfs "),
         "mounts": len(Path("/proc/1/mounts").read_text().splitlines()),
         **{f"{name}, MiB": measure_folders(patterns) for name, patterns in FOLDERS.items()},
     }
