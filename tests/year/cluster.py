@@ -146,6 +146,7 @@ class Cluster:
 
         eventually("the sites' renewals", is_renewed, PATIENCE * self.year.renew)
         self.run("status", "--wait", f"{PATIENCE}s")
+        self.run("alerts", "test")  # it shows that other messages would have arrived
         acknowledged = {one["row"] for one in self.journal.read("requests") if "row" in one}
         query = "docker exec $(docker ps -qf name=shop_db) /pg/psql -h /tmp -Atc 'select id from rows'"
         stored = set(map(int, overlay.on(self._list_hosts("store")[0], "sh", "-c", query, timeout=PATIENCE).split()))

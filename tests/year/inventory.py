@@ -41,6 +41,7 @@ def describe_services(registry: str, acme: dict) -> dict:
     sites = {SHOP: "shop_web:8080", BLOG: "blog_web:8080"}
     return {
         "stacks": {"logs": logs, "shop": "shop.yml", "blog": "blog.yml"},
+        "alerts": {"to": {"env": "ALERTS_URL"}, "heartbeat": {"env": "PING_URL"}},
         "https": {"pool": "edge", "image": f"{registry}/caddy:2.11", "acme": acme, "sites": sites},
     }
 

@@ -1,5 +1,7 @@
 """A few days of the year on real hosts. They are too few to compare figures, so only the bounds are checked."""
 
+import json
+
 import pytest
 
 from tests.year.cluster import Cluster
@@ -25,4 +27,6 @@ def test_some_days_lose_no_row_and_stay_within_the_bounds(tmp_path):
     assert find_gaps(SHORT, recorded) == [], report
     assert [figure.problem for figure in bounded if figure.problem] == [], report
     assert {figure.bound for figure in bounded} == set(BOUNDS)
+    assert recorded["heartbeats"]
+    assert [json.loads(one["body"])["state"] for one in recorded["alerts"]].count("test") == 1, report
     assert recorded["end"][-1]["logged"] == SHORT.deploy
