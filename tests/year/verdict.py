@@ -31,6 +31,9 @@ BOUNDS = (
     Bound("*: containers", 18, "swarm keeps five tasks of a service and the new one; a node has up to three services"),
     Bound("swarm: tasks", 36, "likewise, for six services"),
     Bound("*: journal, MiB", 20, "journald keeps 16 MiB on `local`, besides the file that it writes"),
+    Bound(
+        "*: log sender: descriptors", 8, "it has three, and a few more while it sends; one more is already 1.33 times"
+    ),
     Bound("*: unsent logs, MiB", 256, "`logs.buffer`"),
     Bound("managers: raft, MiB", 320, "swarm deletes its log, in files of 64 MB, at a snapshot after 10,000 entries"),
     Bound("store: data disk, MiB", 256, "the rows, and the logs until `logs.keep`, which is longer than the run"),
