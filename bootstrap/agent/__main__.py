@@ -94,7 +94,7 @@ def _stay(context: Context, version: str) -> None:
     reconciler = Reconciler(context)
     if new and context.role == "manager":  # all modules are loaded by now, since other hosts wait for its main loop
         wake.wait(_INVITATION_TIMEOUT)
-    threading.Thread(target=_report, args=(context, reconciler), daemon=True).start()
+    threading.Thread(target=_watch_machine, args=(context, reconciler), daemon=True).start()
     threading.Thread(target=_keep_alerts, args=(context, reconciler), daemon=True).start()
     reconciler.run(wake)
 
@@ -105,11 +105,15 @@ def _keep_https(context: Context) -> None:
     https_loop.run(context)
 
 
-def _report(context: Context, reconciler: Reconciler) -> None:
+def _watch_machine(context: Context, reconciler: Reconciler) -> None:
     context.clock.sleep(_REPORT_DELAY)
-    from . import report_loop
+    import threading
 
-    report_loop.run(context, lambda: reconciler.local)
+    from . import cleanup_loop, report_loop
+
+    housekeeper = cleanup_loop.Housekeeper(context)
+    threading.Thread(target=housekeeper.run, daemon=True).start()
+    report_loop.run(context, lambda: reconciler.local, lambda: housekeeper.contents)
 
 
 def _keep_alerts(context: Context, reconciler: Reconciler) -> None:

@@ -15,7 +15,7 @@ from .engine.api import SOCKET, Engine
 from .errors import Attempts, explain
 from .logs import state as logs_state
 from .member import data_disk
-from .protocol.machine import MAX_REPORT_BYTES, REPORT_INTERVAL, MachineReport
+from .protocol.machine import MAX_REPORT_BYTES, REPORT_INTERVAL, DiskPart, MachineReport
 from .reports.faults import NetworkWatch, find_disk_faults
 from .reports.inbox import INBOX
 from .reports.listener import Listener
@@ -30,9 +30,9 @@ _TICK_INTERVAL = 1.0  # seconds between two checks for changed tasks
 _CALL_TIMEOUT = 3.0  # seconds for each call to the engine, so that a report is sent in time if it hangs
 
 
-def run(context: Context, membership: Callable[[], Local | None]) -> None:
-    """Report until the process ends. `membership` returns what the main loop has last seen."""
-    reporter = Reporter(context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT)))
+def run(context: Context, membership: Callable[[], Local | None], contents: Callable[[], list[DiskPart]]) -> None:
+    """Report until the process ends. `membership` returns what the main loop has last seen, `contents` what fills the disk."""
+    reporter = Reporter(context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT)), contents)
     attempts = Attempts(context.clock.now)
     while True:
         context.clock.sleep(_TICK_INTERVAL)
@@ -45,8 +45,8 @@ def run(context: Context, membership: Callable[[], Local | None]) -> None:
 class Reporter:
     """A part that fails keeps its last result, so that a full disk is still reported when it has stopped the engine."""
 
-    def __init__(self, context: Context) -> None:
-        self._context, self._attempts = context, Attempts(context.clock.now)
+    def __init__(self, context: Context, contents: Callable[[], list[DiskPart]] = list) -> None:
+        self._context, self._attempts, self._contents = context, Attempts(context.clock.now), contents
         self._meter, self._network = Meter(context), NetworkWatch(context)
         self._tasks, self._pulls = TaskWatch(context), PullWatch(context)
         self._credentials = Credentials(context)
@@ -94,6 +94,7 @@ class Reporter:
             "data_disk": data_disk.report(context) if context.config.get("data") else None,
             "logs": logs_state.report(context),
             "killed_in": self._tasks.killed_in,
+            "disk_contents": self._contents(),
             "engine_started": _find_engine_start(context),
             "tasks": self._tasks.running,
             "endings": self._tasks.endings,

@@ -112,6 +112,7 @@ def _build_shared_settings(draft: Draft, merged: Mapping[str, Any], image: str |
             version=_version(packages, docker.get("version")),
             daemon={
                 **({"metrics-addr": model.METRICS_ADDRESS} if draft.file.metrics else {}),
+                **(draft.file.cleanup.for_nodes() if draft.file.cleanup else {}),
                 **with_logs(draft, docker.get("daemon", {})),
             },
             proxy=model.Proxy(**docker.get("proxy", {})),

@@ -16,6 +16,7 @@ from bootstrap.inventory.parse import parse
 from bootstrap.inventory.problems import NOT_SET, UNUSED_SNIPPET, Finding, Problem, Report, shown_problems
 from bootstrap.inventory.providers import TABLE, provider_named
 from bootstrap.inventory.redaction import scrub
+from bootstrap.inventory.rules.cleanup import check_cleanup
 from bootstrap.inventory.rules.disks import check_data
 from bootstrap.inventory.rules.document import (
     check_address_ranges,
@@ -44,6 +45,7 @@ RULES: tuple[Callable[[Draft], Iterator[Finding]], ...] = (
     check_machines,
     check_data,
     check_logs,
+    check_cleanup,
     check_daemon,
     check_engine,
     check_address_ranges,

@@ -327,6 +327,7 @@ class Cluster:
     settings: object = None
     path: Path | None = None
     engine: Callable[[], str] = field(default=lambda: engine_of(None), compare=False, repr=False)  # see engine_for
+    limits_logs: Callable[[], bool] = field(default=lambda: True, compare=False, repr=False)  # as in its control object
 
     @property
     def follows_tasks(self) -> bool:

@@ -6,9 +6,16 @@ from dataclasses import asdict, dataclass
 from datetime import datetime
 from typing import Any, NamedTuple
 
+from bootstrap.agent.protocol.control import Control
+
 SETTING = "logs"  # the key among an engine's settings; the agent does not pass it on to the engine
 SWARM_CA = "swarm"
 LOG_FILE_LIMITS = {"max-size": "20m", "max-file": "5"}  # of each container, for `docker logs`
+
+
+def limits_logs(control: Control | None) -> bool:
+    """Whether a cluster's engines get LOG_FILE_LIMITS by default. `control` is None for a new cluster."""
+    return control is None or control["limits_logs"]
 
 
 @dataclass(frozen=True)

@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING
 
 from bootstrap.errors import BootstrapError
 from bootstrap.model.engines import engine_of
+from bootstrap.model.logs import limits_logs
 
 if TYPE_CHECKING:
+    from bootstrap.agent.protocol.control import Control
     from bootstrap.model.cluster import Cluster
     from bootstrap.providers.base import Provider
 
@@ -25,7 +27,7 @@ def open_provider(cluster: Cluster, say: Callable[[str], None], *, engine: str |
     """The provider that the inventory names. `say` receives a line about each slow step.
 
     `engine` is the docker-ce version for machines without `docker.version` in the inventory. By default it is read from
-    the control object when it is first needed.
+    the control object when it is first needed. With it, the other defaults are those of a new cluster.
     """
     module = PROVIDERS.get(cluster.provider)
     if module is None:
@@ -36,9 +38,12 @@ def open_provider(cluster: Cluster, say: Callable[[str], None], *, engine: str |
             code="not_yet",
         )
 
-    @cache  # the version never changes, and every script and settings hash needs it
-    def recorded() -> str:
-        return engine or engine_of(provider.control())
+    @cache  # these two keys never change, and every script needs them
+    def recorded() -> Control | None:
+        return None if engine else provider.control()
 
-    provider: Provider = import_module(module).open_provider(replace(cluster, engine=recorded), say)
+    known = replace(
+        cluster, engine=lambda: engine or engine_of(recorded()), limits_logs=lambda: limits_logs(recorded())
+    )
+    provider: Provider = import_module(module).open_provider(known, say)
     return provider

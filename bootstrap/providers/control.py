@@ -51,10 +51,16 @@ class ControlResource(Resource):
         change(self.store, self.name, self.apply_to, self.advice)
 
     def first(self, uid: str) -> Control:
-        """The object of a new cluster. Its `engine` never changes, see bootstrap.model.engines.engine_of."""
+        """The object of a new cluster. Its `engine` and `limits_logs` never change."""
         empty = new(uid, self.name, managers_target=self.managers_target, pools={}, timers={})
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-        return {**self.apply_to(empty), "engine": self.engine, "updated_by": "cli", "updated_at": now}
+        return {
+            **self.apply_to(empty),
+            "engine": self.engine,
+            "limits_logs": True,
+            "updated_by": "cli",
+            "updated_at": now,
+        }
 
     def apply_to(self, current: Control) -> Control:
         """The object with the part that comes from the inventory."""

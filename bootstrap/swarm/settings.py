@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Self
 
 from bootstrap.agent.files import parse_object
 from bootstrap.agent.protocol import report, verbs
-from bootstrap.agent.protocol.config import changes_only_logs
+from bootstrap.agent.protocol.config import needs_restart
 from bootstrap.agent.protocol.control import NO_CONTROL, timer
 from bootstrap.agent.protocol.report import LateService, NodeReport
 from bootstrap.agent.protocol.requests import Configure
@@ -150,8 +150,8 @@ class NodeSettings(OnlyUpdated):
 
 
 @dataclass(frozen=True)
-class LogSettings(OnlyUpdated):
-    """The settings of one node, of which only those within `logs` change. The engine and its tasks keep running.
+class AgentSettings(OnlyUpdated):
+    """The settings of one node, of which only `cleanup` and those within `logs` change. The engine and its tasks keep running.
 
     It `depends` on the networks and stacks, because one of them can be the new log server.
     """
@@ -172,19 +172,19 @@ class LogSettings(OnlyUpdated):
         except CommandFailed as error:
             if error.result.code != EXIT_USAGE:
                 raise
-            what = "its agent is too old to change `logs`"
+            what = "its agent is too old to change `cleanup` or `logs`"
             fix = "run `bootstrap up` again, which first updates the agent"
             raise BootstrapError(what, where=self.name, fix=fix, code="agent_failed") from error
         for _ in range(round(READY_TIMEOUT / LABEL_POLL_INTERVAL)):
             if any(node["id"] == self.id and settings_of(node) == self.daemon for node in self.look()):
                 return
             self.sleep(LABEL_POLL_INTERVAL)
-        what = "the managers do not see the node's new `logs`"
+        what = "the managers do not see the node's new settings"
         fix = "see `bootstrap status`, then run the same command again"
         raise BootstrapError(what, where=self.name, fix=fix, code="not_ready")
 
 
-_Settings = NodeSettings | LogSettings
+_Settings = NodeSettings | AgentSettings
 
 
 def changed_settings(
@@ -212,8 +212,8 @@ def changed_settings(
         if machine.hostname in {settings.name for settings in wanted}:
             continue
         agent = Agent(provider.runner(machine), machine.hostname)
-        if changes_only_logs(settings_of(node), want):
-            wanted.append(LogSettings(machine.hostname, want, id=node["id"], agent=agent, look=look, depends=behind))
+        if not needs_restart(settings_of(node), want):
+            wanted.append(AgentSettings(machine.hostname, want, id=node["id"], agent=agent, look=look, depends=behind))
         else:
             timeouts = (cluster.pool(machine.pool) or cluster.managers).timeouts
             restarts = [settings.key for settings in wanted if isinstance(settings, NodeSettings)]

@@ -19,6 +19,7 @@ from bootstrap.agent.protocol.config import AgentConfig
 from bootstrap.agent.protocol.names import HOOKS_FOLDER
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Hook, Hooks, OperatingSystem, Pool, Proxy, Role
+from bootstrap.model.logs import LOG_FILE_LIMITS
 from bootstrap.model.naming import fit
 from bootstrap.userdata.agent_zip import agent_zipapp, fetching_program
 from bootstrap.userdata.template import Shell, render_template
@@ -80,7 +81,7 @@ def render(
         **DOCKER_KEYS,
         **(docker or {}),
         "hooks": hook_files(pool.hooks),
-        "agent_json": as_json(agent_config(cluster, pool, node)),
+        "agent_json": as_json({**agent_config(cluster, pool, node), **_log_limits(cluster)}),
         "place": f' "cluster": "{cluster.name}",\n "pool": "{pool.name}",',  # these lines of it
         "manager": pool.role is Role.MANAGER,
         "invited": node.store.get("kind") == "swarm",
@@ -126,6 +127,11 @@ def agent_config(cluster: Cluster, pool: Pool, node: NodeTarget) -> AgentConfig:
     if _has_disk(pool):
         config["data"] = True
     return config
+
+
+def _log_limits(cluster: Cluster) -> dict[str, Any]:
+    """They are in neither hash: a cluster that is restored from a backup gets them, and keeps its hosts."""
+    return {"log_limits": LOG_FILE_LIMITS} if cluster.limits_logs() else {}
 
 
 def _has_disk(pool: Pool) -> bool:

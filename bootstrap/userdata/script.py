@@ -26,9 +26,10 @@ _AGENT = re.compile(
 
 # The content of agent.json, the last file in the script that contains text from a user.
 _AGENT_JSON = re.compile(r"^  put 0600 /etc/bootstrap/agent\.json ('\{\n.*?^\}\n')$", re.MULTILINE | re.DOTALL)
-# The settings in it that `up` changes without new machines.
+# The settings in it that need no new machines.
 _CHANGEABLE = (
     re.compile(r'^ "daemon": (?:\{\}|\{\n.*?^ \}),?$', re.MULTILINE | re.DOTALL),
+    re.compile(r'^ "log_limits": \{\n.*?^ \},\n', re.MULTILINE | re.DOTALL),
     re.compile(r'^  "autolock": [a-z]+,$', re.MULTILINE),
     re.compile(r'^  "cert_expiry": [0-9]+,$', re.MULTILINE),
 )

@@ -20,7 +20,15 @@ def machine_state(**changed):
         "inodes": {"used": 1000, "total": 100000},
         **changed.pop("usage", {}),
     }
-    return {"usage": usage, "faults": [], "data_disk": None, "logs": QUIET_LOGS, "killed_in": [], **changed}
+    return {
+        "usage": usage,
+        "faults": [],
+        "data_disk": None,
+        "logs": QUIET_LOGS,
+        "killed_in": [],
+        "disk_contents": [],
+        **changed,
+    }
 
 
 def machine_report(**changed):

@@ -11,6 +11,7 @@ from bootstrap.agent.alerts import stored as stored_alerts
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.health.space import advise_space
 from bootstrap.agent.leader import duties, swarm_settings
 from bootstrap.agent.member.steps import DONE, JOIN, next_step
 from bootstrap.agent.metadata import Machine, list_machines
@@ -156,8 +157,7 @@ def _describe_health(
 
 def _describe_full_disk(hostname: str, free: int, total: int) -> Failure:
     what = f"the disk is full: {free >> 20} of {total >> 20} MiB are free"
-    prune = f"bootstrap ssh FILE {hostname} -- docker system prune -f"
-    fix = f"free disk space, for example with `{prune}`; the node then recovers by itself"
+    fix = f"{advise_space(f'bootstrap ssh FILE {hostname}')}; the node then recovers by itself"
     return {"code": "disk_full", "what": what, "where": hostname, "fix": fix}
 
 

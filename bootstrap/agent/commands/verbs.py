@@ -113,7 +113,7 @@ def _add_data_verbs(verb: Callable[..., None]) -> None:
     )
     verb("usage", "print the CPU, memory and disk space that are in use on this machine")
     verb("send-logs", "send the logs of this node's tasks to the cluster's store")
-    verb("configure-logs", "change the settings within `logs`, without a restart of the engine; JSON on stdin")
+    verb("configure-logs", "change `cleanup` and the keys of `logs`, without a restart of the engine; JSON on stdin")
     verb("logs-state", "print whether this node's logs reach the store")
     verb("read-logs", "print the logs of a service that this node has; JSON on stdin")
 

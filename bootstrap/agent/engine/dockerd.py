@@ -27,7 +27,9 @@ INSTANCE = "bootstrap.instance"  # labels of the engine
 SETTINGS = "bootstrap.daemon"
 VERSION = "bootstrap.agent"
 LEAVING = "bootstrap.leaving"  # another one, on a spot machine that will be terminated
-LOGS = "logs"  # the one setting of the inventory that is for the agent, and not for the engine
+LOG_LIMITS = "bootstrap.log-limits"  # another one: the `log-opts` that bootstrap has added as defaults
+LOGS = "logs"
+FOR_THE_AGENT = (LOGS, "cleanup")  # settings of the inventory that the engine does not get
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 NOBODY = 65534
 START_TIMEOUT = 40.0  # seconds that a test engine gets to start
@@ -262,7 +264,7 @@ def host_settings(config: dict[str, Any], kept: dict[str, Any]) -> dict[str, Any
     ours = applied(config)
     if ours is None:  # written by an operator, or by `give_back` while the engine was in a swarm
         return kept if config == {**kept, "live-restore": False} else config
-    own = {key: value for key, value in config.items() if key not in ours}
+    own = {key: value for key, value in _without_log_limits(config).items() if key not in ours}
     own.update({key: kept[key] for key in ours if key in kept})
     if kept.get("live-restore") and own.get("live-restore") is False:
         own["live-restore"] = True  # bootstrap had switched it off
@@ -271,9 +273,19 @@ def host_settings(config: dict[str, Any], kept: dict[str, Any]) -> dict[str, Any
     return {**own, "labels": labels} if labels else own
 
 
+def _without_log_limits(config: dict[str, Any]) -> dict[str, Any]:
+    """If an operator has changed one of the limits, all are the host's own."""
+    label = next((str(label) for label in config["labels"] if str(label).startswith(f"{LOG_LIMITS}=")), "")
+    added, options = parsed(label.partition("=")[2]), config.get("log-opts")
+    if not added or not isinstance(options, dict) or any(options.get(key) != added[key] for key in added):
+        return config
+    own = {key: value for key, value in options.items() if key not in added}
+    return {**config, "log-opts": own} if own else {key: value for key, value in config.items() if key != "log-opts"}
+
+
 def merge_settings(own: dict[str, Any], settings: dict[str, Any]) -> dict[str, Any]:
     """The host's own settings, overridden by the inventory's, without live-restore, which swarm mode refuses."""
-    both = {**own, **{key: value for key, value in settings.items() if key != LOGS}}
+    both = {**own, **{key: value for key, value in settings.items() if key not in FOR_THE_AGENT}}
     # Set to false and not removed, because a reload of the engine ignores missing keys.
     return {**both, "live-restore": False} if both.get("live-restore") else both
 

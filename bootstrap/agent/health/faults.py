@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 from bootstrap.agent.guard import may_stop
 from bootstrap.agent.health import Facts, HasFile, Note, Problem, shorten_list
-from bootstrap.agent.protocol.machine import Share, Usage
+from bootstrap.agent.health.space import advise_inodes, advise_space, describe_contents
+from bootstrap.agent.protocol.machine import MachineState, Share
 from bootstrap.agent.protocol.status import Status
 
 # `doctor` fails for these. It measures the free space itself.
@@ -21,31 +22,21 @@ def find_faults(facts: Facts) -> Iterator[Problem]:
         problem
         for name, state in facts.reports_by_name.items()
         if state["faults"]
-        for problem in _list_possible(facts, name, state["usage"])
+        for problem in _list_possible(facts, name, state)
         if problem.code in state["faults"] and (problem.code, name) not in known
     )
 
 
-def _list_possible(facts: Facts, name: str, usage: Usage) -> Iterator[Problem]:
+def _list_possible(facts: Facts, name: str, state: MachineState) -> Iterator[Problem]:
     """The problem for each fault that a node can report."""
 
     def on_node(command: str) -> str:
         return f"`{facts.command('ssh', name, '--', *command.split())}`"
 
-    def on_disks(options: str) -> str:
-        """The engine often has a disk of its own. A mounted network share could block `du`."""
-        script = f"du -x {options} / $(findmnt -lno TARGET -t ext4,xfs,btrfs,zfs)"
-        return f"`{facts.command('ssh', name, '--', 'sh', '-c', script)}`"
+    yield Problem("disk_full", name, *_describe_space(facts, name, state))
 
-    prune = f"{on_node('docker system prune -f')} deletes stopped containers and untagged images"
-    prune += " (`-a`: all unused images, also those that no registry has)"
-    free = int(usage["disk_bytes"]["total"] - usage["disk_bytes"]["used"]) >> 20
-    fix = f"free disk space: {prune}; {on_disks('-h -t 500M')} shows the large folders"
-    yield Problem("disk_full", name, f"its disk is {_percent(usage['disk_bytes'])} % full ({free} MiB free)", fix)
-
-    message = f"its disk has too many files ({_percent(usage['inodes'])} % of its inodes are used)"
-    fix = f"delete files: {prune}; {on_disks('--inodes -t 50000')} shows the folders with the most files"
-    yield Problem("inodes_full", name, message, fix)
+    message = f"its disk has too many files ({_percent(state['usage']['inodes'])} % of its inodes are used)"
+    yield Problem("inodes_full", name, message, advise_inodes(facts.command("ssh", name)))
 
     fix = f"reboot the machine, which checks and repairs the file system; {on_node('dmesg')} shows the error"
     yield Problem("disk_failed", name, "the disk of its engine is read-only", fix)
@@ -60,6 +51,21 @@ def _list_possible(facts: Facts, name: str, usage: Usage) -> Iterator[Problem]:
     message = "Docker's firewall rules are missing, as after a reload of its firewall, so its containers may be cut off"
     first = f"this restarts its tasks, unless you move them first with `{facts.command('drain', name)}`"
     yield Problem("firewall_missing", name, message, f"{advise_restart(facts.outline, facts.document, name)}; {first}")
+
+
+def _describe_space(facts: Facts, name: str, state: MachineState) -> tuple[str, str]:
+    """The message and the fix for the disk of a node's engine."""
+    disk, parts = state["usage"]["disk_bytes"], state["disk_contents"]
+    message = f"its disk is {_percent(disk)} % full ({int(disk['total'] - disk['used']) >> 20} MiB free)"
+    return message + describe_contents(parts), advise_space(facts.command("ssh", name), parts)
+
+
+def note_filling_disks(facts: Facts) -> Iterator[Note]:
+    """A node reports the contents of its disk if the cleanup cannot free enough."""
+    full = {problem["node"] for problem in facts.document["problems"] if problem["code"] == "disk_full"}
+    for name, state in facts.reports_by_name.items():
+        if state["disk_contents"] and name not in full and not {"disk_full", "inodes_full"} & set(state["faults"]):
+            yield Note("disk_filling", name, *_describe_space(facts, name, state))
 
 
 def _percent(share: Share) -> int:

@@ -21,6 +21,7 @@ from bootstrap.agent.health import (
     uptime,
 )
 from bootstrap.agent.health.observed import Instance
+from bootstrap.agent.health.space import advise_space, describe_contents
 from bootstrap.agent.protocol.control import NO_CONTROL, HostRecord, timer
 from bootstrap.agent.protocol.names import LABEL_INSTANCE, is_suspended
 from bootstrap.agent.protocol.outline import PoolOutline, Role
@@ -225,9 +226,10 @@ def _is_full(free: int | None, total: int | None) -> bool:
 
 
 def _full(facts: Facts, hostname: str | None, free: int) -> Problem:
-    prune = facts.command("ssh", hostname or "NODE", "--", "docker", "system", "prune", "-f")
-    message = f"its disk is nearly full ({free // 2**20} MiB free)"
-    return Problem("disk_full", hostname, message, f"free disk space, for example with `{prune}`")
+    state = facts.reports_by_name.get(hostname or "")
+    parts = state["disk_contents"] if state else []
+    message = f"its disk is nearly full ({free // 2**20} MiB free){describe_contents(parts)}"
+    return Problem("disk_full", hostname, message, advise_space(facts.command("ssh", hostname or "NODE"), parts))
 
 
 def addresses(facts: Facts) -> Iterator[Problem]:

@@ -11,11 +11,12 @@ from bootstrap.agent.protocol.machine import LogsState
 _REPORT_TTL = 30.0  # seconds after which a report is too old
 
 
-def report(context: Context) -> LogsState:
+def report(context: Context, ttl: float = _REPORT_TTL) -> LogsState:
+    """The shipper counts as running if it has published within `ttl` seconds."""
     state, now = read_json(report_file(context)), context.clock.now()
     lost = state.get("lost")
     return {
-        "running": bool(state) and now - state["at"] < _REPORT_TTL,
+        "running": bool(state) and now - state["at"] < ttl,
         "error": state.get("error", ""),
         "failing_s": round(now - state["since"]) if state.get("error") else 0,
         "waiting_bytes": state.get("waiting", 0),

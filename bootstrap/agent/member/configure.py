@@ -14,7 +14,7 @@ from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.files import canonical, read_file, replace_file
 from bootstrap.agent.guard import delaying
 from bootstrap.agent.protocol.answers import Done
-from bootstrap.agent.protocol.config import changes_only_logs
+from bootstrap.agent.protocol.config import needs_restart
 from bootstrap.agent.swarm import heartbeat, nodes
 from bootstrap.agent.swarm.lease import Lease
 from bootstrap.agent.swarm.watch import Watch
@@ -50,21 +50,22 @@ def configure(context: Context, document: Any, timeout: float) -> Done:
 
 
 def configure_logs(context: Context, document: Any) -> Done:
-    """Write settings that differ from the engine's only within `logs`, without a restart. Can be repeated.
+    """Write settings that differ from the engine's only in `cleanup` or within `logs`, without a restart. Can be repeated.
 
-    The process that sends the logs notices the new agent.json. The reload only changes the engine's label.
+    The cleanup and the process that sends the logs notice the new agent.json. The reload only changes the engine's label.
     """
     from bootstrap.agent.logs import shipper
 
     settings = _check_settings(context, document)
     with membership_lock(context):
-        if not changes_only_logs(dockerd.parsed(_read_settings(context)) or {}, settings):
+        if needs_restart(dockerd.parsed(_read_settings(context)) or {}, settings):
             what = "the engine's settings have changed since the plan was made"
             raise Refused(what, fix="run the same command again; nothing was changed")
         save_settings(context, settings)
         write(context, _find_instance(context))
         context.service.reload()
-    shipper.start(context)
+    if dockerd.LOGS in settings:
+        shipper.start(context)
     return {"configured": True}
 
 

@@ -8,14 +8,16 @@ from __future__ import annotations
 import json
 import os
 import re
+from collections.abc import Mapping
 from typing import Any
 
 from bootstrap.agent import this_node
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine import dockerd
-from bootstrap.agent.engine.dockerd import INSTANCE, LEAVING, SETTINGS, VERSION
+from bootstrap.agent.engine.dockerd import INSTANCE, LEAVING, LOG_LIMITS, SETTINGS, VERSION
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain, log
 from bootstrap.agent.files import canonical, read_file, replace_file
+from bootstrap.agent.protocol.config import missing_log_limits
 
 from . import mtu
 
@@ -45,21 +47,33 @@ def text(
     agent: str = "",
     address: str = "",
     leaving: bool = False,
+    log_limits: Mapping[str, str] | None = None,
 ) -> str:
     """The content of daemon.json, with labels for the machine and for the inventory's settings.
 
     `theirs` is the host's own configuration. The inventory's settings override it. `size` is the MTU for overlay
     networks, unless one of the two has a default for it. `agent` is the agent's version. `address`: see `serve_metrics`.
+    `log_limits` are defaults for `log-opts`.
     """
     merged = serve_metrics(dockerd.merge_settings(theirs or {}, settings), address)
+    limits = missing_log_limits(merged, log_limits or {})
+    merged.update({"log-opts": {**limits, **(merged.get("log-opts") or {})}} if limits else {})
     both = mtu.add(merged, size)
     ours = {**({VERSION: agent} if agent else {}), INSTANCE: instance, SETTINGS: canonical(settings)}
     ours.update({DESCRIPTION_COUNTER: str(counter)} if counter else {})
     ours.update({LEAVING: "true"} if leaving else {})
     ours.update({mtu.LABEL: str(size)} if both != merged else {})
+    ours.update({LOG_LIMITS: canonical(limits)} if limits else {})
     kept = [label for label in both.get("labels", []) if label.partition("=")[0] not in ours]
     labels = [*kept, *(f"{key}={value}" for key, value in ours.items())]
     return json.dumps({**both, "labels": labels}, indent=2, sort_keys=True) + "\n"
+
+
+def _find_log_limits(context: Context) -> Mapping[str, str]:
+    """An engine whose unit has flags for its logs may not start with them."""
+    limits = context.config.get("log_limits") or {}
+    has_flags = limits and any(flag.startswith(("--log-driver", "--log-opt")) for flag in context.service.flags())
+    return {} if has_flags else limits
 
 
 def serve_metrics(config: dict[str, Any], address: str) -> dict[str, Any]:
@@ -126,7 +140,10 @@ def _build_text(context: Context, instance: str, settings: dict[str, Any], their
         private = context.metadata.identity().address
         address = private if mtu.find_interface(private) else ""
     size, leaving = mtu.accepted(context), os.path.exists(_leaving_path(context))
-    return text(settings, instance, counter, theirs, size, agent=context.agent, address=address, leaving=leaving)
+    return text(
+        settings, instance, counter, theirs, size,
+        agent=context.agent, address=address, leaving=leaving, log_limits=_find_log_limits(context),
+    )  # fmt: skip
 
 
 def _leaving_path(context: Context) -> str:
@@ -251,12 +268,13 @@ def wait_for_engine(context: Context, timeout: float) -> dict[str, Any]:
 def load(context: Context) -> None:
     """Let an engine that was already running use daemon.json.
 
-    Only a restart sets the MTU of overlay networks. An engine that has containers or a swarm is not restarted for it.
+    Only a restart sets the MTU of overlay networks and the limits of logs. An engine that has containers or a swarm is
+    not restarted for them.
     """
     config = dockerd.parsed(read_file(context.paths.daemon)) or {}
-    labels = {label for label in config.get("labels", []) if label.startswith(f"{mtu.LABEL}=")}
+    labels = {label for label in config.get("labels", []) if label.partition("=")[0] in (mtu.LABEL, LOG_LIMITS)}
     if labels and _should_restart(wait_for_engine(context, _START_TIMEOUT), labels):
-        log("restarting the engine, so that overlay networks get the right MTU")
+        log("restarting the engine, so that it uses the MTU and the limits of logs in daemon.json")
         context.service.restart()
     else:
         context.service.reload()

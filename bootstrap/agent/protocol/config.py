@@ -26,6 +26,7 @@ class AgentConfig(TypedDict):
     metadata: Mapping[str, Any]
     swarm: SwarmSettings  # for creating it
     daemon: Mapping[str, Any]  # what the inventory adds to daemon.json; the verb `configure` changes it later
+    log_limits: NotRequired[Mapping[str, str]]  # default `log-opts` of json-file; earlier clusters lack them
     mtu: NotRequired[int]  # of the network between the nodes, if the provider knows it
     socket: NotRequired[str]  # of the engine; only tests set it
     data: NotRequired[bool]  # the machine has a data disk, for which its engine waits
@@ -35,6 +36,27 @@ class SwarmSettings(FixedSettings, SwarmOptions):
     """All settings of a swarm."""
 
 
-def changes_only_logs(old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
-    """Whether both values of `daemon` have `logs`, and are otherwise equal. The engine then needs no restart."""
-    return "logs" in old and "logs" in new and {**old, "logs": None} == {**new, "logs": None}
+class CleanupLimits(TypedDict):
+    """The inventory's `cleanup`, in percent of the disk."""
+
+    enabled: bool
+    above: int
+    until: int
+
+
+CLEANUP = "cleanup"  # its key in `daemon`, only if it differs from the default. Like `logs`, it is for the agent
+DEFAULT_CLEANUP: CleanupLimits = {"enabled": True, "above": 80, "until": 70}
+
+
+def needs_restart(old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
+    """Whether two values of `daemon` differ in more than `cleanup` and the keys within `logs`."""
+    ignored = {"logs": None, CLEANUP: None}
+    return ("logs" in old) != ("logs" in new) or {**old, **ignored} != {**new, **ignored}
+
+
+def missing_log_limits(config: Mapping[str, Any], limits: Mapping[str, str]) -> dict[str, str]:
+    """The limits to add to an engine's configuration: none if it has another driver or its own `max-size`."""
+    options = config.get("log-opts") or {}
+    if (config.get("log-driver") or "json-file") != "json-file" or "max-size" in options:
+        return {}
+    return {key: value for key, value in limits.items() if key not in options}

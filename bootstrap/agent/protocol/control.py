@@ -35,6 +35,7 @@ class Control(TypedDict):
     name: str  # CLI: the name of the cluster
     uid: str  # CLI: random; it distinguishes this cluster from earlier ones of the same name
     engine: str | None  # CLI: the docker-ce version for machines without one in the inventory; None means 29.1.3
+    limits_logs: bool  # CLI: its engines limit the files of json-file by default; earlier clusters do not
     phase: Phase  # see above
     epoch: int  # creator: increases with each claim and recovery; a manager of an older one sets its raft log aside
     holder: Holder | None  # creator: the machine that has claimed the right to create the swarm
@@ -274,6 +275,7 @@ _STORED_IF_SET: dict[str, Any] = {
     **{key: {} for key in ("held", "machines", "enlarged", "scaled", "types", "stuck", "disks", "unattached")},
     **{key: [] for key in ("started", "adopted")},
     "ended": False,
+    "limits_logs": False,
 }
 _DEFAULTS = {**_ALWAYS_STORED, **_STORED_IF_SET}
 

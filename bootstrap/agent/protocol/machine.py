@@ -63,6 +63,14 @@ class LogsState(TypedDict):
     collect_error: NotRequired[str]  # why the files of some containers cannot be linked or read, or empty
 
 
+class DiskPart(TypedDict):
+    """Something that takes space on the engine's disk."""
+
+    kind: str  # unused_images, images, containers, logs, unsent_logs, volumes, build_cache or other
+    bytes: int
+    largest: str  # the service, container or volume that has most of it, or empty
+
+
 class MachineState(TypedDict):
     """The part of a report that a manager passes on with `status`."""
 
@@ -72,6 +80,7 @@ class MachineState(TypedDict):
     logs: LogsState
     # The services whose running tasks have lost a process to a shortage of memory in the last hour.
     killed_in: list[str]
+    disk_contents: list[DiskPart]  # the largest first; empty unless the disk stays above the limit of the cleanup
 
 
 class TaskUsage(TypedDict):

@@ -24,7 +24,7 @@ class _Each(NamedTuple):
 
 
 # A type matches a value, a dictionary matches an object with at least these keys, and a list matches any number of its
-# item. A tuple lists alternatives. A key that is added later needs such a tuple, since older nodes lack it.
+# item. A tuple lists alternatives. A key that is added later needs such a tuple or a default, since older nodes lack it.
 _SHARE = {"used": float, "total": float}
 _DISK_PROBLEM = {"problem": (None, {"code": str, "what": str, "fix": str})}
 FORM = {
@@ -41,11 +41,13 @@ FORM = {
         "collect_error": str,
     },
     "killed_in": [str],
+    "disk_contents": [{"kind": str, "bytes": int, "largest": str}],
     "engine_started": str,
     "tasks": _Each({"service": str, "cpus": float, "memory_bytes": float}),
     "endings": _Each({"code": str, "detail": str}),
     "pulls": _Each(str),
 }
+_DEFAULTS: dict[str, Any] = {"disk_contents": []}
 
 
 class Inbox:
@@ -58,7 +60,8 @@ class Inbox:
     def put(self, node: str, line: bytes) -> None:
         """Keep a report. Raises ValueError if it is invalid."""
         try:
-            self._reports[node] = (self._now(), _check(json.loads(line), FORM))
+            report = json.loads(line)
+            self._reports[node] = (self._now(), _check({**_DEFAULTS, **report} if type(report) is dict else None, FORM))
         except RecursionError:
             raise ValueError("it is nested too deeply") from None
 

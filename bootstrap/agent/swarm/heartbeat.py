@@ -24,7 +24,7 @@ _MAX_SILENT_SAMPLES = 4.5
 # A single restart may be a crash that healed, and then a whole window without another one follows.
 _UNHEALTHY_RESTARTS = 2
 _MIN_FREE_BYTES = 2 << 30  # bytes
-_CONTAINERD = "/var/lib/containerd"
+CONTAINERD = "/var/lib/containerd"
 _MIN_BEAT_INTERVAL = 1.0  # minimum number of seconds between two reports
 
 
@@ -60,7 +60,7 @@ def _find_tightest_disk(context: Context) -> str:
         free, total = disk(folder)
         return free - _needed_room(total)
 
-    own, containerd = context.swarm_dir, context.paths.at(_CONTAINERD)
+    own, containerd = context.swarm_dir, context.paths.at(CONTAINERD)
     return min(own, containerd, key=spare_room) if os.path.isdir(containerd) else own
 
 

@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from functools import cached_property, partial
 from typing import Any
 
-from bootstrap.agent.health import may_respond
+from bootstrap.agent.health import may_respond, space
 from bootstrap.agent.health.faults import SETUP_CODES, advise_restart
 from bootstrap.agent.protocol.machine import REPORT_PORT
 from bootstrap.agent.protocol.names import GOSSIP_PORT
@@ -465,11 +465,18 @@ def _check_duplicates(nodes: Nodes) -> Iterator[Finding]:
         yield from find_duplicates((name, answer["machine_id"], answer["hostname"]) for name, answer in nodes.responses)
 
 
+def _advise_space(nodes: Nodes, name: str) -> str:
+    """The advice of `status` if there is one, since it knows what fills the disk."""
+    entries = (*nodes.status["problems"], *nodes.status["notes"]) if nodes.status else ()
+    known = (entry["fix"] for entry in entries if entry["node"] == name and entry["fix"].startswith(space.CURE))
+    return next(known, space.advise_space(f"bootstrap ssh {nodes.cluster.file} {name}"))
+
+
 def _check_disk_space(nodes: Nodes) -> Iterator[Finding]:
     for name, answer in nodes.members:
         free, total = answer["disk"]["free"], answer["disk"]["total"]
         share, message = free / max(total, 1), f"{free >> 20} of {total >> 20} MiB are free"
-        fix = f"bootstrap ssh {nodes.cluster.file} {name} -- docker system prune"
+        fix = _advise_space(nodes, name)
         if share < DISK_FAIL:
             yield fail("disk", message, fix, name)
         elif share < DISK_WARN:

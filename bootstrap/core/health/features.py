@@ -31,7 +31,7 @@ class Feature(NamedTuple):
 
 
 def _check_faults(facts: InventoryFacts, _: Provider) -> FeatureHealth:
-    return FeatureHealth(faults.find_faults(facts), faults.note_kills(facts))
+    return FeatureHealth(faults.find_faults(facts), [*faults.note_kills(facts), *faults.note_filling_disks(facts)])
 
 
 FEATURES = (

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from bootstrap.agent.health import DURING_RUN, Note, placement, shorten_list, upkeep
 from bootstrap.agent.health.stacks import missing_ipsec, stack_notes
 from bootstrap.agent.health.swarm import quorum_returning
+from bootstrap.agent.protocol.config import missing_log_limits
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control
 from bootstrap.agent.protocol.names import is_suspended
 from bootstrap.agent.protocol.report import ANYWHERE
@@ -17,6 +18,7 @@ from bootstrap.core.health.exposure import exposure_notes
 from bootstrap.core.health.spread import move_notes, pool_notes
 from bootstrap.model.cluster import Cluster, Packages
 from bootstrap.model.engines import NEWEST_ENGINE, engine_of, flaws, oldest_api, split_incompatible
+from bootstrap.model.logs import LOG_FILE_LIMITS, limits_logs
 from bootstrap.model.resource import Action, Billed, Plan, Resource
 from bootstrap.swarm.agents import is_superseded
 from bootstrap.swarm.view import Silence, View
@@ -58,6 +60,20 @@ def configuration_notes(facts: InventoryFacts) -> Iterator[Note]:
         yield Note("replacing", replacing["hostname"], message, fix)
     yield from pool_notes(facts)
     yield from default_with_flaws(facts.cluster, facts.control)
+    yield from _unlimited_logs(facts)
+
+
+def _unlimited_logs(facts: InventoryFacts) -> Iterator[Note]:
+    """A cluster of an earlier release keeps its engines' settings, because a change restarts them."""
+    groups = facts.cluster.groups
+    engines = [host.docker or pool.docker for pool in groups for host in pool.hosts] or [pool.docker for pool in groups]
+    if not limits_logs(facts.control) and any(missing_log_limits(docker.daemon, LOG_FILE_LIMITS) for docker in engines):
+        own = ", unless its host sets one" if facts.cluster.by_hosts else ""
+        message = f"the log file of a container has no limit{own}, so it can fill the disk"
+        options = ", ".join(f'{key}: "{value}"' for key, value in LOG_FILE_LIMITS.items())
+        line = f"docker: {{daemon: {{log-opts: {{{options}}}}}}}"
+        fix = f"add `{line}` to the inventory, then run `{facts.up}`, which restarts one engine at a time"
+        yield Note("logs_unlimited", None, message, fix)
 
 
 def costs(cluster: Cluster, plan: Plan) -> Iterator[Note]:

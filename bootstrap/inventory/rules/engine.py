@@ -92,6 +92,7 @@ REFUSED: Mapping[str, tuple[str, str]] = {
     "https-proxy": (_OURS, "use docker.proxy"),
     "no-proxy": (_OURS, "use docker.proxy"),
     "pidfile": (_OURS, "remove it"),
+    "cleanup": ("the engine has no such setting", "write `cleanup` at the top of the inventory"),
     "logs": ("the engine has no such setting", "write `logs` at the top of the inventory"),
 }
 REFUSED_PREFIXES = ("cluster-", "tls")

@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal
 
 from bootstrap.inventory.problems import InvalidValue
 from bootstrap.inventory.schema.blocks import Block, Within, field
+from bootstrap.inventory.schema.cleanup import CleanupBlock
 from bootstrap.inventory.schema.groups import Layer, ManagersBlock, PoolBlock, ShortForms, StackBlock
 from bootstrap.inventory.schema.https import HttpsBlock
 from bootstrap.inventory.schema.logs import LogsBlock
@@ -218,6 +219,9 @@ class Inventory(Layer):
         default=None, description="Compose stacks by name."
     )
     https: HttpsBlock | None = field(default=None, description="Sites that the entry nodes serve over HTTPS.")
+    cleanup: Annotated[CleanupBlock, ShortForms({"type": "boolean"})] | None = field(
+        default=None, description="When nodes remove old containers and images: false, or a map. Default: true."
+    )
     metrics: bool = field(
         default=False,
         description="Serve the metrics of each engine to the other nodes, on port 9323 of the node's private address.",

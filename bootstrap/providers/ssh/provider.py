@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from bootstrap.agent.protocol import answers
+from bootstrap.agent.protocol.config import CLEANUP, needs_restart
 from bootstrap.agent.protocol.control import Change, Control, HostRecord, Replacement, exists
 from bootstrap.agent.protocol.names import BACKUP_SUFFIX
 from bootstrap.errors import BootstrapError
@@ -225,7 +226,7 @@ class SshProvider:
     def _wanted_host(self, host: HostState, record: HostRecord) -> WantedHost:
         pool = pool_for(self.cluster, host)
         runs = host.facts is not None and bool(host.facts.engine)
-        keeps_engine = runs and (host.reported.busy or not pool.docker.daemon)  # our own labels need no restart
+        keeps_engine = runs and (host.reported.busy or not needs_restart({}, pool.docker.daemon))
         daemon = self._first_settings(host, pool, keeps_engine=keeps_engine)
         initial = replace(pool, docker=replace(pool.docker, daemon=daemon))
         digest = settings_hash(self.cluster, replace(pool, docker=replace(pool.docker, daemon={})), self._target)
@@ -250,7 +251,7 @@ class SshProvider:
         if host.facts and host.facts.agent and host.facts.runs:
             daemon: Mapping[str, Any] = host.facts.agent.get("daemon", {})
             return daemon
-        return {} if keeps_engine else pool.docker.daemon
+        return {key: value for key, value in pool.docker.daemon.items() if key == CLEANUP or not keeps_engine}
 
     def _preparation(self, host: HostState) -> tuple[object, ...]:
         """Return the settings with which the host was last prepared."""

@@ -1,0 +1,123 @@
+"""Remove the containers of ended tasks and unused images until the disk has room again. Nothing is removed by force."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+from collections.abc import Iterator
+from typing import cast
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine import dockerd
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import log
+from bootstrap.agent.files import parse_object, read_file, read_json, replace_file
+from bootstrap.agent.log_entry import parse_time
+from bootstrap.agent.logs import state as logs_state
+
+from . import disks, history
+from .history import Container, History, Image
+from .order import CONTAINER, IMAGE, OLD, Removal, belongs_to_tasks, is_disposable, list_removals
+from .registry import Registries
+
+_END_GRACE = 10.0  # seconds in which swarm reads the exit code of a container, and the shipper links its last log file
+
+
+class Cleaner:
+    """Every method raises EngineError."""
+
+    def __init__(self, context: Context) -> None:
+        self._context, self._registries = context, Registries(context)
+        self._path = os.path.join(context.paths.state, "images.json")
+        self._saved = self._history = cast("History | None", parse_object(read_file(self._path)))
+        self._containers: list[Container] = []
+        self._images: dict[str, Image] = {}
+
+    def observe(self, *, thorough: bool = False) -> None:
+        """Record which images the tasks use. Images cost more to list, so without `thorough` that needs a new one."""
+        engine, before = self._context.engine, {container.id for container in self._containers}
+        containers = [history.parse_container(raw) for raw in engine.request("GET", "/containers/json", all="1")]
+        new = (container for container in containers if container.service and container.id not in before)
+        if thorough or not self._images or any(self._is_unknown(container) for container in new):
+            listed = sorted(engine.request("GET", "/images/json"), key=lambda raw: raw.get("Created") or 0)
+            self._images = {raw["Id"]: history.parse_image(raw) for raw in listed}
+        known = history.record(self._history or {}, containers, self._images, self._context.clock.wall())
+        self._history = history.adopt(known, self._images.values()) if self._history is None else known
+        self._containers = containers
+        if self._history != self._saved:
+            with contextlib.suppress(OSError):  # a full disk must not stop the cleanup
+                replace_file(self._path, json.dumps(self._history))
+                self._saved = self._history
+
+    def _is_unknown(self, task: Container) -> bool:
+        image = self._images.get(task.image)
+        return image is None or ("@" not in task.reference and task.reference not in image.tags)
+
+    def clean(self, until: float) -> bool:
+        """Remove until at most this percentage is used. Returns False if it must continue in a few seconds."""
+        self.observe(thorough=True)
+        context, ended = self._context, dict(self._find_ended())
+        recent = {container for container, time in ended.items() if 0 <= context.clock.wall() - time < _END_GRACE}
+        held = {container.image for container in self._containers if container.id in recent}
+        images = disks.find_image_folder(context)
+        folders = {IMAGE: {images}, CONTAINER: {images, context.docker_root}}
+        for removal in list_removals(self._history or {}, self._containers, self._images, ended):
+            if max(map(disks.percent_used, folders[removal.kind])) <= until:
+                continue
+            if removal.id in held and removal.rank == OLD:
+                return False  # otherwise a previous version would go first
+            if removal.id not in recent | held:
+                self._remove(removal)
+        return True
+
+    def _find_ended(self) -> Iterator[tuple[str, float]]:
+        """The containers that may be removed, with the time of their end."""
+        for container in filter(is_disposable, self._containers if self._are_logs_safe() else ()):
+            with _skip_if_refused():
+                state = self._context.engine.request("GET", f"/containers/{container.id}/json")["State"]
+                yield container.id, max(container.created, parse_time(state["FinishedAt"][:19] + "Z") / 1e6)
+
+    def _are_logs_safe(self) -> bool:
+        """The shipper keeps unsent lines by hard links, which outlast their container."""
+        if not (read_json(self._context.paths.config).get("daemon") or {}).get(dockerd.LOGS):
+            return True
+        state = logs_state.report(self._context, _END_GRACE / 2)
+        return state["running"] and not state["collect_error"]
+
+    def _remove(self, removal: Removal) -> None:
+        with _skip_if_refused():
+            if removal.kind == CONTAINER:
+                self._context.engine.delete("containers", removal.id)
+            else:
+                self._remove_image(removal.id, (self._history or {})[removal.id])
+
+    def _remove_image(self, image_id: str, use: history.Use) -> None:
+        engine = self._context.engine
+        if not self._registries.can_pull(use):
+            return
+        # The registry may have taken long, and the removal of a name would succeed even if a container uses the image.
+        image = history.parse_image(engine.request("GET", f"/images/{image_id}/json"))
+        users = engine.request("GET", "/containers/json", all="1", filters=json.dumps({"ancestor": [image_id]}))
+        if users or not belongs_to_tasks(image, use):
+            return
+        try:
+            engine.delete("images", image_id, noprune="1")
+        except EngineError as error:
+            if "multiple repositories" not in error.what:
+                raise
+            for name in (*image.tags, *image.digests, image_id):
+                engine.delete("images", name, noprune="1")
+        log(f"cleanup has removed the image {use['source']}")
+
+
+@contextlib.contextmanager
+def _skip_if_refused() -> Iterator[None]:
+    """Skip an object that the engine refuses: it is gone, in use or damaged. Only an engine that is down ends the run."""
+    try:
+        yield
+    except EngineError as error:
+        if error.kind == "down":
+            raise
+        if error.status not in (404, 409):
+            log(f"cleanup skips an object: {error.what}")

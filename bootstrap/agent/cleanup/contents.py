@@ -1,0 +1,73 @@
+"""Measure what fills the disk of this node's engine."""
+
+from __future__ import annotations
+
+import contextlib
+import glob
+import os
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.logs import state as logs_state
+from bootstrap.agent.protocol.machine import DiskPart
+from bootstrap.agent.protocol.names import SERVICE_LABEL
+from bootstrap.agent.swarm.heartbeat import stat_disk
+
+from .disks import find_image_folder
+
+
+def measure(context: Context) -> list[DiskPart]:
+    """The parts of the fuller disk, the largest first. The engine reads all volumes for this. Raises EngineError."""
+    usage, disk, root = context.engine.request("GET", "/system/df"), stat_disk(context), context.docker_root
+    logs = Counter[str]()
+    for container in usage.get("Containers") or ():
+        logs[_name(container)] += _measure_logs(f"{root}/containers/{container['Id']}")
+    images = find_image_folder(context)
+    folders = {"unused_images": images, "images": images, "containers": images, "volumes": f"{root}/volumes"}
+    unsent: DiskPart = {"kind": "unsent_logs", "bytes": logs_state.report(context)["waiting_bytes"], "largest": ""}
+    parts = [*divide(usage), _sum_up("logs", logs), unsent]
+    parts = [part for part in parts if _is_on(disk, folders.get(part["kind"], root))]
+    rest = (disk.f_blocks - disk.f_bfree) * disk.f_frsize - sum(part["bytes"] for part in parts)
+    parts.append({"kind": "other", "bytes": rest, "largest": ""})
+    return sorted((part for part in parts if part["bytes"] > 0), key=lambda part: -part["bytes"])
+
+
+def divide(usage: Mapping[str, Any]) -> Iterator[DiskPart]:
+    """The parts in an answer of GET /system/df. A size that the engine does not know is -1."""
+    containers, images = usage.get("Containers") or (), usage.get("Images") or ()
+    in_use = {container["ImageID"] for container in containers}
+    unused = sum(image["Size"] - max(0, image["SharedSize"]) for image in images if image["Id"] not in in_use)
+    yield {"kind": "unused_images", "bytes": unused, "largest": ""}
+    yield {"kind": "images", "bytes": (usage.get("LayersSize") or 0) - unused, "largest": ""}
+    written = Counter[str]()
+    for container in containers:
+        written[_name(container)] += max(0, container.get("SizeRw") or 0)
+    yield _sum_up("containers", written)
+    volumes = usage.get("Volumes") or ()
+    yield _sum_up("volumes", {raw["Name"]: max(0, (raw.get("UsageData") or {}).get("Size", 0)) for raw in volumes})
+    cache = sum(entry["Size"] for entry in usage.get("BuildCache") or () if not entry.get("Shared"))
+    yield {"kind": "build_cache", "bytes": cache, "largest": ""}
+
+
+def _sum_up(kind: str, sizes: Mapping[str, int]) -> DiskPart:
+    return {"kind": kind, "bytes": sum(sizes.values()), "largest": max(sizes, key=sizes.__getitem__, default="")}
+
+
+def _name(container: Mapping[str, Any]) -> str:
+    """Its service, or else its own name."""
+    return str((container.get("Labels") or {}).get(SERVICE_LABEL) or (container.get("Names") or [""])[0].lstrip("/"))
+
+
+def _measure_logs(folder: str) -> int:
+    """The files of the drivers json-file and local, and the engine's copy for other drivers."""
+    size = 0
+    for path in (*glob.glob(f"{glob.escape(folder)}/*.log*"), *glob.glob(f"{glob.escape(folder)}/local-logs/*")):
+        with contextlib.suppress(OSError):  # it was rotated
+            size += os.stat(path).st_blocks * 512
+    return size
+
+
+def _is_on(disk: os.statvfs_result, folder: str) -> bool:
+    return os.path.isdir(folder) and os.statvfs(folder).f_fsid == disk.f_fsid

@@ -1,0 +1,57 @@
+"""Decide which containers and images may be removed, and in which order."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from .history import Container, History, Image, Use
+
+CONTAINER, IMAGE = "container", "image"
+# The ranks of images. The two newest images of a service are its present and its previous version. A service that has
+# no container on this node any more was probably removed.
+OLD, OF_ABSENT_SERVICE, PREVIOUS = range(3)
+
+
+class Removal(NamedTuple):
+    """Sorts in the order of removal. An image follows its containers."""
+
+    rank: int
+    unused_since: float
+    kind: str
+    id: str
+
+
+def is_disposable(container: Container) -> bool:
+    """Swarm deletes an anonymous volume with its container. Without the container, the volume would stay forever."""
+    return bool(container.service) and container.ended and not container.has_anonymous_volume
+
+
+def belongs_to_tasks(image: Image, use: Use) -> bool:
+    """Whether it has a source, and only names that tasks gave it. A user has pulled, built or tagged any other."""
+    return bool(use["source"]) and set(image.tags) <= set(use["tags"])
+
+
+def list_removals(
+    history: History, containers: Sequence[Container], images: Mapping[str, Image], ended: Mapping[str, float]
+) -> list[Removal]:
+    """What may be removed, in order. `ended` has the containers that may be, with the time of their end."""
+    removals = [Removal(OLD, time, CONTAINER, container) for container, time in ended.items()]
+    needed = {container.image for container in containers if container.id not in ended}
+    ranks = dict(sorted(_rank_versions(history, {container.service for container in containers})))
+    for image, use in history.items():
+        if image in images and image not in needed and belongs_to_tasks(images[image], use):
+            ends = [ended[container.id] for container in containers if container.image == image]
+            removals.append(Removal(ranks.get(image, OLD), max([use["until"] or 0.0, *ends]), IMAGE, image))
+    return sorted(removals)
+
+
+def _rank_versions(history: History, present: Collection[str]) -> Iterator[tuple[str, int]]:
+    """(image, rank) for the two newest images of each service."""
+    versions: dict[str, list[tuple[float, str]]] = {}
+    for image, use in history.items():
+        for service, created in use["services"].items():
+            versions.setdefault(service, []).append((created, image))
+    for service, images in versions.items():
+        for _, image in sorted(images)[-2:]:
+            yield image, PREVIOUS if service in present else OF_ABSENT_SERVICE

@@ -1,0 +1,48 @@
+"""Find out whether an image can be pulled again. The engine asks the registry, with its own mirrors, proxies and CAs."""
+
+from __future__ import annotations
+
+import re
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import log, redact_line
+
+from .history import Use, split_reference
+
+_MISSING_TTL = 6 * 3600.0  # seconds until a registry is asked again for an image; Docker Hub counts this as a pull
+_FAILURE_TTL = 60.0  # seconds in which a repository is not asked again after a failure
+_NEEDS_LOGIN = re.compile(r"unauthorized|denied|forbidden|no basic auth credentials", re.IGNORECASE)
+_MISSING = re.compile(r"(manifest|name) unknown|not found", re.IGNORECASE)
+
+
+def needs_login(error: EngineError) -> bool:
+    """A firewall of this machine causes "connect: permission denied"."""
+    return error.status in (401, 403) or bool(_NEEDS_LOGIN.search(error.what) and "dial tcp" not in error.what)
+
+
+class Registries:
+    """Remembers the refusals, because a full disk causes the same questions again and again."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._refused: dict[str, float] = {}  # by source or repository: until when
+
+    def can_pull(self, use: Use) -> bool:
+        """Only the engine has the logins of tasks. If a registry asks for one, it must be enough that the image is from there."""
+        now, source = self._context.clock.now(), use["source"]
+        repository = split_reference(source)[0]
+        self._refused = {name: until for name, until in self._refused.items() if now < until}
+        if source in self._refused or repository in self._refused:
+            return False
+        try:
+            self._context.engine.request("GET", f"/distribution/{source}/json")
+        except EngineError as error:
+            if needs_login(error) and use["pulled"]:
+                return True
+            lasts = needs_login(error) or error.status == 404 or _MISSING.search(error.what)
+            name, ttl = (source, _MISSING_TTL) if lasts else (repository, _FAILURE_TTL)
+            self._refused[name] = self._context.clock.now() + ttl
+            log(f"cleanup keeps {source}, which cannot be pulled: {redact_line(error.what)}")
+            return False
+        return True

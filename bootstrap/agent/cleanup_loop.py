@@ -1,0 +1,90 @@
+"""Clean up this node's disk when it fills up, and find out what fills it if that is not enough.
+
+It runs beside the main loop, because a registry or a large volume can keep the engine busy for minutes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+
+from .cleanup import disks
+from .cleanup.cleaner import Cleaner
+from .context import Context
+from .engine.api import SOCKET, Engine
+from .errors import Attempts
+from .files import read_json
+from .protocol.config import CLEANUP, DEFAULT_CLEANUP, CleanupLimits
+from .protocol.machine import DiskPart
+from .this_node import read_task_stamp
+
+_TICK_INTERVAL = 3.0  # seconds
+_CALL_TIMEOUT = 120.0  # seconds for each call to the engine
+_RETRY_INTERVAL = 60.0  # seconds between two runs that do not free enough, unless a task changes
+_NEARLY_FULL = 90  # percent of the disk above which it is measured with any limit
+_MEASURE_INTERVAL = 3600.0  # seconds between two measurements of a full disk
+_MEASURE_CHANGE = 2.0  # percentage points of the disk after which it is measured earlier
+_MIN_MEASURE_INTERVAL = 10.0  # seconds
+_MEASURE_REST = 20  # times the duration of a measurement, before the next one
+
+
+class Housekeeper:
+    """While the disk has room and no task changes, a tick asks the engine nothing."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT))
+        self._cleaner, self._attempts = Cleaner(self._context), Attempts(context.clock.now)
+        self._stamp, self._is_unfinished, self._clean_due = 0, False, 0.0
+        self._measured_at, self._measured_percent, self._measure_due = -math.inf, 0.0, 0.0
+        self.contents: list[DiskPart] = []  # for the reports; empty unless the disk stays above its limit
+
+    def run(self) -> None:
+        """Work until the process ends."""
+        while True:
+            self._context.clock.sleep(_TICK_INTERVAL)
+            with contextlib.suppress(MemoryError):
+                self._attempts.run(self.tick)
+
+    def tick(self) -> None:
+        try:
+            stamp = read_task_stamp(self._context)
+        except FileNotFoundError:  # this node is in no swarm
+            return
+        if stamp != self._stamp:  # also while the cleanup is off, so that it knows these images later
+            self._cleaner.observe()
+            self._stamp, self._clean_due = stamp, 0.0
+        limits = read_limits(self._context)
+        if limits["enabled"] and (self._is_unfinished or self._percent() > limits["above"]):
+            self._clean(limits["until"])
+        if self._percent() <= min(limits["above"], _NEARLY_FULL):
+            self.contents, self._measured_at = [], -math.inf
+        elif not (limits["enabled"] and self._is_unfinished):
+            self._measure()
+
+    def _percent(self) -> float:
+        return max(map(disks.percent_used, disks.list_folders(self._context)))
+
+    def _clean(self, until: int) -> None:
+        now = self._context.clock.now
+        if self._is_unfinished or now() >= self._clean_due:
+            self._is_unfinished, self._clean_due = False, now() + _RETRY_INTERVAL  # in case it fails
+            self._is_unfinished = not self._cleaner.clean(until)
+
+    def _measure(self) -> None:
+        from .cleanup import contents  # most disks never need it
+
+        now, percent = self._context.clock.now(), self._percent()
+        has_changed = abs(percent - self._measured_percent) >= _MEASURE_CHANGE
+        if now < self._measure_due or not (has_changed or now - self._measured_at >= _MEASURE_INTERVAL):
+            return
+        try:
+            self.contents = contents.measure(self._context)
+            self._measured_at, self._measured_percent = now, percent
+        finally:
+            self._measure_due = now + max(_MIN_MEASURE_INTERVAL, _MEASURE_REST * (self._context.clock.now() - now))
+
+
+def read_limits(context: Context) -> CleanupLimits:
+    """From agent.json, which `up` changes while the agent runs."""
+    written: CleanupLimits = (read_json(context.paths.config).get("daemon") or {}).get(CLEANUP) or DEFAULT_CLEANUP
+    return {**DEFAULT_CLEANUP, **written}

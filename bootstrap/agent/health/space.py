@@ -1,0 +1,78 @@
+"""What to say about a full disk: what fills it, and which commands free it. `status`, `doctor` and the agent use this."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+
+from bootstrap.agent.protocol.machine import DiskPart
+
+CURE = "free disk space: "  # the beginning of each advice for the disk of an engine
+_MAX_PARTS = 3
+_MIN_SHARE = 0.02  # of all parts; freeing a smaller one does not help
+_NAMES = {
+    "unused_images": "unused images",
+    "images": "images of containers",
+    "containers": "files in containers",
+    "logs": "logs of containers",
+    "unsent_logs": "unsent logs",
+    "volumes": "volumes",
+    "build_cache": "build cache",
+    "other": "files outside of Docker",
+}
+
+
+def describe_contents(parts: Sequence[DiskPart]) -> str:
+    """The end of a message, such as `: 5.0 GiB volumes (most in db_data), 480 MiB unused images`; "" without parts."""
+    texts = [
+        f"{_format_size(part['bytes'])} {_NAMES[part['kind']]}"
+        + (f" (most in {part['largest']})" if part["largest"] else "")
+        for part in _select(parts)
+    ]
+    return f": {', '.join(texts)}" if texts else ""
+
+
+def advise_space(ssh: str, parts: Sequence[DiskPart] = ()) -> str:
+    """A cure for each large part. Without parts, those that help most often. `ssh` is `bootstrap ssh FILE NODE`."""
+    kinds = [part["kind"] for part in _select(parts)] or ["unused_images", "other"]
+    cures = _list_cures(ssh)
+    return f"{CURE}{'; '.join(cures[kind] for kind in kinds)}"
+
+
+def advise_inodes(ssh: str) -> str:
+    search = _search(ssh, "--inodes -t 50000")
+    return f"delete files: {_list_cures(ssh)['unused_images']}; {search} shows the folders with the most files"
+
+
+def _select(parts: Sequence[DiskPart]) -> list[DiskPart]:
+    """The largest parts. A newer agent may report more kinds."""
+    least = _MIN_SHARE * sum(part["bytes"] for part in parts)
+    return [part for part in parts if part["kind"] in _NAMES and part["bytes"] >= least][:_MAX_PARTS]
+
+
+def _list_cures(ssh: str) -> dict[str, str]:
+    def docker(command: str) -> str:
+        return f"`{ssh} -- docker {command}`"
+
+    replace_tasks = "`docker service update --force SERVICE` replaces its containers"
+    stopped = f"{docker('container prune -f')} deletes the stopped ones"
+    return {
+        "unused_images": f"{docker('image prune -af')} deletes all unused images, also those that no registry has",
+        "images": f"{docker('system prune -af')} deletes stopped containers and all images that no running one uses",
+        "containers": f"let the service write to a volume or a tmpfs; {replace_tasks}, then {stopped}",
+        "logs": f"set `max-size` in the service's `logging.options`, which replaces its containers, then {stopped}",
+        "unsent_logs": "repair the store of the logs, or decrease `logs.buffer`",
+        "volumes": f"{docker('system df -v')} lists the volumes: delete data that you do not need, or use a larger disk",
+        "build_cache": f"{docker('builder prune -af')} deletes the build cache",
+        "other": f"{_search(ssh, '-h -t 500M')} shows the large folders",
+    }
+
+
+def _search(ssh: str, options: str) -> str:
+    """The engine often has a disk of its own. A mounted network share could block `du`."""
+    script = f"du -x {options} / $(findmnt -lno TARGET -t ext4,xfs,btrfs,zfs)"
+    return f"`{ssh} -- sh -c {shlex.quote(script)}`"
+
+
+def _format_size(size: int) -> str:
+    return f"{size / (1 << 30):.1f} GiB" if size >= 1 << 30 else f"{size >> 20} MiB"

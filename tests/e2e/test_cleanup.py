@@ -1,0 +1,207 @@
+"""A worker's disk does not fill up with old images, with both image stores."""
+
+from __future__ import annotations
+
+import base64
+import json
+import time
+from pathlib import Path
+
+import pytest
+
+from tests.e2e import images, overlay
+from tests.e2e.face import Face, eventually
+
+pytestmark = pytest.mark.lab
+
+CLUSTER = "tidy"
+MANAGER, WORKER = f"{CLUSTER}-managers-a-1", f"{CLUSTER}-app-1"
+REGISTRY, PRIVATE = f"{MANAGER}:5000", f"{MANAGER}:5001"
+INVENTORY = """\
+version: 1
+cluster: {cluster}
+provider: local
+image: {image}
+docker:
+  daemon:
+    features: {{containerd-snapshotter: {containerd}}}
+    insecure-registries: ["{manager}:5000", "{manager}:5001"]
+managers: {{count: 1}}
+pools:
+  app: {{count: 1, disk: {{size: 8GiB}}}}
+"""
+LONG, SWEEP = pytest.mark.long, pytest.mark.sweep
+OVERLAY2, CONTAINERD, NEWEST = ("debian-13", "false"), ("debian-13", "true"), ("debian-sid", "true")
+
+
+class Shop:
+    """A cluster with a registry on its manager."""
+
+    def __init__(self, face, folder):
+        self.face = face
+        self.hosts = {host.hostname: host for host in overlay.hosts(CLUSTER)}
+        base = base64.b64encode(overlay.image_tar(folder)).decode()
+        self.manager("mkdir /srv/registry && base64 -d >/srv/registry/base.tar", stdin=base)
+        program = Path(__file__).with_name("registry.py").read_text()
+        self.manager("cat >/srv/registry.py && systemd-run python3 /srv/registry.py /srv/registry", stdin=program)
+        auth = base64.b64encode(":".join(images.LOGIN).encode()).decode()
+        self.manager(
+            "mkdir -p ~/.docker && cat >~/.docker/config.json", stdin=json.dumps({"auths": {PRIVATE: {"auth": auth}}})
+        )
+        eventually("the registry responds", lambda: self.manager("curl -sI localhost:5000/v2/"))
+
+    def manager(self, script, stdin=""):
+        return overlay.on(self.hosts[MANAGER], "sh", "-c", script, stdin=stdin, timeout=180)
+
+    def worker(self, script):
+        return overlay.on(self.hosts[WORKER], "sh", "-c", script, timeout=180)
+
+    def deploy(self, service, image, options=""):
+        """Return when a task runs the image, which must be the first attempt."""
+        image, before = f"{PRIVATE if image.startswith('private') else REGISTRY}/{image}", set(self.tasks(service))
+        shared = f"--detach --with-registry-auth {options}"
+        if before:
+            self.manager(f"docker service update {shared} --image {image} {service}")
+        else:
+            shared += " --constraint node.role==worker --stop-grace-period 0s --restart-delay 1s"
+            self.manager(f"docker service create {shared} --name {service} {image} /bin/busybox sleep 9999")
+
+        def find_new():
+            new = [state for task, state in self.tasks(service).items() if task not in before]
+            return new if any(state.startswith(("Running", "Rejected", "Failed")) for state in new) else None
+
+        assert [state.split()[0] for state in eventually(f"{image} runs", find_new)] == ["Running"]
+
+    def tasks(self, service):
+        listed = self.manager(f"docker service ps --format '{{{{.ID}}}} {{{{.CurrentState}}}}' {service} || true")
+        return dict(line.split(" ", 1) for line in listed.splitlines())
+
+    def image_of(self, service):
+        return self.worker(f"docker inspect -f '{{{{.Image}}}}' $(docker ps -q -f name=^{service}[.])")
+
+    def images(self):
+        return set(self.worker("docker images -aq --no-trunc").split())
+
+    def percent(self):
+        size, free = map(int, self.worker("df --output=size,avail /var/lib/docker | tail -1").split())
+        return 100 * (size - free) / size
+
+    def fill(self, percent):
+        self.worker("rm -f /var/lib/docker/filler")
+        self.worker(f"fallocate -l {int((percent - self.percent()) * 78)}M /var/lib/docker/filler")
+
+    def pulls(self):
+        return self.manager("cat /srv/registry/pulls").split()
+
+
+@pytest.fixture
+def shop(request, tmp_path):
+    image, containerd = request.param
+    face = Face(tmp_path / "cluster.yml")
+    face.file.write_text(INVENTORY.format(cluster=CLUSTER, image=image, containerd=containerd, manager=MANAGER))
+    try:
+        face.up()
+        yield Shop(face, tmp_path)
+    finally:
+        face.run("down", str(face.file), "--yes", code=None)
+
+
+@pytest.mark.parametrize(
+    ("shop", "count", "mebibytes"),
+    [
+        pytest.param(OVERLAY2, 18, 500, marks=LONG, id="short"),
+        pytest.param(OVERLAY2, 100, 200, marks=SWEEP, id="overlay2"),
+        pytest.param(NEWEST, 100, 200, marks=SWEEP, id="newest"),
+    ],
+    indirect=["shop"],
+)
+def test_all_deployments_succeed_and_the_previous_version_needs_no_pull(shop, count, mebibytes):
+    for image in ("shop:1001-10", "shop:1002-10"):
+        shop.deploy("rare", image)
+    fullest, begun = 0, time.monotonic()
+
+    for version in range(count):
+        shop.deploy("web", f"shop:{version}-{mebibytes}")
+        fullest = max(fullest, shop.percent())
+    print(f"{count} deployments in {time.monotonic() - begun:.0f} s, at most {fullest:.0f} % of the disk")  # noqa: T201
+    pulls = shop.pulls()
+    shop.deploy("web", f"shop:{count - 2}-{mebibytes}")
+    shop.deploy("rare", "shop:1001-10")
+
+    assert shop.pulls() == pulls
+    assert len(pulls) == count + 2
+    assert shop.face.healthy()
+
+
+@pytest.mark.parametrize(
+    "shop",
+    [
+        pytest.param(CONTAINERD, marks=LONG, id="containerd"),
+        pytest.param(OVERLAY2, marks=SWEEP, id="overlay2"),
+        pytest.param(NEWEST, marks=SWEEP, id="newest"),
+    ],
+    indirect=True,
+)
+def test_a_disk_that_stays_full_loses_only_what_tasks_can_pull_again(shop):
+    face, inventory = shop.face, shop.face.file.read_text()
+    engine = shop.worker("cat /run/docker.pid")
+    face.file.write_text(inventory + "cleanup: false\n")
+    assert {change["disruption"] for change in face.plan()["changes"]} == {"none"}
+    face.up()
+    disposable = leave_images_of_tasks(shop)
+    leave_other_things(shop)
+    before, volumes = shop.images(), shop.worker("docker volume ls -q")
+    shop.worker("systemctl restart bootstrap-agent")
+    shop.fill(85)
+    note = eventually("a note", lambda: [note for note in face.status()["notes"] if note["code"] == "disk_filling"])[0]
+    assert "GiB files outside of Docker" in note["message"]
+    assert shop.images() == before
+
+    face.file.write_text(inventory)
+    face.up()
+
+    def is_clean():
+        assert shop.images() == before - disposable, shop.worker("journalctl -u bootstrap-agent -o cat -n 30")
+        return True
+
+    eventually("the cleanup", is_clean, 60)
+    assert shop.worker("docker volume ls -q") == volumes
+    assert shop.worker("docker ps -aq -f name=plain")
+    assert shop.worker("cat /run/docker.pid") == engine
+    assert (face.plan()["changes"], face.plan()["outdated"], face.healthy()["healthy"]) == ([], [], True)
+    assert (
+        json.loads(shop.worker("docker inspect -f '{{json .HostConfig.LogConfig.Config}}' plain"))["max-size"] == "20m"
+    )
+    shop.deploy("web", "shop:1-5")
+
+
+def leave_images_of_tasks(shop):
+    """Return the IDs of those that may be removed."""
+    disposable = set()
+    for image in ("shop:1-5", "multi:2-5", "private:3-5"):
+        shop.deploy("web", image)
+        disposable.add(shop.image_of("web"))
+    for image in ("shop:4-5", "other:4-5", "multi:5-5"):  # the first two are one image
+        shop.deploy("tagged", image, "--no-resolve-image")
+        disposable.add(shop.image_of("tagged"))
+    shop.deploy("tagged", "shop:6-5")
+    shop.manager("touch /srv/registry/gone-6")
+    shop.deploy("tagged", "shop:7-5")
+    shop.worker(f"docker tag {shop.image_of('tagged')} mine:1")
+    shop.deploy("tagged", "shop:8-5")
+    shop.worker(f"docker run --name plain {shop.image_of('tagged')} /bin/busybox true")
+    shop.deploy("data", "shop:9-5", "--mount type=volume,target=/anonymous --mount source=named,target=/named")
+    for service in ("web", "tagged", "data"):
+        shop.deploy(service, "shop:10-5")
+    return disposable
+
+
+def leave_other_things(shop):
+    """Images that a user has pulled, and one that a task has used but that was never in a registry."""
+    shop.worker(f"docker pull {REGISTRY}/shop:11-5")
+    digest = shop.manager("curl -sI localhost:5000/v2/shop/manifests/12-5 | grep -io 'sha256:[0-9a-f]*'")
+    shop.worker(f"docker pull {REGISTRY}/shop@{digest}")
+    shop.worker(f"docker export plain | docker import - {PRIVATE}/private:13-5")
+    shop.manager("touch /srv/registry/gone-13")
+    shop.deploy("web", "private:13-5", "--no-resolve-image")
+    shop.deploy("web", "shop:10-5")
