@@ -59,6 +59,9 @@ class FakeService:
         if version in self.broken_agents:
             raise AgentError("the agent does not start", code="agent_failed")
 
+    def flags(self) -> list[str]:
+        return []
+
     def program(self) -> str:
         return self.version
 

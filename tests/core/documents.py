@@ -24,6 +24,7 @@ FORMED = {
     "phase": "FORMED",
     "swarm_id": "s1",
     "epoch": 1,
+    "limits_logs": True,
     "managers": [{"node_id": one} for one in "abc"],
     "reconcile": True,
 }

@@ -239,6 +239,7 @@ def test_stopped_and_faulty_machines_are_failures() -> None:
     document: dict[str, Any] = {
         "swarm_id": None,
         "healthy": False,
+        "notes": [],
         "problems": [],
         "tokens": {"published_is_live": None},
     }
@@ -298,7 +299,7 @@ def test_a_paused_machine_is_one_finding() -> None:
     world.machines = {one.hostname: one for one in [replace(MACHINES[0], fault=fault)]}
     document: dict[str, Any] = {
         "swarm_id": "s1", "healthy": False, "tokens": {"published_is_live": True},
-        "problems": [{"code": "machine_fault", "node": NAMES[0], "message": fault.what, "fix": fault.fix}],
+        "notes": [], "problems": [{"code": "machine_fault", "node": NAMES[0], "message": fault.what, "fix": fault.fix}],
     }  # fmt: skip
     provider = FakeProvider(MADE, world)
     found = [one for one in examine(MADE, provider, surveyed(provider, document)) if one.result is not Outcome.OK]
@@ -317,7 +318,13 @@ def test_a_lost_quorum_is_one_finding() -> None:
     world.machines = {one.hostname: replace(one, state="stopped") for one in MACHINES}
     lost = {"code": "no_quorum", "node": None, "message": "no manager answers", "fix": "up"}
     off = [{"code": "machine_stopped", "node": name, "message": "its machine is off", "fix": "up"} for name in NAMES]
-    document = {"swarm_id": "s1", "healthy": False, "tokens": {"published_is_live": None}, "problems": [lost, *off]}
+    document = {
+        "swarm_id": "s1",
+        "healthy": False,
+        "tokens": {"published_is_live": None},
+        "notes": [],
+        "problems": [lost, *off],
+    }
     provider = FakeProvider(MADE, world)
     found = list(examine(MADE, provider, surveyed(provider, document)))
 
@@ -352,7 +359,7 @@ def examined(*special: Node, can_lose: int = 1) -> dict[tuple[str, str | None], 
     nodes = {name: Node(name) for name in NAMES} | {one.name: one for one in special}
     provider = SimpleNamespace(checks=tuple, runner=lambda machine: nodes[machine.hostname])
     status = {
-        "swarm_id": "s1", "healthy": True, "problems": [], "tokens": {"published_is_live": True},
+        "swarm_id": "s1", "healthy": True, "notes": [], "problems": [], "tokens": {"published_is_live": True},
         "nodes": [{"hostname": name, "reachability": "reachable", "state": "ready", "usage": None, "joined_at": None} for name in NAMES[:3]],
         "quorum": {"managers": 3, "reachable": 2 + can_lose, "can_lose": can_lose},
     }  # fmt: skip

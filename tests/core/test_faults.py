@@ -50,3 +50,18 @@ def test_a_killed_process_of_a_running_task_is_a_note(cluster):
     status = session.survey().document
     (note,) = (note for note in status["notes"] if note["code"] == "process_killed")
     assert (status["healthy"], "shop_web" in note["message"], worker in note["message"]) == (True, True, True)
+
+
+@pytest.mark.parametrize(
+    ("faults", "key", "code"), [(["disk_full"], "problems", "disk_full"), ([], "notes", "disk_filling")]
+)
+def test_a_disk_that_stays_full_has_its_large_parts_with_their_cures(cluster, faults, key, code):
+    session, world, worker = cluster
+    sizes = {"volumes": 5 * GIB, "of_a_newer_agent": GIB, "unused_images": GIB // 2, "build_cache": 1 << 20}
+    parts = [{"kind": kind, "bytes": size, "largest": "db" * (kind == "volumes")} for kind, size in sizes.items()]
+    world.reports[worker] = machine_state(faults=faults, disk_contents=parts)
+    status = session.survey().document
+    (entry,) = (entry for entry in (*status["problems"], *status["notes"]) if entry["node"] == worker)
+    assert (entry["code"], entry in status[key]) == (code, True)
+    assert entry["message"].endswith("free): 5.0 GiB volumes (most in db), 512 MiB unused images")
+    assert f"{worker} -- docker image prune -af`" in entry["fix"]

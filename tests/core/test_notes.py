@@ -232,3 +232,19 @@ def test_a_scheduled_backup_that_does_not_end_is_a_note():
     old = {**FORMED, "last_backup": {"created": "2026-01-01T00:00:00Z"}}
     (note,) = status(spec=spec, control=old)["notes"]
     assert "the last one is of 2026-01-01" in note["message"]
+
+
+def test_a_cluster_of_an_earlier_release_gets_the_line_that_limits_its_logs(tmp_path):
+    world, file = World(), tmp_path / "cluster.yml"
+    opened = session(cluster(), world)
+    up(opened)
+    assert not opened.plan_up().notes
+    del world.control["limits_logs"]
+
+    plan = opened.plan_up()
+
+    (note,) = plan.notes
+    assert (bool(plan), note["code"]) == (False, "logs_unlimited")
+    file.write_text("version: 1\ncluster: c\nprovider: local\nmanagers: {count: 1}\n" + note["fix"].split("`")[1])
+    limited = replace(opened.cluster.managers, docker=inventory.load(file).managers.docker)
+    assert not session(replace(opened.cluster, managers=limited), world).plan_up().notes

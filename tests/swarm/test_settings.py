@@ -224,6 +224,11 @@ def test_only_a_change_within_logs_restarts_no_engine(new: dict[str, Any], disru
     assert (first.resource.key in second.resource.after) == (disruption == "restart")
 
 
+def test_a_change_of_cleanup_restarts_no_engine() -> None:
+    for old, new in (({}, {"cleanup": {"enabled": False}}), ({"cleanup": {"above": 50}}, {})):
+        assert {change.disruption for change in with_logs(world(), old, new).changes} == {"none"}
+
+
 def test_a_change_of_logs_ends_when_the_managers_see_it_and_an_older_agent_restarts_nothing() -> None:
     fake, new = world(), {"logs": {"to": "b"}}
     change, old = with_logs(fake, {"logs": {"to": "a"}}, new).changes[0], fake.nodes["prod-web-1"]

@@ -17,6 +17,7 @@ from bootstrap.inventory.providers import provider_named
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import Docker, Hook, Hooks, OperatingSystem, Packages, Proxy
 from bootstrap.model.engines import NEWEST_ENGINE
+from bootstrap.model.logs import LOG_FILE_LIMITS
 from bootstrap.providers.aws.context import node_target
 from bootstrap.userdata import (
     agent_settings,
@@ -295,6 +296,16 @@ def test_agent_settings_are_read_from_a_script():
     config = agent_config(cluster("gcp", group), group, TARGETS["gcp"])
 
     assert agent_settings(render(cluster("gcp", group), group, TARGETS["gcp"], agent=b"x")) == json.loads(
-        as_json(config)
+        as_json({**config, "log_limits": LOG_FILE_LIMITS})
     )
     assert agent_settings(spoof.replace("{\n}", "{\n]\n}")) == agent_settings("") == {}
+
+
+def test_only_a_new_cluster_limits_its_logs_which_makes_no_machine_outdated():
+    new = cluster("gcp", MADE)
+    scripts = [
+        render(spec, MADE, TARGETS["gcp"], agent=b"x") for spec in (new, replace(new, limits_logs=lambda: False))
+    ]
+
+    assert ["log_limits" in agent_settings(script) for script in scripts] == [True, False]
+    assert template_hash(scripts[0]) == template_hash(scripts[1])

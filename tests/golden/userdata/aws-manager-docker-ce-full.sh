@@ -349,6 +349,10 @@ place_settings() {
    "https://m.example.com"
   ]
  },
+ "log_limits": {
+  "max-file": "5",
+  "max-size": "20m"
+ },
  "metadata": {
   "cluster": "prod",
   "kind": "aws",

@@ -10,6 +10,10 @@ place_settings() {
  "availability": "active",
  "cluster": "prod",
  "daemon": {},
+ "log_limits": {
+  "max-file": "5",
+  "max-size": "20m"
+ },
  "metadata": {
   "cluster": "prod",
   "kind": "aws",

@@ -27,6 +27,10 @@ place_settings() {
  "daemon": {
   "log-driver": "local"
  },
+ "log_limits": {
+  "max-file": "5",
+  "max-size": "20m"
+ },
  "metadata": {
   "kind": "gcp"
  },

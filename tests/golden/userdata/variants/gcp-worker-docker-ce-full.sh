@@ -32,6 +32,10 @@ place_settings() {
    "https://m.example.com"
   ]
  },
+ "log_limits": {
+  "max-file": "5",
+  "max-size": "20m"
+ },
  "metadata": {
   "kind": "gcp"
  },

@@ -16,6 +16,10 @@ place_settings() {
    "https://m.example.com"
   ]
  },
+ "log_limits": {
+  "max-file": "5",
+  "max-size": "20m"
+ },
  "metadata": {
   "kind": "local",
   "url": "http://169.254.169.254"

@@ -11,6 +11,10 @@ place_settings() {
  "daemon": {
   "log-driver": "local"
  },
+ "log_limits": {
+  "max-file": "5",
+  "max-size": "20m"
+ },
  "metadata": {
   "kind": "local",
   "url": "http://169.254.169.254"

@@ -1,0 +1,5 @@
+version: 1
+cluster: c
+managers: {count: 3}
+provider: local
+cleanup: {above: 60%, until: 40}
