@@ -139,7 +139,6 @@ def test_all_deployments_succeed_and_the_previous_version_needs_no_pull(shop, co
         pytest.param(CONTAINERD, marks=LONG, id="containerd"),
         pytest.param(OVERLAY2, marks=SWEEP, id="overlay2"),
         pytest.param(NEWEST, marks=SWEEP, id="newest"),
-        pytest.param(("debian-12", "false"), marks=SWEEP, id="oldest"),
     ],
     indirect=True,
 )

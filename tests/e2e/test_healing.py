@@ -229,7 +229,8 @@ def test_daemon_json_by_hand(patient: FaultyCluster) -> None:
     labels = json.loads(on(WEB_1, "cat /etc/docker/daemon.json"))["labels"]
     on(WEB_1, """echo '{"debug": true}' >/etc/docker/daemon.json; systemctl restart docker""")
     assert prints(WEB_1, "docker info --format '{{.Debug}}'") == "true"
-    assert json.loads(on(WEB_1, "cat /etc/docker/daemon.json")) == {"debug": True, "labels": labels}
+    wanted = {"debug": True, "labels": labels, "log-opts": {"max-file": "5", "max-size": "20m"}}
+    assert json.loads(on(WEB_1, "cat /etc/docker/daemon.json")) == wanted
 
 
 def test_daemon_json_of_the_inventory(patient: FaultyCluster) -> None:

@@ -235,7 +235,15 @@ def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
     defaults: dict[str, Any] = {"options": None, "fixed": None, "services": [], "moving": [], "counts": None}
     stacks = [_parse_stack(stack) for stack in swarm["stacks"]]
     machines = {node: {"disk_contents": [], **state} for node, state in swarm.get("machines", {}).items()}
-    return {"changed_at": None, "alerts": None, **defaults, **swarm, "nodes": nodes, "stacks": stacks, "machines": machines}
+    return {
+        "changed_at": None,
+        "alerts": None,
+        **defaults,
+        **swarm,
+        "nodes": nodes,
+        "stacks": stacks,
+        "machines": machines,
+    }
 
 
 # For tasks of which nothing is known.
