@@ -10,6 +10,7 @@ from .alerts.incidents import Tracker
 from .alerts.outbox import Sender, list_targets
 from .alerts.quorum import Survivors
 from .alerts.replacements import follow_machines
+from .alerts.snapshots import SnapshotWatch
 from .alerts.survey import Surveyor
 from .commands import status, workload
 from .context import Context
@@ -82,7 +83,8 @@ class LeaderWatch:
 
     def __init__(self, context: Context, settings: AlertSettings) -> None:
         self._context, self._settings, self._attempts = context, settings, Attempts(context.clock.now)
-        self._surveyor = Surveyor(context, parse_outline(settings["outline"]))
+        outline = parse_outline(settings["outline"])
+        self._surveyor, self._snapshots = Surveyor(context, outline), SnapshotWatch(context, outline)
         self._tracker, self._sender = Tracker(settings["after"]), Sender(settings, context.clock)
         self._rounds, self._workload = Rounds(context, settings["after"]), workload.Workload()
         self._beat_due = 0.0
@@ -116,7 +118,8 @@ class LeaderWatch:
         if control["phase"] != FORMED:
             return
         facts = self._surveyor.survey(control, SwarmView(parse_report(report)))
-        found = findings.find_all(facts, self._workload.read(context)["services"], self._ask_https(facts))
+        services = self._workload.read(context)["services"]
+        found = findings.find_all(facts, services, self._ask_https(facts), self._snapshots.find(control))
         present, now = stored.read_existing(context.engine), context.clock.wall()
         lost, events = follow_machines(facts, present.ledger, now)
         ledger = self._tracker.advance(

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import os
 import time
-from collections.abc import Iterable
-from typing import Any, Callable, NamedTuple
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
 from bootstrap.agent.protocol.names import OPERATOR_LOCK_TTL
 
@@ -14,6 +14,9 @@ from .engine import unix_http
 from .errors import Unavailable
 from .files import read_file
 from .store import Store
+
+if TYPE_CHECKING:
+    from .health.snapshots import SnapshotState
 
 GONE = ("terminated", "terminating")
 RESERVE = "reserve"
@@ -111,6 +114,14 @@ class Metadata:
         """
         del machine, disk_id
         return ""
+
+    def snapshots(self, file: str, pools: Mapping[str, Mapping[str, str]]) -> list[SnapshotState]:
+        """The state of those disks that have a schedule. Raises MetadataUnavailable.
+
+        `pools` has the IDs of disks, by pool and name. `file` is the inventory in the commands of messages.
+        """
+        del file, pools
+        return []
 
     def welcome(self, machine: Machine) -> None:
         """End the wait of the group `awaited_by`. Raises MetadataUnavailable."""

@@ -181,6 +181,10 @@ class Pool:
         return tuple(disk_name(self.name, number) for number in range(1, count + 1))
 
     @property
+    def has_snapshots(self) -> bool:
+        return bool(self.disks and self.data and self.data.snapshots)
+
+    @property
     def follows_tasks(self) -> bool:
         """Whether the swarm's leader changes its size."""
         return bool((self.autoscale or {}).get("tasks"))
@@ -189,7 +193,7 @@ class Pool:
     def outline(self) -> PoolOutline:
         return PoolOutline(
             self.name, self.size, self.timeouts, str(self.availability), dict(self.labels), self.follows_tasks,
-            has_data=self.data is not None, disks=self.disks,
+            has_data=self.data is not None, disks=self.disks, has_snapshots=self.has_snapshots,
         )  # fmt: skip
 
     def batch(self, size: int) -> int:
@@ -351,6 +355,11 @@ class Cluster:
     def by_hosts(self) -> bool:
         """Whether the inventory lists existing hosts, which bootstrap never creates or deletes."""
         return bool(self.managers.hosts)
+
+    @property
+    def watches_snapshots(self) -> bool:
+        """Whether the leader reads the state of snapshots, for alerts."""
+        return self.alerts is not None and any(pool.has_snapshots for pool in self.pools)
 
     @cached_property
     def outline(self) -> Outline:

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Literal, Protocol, runtime_checkable
 
-from bootstrap.providers.disks import Disk
+from bootstrap.agent.health.snapshots import SnapshotState, judge_snapshots
 
-SNAPSHOT_GRACE = 7200  # seconds that a snapshot may be late: a cloud starts it within an hour, and it has to complete
-FIRST_DELAY = 86400  # seconds until the first snapshot of a schedule, whose time the cloud chooses
 TargetState = Literal["healthy", "initial", "unhealthy", "draining", "unused"]
 
 
@@ -53,14 +50,6 @@ class ReportsBackground(Protocol):
         """What has failed and does not pass by itself. For machines that a group cannot start, see `Provider.lacking`."""
 
 
-def find_late_snapshot(disk: Disk, interval: int, scheduled: datetime, why: str, fix: str) -> list[Setback]:
-    """A setback if the disk's snapshot is overdue. Its schedule has had this `interval` (s) since the time `scheduled`."""
-    since = max(scheduled, datetime.fromisoformat(disk.created)) if disk.created else scheduled
-    last = datetime.fromisoformat(disk.snapshot) if disk.snapshot else None
-    due = last.timestamp() + interval if last and last >= since else since.timestamp() + max(interval, FIRST_DELAY)
-    if time.time() <= due + SNAPSHOT_GRACE:
-        return []
-    what = f"disk {disk.name} has no snapshot"
-    if last:
-        what = f"the last snapshot of disk {disk.name} is from {disk.snapshot}"
-    return [Setback("snapshot", disk.name, f"{what}, and the next one is overdue: {why}", fix)]
+def find_snapshot_setbacks(states: Iterable[SnapshotState]) -> list[Setback]:
+    judged = ((state.disk, judge_snapshots(state, time.time())) for state in states)
+    return [Setback("snapshot", disk, problem.message, problem.fix) for disk, problem in judged if problem]

@@ -27,6 +27,7 @@ from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.protocol.status import ProblemEntry
 
 HTTPS = "https/"  # the scope of what the certificate service reports; no hostname has a slash
+SNAPSHOTS = "snapshots/"  # the scope of what the cloud says about snapshots
 # The notes that need a person. They are no problems, so that they keep neither `up` nor `roll` waiting.
 URGENT_NOTES = frozenset({
     "backup_late", "certificate_expiring", "certificate_failed", "logs_dropped", "logs_stopped", "logs_uncollected",
@@ -43,7 +44,7 @@ class Finding(NamedTuple):
     """The problems of one subject. `entries` are those that need a person, the cause first.
 
     `scope` is the source that must answer before the problem counts as ended: the hostname of a node that reports, the
-    subject of a node whose state the leader must know, HTTPS, or "".
+    subject of a node whose state the leader must know, HTTPS, SNAPSHOTS, or "".
     """
 
     code: str
@@ -67,20 +68,22 @@ class Findings(NamedTuple):
     unseen: frozenset[str] = frozenset()
 
 
-def find_all(facts: Facts, services: Sequence[ServiceSummary], https: HttpsState) -> Findings:
-    """What the leader finds."""
+def find_all(
+    facts: Facts, services: Sequence[ServiceSummary], https: HttpsState, snapshots: Sequence[Problem] | None = ()
+) -> Findings:
+    """What the leader finds. `snapshots` is None if their state is unknown."""
     of_nodes = [*faults.find_faults(facts), *_find_in_reports(facts)]
     general = [*find_problems(facts), *causes.repeated_failures(facts, services), *_find_in_upkeep(facts)]
     scoped = [
         *((problem.node or "", problem) for problem in of_nodes),
         *(("", problem) for problem in general),
         *((HTTPS, problem) for problem in _find_in_https(facts, https)),
+        *((SNAPSHOTS, problem) for problem in snapshots or ()),
     ]
     silent = {node["hostname"] for node in facts.nodes} - facts.reports_by_name.keys()
     unknown = {node_subject(node["hostname"]) for node in facts.nodes if node["state"] == "unknown"}
-    return Findings(
-        group(facts, scoped), frozenset(silent | unknown | ({HTTPS} if https and "sites" not in https else set()))
-    )
+    unread = ({HTTPS} if https and "sites" not in https else set()) | ({SNAPSHOTS} if snapshots is None else set())
+    return Findings(group(facts, scoped), frozenset(silent | unknown | unread))
 
 
 def group(facts: Facts, scoped: Iterable[tuple[str, Problem]]) -> dict[str, Finding]:

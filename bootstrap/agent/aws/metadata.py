@@ -30,6 +30,8 @@ from .stores import RefusedError, good, query, translated
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
+    from bootstrap.agent.health.snapshots import SnapshotState
+
 _BY_ID = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"
 _STATES = {"stopping": "stopped", "shutting-down": "terminating"}  # EC2's names that differ from ours
 _ADDRESSES = "networkInterfaceSet/item/privateIpAddressesSet/item/privateIpAddress"  # of all interfaces
@@ -134,6 +136,12 @@ class AwsMetadata(Metadata):
                 if error.code != "VolumeInUse":  # by the machine's predecessor, or after an earlier call
                     raise
         return ""
+
+    def snapshots(self, file: str, pools: Mapping[str, Mapping[str, str]]) -> list[SnapshotState]:
+        from .snapshots import read_snapshots
+
+        with translated(MetadataUnavailable, "snapshots"):
+            return list(read_snapshots(self._aws, self.identity(), file, pools))
 
     def welcome(self, machine: Machine) -> None:
         self._answer_arrival(machine, machine.awaited_by)

@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from bootstrap.agent.engine.dockerd import run
@@ -28,6 +28,9 @@ from bootstrap.agent.store import Store
 from bootstrap.agent.web import Request
 
 from .fetch import STORAGE, GcpError, Google, object_path
+
+if TYPE_CHECKING:
+    from bootstrap.agent.health.snapshots import SnapshotState
 
 COMPUTE = "https://compute.googleapis.com"
 CREDENTIALS = "https://iamcredentials.googleapis.com"
@@ -118,6 +121,13 @@ class GcpMetadata(Metadata):
     def disk_device(self, disk_id: str) -> str:
         """See Metadata. Google's images create this link, also for NVMe."""
         return f"/dev/disk/by-id/google-{disk_id}"
+
+    def snapshots(self, file: str, pools: Mapping[str, Mapping[str, str]]) -> list[SnapshotState]:
+        from .snapshots import read_snapshots
+
+        with _translated("snapshots"):
+            me, region = self.identity(), self._region()
+            return list(read_snapshots(self._list_all, me, file, pools, project=self._project, region=region))
 
     def _read_disk_id(self) -> str:
         """The ID of the attached data disk. The metadata server only knows the names of devices."""
@@ -280,14 +290,18 @@ class GcpMetadata(Metadata):
         wanted = f'(labels.bootstrap-cluster="{me.cluster}") AND (labels.bootstrap-uid="{me.uid}")'
         # A zone of another region that is down must not hide our machines, and one of ours must not look empty.
         query = {"filter": wanted, "fields": _FIELDS, "maxResults": "500", "returnPartialSuccess": "true"}
-        region = self._region()
+        return map(_machine, self._list_all("aggregated/instances", **query))
+
+    def _list_all(self, collection: str, **query: str) -> Iterator[Mapping[str, Any]]:
+        """The items of a collection of the project. Raises LookupError if a zone of this region is not listed."""
+        path, region = f"/compute/v1/projects/{self._project}/{collection}", self._region()
         while True:
-            path = f"/compute/v1/projects/{self._project}/aggregated/instances"
             page = json.loads(self._google.call(COMPUTE, Request("GET", path, urlencode(query))).body)
             if silent := silent_scopes(page, region):
                 raise LookupError(f"no list of {', '.join(silent)}")
-            for zone in page.get("items", {}).values():
-                yield from map(_machine, zone.get("instances", ()))
+            items, kind = page.get("items", ()), collection.rpartition("/")[2]
+            for part in [scope.get(kind, ()) for scope in items.values()] if isinstance(items, dict) else [items]:
+                yield from part
             query["pageToken"] = page.get("nextPageToken", "")
             if not query["pageToken"]:
                 return

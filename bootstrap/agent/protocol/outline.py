@@ -60,6 +60,7 @@ class PoolOutline:
     follows_tasks: bool = False  # the leader changes its size
     has_data: bool = False
     disks: tuple[str, ...] = ()  # the data disks that the provider creates
+    has_snapshots: bool = False
 
 
 @dataclass(frozen=True)

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
+from bootstrap.agent.aws.snapshots import describe_snapshots
 from bootstrap.clouds.aws import AwsError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.aws.context import AwsContext, call_or_empty
 from bootstrap.providers.aws.machines.instances import find_machines
 from bootstrap.providers.aws.machines.scaling_groups import find_groups, pool_of
-from bootstrap.providers.aws.machines.snapshots import ENABLED, find_policy, find_snapshots, read_schedule
+from bootstrap.providers.aws.machines.snapshots import find_policy, find_snapshots
 from bootstrap.providers.aws.network.target_groups import find_named, targets_of
-from bootstrap.providers.background import Setback, Target, TargetState, find_late_snapshot
+from bootstrap.providers.background import Setback, Target, TargetState, find_snapshot_setbacks
 from bootstrap.providers.disks import Disk, current_disks
 
 _STATES: Mapping[str, TargetState] = {
@@ -86,23 +87,8 @@ def find_failed_snapshots(
     """The disks whose policy has stopped, or whose last snapshot has failed or is overdue."""
     for pool in cluster.pools:
         if pool.data and pool.data.snapshots and (policy := find_policy(context, pool.name)):
-            current = current_disks(disks())
+            current, snapshots = current_disks(disks()), find_snapshots(context)
             for disk in (current[name] for name in pool.disks if name in current):
-                yield from _check_snapshots(cluster.file, context, policy, disk)
-
-
-def _check_snapshots(file: str, context: AwsContext, policy: Mapping[str, Any], disk: Disk) -> list[Setback]:
-    allowed = f"the account and `aws.iam.permissions_boundary` allow the policy `snapshots` of `bootstrap iam {file}`"
-    if policy["State"] != ENABLED:
-        why = str(policy.get("StatusMessage") or "AWS gives no reason").rstrip(".")
-        what = f"disk {disk.name} gets no snapshots, because its policy has the state {policy['State']}: {why}"
-        return [Setback("snapshot", disk.name, what, f"check that {allowed}, then run `bootstrap up {file}`")]
-    own = (snapshot for snapshot in find_snapshots(context) if snapshot["VolumeId"] == disk.id)
-    last: Mapping[str, Any] = max(own, key=lambda snapshot: snapshot["StartTime"], default={})
-    if last.get("State") == "error":
-        what = f"the last snapshot of disk {disk.name} has failed: {last.get('StateMessage') or 'AWS gives no reason'}"
-        return [Setback("snapshot", disk.name, what, "check that its KMS key is enabled; AWS tries again on schedule")]
-    pending = last.get("State") == "pending"
-    why = f"{last['SnapshotId']} is at {last.get('Progress') or '0%'}" if pending else "AWS has not started it"
-    fix = "wait, or choose a longer interval" if pending else f"check that {allowed}"
-    return find_late_snapshot(disk, 3600 * read_schedule(policy)[0], policy["DateModified"], why, fix)
+                own = (snapshot for snapshot in snapshots if snapshot["VolumeId"] == disk.id)
+                state = describe_snapshots(cluster.file, disk.name, disk.created, policy, own)
+                yield from find_snapshot_setbacks([state])

@@ -70,6 +70,7 @@ class Scope:
     disks: bool = False  # whether a pool has data disks
     logs: bool = False  # whether the cluster has a log group
     alerts: bool = False
+    watches_snapshots: bool = False
 
     @classmethod
     def of(cls, cluster: Cluster, account: str) -> Scope:
@@ -85,6 +86,7 @@ class Scope:
             *needs,
             cluster.logs_in_cloud,
             bool(cluster.alerts),
+            cluster.watches_snapshots,
         )
 
     @property
@@ -181,7 +183,17 @@ def manager_policy(scope: Scope) -> Document:
         *([allow("Scale", list(_SCALING), scope.pools, tagged)] if scope.scales else ()),  # not the groups of the managers
         *([allow("Busy", "s3:GetObject", scope.objects("lock/operator.json"), own)] if scope.scales or scope.alerts else ()),
         *(_attaching(scope) if scope.disks else ()),
+        *(_watching_snapshots(scope, here) if scope.watches_snapshots else ()),
     )  # fmt: skip
+
+
+def _watching_snapshots(scope: Scope, here: Mapping[str, Any]) -> list[Statement]:
+    """Read the state of snapshots and of their schedules. IAM cannot limit a list to the cluster's resources."""
+    lists = ["dlm:GetLifecyclePolicies", "ec2:DescribeSnapshots", "ec2:DescribeVolumes"]
+    return [
+        allow("Snapshots", lists, "*", here),
+        allow("Schedules", "dlm:GetLifecyclePolicy", scope.arn("dlm", "policy/*"), has_tag(scope)),
+    ]
 
 
 def _attaching(scope: Scope) -> list[Statement]:

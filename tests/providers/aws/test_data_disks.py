@@ -12,20 +12,27 @@ import pytest
 from moto.ec2.models import ec2_backends
 from moto.iam.models import iam_backends
 
+from bootstrap.agent.aws import fetch
+from bootstrap.agent.aws.metadata import AwsMetadata
+from bootstrap.agent.aws.snapshots import describe_snapshots
+from bootstrap.agent.health.snapshots import judge_snapshots
+from bootstrap.agent.metadata import MetadataUnavailable
 from bootstrap.clouds.aws import Aws
 from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.disks import plan_disks
 from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import AwsNetwork
-from bootstrap.model.cluster import Cluster, Data, KeptDisks, Snapshots
+from bootstrap.model.cluster import Alerts, Cluster, Data, KeptDisks, Snapshots
 from bootstrap.model.resource import Plan
 from bootstrap.providers.aws.context import CLUSTER, DISK, settings_of, tag_list
 from bootstrap.providers.aws.disk_policies import disks_policy
 from bootstrap.providers.aws.machines.launch_templates import Catalogue, Image
 from bootstrap.providers.aws.policies import Scope, manager_policy, operator_policy, worker_policy
 from bootstrap.providers.aws.provider import AwsProvider
+from bootstrap.providers.background import find_snapshot_setbacks
 from bootstrap.providers.disks import Disk, HasDataDisks
+from tests.agent.aws.wire import Wire
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import REGION, cluster, on_aws, pool
 from tests.providers.aws.prerequisite_runs import ACCOUNT, aws_cluster
@@ -316,6 +323,7 @@ def test_the_policies_for_disks_are_short_enough_for_iam() -> None:
     """A managed policy can have 6,144 characters, the inline policies of a role 10,240."""
     iam = {"path": f"/{'p' * 510}/", "permissions_boundary": f"arn:aws:iam::{ACCOUNT}:policy/".ljust(512, "b")}
     scope = replace(Scope.of(aws_cluster("a" * 32, region="cn-northwest-1", iam=iam), ACCOUNT), disks=True, scales=True)
+    scope = replace(scope, watches_snapshots=True)
 
     for policy, limit in ((disks_policy, 6144), (manager_policy, 10_240)):
         assert len(json.dumps(policy(scope), separators=(",", ":"))) <= limit
@@ -347,3 +355,47 @@ def test_status_names_a_snapshot_that_has_failed(region: Region) -> None:
     assert [one.what for one in region.open(spec).setbacks()] == [
         "the last snapshot of disk db-1 has failed: AWS gives no reason"
     ]
+
+
+def test_with_alerts_a_manager_finds_what_status_says_about_snapshots(
+    region: Region, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    spec = with_disks(snapshots=HOURLY)
+    region.up(spec)
+    region.cloud.sleep(FIRST)
+    provider = region.open(spec)
+    wire = Wire(next(one.id for one in provider.instances() if one.pool == "managers"))
+    monkeypatch.setattr(fetch, "exchange", wire.exchange)
+    leader, pools = AwsMetadata(fetch.Aws(REGION)), {"db": {disk.name: disk.id for disk in provider.disks()}}
+    with pytest.raises(MetadataUnavailable, match="403"):
+        leader.snapshots(spec.file, pools)
+
+    spec = replace(spec, alerts=Alerts())
+    region.up(spec)
+    wire.calls.clear()
+    (state,) = leader.snapshots(spec.file, pools)
+    assert sum(url != fetch.IMDS for url, _ in wire.calls) == 4
+    assert (judge_snapshots(state, state.last + 3 * 3600), state.interval) == (None, 3600)
+    assert "overdue" in judge_snapshots(state, state.last + 27 * 3600).message
+
+    ec2_backends[ACCOUNT][REGION].snapshots[region.snapshots()[-1]].status = "error"
+    assert find_snapshot_setbacks(leader.snapshots(spec.file, pools)) == region.open(spec).setbacks() != []
+    next(one for one in iam_backends[ACCOUNT]["aws"].roles.values() if one.name.endswith("snapshots")).policies.clear()
+    region.cloud.sleep(3600)
+    (stopped,) = region.open(spec).setbacks()
+    assert ("ERROR" in stopped.what, find_snapshot_setbacks(leader.snapshots(spec.file, pools))) == (True, [stopped])
+
+
+@pytest.mark.parametrize(("alerts", "snapshots"), [(None, HOURLY), (Alerts(), None)])
+def test_managers_may_not_read_snapshots_without_need(alerts: Alerts | None, snapshots: Snapshots | None) -> None:
+    policy = json.dumps(manager_policy(Scope.of(replace(with_disks(snapshots=snapshots), alerts=alerts), ACCOUNT)))
+    assert ("dlm:" in policy, "DescribeSnapshots" in policy) == (False, False)
+
+
+def test_a_failed_snapshot_counts_while_the_next_one_is_pending() -> None:
+    policy = {"State": "ENABLED", "DateModified": "2026-01-01T00:00:00+0000"}
+    snapshots = [
+        {"State": "error", "StartTime": "2026-01-02T00:00:00.000Z"},
+        {"State": "pending", "StartTime": "2026-01-03T00:00:00.000Z", "SnapshotId": "snap-2"},
+    ]
+    assert "has failed" in describe_snapshots("FILE", "db-1", "2026-01-01T00:00:00Z", policy, snapshots).failure

@@ -9,10 +9,12 @@ from typing import Any
 
 import pytest
 
+from bootstrap.agent.gcp.metadata import GcpMetadata
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.https import Https
-from bootstrap.providers.background import ReportsBackground
+from bootstrap.providers.background import ReportsBackground, find_snapshot_setbacks
 from bootstrap.providers.gcp.identity import policies
+from tests.providers.gcp.machine import google_of
 from tests.providers.gcp.runs import Project, gcp_cluster
 from tests.simulators.gcp.roles import grants, permission
 
@@ -45,7 +47,16 @@ def states(project: Project, service: str = "prod-https") -> list[str]:
 
 
 def setbacks(project: Project) -> list[tuple[str, str, str]]:
-    return [(one.work, one.subject, one.what) for one in project.open(PROD).setbacks()]
+    """What `status` finds. A manager must find the same about snapshots, with its own roles and three calls."""
+    provider = project.open(PROD)
+    found, pools = provider.setbacks(), {"db": {disk.name: disk.id for disk in provider.disks()}}
+    with pytest.MonkeyPatch.context() as patch:
+        leader = GcpMetadata(google_of(project.gcp, PROD, "managers", patch), "demo-project")
+        before = len(project.gcp.calls)
+        states = leader.snapshots(PROD.file, pools)
+    assert ([state.disk for state in states], len(project.gcp.calls) - before) == (["db-1"], 3)
+    assert find_snapshot_setbacks(states) == [one for one in found if one.work == "snapshot"]
+    return [(one.work, one.subject, one.what) for one in found]
 
 
 def edges(project: Project) -> dict[str, Any]:

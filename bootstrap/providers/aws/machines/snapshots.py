@@ -7,10 +7,11 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, ClassVar
 
+from bootstrap.agent.aws.snapshots import ENABLED, SCHEDULE, SCHEDULE_TAG, group_policies, read_schedule
 from bootstrap.clouds.aws import AwsError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Resource
-from bootstrap.providers.aws.context import CLUSTER, POOL, UID, AwsContext, call_or_empty, tag_list, tags_of
+from bootstrap.providers.aws.context import CLUSTER, POOL, AwsContext, call_or_empty, tag_list, tags_of
 from bootstrap.providers.aws.disk_policies import SNAPSHOTS, snapshot_policy, snapshot_trust_policy
 from bootstrap.providers.aws.names import aws_role
 from bootstrap.providers.aws.policies import Scope
@@ -18,9 +19,6 @@ from bootstrap.providers.aws.roles import existing_role, find_role_arn, wanted_r
 from bootstrap.providers.disks import PurgedSnapshot, disk_key, purged_snapshots
 
 TARGET = "bootstrap:snapshots"  # of a volume: selects its policy, which takes every volume with any of its target tags
-SCHEDULE = "bootstrap"
-SCHEDULE_TAG = "aws:dlm:lifecycle-schedule-name"  # only AWS can set this tag of a snapshot
-ENABLED = "ENABLED"
 
 
 @dataclass(frozen=True)
@@ -141,20 +139,10 @@ def _read_policy(context: AwsContext, policy_id: str) -> Mapping[str, Any]:
     return policy
 
 
-def read_schedule(policy: Mapping[str, Any]) -> tuple[int, int]:
-    """The hours between a policy's snapshots, and how many it keeps."""
-    schedule: Mapping[str, Any] = next(iter(policy.get("PolicyDetails", {}).get("Schedules") or ()), {})
-    return schedule.get("CreateRule", {}).get("Interval", 0), schedule.get("RetainRule", {}).get("Count", 0)
-
-
 def _find_policies(context: AwsContext) -> dict[str, list[str]]:
     """The sorted IDs of exactly this cluster's policies, by pool."""
-    by_pool: dict[str, list[str]] = {}
-    for policy in context.aws.call("dlm", "get_lifecycle_policies").get("Policies") or ():
-        tags = policy.get("Tags") or {}
-        if (tags.get(CLUSTER), tags.get(UID)) == (context.cluster, context.uid):
-            by_pool.setdefault(tags.get(POOL, ""), []).append(policy["PolicyId"])
-    return {pool: sorted(ids) for pool, ids in by_pool.items()}
+    listed = context.aws.call("dlm", "get_lifecycle_policies").get("Policies") or ()
+    return group_policies(listed, context.cluster, context.uid)
 
 
 def find_snapshots(context: AwsContext) -> list[dict[str, Any]]:

@@ -119,7 +119,8 @@ def vpc_resources(cluster: Cluster, context: AwsContext, network: AwsNetwork) ->
     yield VpcEndpoint(f"{context.cluster}-{STORE}", store, tables=tuple(names), context=context)
     if network.egress == "none":
         services = (*SERVICES, *(REGISTRY if own_registries(cluster.registries) else ()))
-        yield from _services(context, zones, (*services, *(["logs"] if cluster.logs_in_cloud else [])))
+        optional = {"logs": cluster.logs_in_cloud, "dlm": cluster.watches_snapshots}
+        yield from _services(context, zones, (*services, *(name for name, used in optional.items() if used)))
 
 
 def has_public_address(cluster: Cluster, pool: Pool) -> bool:

@@ -2,28 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import replace
-from datetime import datetime
-from typing import Any
+from collections.abc import Iterator
 
+from bootstrap.agent.gcp.snapshots import describe_snapshots
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.naming import pool_group
-from bootstrap.providers.background import Setback, find_late_snapshot
+from bootstrap.providers.background import Setback, find_snapshot_setbacks
 from bootstrap.providers.fleet import find_fix
 from bootstrap.providers.gcp.context import GcpContext
-from bootstrap.providers.gcp.machines.disks import GcpDisk, find_disks
+from bootstrap.providers.gcp.machines.disks import find_disks
 from bootstrap.providers.gcp.machines.groups import find_groups
 from bootstrap.providers.gcp.machines.instances import find_failure
 from bootstrap.providers.gcp.machines.members import list_members
-from bootstrap.providers.gcp.machines.snapshots import (
-    BROKEN,
-    find_snapshots,
-    last_time,
-    read_hours,
-    read_interval_start,
-    snapshots_of,
-)
+from bootstrap.providers.gcp.machines.snapshots import find_snapshots
 
 QUOTA_HINT = "request a higher quota in the Google Cloud console (IAM & Admin, Quotas)"
 _ATTACHING = {  # patterns of a group's errors, with the fix
@@ -39,30 +30,14 @@ _SCALING = {  # types of an autoscaler's details that need a person, even if it 
 
 
 def check_snapshots(cluster: Cluster, context: GcpContext) -> Iterator[Setback]:
-    """The disks whose schedule does not run, or whose last snapshot has failed or is overdue. Google gives no reasons."""
+    """The disks whose schedule does not run, or whose last snapshot has failed or is overdue."""
     policies = {raw["name"]: raw for raw in context.find_all(f"{context.region}/resourcePolicies")}
-    logs = f"gcloud logging read 'protoPayload.methodName=ScheduledSnapshots' --project {context.gcp.project}"
-    fix = f"run `{logs}` for the cause, such as the quota SNAPSHOTS"
-    snapshots = find_snapshots(context)
+    snapshots, project = find_snapshots(context), context.gcp.project
     for stored in find_disks(context):
         name, schedule = stored.disk.name, pool_group(cluster.name, stored.disk.pool)
-        if schedule not in stored.schedules or not (policy := policies.get(schedule)):
-            continue
-        if policy.get("status") in BROKEN:
-            what = f"Google reports the snapshot schedule of disk {name} as {policy['status']}"
-            yield Setback("snapshot", name, what, f"run `bootstrap up {cluster.file}`, which replaces the schedule")
-        elif (last := _last_ended(stored, snapshots)).get("status") == "FAILED":
-            what = f"Google reports the last snapshot of disk {name}, {last['name']}, as FAILED"
-            yield Setback("snapshot", name, what, fix)
-        else:
-            disk = replace(stored.disk, snapshot=last_time(snapshots_of(stored, snapshots)))
-            since = read_interval_start(policy)
-            yield from find_late_snapshot(disk, 3600 * read_hours(policy), since, "Google has not completed it", fix)
-
-
-def _last_ended(disk: GcpDisk, snapshots: list[dict[str, Any]]) -> Mapping[str, Any]:
-    ended = (raw for raw in snapshots_of(disk, snapshots) if raw["status"] in {"READY", "FAILED"})
-    return max(ended, key=lambda raw: datetime.fromisoformat(raw["creationTimestamp"]), default={})
+        if schedule in stored.schedules and (policy := policies.get(schedule)):
+            state = describe_snapshots(cluster.file, project, name, disk=stored.raw, policy=policy, snapshots=snapshots)
+            yield from find_snapshot_setbacks([state])
 
 
 def check_attachments(context: GcpContext) -> Iterator[Setback]:

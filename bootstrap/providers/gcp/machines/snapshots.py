@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, ClassVar, Self
 
+from bootstrap.agent.gcp.snapshots import BROKEN, DAY_HOURS, INTERVAL_NOTE, read_hours
 from bootstrap.clouds import or_none
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.naming import disk_group, pool_group
@@ -19,10 +20,6 @@ from bootstrap.providers.gcp.context import CLUSTER, POOL, GcpContext, last_part
 from bootstrap.providers.gcp.machines.disks import GcpDisk, find_current, find_disks
 
 START_TIME = "00:00"  # UTC
-DAY_HOURS = 24  # hours
-BROKEN = ("INVALID", "EXPIRED")  # states of a schedule that makes no snapshots
-# In a schedule's description, since Google does not record when it was changed.
-INTERVAL_NOTE = "; interval changed at "
 
 
 @dataclass(frozen=True)
@@ -153,19 +150,6 @@ def existing_schedules(context: GcpContext, *, purge: bool) -> list[SnapshotSche
     return [
         replace(_existing(context, raw), purged=purge) for raw in context.find_all(f"{context.region}/resourcePolicies")
     ]
-
-
-def read_hours(raw: Mapping[str, Any]) -> int:
-    """The hours between the snapshots of a schedule, from Google's description."""
-    return int((raw["snapshotSchedulePolicy"]["schedule"].get("hourlySchedule") or {}).get("hoursInCycle") or DAY_HOURS)
-
-
-def read_interval_start(raw: Mapping[str, Any]) -> datetime:
-    """Since when a schedule has its present interval, from Google's description."""
-    try:
-        return datetime.strptime(raw.get("description", "").partition(INTERVAL_NOTE)[2], "%Y-%m-%dT%H:%M:%S%z")
-    except ValueError:
-        return datetime.fromisoformat(raw["creationTimestamp"])
 
 
 def _existing(context: GcpContext, raw: Mapping[str, Any]) -> SnapshotSchedule:

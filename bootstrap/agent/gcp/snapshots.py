@@ -1,0 +1,76 @@
+"""What Compute Engine says about the snapshots of data disks. The command line shares its interpretation."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Callable
+
+from bootstrap.agent.health import parse_time
+from bootstrap.agent.health.snapshots import SnapshotState
+from bootstrap.agent.metadata import Machine
+
+DAY_HOURS = 24  # hours
+BROKEN = ("INVALID", "EXPIRED")  # states of a schedule that makes no snapshots
+# In a schedule's description, since Google does not record when it was changed.
+INTERVAL_NOTE = "; interval changed at "
+Raw = Mapping[str, Any]
+
+
+def describe_snapshots(
+    file: str, project: str, name: str, *, disk: Raw, policy: Raw, snapshots: Iterable[Raw]
+) -> SnapshotState:
+    """The state of the disk with this name, from Google's descriptions. They have no reasons for a failure."""
+    own = (raw for raw in snapshots if raw.get("autoCreated") and raw.get("sourceDiskId") == disk["id"])
+    ended = sorted((raw for raw in own if raw["status"] in ("READY", "FAILED")), key=_created_at)
+    last = max((_created_at(raw) for raw in ended if raw["status"] == "READY"), default=None)
+    logs = f"gcloud logging read 'protoPayload.methodName=ScheduledSnapshots' --project {project}"
+    state = SnapshotState(
+        name, 3600 * read_hours(policy), max(_created_at(disk), _read_interval_start(policy)), last,
+        delay="Google has not completed it", fix=f"run `{logs}` for the cause, such as the quota SNAPSHOTS",
+    )  # fmt: skip
+    if policy.get("status") in BROKEN:
+        what = f"Google reports the snapshot schedule of disk {name} as {policy['status']}"
+        return state._replace(failure=what, fix=f"run `bootstrap up {file}`, which replaces the schedule")
+    if ended and ended[-1]["status"] == "FAILED":
+        what = f"Google reports the last snapshot of disk {name}, {ended[-1]['name']}, as FAILED"
+        return state._replace(failure=what)
+    return state
+
+
+def read_hours(policy: Raw) -> int:
+    """The hours between the snapshots of a schedule."""
+    hourly = policy["snapshotSchedulePolicy"]["schedule"].get("hourlySchedule") or {}
+    return int(hourly.get("hoursInCycle") or DAY_HOURS)
+
+
+def _read_interval_start(policy: Raw) -> float:
+    try:
+        return parse_time(policy.get("description", "").partition(INTERVAL_NOTE)[2])
+    except ValueError:
+        return _created_at(policy)
+
+
+def _created_at(raw: Raw) -> float:
+    return parse_time(raw["creationTimestamp"])
+
+
+def read_snapshots(
+    list_all: Callable[..., Iterable[Raw]],
+    me: Machine,
+    file: str,
+    pools: Mapping[str, Mapping[str, str]],
+    *,
+    project: str,
+    region: str,
+) -> Iterator[SnapshotState]:
+    """See Metadata.snapshots. `list_all` is called three times, with a collection of the project and a query."""
+    own = f'labels.bootstrap-cluster="{me.cluster}"'
+    policies = {raw["name"]: raw for raw in list_all(f"regions/{region}/resourcePolicies")}
+    listed = list_all("aggregated/disks", filter=own, returnPartialSuccess="true")
+    disks = {raw["name"]: raw for raw in listed if f"/zones/{region}-" in raw["selfLink"]}
+    snapshots = list(list_all("global/snapshots", filter=own))
+    for pool, ids in pools.items():
+        policy = policies.get(f"{me.cluster}-pool-{pool}")
+        for name, disk in ((name, disks.get(disk_id, {})) for name, disk_id in ids.items()):
+            if policy and any(url.endswith(f"/{policy['name']}") for url in disk.get("resourcePolicies", ())):
+                yield describe_snapshots(file, project, name, disk=disk, policy=policy, snapshots=snapshots)
