@@ -34,6 +34,7 @@ SERVICES = (
     "ec2",
     "ecr.api",
     "ecr.dkr",
+    "dlm",
     "kms",
     "s3",
     "ssm",

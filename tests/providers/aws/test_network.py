@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from bootstrap.clouds.aws import Aws
 from bootstrap.errors import BootstrapError
-from bootstrap.model.cluster import Cluster
+from bootstrap.model.cluster import Alerts, Cluster, Data, Snapshots
 from bootstrap.providers.aws.context import AwsContext
 from bootstrap.providers.aws.network.routes import REGISTRY
 from bootstrap.providers.aws.network.vpc import own_vpc_id, subnet_cidr
@@ -103,6 +103,15 @@ def test_ecr_is_reachable_without_internet(paced: AwsContext) -> None:
     changes = plan(replace(spec, registries={registry: {}}), paced).changes
 
     assert [one.resource.key for one in changes] == [f"vpc-endpoint/prod-{one}" for one in REGISTRY]
+
+
+def test_the_leader_reaches_the_schedules_of_snapshots_without_internet(paced: AwsContext) -> None:
+    spec = cluster(replace(pool(), data=Data(1, snapshots=Snapshots())), zones=("a",), egress="none")
+    up(spec, paced)
+
+    changes = plan(replace(spec, alerts=Alerts()), paced).changes
+
+    assert [one.resource.key for one in changes] == ["vpc-endpoint/prod-dlm"]
 
 
 @given(st.integers(16, 24), st.sampled_from(["a", "c", "f", "h"]))
