@@ -89,6 +89,7 @@ class LeaderWatch:
         self._rounds, self._workload = Rounds(context, settings["after"]), workload.Workload()
         self._beat_due = 0.0
         self._control: Control | None = None
+        self._facts: Facts | None = None  # of the last round
         self._unrecorded: list[stored.Edit] = []
 
     def tick(self, present: stored.Stored) -> None:
@@ -121,11 +122,12 @@ class LeaderWatch:
         services = self._workload.read(context)["services"]
         found = findings.find_all(facts, services, self._ask_https(facts), self._snapshots.find(control))
         present, now = stored.read_existing(context.engine), context.clock.wall()
-        lost, events = follow_machines(facts, present.ledger, now)
+        lost, events = follow_machines(facts, present.ledger, now, self._facts)
         ledger = self._tracker.advance(
             {**present.ledger, "lost": lost}, self._deliverable(found, present.ledger), now, self._rounds.end(), events
         )
         stored.write(context.engine, present, ledger)
+        self._facts = facts
 
     def _find_control(self, report: Report) -> Control:
         """Alerts continue with the last one while the store does not answer."""

@@ -90,6 +90,13 @@ class Metadata:
         """
         raise NotImplementedError
 
+    def starts(self) -> Mapping[str, str] | None:
+        """When the machines of the last list were last started, in RFC 3339. None if the provider does not say that.
+
+        It lacks those that the cloud has not listed, and that only MissingMachines has kept.
+        """
+        return None
+
     def protect(self) -> None:
         """Keep containers from using this machine's permissions, if the cloud does not do that.
 

@@ -264,6 +264,9 @@ class FakeMetadata:
             raise MetadataUnavailable("down")
         return {key: one for key, one in self._machines.items() if not (one.waits and one.state == RESERVE)}
 
+    def starts(self) -> None:
+        return None
+
     def protect(self) -> None:
         pass
 

@@ -83,6 +83,8 @@ def find_all(
     silent = {node["hostname"] for node in facts.nodes} - facts.reports_by_name.keys()
     unknown = {node_subject(node["hostname"]) for node in facts.nodes if node["state"] == "unknown"}
     unread = ({HTTPS} if https and "sites" not in https else set()) | ({SNAPSHOTS} if snapshots is None else set())
+    if facts.unlisted:  # most rules need the machines
+        unread |= {"", *facts.reports_by_name, *(node_subject(node["hostname"]) for node in facts.nodes)}
     return Findings(group(facts, scoped), frozenset(silent | unknown | unread))
 
 

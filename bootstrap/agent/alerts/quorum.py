@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Unavailable
-from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.member.enter import PORT
+from bootstrap.agent.protocol.control import Control, RaftMember
 from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.reports.inbox import INBOX
 
@@ -28,8 +29,13 @@ class Survivors:
         recent = beats or {}
         if any(beat.get("led") for key, beat in recent.items() if key != instance):
             return False
-        alive = (other["node_id"] for other in others if other["instance"] in recent or INBOX.get(other["node_id"]))
-        return all(own < node_id for node_id in alive)
+        return not any(self._would_speak(other, beats) for other in others if other["node_id"] < own)
+
+    def _would_speak(self, other: RaftMember, beats: dict[str, Beat] | None) -> bool:
+        """An agent also reports while its engine is down. Without the store, it knows nothing then, and is silent."""
+        if beats is not None:
+            return other["instance"] in beats or INBOX.get(other["node_id"]) is not None
+        return INBOX.get(other["node_id"]) is not None and self._context.service.reaches(other["address"], PORT)
 
     def _read_recent(self) -> dict[str, Beat] | None:
         try:

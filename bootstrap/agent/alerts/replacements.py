@@ -12,17 +12,24 @@ _LOST_TTL = 86400.0  # seconds for which a successor is awaited
 _GATHER_TIME = 900.0  # seconds in which other lost machines are awaited, and by which a successor can be early
 
 
-def follow_machines(facts: Facts, ledger: Ledger, now: float) -> tuple[dict[str, LostMachine], list[str]]:
-    """The new value of `lost`, and the events to send. What happens during a run is the work of a person."""
+def follow_machines(
+    facts: Facts, ledger: Ledger, now: float, earlier: Facts | None = None
+) -> tuple[dict[str, LostMachine], list[str]]:
+    """The new value of `lost`, and the events to send. `earlier` are the facts of the last round.
+
+    What happens to a machine during a run is the work of a person.
+    """
+    if facts.unlisted:
+        return ledger["lost"], []
     if facts.document["running"]:
-        return {}, []
+        return {key: machine for key, machine in ledger["lost"].items() if facts.machine(key) is None}, []
     working = {node["instance"] for node in facts.nodes if _works(node)}
     lost = {
         key: machine
         for key, machine in ledger["lost"].items()
-        if key not in working and now - machine["at"] < _LOST_TTL
+        if (key not in working or _is_recreated(facts, key, now - machine["at"])) and now - machine["at"] < _LOST_TTL
     }
-    for node in (node for node in facts.nodes if _is_lost(facts, node)):
+    for node in (*(node for node in facts.nodes if _is_lost(facts, node)), *_find_removed(facts, earlier)):
         instance = node["instance"] or node["labels"].get(LABEL_INSTANCE)
         if instance and instance not in working:
             lost.setdefault(instance, {"hostname": node["hostname"], "pool": node["pool"] or "", "at": now})
@@ -52,11 +59,29 @@ def _is_lost(facts: Facts, node: NodeStatus) -> bool:
     return has_failed or (pool.size.fixed and node["machine"] in (None, "terminating"))
 
 
+def _find_removed(facts: Facts, earlier: Facts | None) -> list[NodeStatus]:
+    """The nodes of fixed pools that have left since the last round. Draining a node with few tasks takes only seconds."""
+    if earlier is None or earlier.document["running"] or not facts.outline.on_cloud:
+        return []
+    fixed = {pool.name for pool in facts.outline.groups if pool.size.fixed}
+    present = {node["id"] for node in facts.nodes}
+    return [node for node in earlier.nodes if _works(node) and node["pool"] in fixed and node["id"] not in present]
+
+
+def _is_recreated(facts: Facts, instance: str, lost_for: float) -> bool:
+    """Whether a new machine has the ID of the lost one. After a reboot, the node would not be new."""
+    machine = facts.machine(instance)
+    ages = (facts.age(node["joined_at"]) for node in facts.nodes if node["instance"] == instance and _works(node))
+    is_new = facts.outline.on_cloud and machine is not None and machine.age <= lost_for + _GATHER_TIME
+    return is_new and any(age is not None and age <= lost_for for age in ages)
+
+
 def _is_replaced(facts: Facts, instance: str, machine: LostMachine, now: float) -> bool:
     members = [node for node in facts.nodes if node["pool"] == machine["pool"] and _works(node)]
     ages = (facts.age(node["joined_at"]) for node in members)
     is_new = any(age is not None and age <= now - machine["at"] + _GATHER_TIME for age in ages)
-    return facts.machine(instance) is None and is_new and len(members) >= facts.sizes.get(machine["pool"], 0)
+    is_gone = facts.machine(instance) is None or _is_recreated(facts, instance, now - machine["at"])
+    return is_gone and is_new and len(members) >= facts.sizes.get(machine["pool"], 0)
 
 
 def _describe(machines: list[LostMachine]) -> list[str]:

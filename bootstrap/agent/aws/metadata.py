@@ -53,6 +53,7 @@ class AwsMetadata(Metadata):
     ) -> None:
         self._aws, self._missing_machines, self._console = aws, missing_machines or MissingMachines(), console
         self._me: Machine | None = None
+        self._starts: dict[str, str] = {}
         self._printed = False  # whether this process has printed the host keys
 
     def identity(self) -> Machine:
@@ -98,7 +99,11 @@ class AwsMetadata(Metadata):
                 # The machines of a group with a reserve answer themselves: see `arrive`.
                 if state == "Pending:Wait" and "bootstrap:reserve" not in _tags(items[instance]):
                     listed[instance] = listed[instance]._replace(awaited_by=group)
+        self._starts = {instance: items[instance].findtext("launchTime", "") for instance in listed}
         return self._missing_machines.fill(listed, known)
+
+    def starts(self) -> Mapping[str, str]:
+        return self._starts
 
     def _print_host_keys(self) -> None:
         """Print the SSH host keys as at the first boot: AWS only keeps the console's output since the last start."""

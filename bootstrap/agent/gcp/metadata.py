@@ -49,7 +49,8 @@ _STATES = {  # Google's names -> ours
 _OFF = ("SUSPENDED", "TERMINATED", "STOPPED")
 # Without this, each machine is listed with its boot script.
 _FIELDS = (
-    "items/*/instances(id,name,zone,status,labels,networkInterfaces(networkIP,aliasIpRanges),disks(deviceName,source)),"
+    "items/*/instances(id,name,zone,status,creationTimestamp,lastStartTimestamp,labels,"
+    "networkInterfaces(networkIP,aliasIpRanges),disks(deviceName,source)),"
     "items/*/warning/code,unreachables,nextPageToken"
 )
 
@@ -79,6 +80,7 @@ class GcpMetadata(Metadata):
         self._google, self._project, self._missing_machines = google, project, missing_machines or MissingMachines()
         self._store, self._bucket = store, bucket
         self._me: Machine | None = None
+        self._starts: dict[str, str] = {}
 
     def identity(self) -> Machine:
         """See Metadata. A recreated instance has the name of the old one, and can have its number too.
@@ -108,7 +110,8 @@ class GcpMetadata(Metadata):
         """See Metadata. A machine in reserve belongs to the cluster only when its group has started it."""
         me, known = self.identity(), set(known)
         with _translated("compute"):
-            listed = {machine.instance: machine for machine in self._instances(me)}
+            items = {str(item["id"]): item for item in self._instances(me)}
+            listed = {instance: _machine(item) for instance, item in items.items()}
             pools = {machine.pool for machine in listed.values() if machine.waits}
             kept = {name for pool in pools for name in self._reserve(me, pool)}
         for machine in [machine for machine in listed.values() if machine.hostname in kept and not machine.taken_by]:
@@ -116,7 +119,13 @@ class GcpMetadata(Metadata):
                 del listed[machine.instance]
         if me.instance not in listed:
             raise MetadataUnavailable("the list lacks this machine", where="compute")
+        self._starts = {
+            key: items[key].get("lastStartTimestamp") or items[key].get("creationTimestamp", "") for key in listed
+        }
         return self._missing_machines.fill(listed, known)
+
+    def starts(self) -> Mapping[str, str]:
+        return self._starts
 
     def disk_device(self, disk_id: str) -> str:
         """See Metadata. Google's images create this link, also for NVMe."""
@@ -285,12 +294,12 @@ class GcpMetadata(Metadata):
             raise LookupError(f"{path} is missing")
         return value
 
-    def _instances(self, me: Machine) -> Iterator[Machine]:
+    def _instances(self, me: Machine) -> Iterator[Mapping[str, Any]]:
         """The instances with exactly this cluster's labels, in all zones."""
         wanted = f'(labels.bootstrap-cluster="{me.cluster}") AND (labels.bootstrap-uid="{me.uid}")'
         # A zone of another region that is down must not hide our machines, and one of ours must not look empty.
         query = {"filter": wanted, "fields": _FIELDS, "maxResults": "500", "returnPartialSuccess": "true"}
-        return map(_machine, self._list_all("aggregated/instances", **query))
+        return self._list_all("aggregated/instances", **query)
 
     def _list_all(self, collection: str, **query: str) -> Iterator[Mapping[str, Any]]:
         """The items of a collection of the project. Raises LookupError if a zone of this region is not listed."""

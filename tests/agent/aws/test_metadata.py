@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 from xml.etree.ElementTree import fromstring
 
@@ -13,6 +14,7 @@ from bootstrap.agent.aws import fetch
 from bootstrap.agent.aws.fetch import Aws
 from bootstrap.agent.aws.metadata import AwsMetadata, _machine
 from bootstrap.agent.context import open_metadata
+from bootstrap.agent.health import parse_time
 from bootstrap.agent.metadata import (
     MISSING_TIMEOUT,
     RESERVE,
@@ -44,6 +46,11 @@ def wire(premises: Premises, monkeypatch: pytest.MonkeyPatch) -> Wire:
 @pytest.fixture
 def metadata(wire: Wire, clock: FakeClock) -> AwsMetadata:
     return AwsMetadata(Aws(REGION), MissingMachines(clock.now))
+
+
+def test_the_list_says_when_its_machines_were_started(metadata: AwsMetadata) -> None:
+    assert metadata.machines().keys() == metadata.starts().keys()
+    assert all(abs(parse_time(at) - time.time()) < 3600 for at in metadata.starts().values())
 
 
 def worker(metadata: AwsMetadata) -> Machine:

@@ -1,0 +1,217 @@
+"""What a manager concludes for alerts from the lists of clouds and of hosts."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from bootstrap.agent.alerts import quorum
+from bootstrap.agent.alerts.findings import find_all, group
+from bootstrap.agent.alerts.incidents import Tracker
+from bootstrap.agent.alerts.replacements import follow_machines
+from bootstrap.agent.alerts.stored import parse_ledger
+from bootstrap.agent.alerts.survey import Surveyor
+from bootstrap.agent.health.observed import Silence, SwarmView
+from bootstrap.agent.health.swarm import ELECTION_TIME, unresponsive
+from bootstrap.agent.metadata import Machine, Metadata, MetadataUnavailable, MissingMachines
+from bootstrap.agent.protocol.control import parse_control
+from bootstrap.agent.protocol.outline import Outline, PoolOutline, Size
+from bootstrap.agent.store.control import stamp
+from tests.agent.fakes import FakeClock
+from tests.fakes.report import report
+
+DAY, ROUND = 86400, 30
+FIXED, SCALED = Size.of(2), Size(1, 4, 2)
+REPLACED = ["machine w1 was replaced automatically"]
+
+
+class Cloud(Metadata):
+    """A manager and two workers that have run for a day, and the rounds of the leader."""
+
+    def __init__(self, size=FIXED, after=120):
+        self.clock, self.listed, self.started, self.nodes = FakeClock(), {}, {}, {}
+        self.desired, self.busy, self.answers = 2, False, True
+        self.missing = MissingMachines(self.clock.now)
+        for name in ("m1", "w1", "w2"):
+            self.start(name)
+            self.join(name)
+        self.control = parse_control({"phase": "FORMED", "pools": {"web": {}}, "updated_at": self.stamp()})
+        self.clock.sleep(DAY)
+        groups = (PoolOutline("managers", Size.of(1)), PoolOutline("web", size))
+        self.outline = Outline("prod", "prod.yml", groups, ("a",), on_cloud=True)
+        self.context = SimpleNamespace(metadata=self, clock=self.clock, paths=SimpleNamespace(at=lambda _: "/none"))
+        self.surveyor, self.tracker = Surveyor(self.context, self.outline), Tracker(after)
+        self.ledger, self.facts = parse_ledger(None), None
+        assert self.run(ROUND) == []
+
+    def stamp(self):
+        return stamp(self.clock.wall())
+
+    def start(self, name, hostname=None):
+        role, pool = ("manager", "managers") if name == "m1" else ("worker", "web")
+        self.listed[name] = Machine(name, hostname or name, role, pool, "a", "10.0.0.1", "running")
+        self.started[name] = self.stamp()
+
+    def join(self, name):
+        machine, leads = self.listed[name], name == "m1"
+        labels = {"bootstrap.instance": name, "bootstrap.pool": machine.pool, "bootstrap.zone": "a"}
+        self.nodes[name] = {
+            "id": f"{name}-{self.clock.now()}", "hostname": machine.hostname, "role": machine.role, "state": "ready",
+            "availability": "active", "address": machine.address, "leader": leads, "engine": "26.1.5", "arch": "x86_64",
+            "reachability": "reachable" if leads else None, "instance": name, "labels": labels,
+            "joined_at": self.stamp(), "changed_at": self.stamp(),
+        }  # fmt: skip
+
+    def fail(self, name):
+        del self.listed[name]
+        self.nodes[name] |= {"state": "down", "changed_at": self.stamp()}
+
+    def identity(self):
+        return self.listed["m1"]
+
+    def machines(self, known=()):
+        self.check()
+        return self.missing.fill(dict(self.listed), known)
+
+    def starts(self):
+        return {name: self.started[name] for name in self.listed}
+
+    def sizes(self):
+        self.check()
+        return {"web": self.desired}
+
+    def is_busy(self):
+        return self.busy
+
+    def check(self):
+        if not self.answers:
+            raise MetadataUnavailable("HTTP 503")
+
+    def run(self, seconds):
+        """The codes of problems, the all-clears and the events that are sent in this time."""
+        for _ in range(seconds // ROUND):
+            self.clock.sleep(ROUND)
+            now = self.clock.wall()
+            facts = self.surveyor.survey(
+                self.control, SwarmView(report({"nodes": self.nodes.values(), "stacks": []}, now=now))
+            )
+            lost, events = follow_machines(facts, self.ledger, now, self.facts)
+            self.ledger = self.tracker.advance(
+                {**self.ledger, "lost": lost}, find_all(facts, (), {}), now, ROUND, events
+            )
+            self.facts = facts
+        messages, self.ledger["outbox"] = self.ledger["outbox"], []
+        return [
+            line
+            for one in messages
+            for line in (
+                *(entry["code"] for entry in one["problems"]),
+                *["ended"] * bool(one["resolved"]),
+                *one["events"],
+            )
+        ]
+
+
+@pytest.mark.parametrize("size", [FIXED, SCALED], ids=["fixed", "scaled"])
+@pytest.mark.parametrize(("instance", "hostname"), [("w3", "w3"), ("w3", "w1"), ("w1", "w1")])
+def test_a_failed_machine_gives_one_message_whatever_its_successor_inherits(size, instance, hostname):
+    cloud = Cloud(size, after=30)
+    cloud.fail("w1")
+    assert cloud.run(ROUND) == []
+    cloud.start(instance, hostname)
+    assert cloud.run(150) == []
+    del cloud.nodes["w1"]
+    cloud.join(instance)
+    assert cloud.run(1200) == REPLACED
+
+
+def test_a_machine_that_reboots_was_not_replaced():
+    cloud = Cloud()
+    cloud.nodes["w1"]["state"] = "down"
+    cloud.start("w1")
+    assert cloud.run(60) == []
+    cloud.nodes["w1"]["state"] = "ready"
+    assert cloud.run(1200) == []
+
+
+@pytest.mark.parametrize(("size", "busy", "sent"), [(FIXED, False, REPLACED), (FIXED, True, []), (SCALED, False, [])])
+def test_a_node_that_is_drained_and_removed_between_two_rounds(size, busy, sent):
+    cloud = Cloud(size)
+    cloud.busy = busy
+    cloud.run(ROUND)
+    del cloud.nodes["w1"], cloud.listed["w1"]
+    cloud.start("w3")
+    cloud.busy = False
+    assert cloud.run(60) == []
+    cloud.join("w3")
+    assert cloud.run(1200) == sent
+
+
+@pytest.mark.parametrize("is_gone", [True, False])
+def test_a_run_hides_only_the_replacement_that_it_may_have_made(is_gone):
+    cloud = Cloud()
+    machine = cloud.listed["w1"]
+    cloud.fail("w1")
+    cloud.listed |= {} if is_gone else {"w1": machine}
+    cloud.run(ROUND)
+    cloud.busy = True
+    cloud.run(ROUND)
+    del cloud.nodes["w1"]
+    cloud.listed.pop("w1", None)
+    cloud.start("w3")
+    cloud.join("w3")
+    cloud.busy = False
+    assert cloud.run(1200) == REPLACED * is_gone
+
+
+def test_an_autoscaled_group_that_starts_no_machines_needs_a_person():
+    cloud = Cloud(SCALED)
+    cloud.desired = 4
+    assert cloud.run(270) == []
+    cloud.start("w3")
+    cloud.join("w3")
+    assert cloud.run(270) == []
+    assert cloud.run(270) == ["pool_short"]
+    cloud.desired = 3
+    assert cloud.run(270) == ["ended"]
+
+
+def test_nothing_ends_while_the_cloud_lists_no_machines():
+    cloud = Cloud()
+    cloud.fail("w1")
+    cloud.run(ROUND)
+    del cloud.nodes["w1"]
+    assert cloud.run(300) == ["pool_short"]
+    cloud.answers = False
+    assert cloud.run(600) == []
+    cloud.answers = True
+    assert cloud.run(600) == []
+
+
+def test_on_hosts_an_election_is_no_lost_quorum_and_the_advice_names_this_manager():
+    cloud, names = Cloud(), ("m0", "m1", "m2")
+    hosts = {name: cloud.listed["m1"]._replace(hostname=name)._asdict() for name in names}
+    control = {**cloud.control, "machines": hosts, "managers": [{"node_id": name} for name in names]}
+    cloud.answers, cloud.starts = False, lambda: None
+    surveyor = Surveyor(cloud.context, replace(cloud.outline, by_hosts=True, on_cloud=False))
+
+    def find(lost_s):
+        facts = surveyor.survey(control, Silence({"m1": "it has no leader"}, lost_s=lost_s))
+        (finding,) = group(facts, (("", problem) for problem in unresponsive(facts))).values()
+        return finding.entries
+
+    find(0)
+    cloud.clock.sleep(DAY)
+    assert find(ELECTION_TIME - 1) == []
+    assert "bootstrap logs prod.yml m1" in find(ELECTION_TIME)[0]["fix"]
+
+
+@pytest.mark.parametrize("engine_runs", [True, False])
+def test_on_hosts_a_manager_leaves_the_message_only_to_one_whose_engine_runs(monkeypatch, engine_runs):
+    monkeypatch.setattr(quorum, "INBOX", {"n1": {}})
+    service = SimpleNamespace(reaches=lambda *_: engine_runs)
+    survivors = quorum.Survivors(SimpleNamespace(store=SimpleNamespace(in_engine=True), service=service))
+    managers = [
+        {"instance": f"m{number}", "node_id": f"n{number}", "address": f"10.0.0.{number}"} for number in range(3)
+    ]
+    assert survivors.speaks({"managers": managers}, "m2", engine_answers=True) is not engine_runs
