@@ -10,6 +10,7 @@ from .alerts.incidents import Tracker
 from .alerts.outbox import Sender, list_targets
 from .alerts.quorum import Survivors
 from .alerts.replacements import follow_machines
+from .alerts.snapshots import SnapshotWatch
 from .alerts.survey import Surveyor
 from .commands import status, workload
 from .context import Context
@@ -21,7 +22,7 @@ from .health.swarm import unresponsive
 from .https.report import describe_https
 from .protocol.alerts import AlertSettings
 from .protocol.answers import HttpsState
-from .protocol.control import FORMED, NO_CONTROL, RECOVERING
+from .protocol.control import FORMED, NO_CONTROL, RECOVERING, Control
 from .protocol.https import STACK
 from .protocol.outline import parse_outline
 from .protocol.report import parse_report
@@ -78,11 +79,13 @@ class LeaderWatch:
 
     def __init__(self, context: Context, settings: AlertSettings) -> None:
         self._context, self._settings, self._attempts = context, settings, Attempts(context.clock.now)
-        self._surveyor = Surveyor(context, parse_outline(settings["outline"]))
+        outline = parse_outline(settings["outline"])
+        self._surveyor, self._snapshots = Surveyor(context, outline), SnapshotWatch(context, outline)
         self._tracker, self._sender = Tracker(settings["after"]), Sender(settings, context.clock)
         self._rounds, self._workload = Rounds(context, settings["after"]), workload.Workload()
         self._beat_due = 0.0
         self._worked = float("-inf")  # when a round last succeeded
+        self._facts: Facts | None = None  # of the last round
         self._unrecorded: list[stored.Edit] = []
 
     def tick(self, present: stored.Stored) -> None:
@@ -110,17 +113,19 @@ class LeaderWatch:
             raise Unavailable("this manager has lost the lead")
         if report["control"] and report["control"]["phase"] != FORMED:
             return
-        facts = self._surveyor.survey(report["control"] or {**NO_CONTROL, "phase": FORMED}, SwarmView(report))
-        found = findings.find_all(facts, self._workload.read(context)["services"], self._ask_https(facts))
+        control: Control = report["control"] or {**NO_CONTROL, "phase": FORMED}
+        facts, services = self._surveyor.survey(control, SwarmView(report)), self._workload.read(context)["services"]
+        snapshots = self._snapshots.find(control) if report["control"] else None
+        found = findings.find_all(facts, services, self._ask_https(facts), snapshots)
         if not report["control"]:
             failure = next((failure for failure in report["problems"] if failure["code"] == "unavailable"), None)
             found = findings.without_control(facts, found, failure)
         present, now = stored.read_existing(context.engine), context.clock.wall()
-        lost, events = follow_machines(facts, present.ledger, now)
+        lost, events = follow_machines(facts, present.ledger, now, self._facts)
         found = self._deliverable(found, present.ledger)
         ledger = self._tracker.advance({**present.ledger, "lost": lost}, found, now, self._rounds.end(), events)
         stored.write(context.engine, present, ledger)
-        self._worked = context.clock.now()
+        self._worked, self._facts = context.clock.now(), facts
 
     def _ask_https(self, facts: Facts) -> HttpsState:
         if not any(stack["name"] == STACK for stack in facts.stacks):

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import socket
-
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Unavailable
 from bootstrap.agent.guard import majority
+from bootstrap.agent.member.enter import PORT
 from bootstrap.agent.protocol.control import Control
 from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.reports.inbox import INBOX
 
-_SWARM_PORT = 2377
-_CONNECT_TIMEOUT = 2.0  # seconds
 _BEAT_TTL = 90.0  # seconds; without a quorum, a manager's main loop is slow
 
 
@@ -32,7 +29,7 @@ class Survivors:
             return False
         alive = [other for other in others if other["instance"] in (beats or ()) or INBOX.get(other["node_id"])]
         if beats is None:
-            listening = [other for other in others if _listens(other["address"])]
+            listening = [other for other in others if self._context.service.reaches(other["address"], PORT)]
             if len(listening) + engine_answers >= majority(len(others) + 1):
                 # Only a manager whose engine runs knows that there is no leader.
                 return engine_answers and all(own < other["node_id"] for other in alive if other in listening)
@@ -51,12 +48,3 @@ class Survivors:
             if earlier is None or earlier[0] != beat:
                 self._changed[key] = beat, now if earlier else float("-inf")
         return {key: beat for key, beat in beats.items() if now - self._changed[key][1] < _BEAT_TTL}
-
-
-def _listens(address: str) -> bool:
-    """Whether the engine of a manager accepts connections. One that is locked does not."""
-    try:
-        socket.create_connection((address, _SWARM_PORT), _CONNECT_TIMEOUT).close()
-    except OSError:
-        return False
-    return True

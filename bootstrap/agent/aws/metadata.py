@@ -30,6 +30,8 @@ from .stores import RefusedError, good, query, translated
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
+    from bootstrap.agent.health.snapshots import SnapshotState
+
 _BY_ID = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"
 _STATES = {"stopping": "stopped", "shutting-down": "terminating"}  # EC2's names that differ from ours
 _ADDRESSES = "networkInterfaceSet/item/privateIpAddressesSet/item/privateIpAddress"  # of all interfaces
@@ -51,6 +53,7 @@ class AwsMetadata(Metadata):
     ) -> None:
         self._aws, self._missing_machines, self._console = aws, missing_machines or MissingMachines(), console
         self._me: Machine | None = None
+        self._starts: dict[str, str] = {}
         self._printed = False  # whether this process has printed the host keys
 
     def identity(self) -> Machine:
@@ -96,7 +99,11 @@ class AwsMetadata(Metadata):
                 # The machines of a group with a reserve answer themselves: see `arrive`.
                 if state == "Pending:Wait" and "bootstrap:reserve" not in _tags(items[instance]):
                     listed[instance] = listed[instance]._replace(awaited_by=group)
+        self._starts = {instance: items[instance].findtext("launchTime", "") for instance in listed}
         return self._missing_machines.fill(listed, known)
+
+    def starts(self) -> Mapping[str, str]:
+        return self._starts
 
     def _print_host_keys(self) -> None:
         """Print the SSH host keys as at the first boot: AWS only keeps the console's output since the last start."""
@@ -134,6 +141,12 @@ class AwsMetadata(Metadata):
                 if error.code != "VolumeInUse":  # by the machine's predecessor, or after an earlier call
                     raise
         return ""
+
+    def snapshots(self, file: str, pools: Mapping[str, Mapping[str, str]]) -> list[SnapshotState]:
+        from .snapshots import read_snapshots
+
+        with translated(MetadataUnavailable, "snapshots"):
+            return list(read_snapshots(self._aws, self.identity(), file, pools))
 
     def welcome(self, machine: Machine) -> None:
         self._answer_arrival(machine, machine.awaited_by)

@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from bootstrap.agent.engine.dockerd import run
@@ -29,6 +29,9 @@ from bootstrap.agent.web import Request
 
 from .fetch import STORAGE, GcpError, Google, object_path
 
+if TYPE_CHECKING:
+    from bootstrap.agent.health.snapshots import SnapshotState
+
 COMPUTE = "https://compute.googleapis.com"
 CREDENTIALS = "https://iamcredentials.googleapis.com"
 # The narrowest scope with which images can be pulled.
@@ -46,7 +49,8 @@ _STATES = {  # Google's names -> ours
 _OFF = ("SUSPENDED", "TERMINATED", "STOPPED")
 # Without this, each machine is listed with its boot script.
 _FIELDS = (
-    "items/*/instances(id,name,zone,status,labels,networkInterfaces(networkIP,aliasIpRanges),disks(deviceName,source)),"
+    "items/*/instances(id,name,zone,status,creationTimestamp,lastStartTimestamp,labels,"
+    "networkInterfaces(networkIP,aliasIpRanges),disks(deviceName,source)),"
     "items/*/warning/code,unreachables,nextPageToken"
 )
 
@@ -76,6 +80,7 @@ class GcpMetadata(Metadata):
         self._google, self._project, self._missing_machines = google, project, missing_machines or MissingMachines()
         self._store, self._bucket = store, bucket
         self._me: Machine | None = None
+        self._starts: dict[str, str] = {}
 
     def identity(self) -> Machine:
         """See Metadata. A recreated instance has the name of the old one, and can have its number too.
@@ -105,7 +110,8 @@ class GcpMetadata(Metadata):
         """See Metadata. A machine in reserve belongs to the cluster only when its group has started it."""
         me, known = self.identity(), set(known)
         with _translated("compute"):
-            listed = {machine.instance: machine for machine in self._instances(me)}
+            items = {str(item["id"]): item for item in self._instances(me)}
+            listed = {instance: _machine(item) for instance, item in items.items()}
             pools = {machine.pool for machine in listed.values() if machine.waits}
             kept = {name for pool in pools for name in self._reserve(me, pool)}
         for machine in [machine for machine in listed.values() if machine.hostname in kept and not machine.taken_by]:
@@ -113,11 +119,24 @@ class GcpMetadata(Metadata):
                 del listed[machine.instance]
         if me.instance not in listed:
             raise MetadataUnavailable("the list lacks this machine", where="compute")
+        self._starts = {
+            key: items[key].get("lastStartTimestamp") or items[key].get("creationTimestamp", "") for key in listed
+        }
         return self._missing_machines.fill(listed, known)
+
+    def starts(self) -> Mapping[str, str]:
+        return self._starts
 
     def disk_device(self, disk_id: str) -> str:
         """See Metadata. Google's images create this link, also for NVMe."""
         return f"/dev/disk/by-id/google-{disk_id}"
+
+    def snapshots(self, file: str, pools: Mapping[str, Mapping[str, str]]) -> list[SnapshotState]:
+        from .snapshots import read_snapshots
+
+        with _translated("snapshots"):
+            me, region = self.identity(), self._region()
+            return list(read_snapshots(self._list_all, me, file, pools, project=self._project, region=region))
 
     def _read_disk_id(self) -> str:
         """The ID of the attached data disk. The metadata server only knows the names of devices."""
@@ -275,19 +294,23 @@ class GcpMetadata(Metadata):
             raise LookupError(f"{path} is missing")
         return value
 
-    def _instances(self, me: Machine) -> Iterator[Machine]:
+    def _instances(self, me: Machine) -> Iterator[Mapping[str, Any]]:
         """The instances with exactly this cluster's labels, in all zones."""
         wanted = f'(labels.bootstrap-cluster="{me.cluster}") AND (labels.bootstrap-uid="{me.uid}")'
         # A zone of another region that is down must not hide our machines, and one of ours must not look empty.
         query = {"filter": wanted, "fields": _FIELDS, "maxResults": "500", "returnPartialSuccess": "true"}
-        region = self._region()
+        return self._list_all("aggregated/instances", **query)
+
+    def _list_all(self, collection: str, **query: str) -> Iterator[Mapping[str, Any]]:
+        """The items of a collection of the project. Raises LookupError if a zone of this region is not listed."""
+        path, region = f"/compute/v1/projects/{self._project}/{collection}", self._region()
         while True:
-            path = f"/compute/v1/projects/{self._project}/aggregated/instances"
             page = json.loads(self._google.call(COMPUTE, Request("GET", path, urlencode(query))).body)
             if silent := silent_scopes(page, region):
                 raise LookupError(f"no list of {', '.join(silent)}")
-            for zone in page.get("items", {}).values():
-                yield from map(_machine, zone.get("instances", ()))
+            items, kind = page.get("items", ()), collection.rpartition("/")[2]
+            for part in [scope.get(kind, ()) for scope in items.values()] if isinstance(items, dict) else [items]:
+                yield from part
             query["pageToken"] = page.get("nextPageToken", "")
             if not query["pageToken"]:
                 return

@@ -14,7 +14,7 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.protocol.outline import Outline, PoolOutline, Size
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store.control import stamp
-from tests.agent.fakes import FakeMetadata, formed_cluster
+from tests.agent.fakes import FakeMetadata, NoService, formed_cluster
 
 CHAT, OTHER, PING = "https://chat.test/secret", "https://other.test/secret", "https://ping.test/secret"
 OUTLINE = Outline("prod", "prod.yml", (PoolOutline("managers", Size.of(3)), PoolOutline("web", Size.of(1))))
@@ -69,7 +69,7 @@ def world(tmp_path, monkeypatch):
     monkeypatch.setattr("bootstrap.agent.commands.status.room", lambda _: (50 << 30, 100 << 30))
     engines = world.cluster.world.engines
     monkeypatch.setattr(
-        quorum, "_listens", lambda address: any(one.reachable for one in engines if one.address == address)
+        NoService, "reaches", lambda _, address, port: any(one.reachable for one in engines if one.address == address)
     )
     world.configure(CHAT)
     return world
