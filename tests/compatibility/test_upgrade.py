@@ -79,6 +79,7 @@ def test_the_plan_is_empty_after_an_upgrade(face: Face, released: dict[str, str]
     assert face.run("plan", str(face.file), env=released).stdout == "older: no changes\n"
     plan = face.plan()
     assert plan["changes"] == []
+    assert "logs_unlimited" in {note["code"] for note in plan["notes"]}
     assert {one["why"] for one in plan["outdated"]} <= {SCRIPT_DIFFERS}
     assert {agent["name"] for agent in plan["agents"]} == {node["hostname"] for node in before["nodes"]}
     assert {agent["old"] is None for agent in plan["agents"]} == {commit == FIRST_RELEASE}
