@@ -24,6 +24,7 @@ CLAIMED = {
     "test: roll",
     "test: recover",
     "test: restore",
+    "test: alerts",
     "test: autoscaling",
     "test: data",
     "test: logs",
