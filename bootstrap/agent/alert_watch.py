@@ -139,9 +139,12 @@ class LeaderWatch:
         """A message about failed deliveries is only useful if another URL works."""
         if any(target.key not in ledger["failures"] for target in list_targets(self._settings)):
             return found
-        return found._replace(
-            by_subject={key: finding for key, finding in found.by_subject.items() if finding.code != "alerts_failing"}
-        )
+        failing = {
+            key: finding._replace(entries=[])
+            for key, finding in found.by_subject.items()
+            if finding.code == "alerts_failing"
+        }
+        return found._replace(by_subject={**found.by_subject, **failing})
 
 
 class QuorumWatch:

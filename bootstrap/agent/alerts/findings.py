@@ -31,7 +31,6 @@ from bootstrap.agent.protocol.report import Failure
 from bootstrap.agent.protocol.status import ProblemEntry
 
 HTTPS = "https/"  # the scope of what the certificate service reports; no hostname has a slash
-_STORE = "store/"
 SNAPSHOTS = "snapshots/"  # the scope of what the cloud says about snapshots
 # The notes that need a person. They are no problems, so that they keep neither `up` nor `roll` waiting.
 URGENT_NOTES = frozenset({
@@ -57,6 +56,7 @@ class Finding(NamedTuple):
     scope: str
     entries: list[ProblemEntry]
     cause: str = ""
+    milder: str = ""  # of a grave problem: its first subject
 
     @property
     def is_absence(self) -> bool:
@@ -64,14 +64,15 @@ class Finding(NamedTuple):
 
     @property
     def may_follow_absence(self) -> bool:
-        return self.code in _CONSEQUENCE_CODES
+        return self.code in _CONSEQUENCE_CODES and not self.milder
 
 
 class Findings(NamedTuple):
-    """The result of one round. Nothing is known about the scopes in `unseen`."""
+    """The result of one round. Nothing is known about the scopes in `unseen`. If it is `partial`, no problem ends."""
 
     by_subject: dict[str, Finding]
     unseen: frozenset[str] = frozenset()
+    partial: bool = False
 
 
 def find_all(
@@ -89,9 +90,7 @@ def find_all(
     silent = {node["hostname"] for node in facts.nodes} - facts.reports_by_name.keys()
     unknown = {node_subject(node["hostname"]) for node in facts.nodes if node["state"] == "unknown"}
     unread = ({HTTPS} if https and "sites" not in https else set()) | ({SNAPSHOTS} if snapshots is None else set())
-    if facts.unlisted:  # most rules need the machines
-        unread |= {"", *facts.reports_by_name, *(node_subject(node["hostname"]) for node in facts.nodes)}
-    return Findings(group(facts, scoped), frozenset(silent | unknown | unread))
+    return Findings(group(facts, scoped), frozenset(silent | unknown | unread), partial=bool(facts.unlisted))
 
 
 def group(facts: Facts, scoped: Iterable[tuple[str, Problem]]) -> dict[str, Finding]:
@@ -100,12 +99,12 @@ def group(facts: Facts, scoped: Iterable[tuple[str, Problem]]) -> dict[str, Find
     stopped = {service_subject(late["name"]) for late in waiting if not late["running"]}
     found: dict[str, Finding] = {}
     for source, problem in scoped:
-        scope, subjects = problem.key if problem.code in ABSENCE_CODES else source, {problem.key: problem.cause}
+        scope, subjects = problem.key if problem.code in ABSENCE_CODES else source, {problem.key: ""}
         if problem.code in _GRAVE_CODES or problem.key in stopped:
             subjects[f"{problem.key} (grave)"] = problem.key
         advised = advise(facts, problem)
-        for subject, cause in subjects.items():
-            finding = found.setdefault(subject, Finding(problem.code, scope, [], cause))
+        for subject, milder in subjects.items():
+            finding = found.setdefault(subject, Finding(problem.code, scope, [], problem.cause, milder))
             if advised["needs_action"]:
                 fix = advised["fix"].replace(" FILE", f" {facts.outline.file}")
                 finding.entries.append({**problem.as_json(), "fix": fix})
@@ -119,9 +118,7 @@ def without_control(facts: Facts, found: Findings, failure: Failure | None) -> F
         if failure
         else missing_control(facts)
     )
-    return Findings(
-        {**found.by_subject, **group(facts, ((_STORE, problem) for problem in problems))}, found.unseen | {""}
-    )
+    return Findings({**found.by_subject, **group(facts, (("", problem) for problem in problems))}, partial=True)
 
 
 def _find_in_reports(facts: Facts) -> Iterator[Problem]:

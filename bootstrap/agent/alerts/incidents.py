@@ -65,7 +65,11 @@ class Tracker:
             else:
                 sighting.calm += elapsed
                 sighting.urgent = sighting.urgent if sighting.calm < self._clear_delay else 0.0
-            sighting.absent = 0.0 if finding or scopes.get(subject) in findings.unseen else sighting.absent + elapsed
+            sighting.absent = (
+                0.0
+                if finding or findings.partial or scopes.get(subject) in findings.unseen
+                else sighting.absent + elapsed
+            )
             if sighting.absent >= self._clear_delay and subject not in tracked:
                 del self._sightings[subject]
         for subject in {*findings.by_subject, *tracked} - self._sightings.keys():
@@ -76,9 +80,11 @@ class Tracker:
         memory = _FLAP_FACTOR * self._clear_delay
         ledger["ended"] = {subject: at for subject, at in ledger["ended"].items() if now - at < memory}
         for incident in ledger["incidents"]:
-            incident["held"] = [
-                subject for subject in incident["held"] if self._sightings[subject].absent < self._clear_delay
-            ]
+            incident["held"] = {
+                subject: causes
+                for subject, causes in incident["held"].items()
+                if self._lasts(subject) and any(map(self._lasts, causes))
+            }
             for subject in list(incident["subjects"]):
                 if self._sightings[subject].absent >= incident["clear_after"]:
                     del incident["subjects"][subject]
@@ -88,25 +94,30 @@ class Tracker:
         ledger["incidents"] = [incident for incident in ledger["incidents"] if incident["subjects"]]
         return lines
 
+    def _lasts(self, subject: str) -> bool:
+        return subject in self._sightings and self._sightings[subject].absent < self._clear_delay
+
     def _hold(self, ledger: Ledger, findings: Findings) -> None:
-        """Add later problems to the incident that explains them. If they outlast it, they are announced then."""
-        present = [
-            incident
-            for incident in ledger["incidents"]
-            if any(not self._sightings[key].absent for key in incident["subjects"])
-        ]
+        """Add later problems to the incident that explains them. If they outlast their cause, they are announced then."""
         for subject in sorted(findings.by_subject.keys() - _list_known(ledger)):
             finding, since = findings.by_subject[subject], self._sightings[subject].since
-            if cause := next((incident for incident in present if self._explains(incident, finding, since)), None):
-                cause["held"].append(subject)
+            for incident in ledger["incidents"]:
+                if causes := [
+                    cause for cause in self._find_causes(incident, finding, since) if cause in findings.by_subject
+                ]:
+                    incident["held"][subject] = causes[:MAX_ENTRIES]
+                    break
 
-    def _explains(self, incident: Incident, finding: Finding, since: float) -> bool:
+    def _find_causes(self, incident: Incident, finding: Finding, since: float) -> list[str]:
+        """A service in a crash loop is stopped only part of the time, so its first message may lack the grave subject."""
         delay = since - incident["since"]
+        if finding.milder in incident["subjects"] and since <= incident["sent"]:
+            return [finding.milder]
         if finding.cause in incident["subjects"] or finding.cause in incident["held"]:
-            return delay <= _CONSEQUENCE_TIME
+            return [finding.cause] if delay <= _CONSEQUENCE_TIME else []
         if finding.is_absence:
-            return incident["absence"] and abs(delay) <= min(_SAME_TIME, 3 * self._after)
-        return incident["absence"] and finding.may_follow_absence and -_SAME_TIME <= delay <= _CONSEQUENCE_TIME
+            return incident["absences"] if abs(delay) <= min(_SAME_TIME, 3 * self._after) else []
+        return incident["absences"] if finding.may_follow_absence and -_SAME_TIME <= delay <= _CONSEQUENCE_TIME else []
 
     def _open(self, ledger: Ledger, findings: Findings, now: float) -> list[Finding]:
         """If a new problem has lasted long enough, open an incident with all that two rounds have seen, and return these."""
@@ -121,8 +132,8 @@ class Tracker:
         lines = [(subject, line) for line, subject in reversed(by_line.items())]
         ledger["incidents"].append({
             "since": min(self._sightings[subject].since for subject in new), "sent": now,
-            "subjects": {subject: finding.scope for subject, finding in new.items()}, "held": [],
-            "absence": any(finding.is_absence for finding in new.values()),
+            "subjects": {subject: finding.scope for subject, finding in new.items()}, "held": {},
+            "absences": [subject for subject, finding in new.items() if finding.is_absence],
             "lines": dict(lines[:MAX_ENTRIES]), "omitted": len(lines[MAX_ENTRIES:]),
             "clear_after": self._clear_delay * (_FLAP_FACTOR if new.keys() <= ledger["ended"].keys() else 1),
         })  # fmt: skip

@@ -5,7 +5,7 @@ from __future__ import annotations
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import RETRYABLE, explain, log
 from bootstrap.agent.health import Problem
-from bootstrap.agent.health.snapshots import judge_snapshots
+from bootstrap.agent.health.snapshots import describe_lost_schedule, judge_snapshots
 from bootstrap.agent.protocol.control import Control
 from bootstrap.agent.protocol.outline import Outline
 
@@ -19,9 +19,10 @@ class SnapshotWatch:
         self._context, self._outline = context, outline
         self._due = float("-inf")
         self._problems: list[Problem] | None = None
+        self._missing: set[str] = set()  # the disks of which the last read found no schedule
 
     def find(self, control: Control) -> list[Problem] | None:
-        """The problems, or None if the last read has failed."""
+        """The problems, or None if the last read has no clear result."""
         ids = {name: entry["id"] for name, entry in control["disks"].items() if entry.get("id")}
         pools = {
             pool.name: {name: ids[name] for name in pool.disks if name in ids}
@@ -41,4 +42,13 @@ class SnapshotWatch:
         except RETRYABLE as error:
             log(f"cannot check the snapshots for alerts: {explain(error)}")
             return None
-        return [problem for state in states if (problem := judge_snapshots(state, self._context.clock.wall()))]
+        before, self._missing = (
+            self._missing,
+            {name for disks in pools.values() for name in disks} - {state.disk for state in states},
+        )
+        if self._missing - before:  # `up` may just be creating it
+            return None
+        lost = (describe_lost_schedule(name, self._outline.file) for name in sorted(self._missing))
+        return [
+            problem for state in (*states, *lost) if (problem := judge_snapshots(state, self._context.clock.wall()))
+        ]

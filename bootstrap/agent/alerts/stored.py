@@ -34,8 +34,8 @@ class Incident(TypedDict):
 
     since: float  # the Unix time at which the first one was seen
     subjects: dict[str, str]  # those that have not ended, each with its scope: see findings.py
-    held: list[str]  # later subjects that probably have the same cause
-    absence: bool  # a node is out of service, which can cause other problems
+    held: dict[str, list[str]]  # later subjects, each with those that probably cause it
+    absences: list[str]  # the subjects of nodes that are out of service, which can cause other problems
     lines: dict[str, str]  # for the all-clear, by subject; only for the first ones
     omitted: int  # the number of the others
     sent: float  # the time of its message

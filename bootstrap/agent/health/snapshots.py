@@ -28,6 +28,11 @@ def judge_snapshots(state: SnapshotState, now: float) -> Problem | None:
     return Problem("snapshot_failed", None, what, state.fix, subject=f"snapshots {state.disk}") if what else None
 
 
+def describe_lost_schedule(disk: str, file: str) -> SnapshotState:
+    """The command line shows this in a plan."""
+    return SnapshotState(disk, 0, 0.0, None, f"disk {disk} has no schedule for snapshots", fix=f"bootstrap up {file}")
+
+
 def _describe_overdue(state: SnapshotState, now: float) -> str:
     last, since = state.last, state.since
     due = last + state.interval if last and last >= since else since + max(state.interval, FIRST_DELAY)

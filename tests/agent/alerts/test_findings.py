@@ -20,7 +20,11 @@ def causes(machines=MACHINES, control=FORMED, **stack):
     view = SwarmView(report({"nodes": [node(one) for one in MACHINES], "stacks": stacks}))
     known = (machines, {"managers": 3, "web": 1}, parse_control(control), view)
     facts = Facts(MADE.outline, describe_cluster(MADE.outline, *known, reserve={}), *known[1:], machines)
-    return {subject: found.cause for subject, found in find_all(facts, [], {}).by_subject.items() if found.entries}
+    return {
+        subject: found.cause or found.milder
+        for subject, found in find_all(facts, [], {}).by_subject.items()
+        if found.entries
+    }
 
 
 def test_a_rollback_or_a_failing_replica_does_not_hide_that_the_service_stops():

@@ -12,9 +12,9 @@ from bootstrap.agent.alerts.stored import parse_ledger
 ROUND = 30
 
 
-def found(code, subject, *, urgent=True, scope="", cause=""):
+def found(code, subject, *, urgent=True, scope="", cause="", milder=""):
     entry = {"code": code, "node": None, "message": f"{subject} is broken", "fix": f"repair {subject}"}
-    return {subject: Finding(code, scope, [entry] if urgent else [], cause)}
+    return {subject: Finding(code, scope, [entry] if urgent else [], cause, milder)}
 
 
 def down(*names, **options):
@@ -97,6 +97,29 @@ def test_an_open_incident_hides_no_other_problem(leader, first, minutes, second)
     leader.see(first, minutes)
 
     assert leader.see(first | second, 3) == [(["m1"], [])]
+
+
+def test_a_consequence_is_sent_when_its_node_is_back_although_the_incident_lasts(leader):
+    lasting, late = found("logs_dropped", "logs"), found("stack_failing", "db")
+    leader.see(down("w1") | lasting, 3)
+
+    assert (leader.see(down("w1") | lasting | late, 20), leader.see(lasting | late, 3)) == ([], [(["db"], [])])
+
+
+def test_a_service_that_stops_after_its_first_message_is_sent_again_but_not_a_crash_loop(leader):
+    mild, grave = found("stack_failing", "db"), found("stack_failing", "stopped", milder="db")
+    leader.see(mild, 3)
+    assert leader.see(mild | grave, 3) == [(["stopped"], [])]
+
+    looping = Leader()
+    assert [one for _ in range(30) for one in looping.see(mild, 0.5) + looping.see(mild | grave, 0.5)] == [(["db"], [])]
+
+
+def test_nothing_ends_in_a_partial_round(leader):
+    leader.see(down("w1"), 3)
+
+    for _ in range(10):
+        assert leader.tracker.advance(leader.ledger, Findings({}, partial=True), leader.now, ROUND) == leader.ledger
 
 
 def test_a_problem_that_returns_while_another_of_its_message_lasts_is_sent_again(leader):

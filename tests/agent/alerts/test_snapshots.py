@@ -73,9 +73,16 @@ def test_a_read_that_fails_does_not_end_a_problem_and_is_not_repeated_early():
     assert cloud.run(READ_INTERVAL) == [(["it has failed"], [])]
     cloud.states = None
     assert cloud.run(2 * READ_INTERVAL) == []
-    cloud.states = []
+    cloud.states = [SnapshotState("db-1", HOUR, cloud.clock.wall(), None)]
     assert cloud.run(READ_INTERVAL) == [([], ["it has failed"])]
     assert cloud.asked == [{"db": {"db-1": "vol-1"}}] * 4
+
+
+def test_a_schedule_that_two_reads_do_not_find_is_sent():
+    cloud = Cloud(Snapshots())
+    cloud.states = []
+    assert cloud.run(READ_INTERVAL) == []
+    assert cloud.run(READ_INTERVAL) == [(["disk db-1 has no schedule for snapshots"], [])]
 
 
 def test_a_snapshot_is_not_late_because_the_last_read_is_old():
