@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+from typing import cast
 
 from .cleanup import disks
 from .cleanup.cleaner import Cleaner
@@ -21,6 +22,7 @@ from .this_node import read_task_stamp
 _TICK_INTERVAL = 3.0  # seconds
 _CALL_TIMEOUT = 120.0  # seconds for each call to the engine
 _RETRY_INTERVAL = 60.0  # seconds between two runs that do not free enough, unless a task changes
+_UPGRADE_DELAY = 3600.0  # seconds in which the inventory can still turn off a cleanup that is new on this node
 _NEARLY_FULL = 90  # percent of the disk above which it is measured with any limit
 _MEASURE_INTERVAL = 3600.0  # seconds between two measurements of a full disk
 _MEASURE_CHANGE = 2.0  # percentage points of the disk after which it is measured earlier
@@ -34,7 +36,7 @@ class Housekeeper:
     def __init__(self, context: Context) -> None:
         self._context = context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT))
         self._cleaner, self._attempts = Cleaner(self._context), Attempts(context.clock.now)
-        self._stamp, self._is_unfinished, self._clean_due = 0, False, 0.0
+        self._stamp, self._is_unfinished, self._clean_due, self._started = 0, False, 0.0, context.clock.now()
         self._measured_at, self._measured_percent, self._measure_due = -math.inf, 0.0, 0.0
         self.contents: list[DiskPart] = []  # for the reports; empty unless the disk stays above its limit
 
@@ -53,13 +55,21 @@ class Housekeeper:
         if stamp != self._stamp:  # also while the cleanup is off, so that it knows these images later
             self._cleaner.observe()
             self._stamp, self._clean_due = stamp, 0.0
-        limits = read_limits(self._context)
+        limits = self._read_limits()
         if limits["enabled"] and (self._is_unfinished or self._percent() > limits["above"]):
             self._clean(limits["until"])
         if self._percent() <= min(limits["above"], _NEARLY_FULL):
             self.contents, self._measured_at = [], -math.inf
         elif not (limits["enabled"] and self._is_unfinished):
             self._measure()
+
+    def _read_limits(self) -> CleanupLimits:
+        """From agent.json, which `up` changes while the agent runs. It does so after it has updated the agent."""
+        written = (read_json(self._context.paths.config).get("daemon") or {}).get(CLEANUP)
+        if written:
+            return {**DEFAULT_CLEANUP, **cast("CleanupLimits", written)}
+        waits = self._cleaner.is_upgraded and self._context.clock.now() - self._started < _UPGRADE_DELAY
+        return {**DEFAULT_CLEANUP, "enabled": not waits}
 
     def _percent(self) -> float:
         return max(map(disks.percent_used, disks.list_folders(self._context)))
@@ -77,14 +87,9 @@ class Housekeeper:
         has_changed = abs(percent - self._measured_percent) >= _MEASURE_CHANGE
         if now < self._measure_due or not (has_changed or now - self._measured_at >= _MEASURE_INTERVAL):
             return
+        self.contents = self.contents or [{"kind": "unknown", "bytes": 0, "largest": ""}]  # in case it fails
         try:
             self.contents = contents.measure(self._context)
             self._measured_at, self._measured_percent = now, percent
         finally:
             self._measure_due = now + max(_MIN_MEASURE_INTERVAL, _MEASURE_REST * (self._context.clock.now() - now))
-
-
-def read_limits(context: Context) -> CleanupLimits:
-    """From agent.json, which `up` changes while the agent runs."""
-    written: CleanupLimits = (read_json(context.paths.config).get("daemon") or {}).get(CLEANUP) or DEFAULT_CLEANUP
-    return {**DEFAULT_CLEANUP, **written}

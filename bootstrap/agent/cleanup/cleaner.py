@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from collections.abc import Iterator
-from typing import cast
+from collections.abc import Iterator, Mapping
+from typing import Any, cast
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine import dockerd
@@ -22,6 +22,8 @@ from .order import CONTAINER, IMAGE, OLD, Removal, belongs_to_tasks, is_disposab
 from .registry import Registries
 
 _END_GRACE = 10.0  # seconds in which swarm reads the exit code of a container, and the shipper links its last log file
+_FAILURE_GRACE = 3600.0  # seconds for which the last failed task of a service keeps its log and the cause of its end
+_FIRST_LOOK_DELAY = 600.0  # seconds within which the agent of a new node sees its first tasks
 
 
 class Cleaner:
@@ -32,6 +34,7 @@ class Cleaner:
         self._path = os.path.join(context.paths.state, "images.json")
         self._saved = self._history = cast("History | None", parse_object(read_file(self._path)))
         self._containers: list[Container] = []
+        self.is_upgraded = False  # the node ran tasks before it had an agent that cleans up
         self._images: dict[str, Image] = {}
 
     def observe(self, *, thorough: bool = False) -> None:
@@ -43,6 +46,9 @@ class Cleaner:
             listed = sorted(engine.request("GET", "/images/json"), key=lambda raw: raw.get("Created") or 0)
             self._images = {raw["Id"]: history.parse_image(raw) for raw in listed}
         known = history.record(self._history or {}, containers, self._images, self._context.clock.wall())
+        if self._history is None:
+            earlier = self._context.clock.wall() - _FIRST_LOOK_DELAY
+            self.is_upgraded = any(container.service and container.created < earlier for container in containers)
         self._history = history.adopt(known, self._images.values()) if self._history is None else known
         self._containers = containers
         if self._history != self._saved:
@@ -73,10 +79,15 @@ class Cleaner:
 
     def _find_ended(self) -> Iterator[tuple[str, float]]:
         """The containers that may be removed, with the time of their end."""
-        for container in filter(is_disposable, self._containers if self._are_logs_safe() else ()):
+        disposable = list(filter(is_disposable, self._containers if self._are_logs_safe() else ()))
+        newest = {container.service: container for container in sorted(disposable, key=lambda task: task.created)}
+        for container in disposable:
             with _skip_if_refused():
                 state = self._context.engine.request("GET", f"/containers/{container.id}/json")["State"]
-                yield container.id, max(container.created, parse_time(state["FinishedAt"][:19] + "Z") / 1e6)
+                end = max(container.created, parse_time(state["FinishedAt"][:19] + "Z") / 1e6)
+                is_evidence = container == newest[container.service] and _has_failed(state)
+                if not (is_evidence and 0 <= self._context.clock.wall() - end < _FAILURE_GRACE):
+                    yield container.id, end
 
     def _are_logs_safe(self) -> bool:
         """The shipper keeps unsent lines by hard links, which outlast their container."""
@@ -90,11 +101,11 @@ class Cleaner:
             if removal.kind == CONTAINER:
                 self._context.engine.delete("containers", removal.id)
             else:
-                self._remove_image(removal.id, (self._history or {})[removal.id])
+                self._remove_image(removal.id, (self._history or {})[removal.id], is_old=removal.rank == OLD)
 
-    def _remove_image(self, image_id: str, use: history.Use) -> None:
+    def _remove_image(self, image_id: str, use: history.Use, *, is_old: bool) -> None:
         engine = self._context.engine
-        if not self._registries.can_pull(use):
+        if not self._registries.can_pull(use, is_old=is_old):
             return
         # The registry may have taken long, and the removal of a name would succeed even if a container uses the image.
         image = history.parse_image(engine.request("GET", f"/images/{image_id}/json"))
@@ -109,6 +120,12 @@ class Cleaner:
             for name in (*image.tags, *image.digests, image_id):
                 engine.delete("images", name, noprune="1")
         log(f"cleanup has removed the image {use['source']}")
+
+
+def _has_failed(state: Mapping[str, Any]) -> bool:
+    """137 and 143 are the codes of a task that swarm has stopped."""
+    is_unhealthy = (state.get("Health") or {}).get("FailingStreak")
+    return bool(state.get("OOMKilled") or is_unhealthy or state.get("ExitCode", 0) not in (0, 137, 143))
 
 
 @contextlib.contextmanager

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, TypedDict
 from bootstrap.agent.protocol.names import SERVICE_LABEL
 
 ENDED = ("exited", "dead")  # a container that is only `created` may belong to a task that waits for its turn
+_TASK_LABEL = "com.docker.swarm.task.id"
 _MAX_SERVICES = 50  # of one image: jobs can have a new name for each run
 
 
@@ -46,8 +47,11 @@ class Image(NamedTuple):
 
 def parse_container(listed: Mapping[str, Any]) -> Container:
     volumes = (mount.get("Name") or "" for mount in listed.get("Mounts") or () if mount.get("Type") == "volume")
+    labels, names = listed.get("Labels") or {}, listed.get("Names") or ()
+    # A container from a committed task inherits its labels, but not its name.
+    is_task = any(name.endswith(f".{labels.get(_TASK_LABEL)}") for name in names)
     return Container(
-        listed["Id"], listed["ImageID"], listed["Image"], (listed.get("Labels") or {}).get(SERVICE_LABEL, ""),
+        listed["Id"], listed["ImageID"], listed["Image"], labels.get(SERVICE_LABEL, "") if is_task else "",
         listed["Created"], listed["State"] in ENDED, any(_is_random(name) for name in volumes),
     )  # fmt: skip
 

@@ -12,12 +12,12 @@ from .history import Use, split_reference
 
 _MISSING_TTL = 6 * 3600.0  # seconds until a registry is asked again for an image; Docker Hub counts this as a pull
 _FAILURE_TTL = 60.0  # seconds in which a repository is not asked again after a failure
-_NEEDS_LOGIN = re.compile(r"unauthorized|denied|forbidden|no basic auth credentials", re.IGNORECASE)
+_NEEDS_LOGIN = re.compile(r"unauthorized|denied|no basic auth credentials", re.IGNORECASE)
 _MISSING = re.compile(r"(manifest|name) unknown|not found", re.IGNORECASE)
 
 
 def needs_login(error: EngineError) -> bool:
-    """A firewall of this machine causes "connect: permission denied"."""
+    """A firewall of this machine causes "connect: permission denied", and a proxy "Forbidden"."""
     return error.status in (401, 403) or bool(_NEEDS_LOGIN.search(error.what) and "dial tcp" not in error.what)
 
 
@@ -28,8 +28,11 @@ class Registries:
         self._context = context
         self._refused: dict[str, float] = {}  # by source or repository: until when
 
-    def can_pull(self, use: Use) -> bool:
-        """Only the engine has the logins of tasks. If a registry asks for one, it must be enough that the image is from there."""
+    def can_pull(self, use: Use, *, is_old: bool) -> bool:
+        """Only the engine has the logins of tasks. If a registry asks for one, it must be enough that the image is from there.
+
+        That is not enough for the two newest images of a service: the login of a job can expire before its next run.
+        """
         now, source = self._context.clock.now(), use["source"]
         repository = split_reference(source)[0]
         self._refused = {name: until for name, until in self._refused.items() if now < until}
@@ -38,11 +41,11 @@ class Registries:
         try:
             self._context.engine.request("GET", f"/distribution/{source}/json")
         except EngineError as error:
-            if needs_login(error) and use["pulled"]:
+            if needs_login(error) and use["pulled"] and is_old:
                 return True
             lasts = needs_login(error) or error.status == 404 or _MISSING.search(error.what)
             name, ttl = (source, _MISSING_TTL) if lasts else (repository, _FAILURE_TTL)
             self._refused[name] = self._context.clock.now() + ttl
-            log(f"cleanup keeps {source}, which cannot be pulled: {redact_line(error.what)}")
+            log(f"cleanup keeps {source}, which it cannot find in its registry: {redact_line(error.what)}")
             return False
         return True

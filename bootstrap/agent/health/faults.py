@@ -65,7 +65,16 @@ def note_filling_disks(facts: Facts) -> Iterator[Note]:
     full = {problem["node"] for problem in facts.document["problems"] if problem["code"] == "disk_full"}
     for name, state in facts.reports_by_name.items():
         if state["disk_contents"] and name not in full and not {"disk_full", "inodes_full"} & set(state["faults"]):
-            yield Note("disk_filling", name, *_describe_space(facts, name, state))
+            inodes = _percent(state["usage"]["inodes"])
+            if inodes > _percent(state["usage"]["disk_bytes"]):
+                yield Note(
+                    "disk_filling",
+                    name,
+                    f"{inodes} % of its disk's inodes are used",
+                    advise_inodes(facts.command("ssh", name)),
+                )
+            else:
+                yield Note("disk_filling", name, *_describe_space(facts, name, state))
 
 
 def _percent(share: Share) -> int:

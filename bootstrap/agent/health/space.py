@@ -58,7 +58,7 @@ def _list_cures(ssh: str) -> dict[str, str]:
     stopped = f"{docker('container prune -f')} deletes the stopped ones"
     return {
         "unused_images": f"{docker('image prune -af')} deletes all unused images, also those that no registry has",
-        "images": f"{docker('system prune -af')} deletes stopped containers and all images that no running one uses",
+        "images": f"{docker('container prune -f')} deletes stopped containers, and then {docker('image prune -af')} their images",
         "containers": f"let the service write to a volume or a tmpfs; {replace_tasks}, then {stopped}",
         "logs": f"set `max-size` in the service's `logging.options`, which replaces its containers, then {stopped}",
         "unsent_logs": "repair the store of the logs, or decrease `logs.buffer`",

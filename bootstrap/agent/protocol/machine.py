@@ -66,7 +66,7 @@ class LogsState(TypedDict):
 class DiskPart(TypedDict):
     """Something that takes space on the engine's disk."""
 
-    kind: str  # unused_images, images, containers, logs, unsent_logs, volumes, build_cache or other
+    kind: str  # unused_images, images, containers, logs, unsent_logs, volumes, build_cache, other, or unknown if nothing is measured
     bytes: int
     largest: str  # the service, container or volume that has most of it, or empty
 

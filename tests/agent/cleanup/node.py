@@ -41,7 +41,8 @@ class Node:
         name = f"{service}.{self.time}"
         self.containers[name] = {
             "Id": name, "ImageID": version, "Image": reference or f"shop:{version}@sha256:of-{version}-", "State": "running",
-            "Labels": {SERVICE_LABEL: service}, "Created": self.time, **more,
+            "Labels": {SERVICE_LABEL: service, "com.docker.swarm.task.id": str(self.time)}, "Names": [f"/{name}"],
+            "Created": self.time, **more,
         }  # fmt: skip
 
     def end(self, service):
@@ -64,7 +65,8 @@ class Node:
             return [container for container in self.containers.values() if container["ImageID"] in images]
         if kind == "containers":
             ended = time.gmtime(self.containers[name]["ended"])
-            return {"State": {"FinishedAt": time.strftime("%Y-%m-%dT%H:%M:%S.5Z", ended)}}
+            code = self.containers[name].get("code", 143)
+            return {"State": {"FinishedAt": time.strftime("%Y-%m-%dT%H:%M:%S.5Z", ended), "ExitCode": code}}
         if kind == "images":
             return list(self.images.values()) if name == "json" else self.images[name]
         return {}

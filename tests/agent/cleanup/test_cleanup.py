@@ -88,7 +88,12 @@ def test_what_is_not_only_of_tasks_stays(node):
     deploy(node, "web", *"abcd")
     node.pull("p")
     node.images["a"]["RepoTags"] = ["mine:1"]
-    node.containers["plain"] = {**next(iter(node.containers.values())), "Id": "plain", "ImageID": "b", "Labels": {}}
+    node.containers["plain"] = {
+        **next(iter(node.containers.values())),
+        "Id": "plain",
+        "ImageID": "b",
+        "Names": ["/plain"],
+    }
     assert fill(node) == "abdp"
     assert len(node.containers) == 2
 
@@ -113,6 +118,7 @@ def test_containers_stay_unless_their_logs_are_collected(node, age, error, left)
     [
         (404, "manifest unknown", "ac"),
         (500, "dial tcp 10.0.0.1:443: connect: permission denied", "abc"),
+        (500, 'Get "https://r/v2/": Forbidden', "abc"),
         (429, "toomanyrequests", "abc"),
         (403, "denied: requested access to the resource is denied", "c"),
         (500, 'Get "http://r/v2/shop/manifests/1": no basic auth credentials', "c"),
@@ -137,7 +143,7 @@ def test_an_image_that_a_task_names_by_tag_must_be_known_to_come_from_a_private_
     node.images["a"] = {"Id": "a", "RepoTags": ["shop:1"], "RepoDigests": digests}
     node.refusals = {name: EngineError("denied", status=403) for name in digests}
     deploy(node, "web", "a", reference="docker.io/library/shop:1")
-    deploy(node, "web", "b")
+    deploy(node, "web", *"cb")
     assert fill(node) == left
 
 
@@ -149,6 +155,38 @@ def test_a_node_of_an_earlier_release_removes_the_untagged_images_of_its_reposit
     node.keeper = cleanup_loop.Housekeeper(node)
     deploy(node, "web", "d")
     assert fill(node) == "bcd"
+
+
+def test_the_two_newest_images_of_a_job_stay_if_their_registry_needs_a_login(node):
+    deploy(node, "job", *"abc")
+    node.end("job")
+    node.refusals = {f"shop@sha256:of-{version}-": EngineError("unauthorized", status=401) for version in "abc"}
+    assert fill(node) == "bc"
+
+
+def test_the_last_failed_task_of_a_service_stays_for_an_hour(node):
+    deploy(node, "web", *"aaaa", code=1)
+    assert (fill(node), len(node.containers)) == ("a", 2)
+    node.time += 3600
+    assert (fill(node), len(node.containers)) == ("a", 1)
+
+
+@pytest.mark.parametrize(("settings", "wait"), [({"cleanup": {"above": 75}}, 0), ({}, 3600)])
+def test_an_upgraded_node_waits_for_the_settings_of_the_inventory(node, settings, wait):
+    deploy(node, "web", *"abcdefgh")
+    Path(node.paths.state, "images.json").unlink()
+    node.keeper = cleanup_loop.Housekeeper(node)
+    assert fill(node) == "abcdefgh"
+    node.configure(**settings)
+    node.time += wait
+    assert fill(node) == "h"
+
+
+def test_a_disk_that_cannot_be_measured_is_still_reported(node, monkeypatch):
+    monkeypatch.setattr(contents, "measure", lambda _: node.images["missing"])
+    with pytest.raises(KeyError):
+        fill(node)
+    assert [part["kind"] for part in node.keeper.contents] == ["unknown"]
 
 
 def test_while_it_is_off_a_node_only_reports_and_remembers(node):
