@@ -121,7 +121,8 @@ class LeaderWatch:
             failure = next((failure for failure in report["problems"] if failure["code"] == "unavailable"), None)
             found = findings.without_control(facts, found, failure)
         present, now = stored.read_existing(context.engine), context.clock.wall()
-        lost, events = follow_machines(facts, present.ledger, now, self._facts)
+        earlier = self._facts if context.clock.now() - self._worked <= _MAX_GAP else None  # a gap can hide a whole run
+        lost, events = follow_machines(facts, present.ledger, now, earlier)
         found = self._deliverable(found, present.ledger)
         ledger = self._tracker.advance({**present.ledger, "lost": lost}, found, now, self._rounds.end(), events)
         stored.write(context.engine, present, ledger)
