@@ -38,6 +38,7 @@ VERBS = {  # the changes of each kind of resource
     "logs": ("create", "update", "delete"),
     "network": ("create", "delete"),  # it has only immutable fields
     "stack": ("create", "update", "delete"),
+    "alerts": ("create", "update", "delete"),
     **dict.fromkeys((*AWS, *GCP), ("create", "update", "delete")),  # an update completes an incomplete resource
     **dict.fromkeys((*AWS_BALANCER, *GCP_BALANCER), ("create", "update", "delete")),
 }

@@ -139,7 +139,7 @@ class SecretReference(Block):
         """The map, which must have exactly one key. InvalidValue for text, which could be the secret itself."""
         hint = "write {env: NAME}, or file, command, ssm, gsm"
         if isinstance(value, str):
-            raise InvalidValue("E051", "an inventory must not contain a password or another secret", hint)
+            raise InvalidValue("E051", "an inventory must not contain a password or a secret URL", hint)
         if isinstance(value, dict) and len(value) != 1:
             raise InvalidValue("E022", "expected exactly one of env, file, command, ssm, gsm", hint)
         return value

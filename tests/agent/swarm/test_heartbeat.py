@@ -250,7 +250,7 @@ def test_status_shows_each_manager_s_report(formed: Cluster, monkeypatch: pytest
     }  # fmt: skip
     (problem,) = document["problems"]
     assert (problem["code"], problem["where"]) == ("disk_full", "i-03")
-    assert "docker system prune" in problem["fix"]
+    assert "docker image prune" in problem["fix"]
 
 
 def test_without_a_running_agent_the_health_is_unknown(formed: Cluster) -> None:

@@ -1,4 +1,4 @@
-#> secret-password.yml:6:49: error[E051]: registries['ghcr.io'].password: an inventory must not contain a password; write {env: NAME}, or file, command, ssm, gsm
+#> secret-password.yml:6:49: error[E051]: registries['ghcr.io'].password: an inventory must not contain a password or a secret URL; write {env: NAME}, or file, command, ssm, gsm
 version: 1
 cluster: prod
 provider: local
