@@ -36,7 +36,7 @@ class Housekeeper:
     def __init__(self, context: Context) -> None:
         self._context = context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT))
         self._cleaner, self._attempts = Cleaner(self._context), Attempts(context.clock.now)
-        self._stamp, self._is_unfinished, self._clean_due, self._started = 0, False, 0.0, context.clock.now()
+        self._stamp, self._is_unfinished, self._clean_due = 0, False, 0.0
         self._measured_at, self._measured_percent, self._measure_due = -math.inf, 0.0, 0.0
         self.contents: list[DiskPart] = []  # for the reports; empty unless the disk stays above its limit
 
@@ -68,7 +68,8 @@ class Housekeeper:
         written = (read_json(self._context.paths.config).get("daemon") or {}).get(CLEANUP)
         if written:
             return {**DEFAULT_CLEANUP, **cast("CleanupLimits", written)}
-        waits = self._cleaner.is_upgraded and self._context.clock.now() - self._started < _UPGRADE_DELAY
+        upgraded = self._cleaner.upgraded_at
+        waits = upgraded is not None and 0 <= self._context.clock.wall() - upgraded < _UPGRADE_DELAY
         return {**DEFAULT_CLEANUP, "enabled": not waits}
 
     def _percent(self) -> float:

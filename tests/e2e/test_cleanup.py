@@ -204,4 +204,5 @@ def leave_other_things(shop):
     shop.worker(f"docker export plain | docker import - {PRIVATE}/private:13-5")
     shop.manager("touch /srv/registry/gone-13")
     shop.deploy("web", "private:13-5", "--no-resolve-image")
+    shop.deploy("web", "shop:9-5")  # so that it is not one of the two newest
     shop.deploy("web", "shop:10-5")

@@ -18,11 +18,12 @@ from bootstrap.agent.logs import state as logs_state
 
 from . import disks, history
 from .history import Container, History, Image
-from .order import CONTAINER, IMAGE, OLD, Removal, belongs_to_tasks, is_disposable, list_removals
+from .order import CONTAINER, IMAGE, OLD, Removal, belongs_to_tasks, is_disposable, is_old, list_removals
 from .registry import Registries
 
 _END_GRACE = 10.0  # seconds in which swarm reads the exit code of a container, and the shipper links its last log file
 _FAILURE_GRACE = 3600.0  # seconds for which the last failed task of a service keeps its log and the cause of its end
+_NO_ROOM = 95  # percent of the disk from which that task is removed too, since it may be what fills it
 _FIRST_LOOK_DELAY = 600.0  # seconds within which the agent of a new node sees its first tasks
 
 
@@ -34,7 +35,9 @@ class Cleaner:
         self._path = os.path.join(context.paths.state, "images.json")
         self._saved = self._history = cast("History | None", parse_object(read_file(self._path)))
         self._containers: list[Container] = []
-        self.is_upgraded = False  # the node ran tasks before it had an agent that cleans up
+        self._upgrade_path = os.path.join(context.paths.state, "cleanup.json")
+        # When this node got its first agent that cleans up, if it ran tasks before.
+        self.upgraded_at: float | None = read_json(self._upgrade_path).get("upgraded_at")
         self._images: dict[str, Image] = {}
 
     def observe(self, *, thorough: bool = False) -> None:
@@ -48,13 +51,19 @@ class Cleaner:
         known = history.record(self._history or {}, containers, self._images, self._context.clock.wall())
         if self._history is None:
             earlier = self._context.clock.wall() - _FIRST_LOOK_DELAY
-            self.is_upgraded = any(container.service and container.created < earlier for container in containers)
+            if any(container.service and container.created < earlier for container in containers):
+                self._note_upgrade()
         self._history = history.adopt(known, self._images.values()) if self._history is None else known
         self._containers = containers
         if self._history != self._saved:
             with contextlib.suppress(OSError):  # a full disk must not stop the cleanup
                 replace_file(self._path, json.dumps(self._history))
                 self._saved = self._history
+
+    def _note_upgrade(self) -> None:
+        self.upgraded_at = self.upgraded_at or self._context.clock.wall()
+        with contextlib.suppress(OSError):
+            replace_file(self._upgrade_path, json.dumps({"upgraded_at": self.upgraded_at}))
 
     def _is_unknown(self, task: Container) -> bool:
         image = self._images.get(task.image)
@@ -79,15 +88,17 @@ class Cleaner:
 
     def _find_ended(self) -> Iterator[tuple[str, float]]:
         """The containers that may be removed, with the time of their end."""
-        disposable = list(filter(is_disposable, self._containers if self._are_logs_safe() else ()))
-        newest = {container.service: container for container in sorted(disposable, key=lambda task: task.created)}
-        for container in disposable:
+        states: dict[Container, dict[str, Any]] = {}
+        for container in filter(is_disposable, self._containers if self._are_logs_safe() else ()):
             with _skip_if_refused():
-                state = self._context.engine.request("GET", f"/containers/{container.id}/json")["State"]
-                end = max(container.created, parse_time(state["FinishedAt"][:19] + "Z") / 1e6)
-                is_evidence = container == newest[container.service] and _has_failed(state)
-                if not (is_evidence and 0 <= self._context.clock.wall() - end < _FAILURE_GRACE):
-                    yield container.id, end
+                states[container] = self._context.engine.request("GET", f"/containers/{container.id}/json")["State"]
+        failed = sorted((task for task, state in states.items() if _has_failed(state)), key=lambda task: task.created)
+        has_room = max(map(disks.percent_used, disks.list_folders(self._context))) < _NO_ROOM
+        evidence = {task.service: task for task in failed if has_room}.values()
+        for container, state in states.items():
+            end = max(container.created, parse_time(state["FinishedAt"][:19] + "Z") / 1e6)
+            if not (container in evidence and 0 <= self._context.clock.wall() - end < _FAILURE_GRACE):
+                yield container.id, end
 
     def _are_logs_safe(self) -> bool:
         """The shipper keeps unsent lines by hard links, which outlast their container."""
@@ -101,11 +112,13 @@ class Cleaner:
             if removal.kind == CONTAINER:
                 self._context.engine.delete("containers", removal.id)
             else:
-                self._remove_image(removal.id, (self._history or {})[removal.id], is_old=removal.rank == OLD)
+                self._remove_image(
+                    removal.id, (self._history or {})[removal.id], old=is_old(self._history or {}, removal)
+                )
 
-    def _remove_image(self, image_id: str, use: history.Use, *, is_old: bool) -> None:
+    def _remove_image(self, image_id: str, use: history.Use, *, old: bool) -> None:
         engine = self._context.engine
-        if not self._registries.can_pull(use, is_old=is_old):
+        if not self._registries.can_pull(use, is_old=old):
             return
         # The registry may have taken long, and the removal of a name would succeed even if a container uses the image.
         image = history.parse_image(engine.request("GET", f"/images/{image_id}/json"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from .history import Container, History, Image, Use
+from .history import Container, History, Image, Use, split_reference
 
 CONTAINER, IMAGE = "container", "image"
 # The ranks of images. The two newest images of a service are its present and its previous version. A service that has
@@ -44,6 +44,15 @@ def list_removals(
             ends = [ended[container.id] for container in containers if container.image == image]
             removals.append(Removal(ranks.get(image, OLD), max([use["until"] or 0.0, *ends]), IMAGE, image))
     return sorted(removals)
+
+
+def is_old(history: History, removal: Removal) -> bool:
+    """Whether newer images have replaced this one. For services that are gone, such as jobs, their repository counts."""
+    if removal.rank != OF_ABSENT_SERVICE:
+        return removal.rank == OLD
+    repository = split_reference(history[removal.id]["source"])[0]
+    alike = (image for image, use in history.items() if split_reference(use["source"])[0] == repository)
+    return removal.id not in sorted(alike, key=lambda image: max(history[image]["services"].values(), default=0))[-2:]
 
 
 def _rank_versions(history: History, present: Collection[str]) -> Iterator[tuple[str, int]]:

@@ -27,22 +27,25 @@ class Registries:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._refused: dict[str, float] = {}  # by source or repository: until when
+        self._private: dict[str, float] = {}  # by source: until when it is known to need a login
 
     def can_pull(self, use: Use, *, is_old: bool) -> bool:
         """Only the engine has the logins of tasks. If a registry asks for one, it must be enough that the image is from there.
 
-        That is not enough for the two newest images of a service: the login of a job can expire before its next run.
+        That is not enough for the newest images, which are not `is_old`: the login of a job can expire before its next run.
         """
         now, source = self._context.clock.now(), use["source"]
         repository = split_reference(source)[0]
         self._refused = {name: until for name, until in self._refused.items() if now < until}
-        if source in self._refused or repository in self._refused:
+        self._private = {name: until for name, until in self._private.items() if now < until}
+        if source in self._refused or repository in self._refused or (source in self._private and not is_old):
             return False
         try:
             self._context.engine.request("GET", f"/distribution/{source}/json")
         except EngineError as error:
-            if needs_login(error) and use["pulled"] and is_old:
-                return True
+            if needs_login(error) and use["pulled"]:
+                self._private[source] = now + _MISSING_TTL
+                return is_old
             lasts = needs_login(error) or error.status == 404 or _MISSING.search(error.what)
             name, ttl = (source, _MISSING_TTL) if lasts else (repository, _FAILURE_TTL)
             self._refused[name] = self._context.clock.now() + ttl

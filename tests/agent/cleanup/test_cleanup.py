@@ -164,17 +164,35 @@ def test_the_two_newest_images_of_a_job_stay_if_their_registry_needs_a_login(nod
     assert fill(node) == "bc"
 
 
-def test_the_last_failed_task_of_a_service_stays_for_an_hour(node):
-    deploy(node, "web", *"aaaa", code=1)
-    assert (fill(node), len(node.containers)) == ("a", 2)
-    node.time += 3600
-    assert (fill(node), len(node.containers)) == ("a", 1)
+@pytest.mark.parametrize("jobs", [False, True])
+def test_images_of_a_private_registry_do_not_pile_up(node, jobs):
+    """Also if each deployment runs a job with a name of its own."""
+    node.other = 65
+    node.refusals = {f"shop@sha256:of-{version}-": EngineError("unauthorized", status=401) for version in "abcdefg"}
+    for version in "abcdefg":
+        deploy(node, "web", version)
+        deploy(node, f"migrate-{version}", *version * jobs)
+        node.end(f"migrate-{version}")
+        node.time += 100
+        node.keeper.tick()
+    assert fill(node, 85) == "fg"
+
+
+@pytest.mark.parametrize(("seconds", "percent"), [(3600, 85), (0, 96)])
+def test_the_last_failed_task_of_a_service_stays_for_an_hour_if_there_is_room(node, seconds, percent):
+    deploy(node, "web", *"aa", code=1)
+    deploy(node, "web", *"aa")
+    assert (fill(node, 85), len(node.containers)) == ("a", 2)
+    node.time += seconds
+    assert (fill(node, percent), len(node.containers)) == ("a", 1)
 
 
 @pytest.mark.parametrize(("settings", "wait"), [({"cleanup": {"above": 75}}, 0), ({}, 3600)])
 def test_an_upgraded_node_waits_for_the_settings_of_the_inventory(node, settings, wait):
     deploy(node, "web", *"abcdefgh")
     Path(node.paths.state, "images.json").unlink()
+    node.keeper = cleanup_loop.Housekeeper(node)
+    assert fill(node) == "abcdefgh"
     node.keeper = cleanup_loop.Housekeeper(node)
     assert fill(node) == "abcdefgh"
     node.configure(**settings)
