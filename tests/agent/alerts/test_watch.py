@@ -1,6 +1,7 @@
 """The managers of a simulated swarm send alerts to a simulated chat."""
 
 import json
+from contextlib import suppress
 from dataclasses import asdict, replace
 
 import pytest
@@ -274,3 +275,33 @@ def test_removed_settings_leave_no_url_on_a_manager(world, tmp_path):
     stored.remove(world.cluster.leader.engine)
     world.run(10)
     assert (copies(), world.report()) == ([], None)
+
+
+@pytest.mark.parametrize("writes", range(3))
+@pytest.mark.parametrize("urls", [[OTHER], None])
+def test_an_interrupted_change_of_the_settings_is_completed_by_the_next_one(world, monkeypatch, writes, urls):
+    """A plan repeats the change for as long as it finds the earlier settings."""
+    engine, left = world.cluster.leader.engine, iter(range(writes))
+    mute(world.cluster.leader.context, 60)
+    request = engine.request
+
+    def interrupt(method, *args, **query):
+        if method != "GET" and next(left, None) is None:
+            raise EngineError("no answer from the engine", kind="down")
+        return request(method, *args, **query)
+
+    def change():
+        return world.configure(*urls) if urls else stored.remove(engine)
+
+    def present():
+        return (found := stored.read(engine)) and found.settings["urls"]["to"]
+
+    with monkeypatch.context() as patch, suppress(EngineError):
+        patch.setattr(engine, "request", interrupt)
+        change()
+    assert present() in ([CHAT], urls)
+    if present() != urls:
+        change()
+
+    assert present() == urls
+    assert urls or not engine.labelled("configs", stored.LABEL)
