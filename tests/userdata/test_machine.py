@@ -297,6 +297,7 @@ def test_agent_json_has_exactly_these_keys(machine: Machine):
             "cert_expiry": 7776000,
         },
         "daemon": {"log-driver": "local"},
+        "log_limits": {"max-size": "20m", "max-file": "5"},
     }
 
 
