@@ -162,9 +162,15 @@ def test_what_has_broken_on_a_worker(face):
     fill = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 500000000)) full"
     unused = "$(docker inspect -f '{{.GraphDriver.Data.UpperDir}}' $(docker create tiny:1 sh))"
     face.ssh(worker, "sh", "-c", f"cd {unused} && {fill}")
-    problem = await_entry(face, "^disk_full: its disk is 97 % full")
-    assert (problem["node"], "/diff" in run_cure(face, problem, -1)) == (worker, True)
-    run_cure(face, problem)
+    problem = await_entry(face, r"^disk_full: its disk is 97 % full [^:]*: [\d.]+ GiB files in containers")
+    assert problem["node"] == worker
+    run_cure(face, problem, 1)
+    face.healthy()
+
+    face.ssh(worker, "sh", "-c", f"mkdir /var/lib/docker/forgotten && cd /var/lib/docker/forgotten && {fill}")
+    problem = await_entry(face, r"^disk_full: [^:]*: [\d.]+ GiB files outside of Docker")
+    assert "/forgotten" in run_cure(face, problem)
+    face.ssh(worker, "rm", "-r", "/var/lib/docker/forgotten")
     face.healthy()
 
     assert "CERTIFICATE_REQUIRED" in face.ssh(worker, "python3", "-c", STRANGER, manager)
