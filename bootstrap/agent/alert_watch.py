@@ -48,7 +48,7 @@ class Rounds:
         return due
 
     def end(self) -> float:
-        """The seconds that this round stands for."""
+        """The seconds since the last round; 0 after a long gap."""
         elapsed, self._done = self._now() - self._done, self._now()
         return elapsed if elapsed <= _MAX_GAP else 0.0
 

@@ -136,6 +136,22 @@ def test_why_tasks_fail_or_do_not_start(face):
     assert eventually("usage", lambda: face.status()["services"][1]["usage"]["tasks"] == 6)
 
 
+def assert_full_disks_are_cured(face, worker):
+    fill = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 500000000)) full"
+    unused = "$(docker inspect -f '{{.GraphDriver.Data.UpperDir}}' $(docker create tiny:1 sh))"
+    face.ssh(worker, "sh", "-c", f"cd {unused} && {fill}")
+    problem = await_entry(face, r"^disk_full: its disk is 97 % full [^:]*: [\d.]+ GiB files in containers")
+    assert problem["node"] == worker
+    run_cure(face, problem, 1)
+    face.healthy()
+
+    face.ssh(worker, "sh", "-c", f"mkdir /var/lib/docker/forgotten && cd /var/lib/docker/forgotten && {fill}")
+    problem = await_entry(face, r"^disk_full: [^:]*: [\d.]+ GiB files outside of Docker")
+    assert "/forgotten" in run_cure(face, problem)
+    face.ssh(worker, "rm", "-r", "/var/lib/docker/forgotten")
+    face.healthy()
+
+
 @pytest.mark.parametrize("face", ["setup"], indirect=True)
 def test_what_has_broken_on_a_worker(face):
     worker, manager = "setup-web-1", face.status()["nodes"][0]["address"]
@@ -159,19 +175,7 @@ def test_what_has_broken_on_a_worker(face):
         face.healthy()
         eventually("it connects", lambda: face.ssh(worker, "sh", "-c", connect))
 
-    fill = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 500000000)) full"
-    unused = "$(docker inspect -f '{{.GraphDriver.Data.UpperDir}}' $(docker create tiny:1 sh))"
-    face.ssh(worker, "sh", "-c", f"cd {unused} && {fill}")
-    problem = await_entry(face, r"^disk_full: its disk is 97 % full [^:]*: [\d.]+ GiB files in containers")
-    assert problem["node"] == worker
-    run_cure(face, problem, 1)
-    face.healthy()
-
-    face.ssh(worker, "sh", "-c", f"mkdir /var/lib/docker/forgotten && cd /var/lib/docker/forgotten && {fill}")
-    problem = await_entry(face, r"^disk_full: [^:]*: [\d.]+ GiB files outside of Docker")
-    assert "/forgotten" in run_cure(face, problem)
-    face.ssh(worker, "rm", "-r", "/var/lib/docker/forgotten")
-    face.healthy()
+    assert_full_disks_are_cured(face, worker)
 
     assert "CERTIFICATE_REQUIRED" in face.ssh(worker, "python3", "-c", STRANGER, manager)
     assert face.ssh("setup-managers-a-1", "ss", "-Hltn", "sport", "2378").split()[3::5] == [f"{manager}:2378"]

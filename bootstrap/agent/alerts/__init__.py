@@ -1,1 +1,1 @@
-"""Tell a person about problems: `findings` applies the rules of `status`, `incidents` decides what is new, and `outbox` sends it."""
+"""Notify a person of problems: `findings` applies the rules of `status`, `incidents` decides what is new, and `outbox` sends it."""

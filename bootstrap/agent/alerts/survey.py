@@ -45,7 +45,7 @@ class Surveyor:
         return Facts(self._outline, document, sizes, control, view, instances, lambda: lacking, unlisted)
 
     def _list_machines(self, control: Control, view: SwarmView | Silence) -> Mapping[str, Machine] | None:
-        """On ssh, the list needs the quorum, so the copy of the control object stands in for it.
+        """On ssh, the list needs the quorum, so it is read from the copy of the control object.
 
         This manager is the first one then: the advice reads the logs of that, and the others may be off.
         """
