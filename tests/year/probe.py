@@ -15,6 +15,7 @@ UNITS = {"agent": "bootstrap-agent", "log sender": "bootstrap-logs", "engine": "
 FOLDERS = {
     "journal": ["run/log/journal", "var/log/journal"],
     "agent's files": ["usr/local/lib/bootstrap", "etc/bootstrap", "run/bootstrap*", "var/lib/bootstrap-https"],
+    "agent's state": ["var/lib/bootstrap/agent"],
     "unsent logs": ["var/lib/docker/bootstrap-logs"],
     "raft": ["var/lib/docker/swarm/raft"],
 }
@@ -34,11 +35,13 @@ def measure_folders(patterns):
 
 
 def measure_process(name, unit):
-    pid = output("systemctl", "show", "--value", "-p", "MainPID", unit).strip()
+    shown = dict(line.split("=") for line in output("systemctl", "show", "-p", "MainPID,NRestarts", unit).split())
+    pid = shown["MainPID"]
     status = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
     return {
         f"{name}: memory, MiB": int(status["RssAnon"].split()[0]) / 1024,
         f"{name}: descriptors": min(count_descriptors(pid) for _ in range(LOOKS)),
+        f"{name}: restarts": int(shown["NRestarts"]),  # each one would hide a leak
     }
 
 
@@ -69,7 +72,9 @@ def measure_swarm():
     alive = [task for task in found["tasks"] if task["Status"]["State"] not in ENDED]
     attachments = [one for task in alive for one in task.get("NetworksAttachments") or []]
     addresses = {address for one in attachments for address in one.get("Addresses") or []}
-    return {**{name: len(items) for name, items in found.items()}, "addresses in use": len(addresses)}
+    index = max(item["Version"]["Index"] for items in found.values() for item in items if "Version" in item)
+    counts = {name: len(items) for name, items in found.items()}
+    return {**counts, "addresses in use": len(addresses), "raft index": index}
 
 
 if __name__ == "__main__":
