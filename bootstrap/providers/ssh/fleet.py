@@ -178,6 +178,10 @@ class Fleet:
         self._last = (-math.inf, FleetState(()) if wholly else self._last[1])
         self._status, self._kept = None, False
 
+    def forget_silence(self) -> None:
+        """Make the next inspection also ask the hosts that did not respond a moment ago."""
+        self._silent.clear()
+
     def record_control(self, name: str, control: Control, *, index: int = 0, founding: int = 0) -> None:
         """Update the known state after this run has written the control object to a host."""
         self._changes += 1

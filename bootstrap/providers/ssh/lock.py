@@ -94,6 +94,7 @@ def locked(
         if clock() >= until:
             raise held_error(fleet.cluster.name, locks.holder or holder(fleet), EXPIRY_HINT)
         sleep(RETRY_INTERVAL)
+        fleet.forget_silence()  # the other run may have kept a host busy
     fleet.guard, fleet.holding, fleet.write_event = locks.check, info, locks.write_event
     try:
         yield info
@@ -146,8 +147,9 @@ class Locks:
         """
         try:
             with self._fleet.one_pass():
-                _require_majority(self._fleet, self._fleet.inspect(read=self._read), minority=self._minority)
+                state = self._fleet.inspect(read=self._read)
                 if self._contest():
+                    _require_majority(self._fleet, state, minority=self._minority)
                     if self._changed:
                         self._fleet.inspect(fresh=True)
                     return True

@@ -108,6 +108,23 @@ def test_a_run_waits_for_the_lock(managers: Managers, locked: Lock) -> None:
         assert holders(managers) == [info.id] * 3
 
 
+@pytest.mark.parametrize("silent", [ADDRESSES[1:2], ADDRESSES[1:]])
+def test_hosts_that_the_other_run_kept_busy_are_asked_again(managers, fleet, locked, silent):
+    for address, manager in managers.by_address.items():
+        manager.holder, manager.is_down = OTHER, address in silent
+
+    def end_the_other_run():
+        for manager in managers.by_address.values():
+            manager.is_down = False
+        managers.free(*managers.by_address.values())
+
+    managers.on_sleep = end_the_other_run
+
+    with locked(60.0) as info:
+        assert holders(managers) == [info.id] * 3
+        assert [host.error for host in fleet.inspect().managers] == [None] * 3
+
+
 def test_one_of_two_runs_that_start_together_gets_the_lock(managers: Managers, locked: Lock) -> None:
     """The other run was faster on two managers, but not on the first one, and so it gives up."""
     _, second, third = managers.by_address.values()
