@@ -29,4 +29,3 @@ def test_some_days_lose_no_row_and_stay_within_the_bounds(tmp_path):
     assert {figure.bound for figure in bounded} == set(BOUNDS)
     assert recorded["heartbeats"]
     assert [json.loads(one["body"])["state"] for one in recorded["alerts"]].count("test") == 1, report
-    assert recorded["end"][-1]["logged"] == SHORT.deploy

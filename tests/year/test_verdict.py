@@ -77,9 +77,19 @@ def test_a_lost_row_fails(recorded):
     assert find_problems(FULL, recorded) == ["2 acknowledged rows are lost, such as 7"]
 
 
-def test_a_year_without_acknowledged_rows_fails(recorded):
-    recorded["end"][0]["acknowledged"] = 0
-    assert find_problems(FULL, recorded) == ["no rows were checked"]
+def test_a_year_with_few_rows_or_missing_logs_fails(recorded):
+    recorded["end"][0] |= {"acknowledged": 4, "logged": 299}
+    assert find_problems(FULL, recorded) == [
+        "only 4 of 9 rows were acknowledged",
+        "the logs have the first line of only 299 of 300 releases",
+    ]
+
+
+def test_a_leak_in_a_manager_fails_although_each_roll_ends_it(recorded):
+    name = "managers: agent: memory, MiB"
+    for number, sample in enumerate(recorded["samples"]):
+        sample["figures"][name] = 20 + number % 8
+    assert find_problems(FULL, recorded) == [f"{name} has grown from 22 to 26 within the last quarter"]
 
 
 def test_missing_steps_and_renewals_fail(recorded):

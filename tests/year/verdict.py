@@ -9,13 +9,14 @@ from typing import NamedTuple
 
 from bootstrap.agent.store.directory import MAX_EVENTS, MAX_VERSIONS
 from bootstrap.lab.services import MAX_LOG_BYTES
-from tests.year.outside import count_renewals
+from tests.year.outside import SHOP, count_renewals
 from tests.year.schedule import KINDS, Year, count_done
 
 MAX_GROWTH = 1.2
-LAST_SAMPLES = (
-    3  # of a quarter; their median counts, since a sample can coincide with an update or a garbage collection
-)
+LAST_SAMPLES = 3  # of a quarter; their median counts, since one can coincide with an update or a garbage collection
+COUNTERS = ("swarm: raft index",)  # they only explain other figures
+# A manager runs for only a quarter, so these are also compared between the halves of the last one.
+SHORT_LIVED, MAX_GROWTH_IN_QUARTER = ("managers: agent: memory, MiB", "managers: log sender: memory, MiB"), 1.05
 
 
 class Bound(NamedTuple):
@@ -36,6 +37,8 @@ BOUNDS = (
     ),
     Bound("*: unsent logs, MiB", 256, "`logs.buffer`"),
     Bound("managers: raft, MiB", 320, "swarm deletes its log, in files of 64 MB, at a snapshot after 10,000 entries"),
+    Bound("managers: engine: memory, MiB", 160, "raft keeps these entries in memory too, about 6 MiB for 1,000"),
+    Bound("*: restarts", 0, "a restart would hide a leak"),
     Bound("store: data disk, MiB", 256, "the rows, and the logs until `logs.keep`, which is longer than the run"),
     Bound("control object: removed nodes", 200, "the last 200 are kept"),
     Bound("control object: versions", MAX_VERSIONS + 1, f"the last {MAX_VERSIONS} are kept"),
@@ -67,7 +70,20 @@ def compare_figures(samples: list[dict], quarters: int) -> list[Figure]:
     ends = [[one for one in newest if one["quarter"] == n + 1][-LAST_SAMPLES:] for n in range(quarters)]
     return [
         Figure(name, [_find_median(end, name) for end in ends], max(_list_values(samples, name)), _find_bound(name))
-        for name in sorted({name for one in samples for name in one["figures"]})
+        for name in sorted({name for one in samples for name in one["figures"]}.difference(COUNTERS))
+    ]
+
+
+def find_leaks(samples: list[dict], quarters: int) -> list[str]:
+    last = [one for one in samples if one["quarter"] == quarters]
+    halves = {
+        name: [_find_median(half, name) for half in (last[: len(last) // 2], last[len(last) // 2 :])]
+        for name in SHORT_LIVED
+    }
+    return [
+        f"{name} has grown from {early:g} to {late:g} within the last quarter"
+        for name, (early, late) in halves.items()
+        if early and late and late > MAX_GROWTH_IN_QUARTER * early
     ]
 
 
@@ -89,13 +105,18 @@ def find_gaps(year: Year, recorded: Mapping[str, list[dict]]) -> list[str]:
     done, renewals = count_done(recorded["steps"]), count_renewals(recorded["requests"])
     gaps = [f"{kind}: {done[kind]} of {wanted} steps" for kind in KINDS if done[kind] < (wanted := getattr(year, kind))]
     gaps += [f"{site}: {count} of {year.renew} renewals" for site, count in renewals.items() if count < year.renew]
-    if not recorded["end"] or not recorded["end"][-1]["acknowledged"]:
+    if not recorded["end"]:
         return [*gaps, "no rows were checked"]
-    lost = recorded["end"][-1]["lost"]
-    return gaps + [f"{len(lost)} acknowledged rows are lost, such as {row}" for row in lost[:1]]
+    end, sent = recorded["end"][-1], sum(one["site"] == SHOP for one in recorded["requests"])
+    if end["acknowledged"] <= sent / 2:
+        gaps.append(f"only {end['acknowledged']} of {sent} rows were acknowledged")
+    if end["logged"] < year.deploy:
+        gaps.append(f"the logs have the first line of only {end['logged']} of {year.deploy} releases")
+    return gaps + [f"{len(end['lost'])} acknowledged rows are lost, such as {row}" for row in end["lost"][:1]]
 
 
 def find_problems(year: Year, recorded: Mapping[str, list[dict]]) -> list[str]:
     """Why the year has not passed; empty if it has."""
     figures = compare_figures(recorded["samples"], year.quarters)
-    return find_gaps(year, recorded) + [figure.problem for figure in figures if figure.problem]
+    grown = [figure.problem for figure in figures if figure.problem]
+    return find_gaps(year, recorded) + grown + find_leaks(recorded["samples"], year.quarters)

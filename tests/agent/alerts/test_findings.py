@@ -7,22 +7,27 @@ from bootstrap.agent.health import Facts
 from bootstrap.agent.health.observed import SwarmView
 from bootstrap.agent.health.status import describe_cluster
 from bootstrap.agent.protocol.control import parse_control
+from bootstrap.agent.protocol.outline import HttpsOutline, SiteOutline
 from tests.core.documents import FORMED, MACHINES, MADE, node
+from tests.fakes.machine_report import QUIET_LOGS, machine_state
 from tests.fakes.report import report
 
+OUTLINE = replace(
+    MADE.outline, has_logs=True, backup_every=3600, https=HttpsOutline("web", (SiteOutline("a.com", "acme", ()),))
+)
 FAILING = {"name": "site_db", "running": 2, "desired": 3, "error": "exit 1"}
 ON_WEB = {"since": None, "constraints": ["node.role == worker"], "is_global": False, "makes_room": False}
 
 
-def causes(machines=MACHINES, control=FORMED, **stack):
+def causes(machines=MACHINES, control=FORMED, *, reports=None, https=None, **stack):
     """The cause of each subject that needs a person."""
     stacks = [{"name": "site", "ours": True, "hash": "h", "live": True, **stack}]
-    view = SwarmView(report({"nodes": [node(one) for one in MACHINES], "stacks": stacks}))
+    view = SwarmView(report({"nodes": [node(one) for one in MACHINES], "stacks": stacks, "machines": reports or {}}))
     known = (machines, {"managers": 3, "web": 1}, parse_control(control), view)
-    facts = Facts(MADE.outline, describe_cluster(MADE.outline, *known, reserve={}), *known[1:], machines)
+    facts = Facts(OUTLINE, describe_cluster(MADE.outline, *known, reserve={}), *known[1:], machines)
     return {
         subject: found.cause or found.milder
-        for subject, found in find_all(facts, [], {}).by_subject.items()
+        for subject, found in find_all(facts, [], https or {}).by_subject.items()
         if found.entries
     }
 
@@ -55,3 +60,22 @@ def test_the_urgent_notes_are_found():
     }
 
     assert causes(control=control).keys() == {"service other", "rotation_late "}
+
+
+def test_dropped_logs_are_found():
+    dropped = machine_state(logs={**QUIET_LOGS, "lost": {"lines": 9, "ago_s": 60}})
+
+    assert causes(reports={node(MACHINES[3])["id"]: dropped}).keys() == {"logs_dropped prod-web-1"}
+
+
+def test_a_certificate_that_cannot_be_renewed_is_found_while_it_is_valid():
+    leaf = {"begins": -61 * 86400, "expires": 29 * 86400, "sha256": "1"}
+    entry = {"error": "", "current": True, "unreached": [], "served": {"a.com": leaf}}
+    site = {"tls": "acme", "issued": leaf, "stored": 0, "failure": "the authority refuses"}
+    https = {"entries": {"prod-web-1": entry}, "sites": {"a.com": site}, "stopped": (), "now": 0}
+
+    assert causes(https=https).keys() == {"certificate a.com"}
+
+
+def test_a_backup_of_the_swarm_that_was_not_made_is_found():
+    assert causes(control={**FORMED, "backup_run": {"why": "no manager is free"}}).keys() == {"backup_late "}
