@@ -112,9 +112,8 @@ class Cleaner:
             if removal.kind == CONTAINER:
                 self._context.engine.delete("containers", removal.id)
             else:
-                self._remove_image(
-                    removal.id, (self._history or {})[removal.id], old=is_old(self._history or {}, removal)
-                )
+                known, present = self._history or {}, {container.service for container in self._containers}
+                self._remove_image(removal.id, known[removal.id], old=is_old(known, removal, present))
 
     def _remove_image(self, image_id: str, use: history.Use, *, old: bool) -> None:
         engine = self._context.engine

@@ -46,12 +46,16 @@ def list_removals(
     return sorted(removals)
 
 
-def is_old(history: History, removal: Removal) -> bool:
+def is_old(history: History, removal: Removal, present: Collection[str]) -> bool:
     """Whether newer images have replaced this one. For services that are gone, such as jobs, their repository counts."""
     if removal.rank != OF_ABSENT_SERVICE:
         return removal.rank == OLD
     repository = split_reference(history[removal.id]["source"])[0]
-    alike = (image for image, use in history.items() if split_reference(use["source"])[0] == repository)
+    alike = (
+        image
+        for image, use in history.items()
+        if split_reference(use["source"])[0] == repository and use["services"].keys().isdisjoint(present)
+    )
     return removal.id not in sorted(alike, key=lambda image: max(history[image]["services"].values(), default=0))[-2:]
 
 

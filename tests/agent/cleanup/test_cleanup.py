@@ -164,6 +164,16 @@ def test_the_two_newest_images_of_a_job_stay_if_their_registry_needs_a_login(nod
     assert fill(node) == "bc"
 
 
+def test_newer_images_of_another_service_do_not_replace_the_private_image_of_a_job(node):
+    deploy(node, "job", "a")
+    node.end("job")
+    deploy(node, "web", *"bc")
+    node.refusals = {f"shop@sha256:of-{version}-": EngineError("unauthorized", status=401) for version in "abc"}
+    assert fill(node) == "abc"
+    node.time += 3600  # the job's container is gone now
+    assert fill(node) == "abc"
+
+
 @pytest.mark.parametrize("jobs", [False, True])
 def test_images_of_a_private_registry_do_not_pile_up(node, jobs):
     """Also if each deployment runs a job with a name of its own."""
