@@ -26,6 +26,7 @@ CLAIMED = {
     "test: restore",
     "test: alerts",
     "test: autoscaling",
+    "test: backups",
     "test: data",
     "test: logs",
     "test: https",

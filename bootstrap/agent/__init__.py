@@ -7,7 +7,8 @@ Each line imports only from those below it:
 
 __main__, reconcile  one command, or the main loop
 commands/            what the command line runs on a node
-recovery/            backups, restoring them, and a lost quorum
+recovery/            backups of the swarm, restoring them, and a lost quorum
+alerts/, backups/    messages to people; backups of volumes and databases
 leader/              labels, removals, tokens, scaling, and moves of tasks
 https/               the stack that serves the sites: its secrets, certificates, proxies and state
 member/, stacks/     this node's boot, settings and membership; compose stacks

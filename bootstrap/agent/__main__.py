@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _INVITATION_TIMEOUT = 30.0  # seconds in which `bootstrap up` lets a new host on ssh join
 _REPORT_DELAY = 2.0  # seconds in which the first round of the main loop has the CPU for itself
-_ALERTS_DELAY = 10.0  # seconds until a manager checks for alerts
+_LOOP_DELAY = 10.0  # seconds until a manager checks for alerts and backups
 _NEW_WORKER_DELAY = 15.0  # seconds between the join of a new worker and its main loop
 
 
@@ -96,6 +96,7 @@ def _stay(context: Context, version: str) -> None:
         wake.wait(_INVITATION_TIMEOUT)
     threading.Thread(target=_watch_machine, args=(context, reconciler), daemon=True).start()
     threading.Thread(target=_keep_alerts, args=(context, reconciler), daemon=True).start()
+    threading.Thread(target=_keep_backups, args=(context, reconciler), daemon=True).start()
     reconciler.run(wake)
 
 
@@ -119,11 +120,20 @@ def _watch_machine(context: Context, reconciler: Reconciler) -> None:
 def _keep_alerts(context: Context, reconciler: Reconciler) -> None:
     """A worker only checks whether it was promoted."""
     while True:
-        context.clock.sleep(_ALERTS_DELAY)
+        context.clock.sleep(_LOOP_DELAY)
         if reconciler.manager_id() is not None:
             from . import alert_loop
 
             alert_loop.run(context, reconciler.manager_id)
+
+
+def _keep_backups(context: Context, reconciler: Reconciler) -> None:
+    while True:
+        context.clock.sleep(_LOOP_DELAY)
+        if reconciler.manager_id() is not None:
+            from . import backup_loop
+
+            backup_loop.run(context, reconciler.manager_id)
 
 
 def _wait_for_invitation(context: Context, wake: Event) -> None:

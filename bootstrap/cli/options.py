@@ -46,6 +46,21 @@ class Duration(click.ParamType):  # type: ignore[type-arg]  # generic since clic
             self.fail(f"{value!r} is not a valid duration; {error}", param, ctx)
 
 
+class Moment(click.ParamType):  # type: ignore[type-arg]
+    """A time, or the ID of a backup. It stays text."""
+
+    name = "time"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        from bootstrap.model.backups import ID, parse_moment  # noqa: PLC0415 - not always needed
+
+        if not ID.fullmatch(value) and parse_moment(value) is None:
+            self.fail(
+                f"{value!r} is not a time; use a value such as 2026-12-24T03:00, or the ID of a backup", param, ctx
+            )
+        return str(value)
+
+
 class Format(click.Choice[str]):
     """A choice that also accepts `-o=json`, as kubectl does."""
 
@@ -267,8 +282,8 @@ def default_file() -> Path:
 
 
 def complete_words(metavar: str) -> Complete | None:
-    """The completion for `[FILE] NODE` and `[FILE] POOL=N`; None for other arguments."""
-    names = {"NODE": _nodes, "POOL=N": _pools}.get(metavar)
+    """The completion for `[FILE] NODE`, `[FILE] POOL=N` and `[FILE] NAME`; None for other arguments."""
+    names = {"NODE": _nodes, "POOL=N": _pools, "NAME": _backed_up, "[NAME]": _backed_up}.get(metavar)
     if names is None:
         return None
 
@@ -295,6 +310,10 @@ def _names(context: click.Context, file: Path, names: Callable[[Session], list[s
 
 def _nodes(session: Session) -> list[str]:
     return [machine.hostname for machine in session.instances()]
+
+
+def _backed_up(session: Session) -> list[str]:
+    return list(session.cluster.data_backups.items) if session.cluster.data_backups else []
 
 
 def _pools(session: Session) -> list[str]:

@@ -84,13 +84,14 @@ class Run:
         return not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb" and stream.isatty()
 
     def open(
-        self, path: Path, foreign: str | None = None, name: Path | None = None, disks: str | None = None
-    ) -> Session:
+        self, path: Path, foreign: str | None = None, name: Path | None = None, disks: str | None = None, *,
+        inherits: bool = False,
+    ) -> Session:  # fmt: skip
         """Read the inventory and open its cluster. Nothing is contacted yet.
 
         InvalidInventory lists all problems of the inventory. The other arguments are explained at `open_session`.
         """
-        how = {"foreign": foreign, "name": name, "disks": disks}
+        how = {"foreign": foreign, "name": name, "disks": disks, "inherits": inherits}
         session = self.open_session(path, say=self.say, **{key: value for key, value in how.items() if value})
         self.file = session.cluster.file
         return session

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -195,16 +195,18 @@ def _without_failed(plan: Plan, failure: FailedTogether) -> Plan:
     return replace(plan, changes=tuple(change for change in plan.changes if change.resource.key not in left_out))
 
 
-def apply_stages(run: Run, session: Session, plan: Plan, progress: Progress, *, wait: bool) -> Plan:
+def apply_stages(
+    run: Run, session: Session, plan: Plan, progress: Progress, *, wait: bool, later: Collection[str] = ()
+) -> Plan:
     """Update agents, apply the confirmed plan and what is inside the swarm, and end replacements that were interrupted.
 
-    Returns the plan that had what is inside the swarm.
+    Returns the plan that had what is inside the swarm. The kinds in `later` are left to the caller.
     """
     update_agents(run, session, plan, progress)
-    plan = undo_enlargement(run, session, plan, progress)
+    plan = without_kinds(undo_enlargement(run, session, plan, progress), later)
     failure, inside = apply_plan(run, session, plan, progress), plan
     if plan.unknown:  # no manager responded, so the plan contains nothing that is inside the swarm
-        inside = wait_for_swarm(session, progress, wait=wait)
+        inside = without_kinds(wait_for_swarm(session, progress, wait=wait), later)
         update_agents(run, session, inside, progress)
         apply_inside_swarm(run, session, inside, progress, confirmed=bool(plan), failure=failure, wait=wait)
     if failure:
@@ -214,6 +216,10 @@ def apply_stages(run: Run, session: Session, plan: Plan, progress: Progress, *, 
         with progress:
             progress.follow(spread_after_plan(session, inside))
     return inside
+
+
+def without_kinds(plan: Plan, kinds: Collection[str]) -> Plan:
+    return replace(plan, changes=tuple(change for change in plan.changes if change.resource.kind not in kinds))
 
 
 def undo_enlargement(run: Run, session: Session, plan: Plan, progress: Progress) -> Plan:

@@ -59,13 +59,17 @@ VERSION_TIMEOUT = 5.0  # seconds to wait for the engine version that the cluster
 
 
 def open_session(
-    path: Path, *, say: Callable[[str], None], foreign: str = "refuse", disks: str = "refuse", name: Path | None = None
-) -> Session:
+    path: Path, *, say: Callable[[str], None], foreign: str = "refuse", disks: str = "refuse", name: Path | None = None,
+    inherits: bool = False,
+) -> Session:  # fmt: skip
     """Read the inventory and open its provider. Nothing is contacted yet. `foreign` is explained at `Cluster`.
 
     `disks` is a value of KeptDisks. `name` is the file that messages name, if `path` is a draft of it.
+    `inherits` is explained at `DataBackups`.
     """
     cluster = replace(inventory.load(path).taking(foreign), kept_disks=KeptDisks(disks))
+    if inherits and cluster.data_backups:
+        cluster = replace(cluster, data_backups=replace(cluster.data_backups, inherits=True))
     if name is not None:
         cluster = replace(cluster, path=name)
     return Session(cluster, open_provider(cluster, say), say=say)

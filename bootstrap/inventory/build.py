@@ -9,6 +9,7 @@ from typing import Any
 
 from bootstrap.inventory.draft import Draft, Group, packages_of
 from bootstrap.inventory.files import MOMENTS
+from bootstrap.inventory.rules.backup import build_backup, build_data_backups
 from bootstrap.inventory.rules.logs import build_logs, with_logs
 from bootstrap.inventory.schema.document import AlertsBlock, SwarmBlock, TokensBlock
 from bootstrap.inventory.schema.groups import DataBlock, HostBlock, PoolBlock
@@ -38,7 +39,8 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         alerts=_build_alerts(file.alerts) if file.alerts else None,
         rotate_every=tokens.rotate_every,
         upkeep={} if file.upkeep is None else file.upkeep.as_map(written=True),
-        backup=model.Backup(**file.backup.as_map()) if file.backup else model.Backup(),
+        backup=build_backup(file.backup),
+        data_backups=build_data_backups(file.backup),
         protect=file.protect,
         settings=provider.settings(settings),
         path=path,

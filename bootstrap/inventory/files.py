@@ -40,7 +40,9 @@ def _read_stack(draft: Draft, name: str, block: StackBlock) -> None:
 
     files = [(path, draft.texts[path]) for path in block.files if path in draft.texts]
     if len(files) == len(block.files):
-        draft.stacks.append(read_stack(name, files, block.env or {}, draft.environ, draft.directory))
+        items = (draft.file.backup.data if draft.file.backup else None) or {}
+        dumped = {key for key, item in items.items() if item.is_dump}
+        draft.stacks.append(read_stack(name, files, block.env or {}, draft.environ, draft.directory, dumped=dumped))
 
 
 def _check_hook(draft: Draft, loc: Loc, path: str) -> Iterator[Finding]:

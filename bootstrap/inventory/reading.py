@@ -16,6 +16,7 @@ from bootstrap.inventory.parse import parse
 from bootstrap.inventory.problems import NOT_SET, UNUSED_SNIPPET, Finding, Problem, Report, shown_problems
 from bootstrap.inventory.providers import TABLE, provider_named
 from bootstrap.inventory.redaction import scrub
+from bootstrap.inventory.rules.backup import check_backup
 from bootstrap.inventory.rules.cleanup import check_cleanup
 from bootstrap.inventory.rules.disks import check_data
 from bootstrap.inventory.rules.document import (
@@ -50,6 +51,7 @@ RULES: tuple[Callable[[Draft], Iterator[Finding]], ...] = (
     check_engine,
     check_address_ranges,
     check_files,
+    check_backup,
     check_https,
     check_entry,
 )

@@ -15,6 +15,7 @@ from bootstrap.agent.protocol.outline import Outline, PoolOutline
 from bootstrap.agent.protocol.outline import Role as Role  # noqa: PLC0414 - likewise
 from bootstrap.agent.protocol.outline import Size as Size  # noqa: PLC0414 - likewise
 from bootstrap.agent.protocol.outline import Timeouts as Timeouts  # noqa: PLC0414 - likewise
+from bootstrap.model.backups import DataBackups
 from bootstrap.model.engines import engine_of
 from bootstrap.model.logs import Logs
 from bootstrap.model.naming import disk_name
@@ -280,6 +281,8 @@ class Stack:
     images: Mapping[str, str] = field(default_factory=dict)  # by service
     networks: Mapping[str, Declaration] = field(default_factory=dict)  # those that services use, by name in the swarm
     volumes: Mapping[str, Declaration] = field(default_factory=dict)  # likewise
+    mounts: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # by service and volume: its path
+    databases: tuple[str, ...] = ()  # `texts` with only the services whose dumps are in `backup.data`
     needed: frozenset[str] = field(default=frozenset(), compare=False)  # of `missing`: without them, Docker refuses it
 
 
@@ -325,6 +328,7 @@ class Cluster:
     rotate_every: int | None = 24 * 3600  # interval of the token rotation in seconds; None: off
     upkeep: Mapping[str, int] = field(default_factory=dict)  # the timers that the inventory sets, in seconds
     backup: Backup = Backup()
+    data_backups: DataBackups | None = None
     protect: bool = False
     foreign: str = "refuse"  # for hosts in another swarm: refuse, adopt or leave it
     kept_disks: KeptDisks = KeptDisks.REFUSE

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields
@@ -197,3 +199,17 @@ def name_changes(prefix: str, old: Mapping[str, Any], new: Mapping[str, Any]) ->
     words = {key: "added" if key not in old else "changed" if key in new else "removed" for key in sorted({*old, *new})}
     differing = (key for key in words if old.get(key) != new.get(key))
     return tuple(FieldChange(f"{prefix}.{key}", None, None, words[key]) for key in differing)
+
+
+@dataclass(frozen=True)
+class Planned:
+    """Both sides of a plan for one feature, and the errors of new secrets that cannot be read."""
+
+    desired: tuple[Resource, ...] = ()
+    existing: tuple[Resource, ...] = ()
+    refusals: tuple[BootstrapError, ...] = ()
+
+
+def digest(value: object) -> str:
+    """A short hash for a field of a resource. It does not hide a value that can be guessed."""
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:12]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import re
 import shlex
@@ -17,7 +16,7 @@ from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.alerts import FORMATS, AlertSettings, Summary, Urls
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Alerts, Cluster
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Planned, Resource, digest
 from bootstrap.model.secret import Secret
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import Silence, View
@@ -47,16 +46,7 @@ class SwarmAlerts(Resource):
         self.agent.call(verbs.REMOVE_ALERTS)
 
 
-@dataclass(frozen=True)
-class PlannedAlerts:
-    """Both sides of a plan, and the error of a new URL that cannot be read."""
-
-    desired: tuple[SwarmAlerts, ...] = ()
-    existing: tuple[SwarmAlerts, ...] = ()
-    refusals: tuple[BootstrapError, ...] = ()
-
-
-def plan_alerts(cluster: Cluster, view: View | Silence, say: Callable[[str], None], *, is_new: bool) -> PlannedAlerts:
+def plan_alerts(cluster: Cluster, view: View | Silence, say: Callable[[str], None], *, is_new: bool) -> Planned:
     """The URLs of a new cluster are read too, so that `up` fails before it creates anything."""
     report = view.swarm["alerts"] if isinstance(view, View) else None
     existing = (
@@ -65,21 +55,21 @@ def plan_alerts(cluster: Cluster, view: View | Silence, say: Callable[[str], Non
         else ()
     )
     if cluster.alerts is None or (isinstance(view, Silence) and not is_new):
-        return PlannedAlerts(existing=existing)
+        return Planned(existing=existing)
     urls = None
     try:
         urls = read_urls(cluster, cluster.alerts)
     except BootstrapError as error:
         if not report or report["summary"]["sources"] != _digest_sources(cluster.alerts):
-            return PlannedAlerts(existing, existing, refusals=(error,))
+            return Planned(existing, existing, refusals=(error,))
         say(f"the URLs of the alerts are not compared: {error.what}")
     if isinstance(view, Silence):
-        return PlannedAlerts()
+        return Planned()
     settings = build_settings(cluster, cluster.alerts, urls, report["summary"]["urls"] if report else "")
     desired = SwarmAlerts(
         cluster.name, **settings["summary"], agent=view.current_agent, settings=Secret(json.dumps(settings))
     )
-    return PlannedAlerts((desired,), existing)
+    return Planned((desired,), existing)
 
 
 def build_settings(cluster: Cluster, alerts: Alerts, urls: Urls | None, kept: str) -> AlertSettings:
@@ -89,8 +79,8 @@ def build_settings(cluster: Cluster, alerts: Alerts, urls: Urls | None, kept: st
     proxies = {key: value for key, value in named.items() if value}
     outline = asdict(replace(cluster.outline, file=shlex.quote(cluster.path.name) if cluster.path else "FILE"))
     summary: Summary = {
-        "sources": _digest_sources(alerts), "urls": _digest(urls) if urls else kept, "after_s": alerts.after,
-        "cluster": _digest([{**outline, "file": ""}, proxies]),
+        "sources": _digest_sources(alerts), "urls": digest(urls) if urls else kept, "after_s": alerts.after,
+        "cluster": digest([{**outline, "file": ""}, proxies]),
     }  # fmt: skip
     return {"summary": summary, "urls": urls, "after": alerts.after, "proxies": proxies, "outline": outline}
 
@@ -118,8 +108,4 @@ def _read_url(cluster: Cluster, source: Mapping[str, Any], where: str, pattern: 
 
 
 def _digest_sources(alerts: Alerts) -> str:
-    return _digest([alerts.to, alerts.heartbeat])
-
-
-def _digest(value: object) -> str:
-    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:12]
+    return digest([alerts.to, alerts.heartbeat])

@@ -87,7 +87,7 @@ class SwarmStack(Resource):
     @property
     def after(self) -> tuple[str, ...]:
         """The networks, which a stack can use as external ones, and the stacks whose networks it may join."""
-        return (*self.networks, *(self.served or ()))
+        return (*self.networks, *(self.served or ()), *self.depends)
 
     def find_obstacle(self, old: Resource | None) -> BootstrapError | None:
         """What this shell lacks to deploy the stack: variables, or the password of a registry."""
@@ -166,7 +166,7 @@ def _sent_login(login: Login) -> dict[str, str]:
 
 def _fingerprint(login: Login) -> str:
     """What plans show of a login."""
-    return OWN if login.password is None else _slow_hash(login.username, login.password.reveal())
+    return OWN if login.password is None else slow_hash(login.username, login.password.reveal())
 
 
 def _object(file: StackFile) -> dict[str, Any]:
@@ -179,13 +179,13 @@ def stack_hash(stack: Stack) -> str:
     plain = json.dumps([stack.files, dict(stack.env)], sort_keys=True)
     if not (stack.inherited or stack.extended or stack.beside or stack.objects):
         return hashlib.sha256(plain.encode()).hexdigest()[:16]
-    return _slow_hash(plain, _attached(stack))
+    return slow_hash(plain, _attached(stack))
 
 
 def _base_hash(stack: Stack) -> str:
     """Return the digest without the variables that come from this process's environment."""
     own = {name: value for name, value in stack.env.items() if name not in stack.inherited}
-    return _slow_hash(json.dumps([stack.files, own], sort_keys=True), _attached(stack))
+    return slow_hash(json.dumps([stack.files, own], sort_keys=True), _attached(stack))
 
 
 def _attached(stack: Stack) -> str:
@@ -194,7 +194,7 @@ def _attached(stack: Stack) -> str:
 
 
 @lru_cache(maxsize=64)
-def _slow_hash(*parts: str) -> str:
+def slow_hash(*parts: str) -> str:
     """Return a digest that is slow to compute. Digests are public, and may contain short passwords."""
     return hashlib.pbkdf2_hmac("sha256", "\0".join(parts).encode(), b"bootstrap.stack", HASH_ROUNDS).hex()[:16]
 
@@ -259,6 +259,7 @@ def desired_stacks(
 ) -> list[SwarmStack]:
     """Return the stacks of the inventory. Without `logins`, those of deployed stacks are not compared."""
     networks = tuple(f"network/{network.name}" for network in cluster.networks)
+    backups = (f"backups/{cluster.name}",) if cluster.data_backups else ()  # they stop a cluster that lacks `--restore`
     deployed = {report["name"]: report["registries"] for report in view.stacks}
     return [
         SwarmStack(
@@ -272,6 +273,7 @@ def desired_stacks(
             networks=networks,
             served=_served(stack.name, (other.name for other in cluster.stacks)) if cluster.https else None,
             say=say,
+            depends=backups,
         )
         for stack in cluster.stacks
         for used in [deployed.get(stack.name, {})]

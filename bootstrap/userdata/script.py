@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Protocol
 
 from bootstrap.errors import BootstrapError
 
-MAX_SCRIPT_BYTES = 1 << 20  # bytes of a script, if its provider has no limit
+MAX_SCRIPT_BYTES = 2 << 20  # bytes of a script, if its provider has no limit
 
 # The agent, or the program that downloads it, and the call of main are the end of every script. No text from a user can
 # follow it or match this pattern.

@@ -55,7 +55,12 @@ def test_the_agent_maintains_its_node_even_if_it_cannot_take_commands(
 
     monkeypatch.setattr(resident, "listen", fail)
     monkeypatch.setattr(Reconciler, "run", lambda self, wake: self.tick())
-    for endless in ("_watch_machine", "_keep_https", "_keep_alerts"):  # their threads would go on during other tests
+    for endless in (
+        "_watch_machine",
+        "_keep_https",
+        "_keep_alerts",
+        "_keep_backups",
+    ):  # they would go on in other tests
         monkeypatch.setattr(cli, endless, lambda *_: None)
     before = set(threading.enumerate())
 

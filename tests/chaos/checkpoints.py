@@ -39,6 +39,7 @@ VERBS = {  # the changes of each kind of resource
     "network": ("create", "delete"),  # it has only immutable fields
     "stack": ("create", "update", "delete"),
     "alerts": ("create", "update", "delete"),
+    "backups": ("create", "update", "delete"),
     **dict.fromkeys((*AWS, *GCP), ("create", "update", "delete")),  # an update completes an incomplete resource
     **dict.fromkeys((*AWS_BALANCER, *GCP_BALANCER), ("create", "update", "delete")),
 }

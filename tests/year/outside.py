@@ -10,14 +10,15 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 from bootstrap.errors import BootstrapError
 from tests.chaos import results
 from tests.e2e import overlay
 from tests.e2e.https import rig
-from tests.year.images import MANIFEST, Images
+from tests.e2e.image_folder import RegistryHandler
+from tests.year.images import Images
 
 PORT = 5000
 SHOP, BLOG = SITES = ("shop.example.test", "blog.example.test")
@@ -44,42 +45,17 @@ class Journal:
         return results.read(self.folder / f"{name}.jsonl")
 
 
-class _Handler(http.server.BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    default_request_version = "HTTP/1.1"  # containerd falls back to HTTP only if its TLS greeting gets a status line
-
-    def handle(self):
-        with suppress(ConnectionError):
-            if self.rfile.peek(1)[:1] == b"\x16":  # a TLS greeting, which may have no end of line
-                self.wfile.write(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")
-            else:
-                super().handle()
-
-    def do_GET(self):
+class _Handler(RegistryHandler):
+    def do_GET(self):  # noqa: N802 - the library's name
         if self.path == "/heartbeat":
             self.do_POST()
-        elif blob := self.server.images.find(self.path):
-            self._answer(200, blob.read_bytes(), {"Content-Type": MANIFEST, "Docker-Content-Digest": blob.name})
         else:
-            self._answer(200 if self.path == "/v2/" else 404, b"{}", {})
+            super().do_GET()
 
-    do_HEAD = do_GET  # noqa: N815 - the library's name
-
-    def do_POST(self):
+    def do_POST(self):  # noqa: N802
         body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode(errors="replace")
         self.server.journal.add("heartbeats" if self.path == "/heartbeat" else "alerts", body=body)
-        self._answer(200, b"{}", {})
-
-    def _answer(self, status, body, headers):
-        self.send_response(status)
-        for name, value in {**headers, "Content-Length": str(len(body))}.items():
-            self.send_header(name, value)
-        self.end_headers()
-        if self.command != "HEAD":
-            self.wfile.write(body)
-
-    def log_message(self, *_):
-        pass
+        self.answer(200, b"{}", {})
 
 
 @contextmanager

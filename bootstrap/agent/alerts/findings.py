@@ -10,6 +10,7 @@ from bootstrap.agent.health import (
     ABSENCE_CODES,
     Facts,
     Problem,
+    backups,
     causes,
     disks,
     faults,
@@ -141,6 +142,8 @@ def _find_in_upkeep(facts: Facts) -> Iterator[Problem]:
         )
     if isinstance(facts.view, SwarmView) and facts.view.swarm["alerts"]:
         yield from find_failed_deliveries(facts, facts.view.swarm["alerts"])
+    if isinstance(facts.view, SwarmView) and facts.view.swarm["backups"]:
+        yield from backups.find_problems(facts, facts.view.swarm["backups"])
 
 
 def _find_in_https(facts: Facts, https: HttpsState) -> Iterator[Problem]:

@@ -1,32 +1,21 @@
-"""The settings and the ledger of alerts in the swarm, and a manager's own copy for the time without a quorum.
-
-The data of a config cannot change, so new settings are a new config. The ledger is a label of another one, which the
-engine changes only if the request names its present version. So a former leader cannot write it.
-"""
+"""The settings and the ledger of alerts in the swarm, and a manager's own copy for the time without a quorum."""
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import json
 import os
-from typing import TYPE_CHECKING, Any, Callable, NamedTuple, TypedDict, cast
+from typing import TYPE_CHECKING, Any, Callable, TypedDict, cast
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine.api import Engine, EngineError, encode
-from bootstrap.agent.errors import AgentError
-from bootstrap.agent.files import canonical, parse_object, read_json, replace_file
+from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.files import read_json, replace_file
 from bootstrap.agent.protocol.alerts import AlertSettings, AlertsReport, DeliveryFailure
 from bootstrap.agent.store.control import stamp
+from bootstrap.agent.swarm import ledger
 
 if TYPE_CHECKING:
     from bootstrap.agent.protocol.status import ProblemEntry
-
-LABEL = "bootstrap.alerts"  # of both configs: "settings" or "ledger"
-_CONTENT = "bootstrap.ledger"
-_NAME = "bootstrap-alerts"
-_DATA = "The state of the alerts is in the labels of this object. It is kept by the program `bootstrap`.\n"
-_MAX_TRIES = 5
 
 
 class Incident(TypedDict):
@@ -81,80 +70,21 @@ def parse_ledger(stored: dict[str, Any] | None) -> Ledger:
     return cast("Ledger", {**empty, **(stored or {})})
 
 
-class Stored(NamedTuple):
-    """The configs as they were read."""
-
-    settings: AlertSettings
-    ledger: Ledger
-    config: dict[str, Any] | None  # with the ledger; None until it is first written
-
-
-def read(engine: Engine) -> Stored | None:
-    """None if the cluster has no alerts. Raises EngineError, for example without a quorum."""
-    configs = engine.labelled("configs", LABEL)
-    newest = max(_select(configs, "settings"), key=lambda config: config["Version"]["Index"], default=None)
-    settings = parse_object(base64.b64decode(newest["Spec"]["Data"])) if newest else None
-    if not settings:
-        return None
-    config = next(iter(_select(configs, "ledger")), None)
-    ledger = parse_ledger(parse_object(config["Spec"]["Labels"].get(_CONTENT)) if config else None)
-    return Stored(cast("AlertSettings", settings), ledger, config)
-
-
-def read_existing(engine: Engine) -> Stored:
-    if stored := read(engine):
-        return stored
-    raise AgentError("the cluster has no alerts", fix="add `alerts`, then run `bootstrap up FILE`", code="no_alerts")
-
-
-def _select(configs: list[dict[str, Any]], kind: str) -> list[dict[str, Any]]:
-    return [config for config in configs if config["Spec"]["Labels"][LABEL] == kind]
-
-
-def write(engine: Engine, stored: Stored, ledger: Ledger) -> None:
-    """Raises EngineError if the ledger was changed since it was read."""
-    if ledger == stored.ledger:
-        return
-    labels = {LABEL: "ledger", _CONTENT: canonical(ledger)}
-    if config := stored.config:
-        spec, version = {**config["Spec"], "Labels": labels}, config["Version"]["Index"]
-        engine.request("POST", f"/configs/{config['ID']}/update", spec, version=version)
-    else:
-        engine.request("POST", "/configs/create", {"Name": _NAME, "Labels": labels, "Data": encode(_DATA)})
-
-
-def change(engine: Engine, edit: Edit) -> None:
-    """Write what `edit` returns. If another writer was faster, it gets the new ledger."""
-    for attempt in range(_MAX_TRIES):
-        stored = read_existing(engine)
-        try:
-            return write(engine, stored, edit(stored.ledger))
-        except EngineError as error:
-            if attempt == _MAX_TRIES - 1 or not (error.kind == "out_of_sequence" or error.status == 409):
-                raise
-    return None
+_CONFIGS = ledger.Configs[AlertSettings, Ledger]("alerts", "alerts", parse_ledger)
+Stored = ledger.Stored[AlertSettings, Ledger]
+read, read_existing, write, change, remove = (
+    _CONFIGS.read,
+    _CONFIGS.read_existing,
+    _CONFIGS.write,
+    _CONFIGS.change,
+    _CONFIGS.remove,
+)
 
 
 def configure(engine: Engine, settings: AlertSettings) -> None:
-    """Store new settings, then delete the earlier ones."""
     if settings["urls"] is None:
         settings = {**settings, "urls": read_existing(engine).settings["urls"]}
-    earlier = _select(engine.labelled("configs", LABEL), "settings")
-    spec = {
-        "Name": f"{_NAME}-{os.urandom(4).hex()}",
-        "Labels": {LABEL: "settings"},
-        "Data": encode(canonical(settings)),
-    }
-    engine.request("POST", "/configs/create", spec)
-    for config in earlier:
-        engine.delete("configs", config["ID"])
-
-
-def remove(engine: Engine) -> None:
-    """The newest settings are deleted last, so that a plan still finds them after an interruption."""
-    configs = sorted(engine.labelled("configs", LABEL), key=lambda config: config["Version"]["Index"])
-    for config in (*_select(configs, "ledger"), *_select(configs, "settings")):
-        engine.delete("configs", config["ID"])
+    _CONFIGS.configure(engine, settings)
 
 
 def describe(stored: Stored, now: float) -> AlertsReport:

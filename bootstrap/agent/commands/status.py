@@ -8,6 +8,8 @@ from typing import Any, TypeVar, cast
 
 from bootstrap.agent import this_node
 from bootstrap.agent.alerts import stored as stored_alerts
+from bootstrap.agent.backups import schedule
+from bootstrap.agent.backups.stored import CONFIGS
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError
@@ -95,7 +97,7 @@ def _describe_swarm(
     engine = context.engine
     try:
         all_nodes, swarm = identify(control, nodes.read(engine), machines), engine.swarm()
-        services, alerts = read_deployed(engine), stored_alerts.read(engine)
+        services, alerts, backups = read_deployed(engine), stored_alerts.read(engine), CONFIGS.read(engine)
         overlays = networks.read(engine, context.config["cluster"])
         document: SwarmReport = {
             "id": swarm["ID"],
@@ -114,6 +116,7 @@ def _describe_swarm(
             },
             "machines": {node.id: state for node in all_nodes if (state := INBOX.state(node.id))},
             "alerts": stored_alerts.describe(alerts, context.clock.wall()) if alerts else None,
+            "backups": schedule.describe(backups, context.clock.wall()) if backups else None,
         }
     except EngineError as error:
         problems.append(_describe_problem(error))

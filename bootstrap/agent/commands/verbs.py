@@ -111,6 +111,10 @@ def _add_data_verbs(verb: Callable[..., None]) -> None:
         action,
         ("--seconds", {"type": float, "default": 0.0}),
     )
+    actions = ("configure", "remove", "list", "users", "request", "wait", "reported", "abort", "prepare", "end")
+    verb(
+        "data", "back up and restore volumes and databases", ("action", {"choices": actions}), ("name", {"nargs": "?"})
+    )
     verb("usage", "print the CPU, memory and disk space that are in use on this machine")
     verb("send-logs", "send the logs of this node's tasks to the cluster's store")
     verb("configure-logs", "change `cleanup` and the keys of `logs`, without a restart of the engine; JSON on stdin")
@@ -317,10 +321,12 @@ def _network(context: Context, args: SimpleNamespace) -> Any:
 
 
 def _stack(context: Context, args: SimpleNamespace) -> Any:
+    from bootstrap.agent.backups.services import await_released
     from bootstrap.agent.stacks.deploy import deploy, remove
 
     if args.verb == "stack-deploy":
         wanted = read_document(args.input)
+        await_released(context, args.name, restoring=wanted.get("restoring", False))
         if "https" in wanted:
             from bootstrap.agent.https.secrets import name_secrets, prepare_deployment
             from bootstrap.agent.https.trial import run_trial
@@ -365,6 +371,12 @@ def _alerts(context: Context, args: SimpleNamespace) -> Any:
     else:
         stored.remove(context.engine)
     return {"done": True}
+
+
+def _data(context: Context, args: SimpleNamespace) -> Any:
+    from .data import run
+
+    return run(context, args)
 
 
 def _volumes(context: Context, args: SimpleNamespace) -> Any:
@@ -471,7 +483,7 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "found": _found, "invite": _invite, "control": _control, "recover": _recover, "give-back": _give_back,
     "handed": _handed, "volumes": _volumes, "data-disk": _data_disk, "workload": _workload, "usage": _usage,
     "send-logs": _logs, "logs-state": _logs, "read-logs": _logs, "https": _https, "https-sites": _https,
-    "interruptions": _move, "alerts": _alerts,
+    "interruptions": _move, "alerts": _alerts, "data": _data,
     "vacate": _move, "await-tasks": _move, "spread": _move, "running-tasks": _tasks, "failed-tasks": _tasks,
     "configure-logs": _configure_logs, "stack-preview": _preview_stack, "compare-volumes": _compare_volumes,
 }  # fmt: skip

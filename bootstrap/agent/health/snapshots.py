@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from typing import NamedTuple
 
 from bootstrap.agent.health import Problem
+from bootstrap.agent.protocol.text import format_stamp
 
 SNAPSHOT_GRACE = 7200  # seconds that a snapshot may be late: a cloud starts it within an hour, and it has to complete
 FIRST_DELAY = 86400  # seconds until the first snapshot of a schedule, whose time the cloud chooses
@@ -40,7 +40,5 @@ def _describe_overdue(state: SnapshotState, now: float) -> str:
         return ""
     what = f"disk {state.disk} has no snapshot"
     if last:
-        what = (
-            f"the last snapshot of disk {state.disk} is from {time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime(last))}"
-        )
+        what = f"the last snapshot of disk {state.disk} is from {format_stamp(last)}"
     return f"{what}, and the next one is overdue: {state.delay}"

@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Sequence
 
 from bootstrap.agent.protocol.machine import DiskPart
+from bootstrap.agent.protocol.text import format_size
 
 CURE = "free disk space: "  # the beginning of each advice for the disk of an engine
 _MAX_PARTS = 3
@@ -25,7 +26,7 @@ _NAMES = {
 def describe_contents(parts: Sequence[DiskPart]) -> str:
     """The end of a message, such as `: 5.0 GiB volumes (most in db_data), 480 MiB unused images`; "" without parts."""
     texts = [
-        f"{_format_size(part['bytes'])} {_NAMES[part['kind']]}"
+        f"{format_size(part['bytes'])} {_NAMES[part['kind']]}"
         + (f" (most in {part['largest']})" if part["largest"] else "")
         for part in _select(parts)
     ]
@@ -72,7 +73,3 @@ def _search(ssh: str, options: str) -> str:
     """The engine often has a disk of its own. A mounted network share could block `du`."""
     script = f"du -x {options} / $(findmnt -lno TARGET -t ext4,xfs,btrfs,zfs)"
     return f"`{ssh} -- sh -c {shlex.quote(script)}`"
-
-
-def _format_size(size: int) -> str:
-    return f"{size / (1 << 30):.1f} GiB" if size >= 1 << 30 else f"{size >> 20} MiB"

@@ -43,6 +43,7 @@ def describe_cluster(
         "unjoined": [_unjoined(machine) for machine in late if not _is_for_reserve(machine, reserve)],
         "reserve": {pool: dict(counts) for pool, counts in reserve.items()},
         "disks": [],
+        "backups": [],
         "outdated": [],
         "tokens": _tokens(control, answered),
         "last_backup": last_backup_time(control or NO_CONTROL),

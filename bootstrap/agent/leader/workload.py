@@ -11,6 +11,7 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.protocol.constraints import holds
 from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.moved import SPREAD, read_move
+from bootstrap.agent.stacks.stopped import is_stopped, without_stop
 from bootstrap.agent.stacks.tasks import ENDED
 
 # The states of nodes that run tasks. A new leader does not know the state of any node until the node has contacted it.
@@ -138,6 +139,10 @@ def read_state(nodes: Iterable[Any], tasks: Iterable[Any], services: Iterable[An
     state = State(rooms, {}, {}, set(), [], {key: str(spec.get("Name") or key) for key, spec in known.items()}, {})
     ports = {key: _find_ports(spec) for key, spec in known.items()}
     state.everywhere.extend(read_service_need(key, spec) for key, spec in known.items() if _is_global(spec))
+    for key, spec in known.items():  # a stopped service has no tasks that show where its data is
+        if is_stopped(spec) and keeps_data(spec["TaskTemplate"]):
+            need = read_service_need(key, without_stop(spec))
+            state.occupied.update(node for node, room in rooms.items() if room.suits(need))
     for task in tasks:
         if (task.get("Status") or {}).get("State") in ENDED:  # the ended tasks of jobs stay listed
             continue

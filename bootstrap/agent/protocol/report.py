@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypedDict, Union, cast
 
 from .alerts import AlertsReport
+from .backups import BackupsReport
 from .control import Control, parse_control
 from .machine import MachineState
 from .names import recorded_versions
@@ -85,6 +86,7 @@ class SwarmReport(TypedDict):
     counts: dict[str, int] | None  # of all `services`, and of the `replicated` ones with several tasks
     machines: dict[str, MachineState]  # by node ID: what the nodes have reported to this manager in the last seconds
     alerts: AlertsReport | None  # also None if the cluster has no alerts
+    backups: BackupsReport | None  # likewise
 
 
 class SwarmOptions(TypedDict):
@@ -238,6 +240,7 @@ def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
     return {
         "changed_at": None,
         "alerts": None,
+        "backups": None,
         **defaults,
         **swarm,
         "nodes": nodes,

@@ -95,6 +95,7 @@ class Status(TypedDict):
     unjoined: list[UnjoinedMachine]
     reserve: dict[str, dict[str, int]]  # by pool: how many machines are wanted and ready
     disks: list[dict[str, Any]]  # see core/health/disks.py
+    backups: list[dict[str, Any]]  # of data: see core/health/backups.py
     outdated: list[dict[str, str]]  # name and why
     tokens: dict[str, Any]  # rotated_at and published_is_live
     last_backup: str | None  # its time

@@ -1,6 +1,19 @@
-"""Text from other programs, which the agent and the command line both pass on to people."""
+"""Text that the agent and the command line both show to people."""
+
+import time
 
 
 def printable(text: str) -> str:
     """The text with a space in place of each control character."""
     return text if text.isprintable() else "".join(char if char.isprintable() else " " for char in text)
+
+
+def format_size(size: int) -> str:
+    if size >= 1 << 30:
+        return f"{size / (1 << 30):.1f} GiB"
+    return f"{size >> 20} MiB" if size >= 1 << 20 else f"{size >> 10} KiB" if size >= 1 << 10 else f"{size} B"
+
+
+def format_stamp(seconds: float) -> str:
+    """Seconds since 1970 as ISO 8601 in UTC."""
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Generic, TypeVar
 
-from . import answers, requests
+from . import answers, backups, requests
 from .alerts import AlertSettings, Delivery
 from .answers import Done
 from .control import LastBackup
@@ -78,7 +78,19 @@ REMOVE_ALERTS: Verb[None, Done] = Verb("alerts remove")
 TEST_ALERTS: Verb[None, dict[str, list[Delivery]]] = Verb("alerts test")  # deliveries
 MUTE_ALERTS: Verb[None, dict[str, str | None]] = Verb("alerts mute")  # muted_until
 
-# Backups
+# Backups of data, on a manager
+CONFIGURE_BACKUPS: Verb[backups.Configure, Done] = Verb("data configure")
+REMOVE_BACKUPS: Verb[None, Done] = Verb("data remove")
+LIST_SNAPSHOTS: Verb[None, backups.Listing] = Verb("data list")
+LIST_USERS: Verb[None, dict[str, list[str]]] = Verb("data users")  # services: those that a restore stops
+REQUEST_RUN: Verb[backups.Request, dict[str, str]] = Verb("data request")  # run: its ID
+AWAIT_RUN: Verb[None, backups.Progress] = Verb("data wait")
+END_REPORT: Verb[None, Done] = Verb("data reported")  # from now on, the same request restores again
+ABORT_RESTORE: Verb[None, Done] = Verb("data abort")
+PREPARE_VOLUMES: Verb[dict[str, requests.Deployment], Done] = Verb("data prepare")  # the stacks by name
+END_RESTORING: Verb[None, Done] = Verb("data end")
+
+# Backups of the swarm
 CHOOSE_BACKUP: Verb[None, answers.BackupPlace] = Verb("backup --choose")
 BACKUP: Verb[None, answers.Backup] = Verb("backup")
 RECORD_BACKUP: Verb[answers.Backup, dict[str, LastBackup]] = Verb("backup --kept")  # last_backup

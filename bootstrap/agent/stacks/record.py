@@ -13,6 +13,7 @@ from bootstrap.agent.errors import AgentError
 from bootstrap.agent.this_node import digest
 
 from .moved import as_deployed
+from .stopped import without_stop
 
 NAMESPACE = "com.docker.stack.namespace"  # Docker's label with the name of an object's stack
 IMAGE = "com.docker.stack.image"  # Docker's label with the image as the files name it
@@ -95,8 +96,10 @@ def deployed_replicas(record: Record) -> dict[str, int]:
 
 
 def fingerprint(services: list[Service], replicas: Mapping[str, int]) -> str:
-    """A hash of the services as if they had these `replicas`. It ignores `service update --force` too."""
-    specs = json.loads(json.dumps(sorted((service["Spec"] for service in services), key=lambda spec: spec["Name"])))
+    """A hash of the services as if they had these `replicas`. It ignores `service update --force` and backups too."""
+    specs = json.loads(
+        json.dumps(sorted((without_stop(service["Spec"]) for service in services), key=lambda spec: spec["Name"]))
+    )
     for spec in specs:
         (spec.get("TaskTemplate") or {}).pop("ForceUpdate", None)
         for secret in ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Secrets") or ():

@@ -48,7 +48,7 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
     listed = list_tasks(engine, name) if tasks is None and needs_tasks else tasks or []
     if is_global:
         running, desired = _count_nodes(engine, service, listed)
-    elif running + len(complete := _find_complete(listed)) >= desired and not (paused and running):
+    elif running + len(complete := find_complete(listed)) >= desired and not (paused and running):
         ended = complete  # swarm also pauses an update if a new task ends soon
     if running >= desired and not paused and not (_lacks_address(listed) and find_full_network(engine, service)):
         return None  # with `start-first`, the old tasks still run while a new one waits for an address
@@ -208,7 +208,7 @@ def error_of(task: Task) -> str:
     return text if len(text) <= _MAX_CHARS else f"{text[:_HEAD_CHARS]} ... {text[_HEAD_CHARS + 5 - _MAX_CHARS :]}"
 
 
-def _find_complete(tasks: list[Task]) -> list[str]:
+def find_complete(tasks: list[Task]) -> list[str]:
     """The nodes of a replicated service's tasks that have ended without an error, and have no successor.
 
     Swarm creates the successor in the same step in which it wants the old task to be shut down.

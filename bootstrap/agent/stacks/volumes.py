@@ -7,6 +7,8 @@ from typing import Any
 
 from bootstrap.agent.engine.api import Engine, EngineError
 
+from .stopped import is_stopped
+
 _ON_A_DISK = ("", "none", "bind", "btrfs", "ext2", "ext3", "ext4", "xfs", "zfs")  # `type` of a local volume
 _OF_THE_SYSTEM = ("/dev/", "/etc/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/lib/docker/", "/var/log/", "/var/run/")  # noqa: S108
 
@@ -14,12 +16,15 @@ _OF_THE_SYSTEM = ("/dev/", "/etc/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/l
 def find_volumes(engine: Engine, node_ids: Sequence[str]) -> dict[str, dict[str, list[str]]]:
     """{node ID: {service: names of volumes and paths of writable bind mounts}}.
 
-    Tasks that have ended count too, as long as swarm remembers them: a drained node still has their volumes.
+    Tasks that have ended count too, as long as swarm remembers them: a drained node still has their volumes. A service
+    that a backup or a restore has stopped has none, so it counts for every node.
     """
-    names = {service["ID"]: service["Spec"]["Name"] for service in engine.request("GET", "/services") or ()}
+    specs = {service["ID"]: service["Spec"] for service in engine.request("GET", "/services") or ()}
+    names = {key: spec["Name"] for key, spec in specs.items()}
+    stopped = [{"ServiceID": key, "Spec": spec["TaskTemplate"]} for key, spec in specs.items() if is_stopped(spec)]
     volumes: dict[str, dict[str, set[str]]] = {}
     for node_id in node_ids:
-        for task in engine.tasks(node_id):
+        for task in (*engine.tasks(node_id), *stopped):
             for volume in _stored(task) if task.get("ServiceID") in names else ():
                 volumes.setdefault(node_id, {}).setdefault(names[task["ServiceID"]], set()).add(volume)
     return {key: {name: sorted(mounts[name]) for name in sorted(mounts)} for key, mounts in volumes.items()}

@@ -3,34 +3,69 @@
 from __future__ import annotations
 
 import os
+from contextlib import nullcontext
 from pathlib import Path
 
 import click
 
 from bootstrap.agent.guard import survives_stop
+from bootstrap.agent.protocol.backups import Result
 from bootstrap.cli.new_file import new_file
-from bootstrap.cli.options import file_argument, option, verb
+from bootstrap.cli.options import default_file, file_and_optional, option, verb, words_argument
 from bootstrap.cli.run import Run
+from bootstrap.cli.show import backups as show
 from bootstrap.cli.show.progress import Progress
+from bootstrap.core.operations import data
 from bootstrap.core.operations.backup import back_up, choose_manager, record_kept
 from bootstrap.core.operations.tasks import list_interruptions, spread_after
 from bootstrap.core.session import Session
-from bootstrap.errors import BootstrapError, UsageError
+from bootstrap.errors import EXIT_FAILED, BootstrapError, UsageError
 from bootstrap.swarm.moves import Absence
 
 
-@verb(examples=["bootstrap backup prod.yml", "bootstrap backup prod.yml --to /backups/"])
-@file_argument()
+@verb(examples=["bootstrap backup prod.yml", "bootstrap backup prod.yml --to /backups/",
+                "bootstrap backup prod.yml --data", "bootstrap backup prod.yml --data shop_db"])  # fmt: skip
+@words_argument("[NAME]")
 @option("--to", metavar="PATH", type=click.Path(readable=False),
         help="Also write the backup to this file, or to a new file in this directory.")  # fmt: skip
+@option("--data", "is_data", is_flag=True, help="Back up NAME, or all of `backup.data`, instead of the swarm's state.")
+@option(
+    "--accept-size", is_flag=True, help="With --data: the backup is good, even if it is much smaller than the last one."
+)
 @click.pass_obj
-def command(run: Run, file: Path, to: str | None) -> None:
-    """Save the swarm's state outside the cluster.
+def command(run: Run, words: tuple[str, ...], to: str | None, *, is_data: bool, accept_size: bool) -> int:
+    """Save the swarm's state, or volumes and databases, outside the cluster.
 
     One manager makes the backup. Its engine restarts, because Docker requires it to be off while the state is copied. The
     command chooses a manager that is not the leader, with the fewest tasks, and moves them first. With one or two managers, the swarm cannot change
     meanwhile, so the command asks first. A backup contains the keys and secrets of the swarm.
+
+    With --data, the leader backs up volumes and databases now, as it does on schedule. The exit code is 1 if one fails,
+    or is much smaller than the last one.
     """
+    if is_data:
+        if to:
+            raise click.UsageError("--to is only for the swarm's state; data is stored in `backup.to`")
+        return _back_up_data(run, *file_and_optional(words, "NAME"), accept=accept_size)
+    if accept_size or len(words) > 1:
+        raise click.UsageError("--accept-size needs --data" if accept_size else f"unexpected argument '{words[1]}'")
+    _back_up_swarm(run, Path(words[0]) if words else default_file(), to)
+    return 0
+
+
+def _back_up_data(run: Run, file: Path, name: str | None, *, accept: bool) -> int:
+    session = run.open(file)
+    items, results = data.select_items(session.cluster, name), dict[str, Result]()
+    run.resume_with("backup", file, *filter(None, [name]))
+    stops = any(item["stop"] for item in items.values())  # a deployment must not overlap with that
+    with session.lock("backup --data", run.lock_timeout) if stops else nullcontext(), Progress(run) as progress:
+        progress.follow(data.back_up(session, list(items), results, accept=accept))
+    entries = [show.describe_result(key, result, session.cluster.file) for key, result in results.items()]
+    run.emit({"cluster": session.cluster.name, "backups": entries}, "\n".join(map(show.format_result, entries)))
+    return EXIT_FAILED if any(entry["error"] for entry in entries) else 0
+
+
+def _back_up_swarm(run: Run, file: Path, to: str | None) -> None:
     run.resume_with("backup", file)
     session = run.open(file)
     target = _find_target(session, to)

@@ -57,6 +57,7 @@ SOURCES = {
 }
 # Inventory keys whose values are secret.
 PRIVATE_KEYS = frozenset({"env", "password", "secret", "token", "unlock_key", "registries", "proxy"})
+PRIVATE_COMMANDS = ("dump", "load")  # of `backup.data`; a pool with such a name is not private
 PRIVATE_SUFFIXES = ("password", "secret", "token")  # such as `splunk-token`, an option of a log driver
 MIN_SECRET_LENGTH = 5  # characters: a shorter value would also match parts of ordinary words
 
@@ -256,19 +257,21 @@ def private_values(raw: Any) -> Iterator[str]:
     """Every value below a secret key."""
     if isinstance(raw, Mapping):
         for key, value in raw.items():
-            yield from _scalars(value) if _is_private(key) else private_values(value)
+            yield from _scalars(value) if _is_private(key, raw) else private_values(value)
     elif isinstance(raw, list):
         for item in raw:
             yield from private_values(item)
 
 
-def _is_private(key: object) -> bool:
+def _is_private(key: object, parent: Mapping[Any, Any]) -> bool:
+    if key in PRIVATE_COMMANDS:
+        return all(isinstance(parent.get(command), str) for command in PRIVATE_COMMANDS)
     return key in PRIVATE_KEYS or str(key).lower().endswith(PRIVATE_SUFFIXES)
 
 
 def _hidden(raw: Any, *, private: bool = False) -> Any:
     if isinstance(raw, Mapping):
-        return {key: _hidden(value, private=private or _is_private(key)) for key, value in raw.items()}
+        return {key: _hidden(value, private=private or _is_private(key, raw)) for key, value in raw.items()}
     if isinstance(raw, list):
         return [_hidden(item, private=private) for item in raw]
     return REDACTED if private else raw

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from bootstrap.cli.options import choose_disks, disk_options, file_argument, foreign_options, option, verb
+from bootstrap.cli.options import Moment, choose_disks, disk_options, file_argument, foreign_options, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import (
@@ -17,20 +17,26 @@ from bootstrap.cli.stages import (
     wait_until_healthy,
     warn_of_unapplied,
 )
+from bootstrap.core.operations.data import end_restoring
 from bootstrap.core.operations.tasks import list_new_stacks, spread_new_stacks
+from bootstrap.core.session import Session
 from bootstrap.errors import UsageError
 
 
-@verb(examples=["bootstrap up prod.yml", "bootstrap up prod.yml --yes --no-wait"])
+@verb(examples=["bootstrap up prod.yml", "bootstrap up prod.yml --yes --no-wait", "bootstrap up prod.yml --restore"])
 @file_argument()
 @foreign_options
 @disk_options
 @option("--roll", is_flag=True, help="Then replace or upgrade the outdated machines, like `bootstrap roll`.")
 @option("--no-wait", is_flag=True, help="Do not wait until the cluster is healthy.")
+@option("--restore", is_flag=True, help="Create a new cluster with the data of its backups.")
+@option("--at", type=Moment(), help="With --restore: use the last backups up to this time in UTC.")
+@option("--inherit-backups", is_flag=True, help="Write to a repository that has the backups of an earlier cluster.")
 @click.pass_obj
 def command(
-    run: Run, file: Path, foreign: str | None, *, use_disks: bool, new_disks: bool, roll: bool, no_wait: bool
-) -> None:
+    run: Run, file: Path, foreign: str | None, *, use_disks: bool, new_disks: bool, roll: bool, no_wait: bool,
+    restore: bool, at: str | None, inherit_backups: bool,
+) -> None:  # fmt: skip
     """Create or update the cluster.
 
     Shows the plan, asks for confirmation, applies it, and waits until the cluster is healthy. After a failure, run it again
@@ -38,15 +44,27 @@ def command(
     """
     if roll and no_wait:
         raise UsageError("--roll needs to wait for each new machine", fix="remove --no-wait")
-    up(run, file, foreign, wait=not no_wait, roll=roll, disks=choose_disks(use_disks, new_disks))
-
-
-def up(run: Run, file: Path, foreign: str | None, *, wait: bool, roll: bool = False, disks: str | None = None) -> None:
-    """The sequence of `up`. After a failure or an interruption, a new run makes a new plan and so continues."""
-    session = run.open(file, foreign, disks=disks)  # reads and checks the inventory
+    if at and not restore:
+        raise UsageError("--at chooses the backups for --restore", fix="add --restore, or remove --at")
+    if restore and (roll or no_wait or use_disks):
+        raise UsageError(
+            "--restore creates an empty cluster, and waits for it", fix="remove --roll, --no-wait and --use-disks"
+        )
+    disks = choose_disks(use_disks, new_disks)
+    session = run.open(file, foreign, disks=disks, inherits=inherit_backups)  # reads and checks the inventory
     run.need_consent()
     run.warn(file)
-    run.resume_with("up", file, *([f"--{disks}-disks"] if disks else []))
+    run.resume_with("up", file)
+    if restore:
+        from bootstrap.cli.restoring import up_with_data  # noqa: PLC0415 - not always needed
+
+        up_with_data(run, session, at)
+    else:
+        up(run, session, wait=not no_wait, roll=roll)
+
+
+def up(run: Run, session: Session, *, wait: bool, roll: bool = False) -> None:
+    """The sequence of `up`. After a failure or an interruption, a new run makes a new plan and so continues."""
     with session.locked("up --roll" if roll else "up", run.lock_timeout, if_needed=not roll):
         progress = Progress(run)
         if roll:
@@ -61,6 +79,8 @@ def up(run: Run, file: Path, foreign: str | None, *, wait: bool, roll: bool = Fa
         if roll:
             rolling.renew_outdated(run, session, progress, None, renewer)
         status = wait_until_healthy(run, session, progress, wait=wait)
+        if session.cluster.data_backups and status["nodes"]:
+            end_restoring(session)
         if wait and list_new_stacks(applied):
             with progress:
                 progress.follow(spread_new_stacks(session, applied))

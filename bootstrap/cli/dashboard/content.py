@@ -12,6 +12,7 @@ from bootstrap.agent.health.causes import logs_command
 from bootstrap.agent.health.status import describe_machine
 from bootstrap.agent.protocol.https import ACME, INTERNAL, OWN
 from bootstrap.agent.protocol.status import Status
+from bootstrap.agent.protocol.text import format_size
 from bootstrap.cli.run import complete_commands
 from bootstrap.cli.show.plan import ROLL_HINT
 from bootstrap.cli.show.services import format_ports, without_repeats
@@ -64,7 +65,16 @@ class Content:
             "error": snapshot.error and self.describe_error(snapshot.error),
         }
         if document is None:
-            return {**known, "entries": [], "nodes": [], "services": None, "changes": [], "sites": [], "disks": []}
+            return {
+                **known,
+                "entries": [],
+                "nodes": [],
+                "services": None,
+                "changes": [],
+                "sites": [],
+                "disks": [],
+                "backups": [],
+            }
         services = document["services"]
         return {
             **known, "quorum": document["quorum"], "zones": list(document["zones"]), "pools": document["pools"],
@@ -74,7 +84,8 @@ class Content:
             "exists": document["swarm_id"] is not None, "last_backup": document["last_backup"],
             "services_error": snapshot.services_error and self.describe_error(snapshot.services_error),
             "sites": _describe_sites(document), "addresses": (document["https"] or {}).get("addresses", []),
-            "disks": _describe_disks(document), "usage_at": format_time(snapshot.surveyed_at),
+            "disks": _describe_disks(document), "backups": list(map(_describe_backup, document["backups"])),
+            "usage_at": format_time(snapshot.surveyed_at),
             "changes": list(snapshot.changes), "up": [self._command(f"bootstrap up {cluster.file}")],
         }  # fmt: skip
 
@@ -190,6 +201,11 @@ def _describe_disks(document: Status) -> list[dict[str, Any]]:
         place = "kept, not in use" if disk["kept"] and not disk["machine"] else disk["machine"] or "not attached"
         disks.append({**disk, "place": place, "share": None if free is None or not size else max(0, 1 - free / size)})
     return disks
+
+
+def _describe_backup(backup: _Document) -> dict[str, Any]:
+    size = None if backup["size_bytes"] is None else format_size(backup["size_bytes"])
+    return {**backup, "size": size, "mark": PERSON if backup["error"] else "ok" if backup["last"] else "old"}
 
 
 def _describe_outdated(outdated: Sequence[_Document]) -> Iterator[_Document]:

@@ -238,7 +238,7 @@ function drawServices(cluster) {
     shown.length ? h("ul", null, shown.map((one) => drawService(cluster, one, stop))) : h("p", { class: "soft" }, empty));
 }
 
-// ---- sites and data disks
+// ---- sites, data disks and backups
 
 function drawSite(site) {
   const since = site.expires && secondsSince(site.expires), left = since < 0 ? `${spell(-since)} left` : since > 0 && `${spell(since)} ago`;
@@ -266,6 +266,17 @@ function drawDisks(cluster) {
   const shown = cluster.disks.filter((disk) => matches(disk.name, disk.place)).sort((a, b) => (b.share >= FULL) - (a.share >= FULL));
   return cluster.disks.length > 0 && h("section", { id: "disks", "aria-label": "Data disks" }, h("h2", null, "Data disks"),
     shown.length ? drawShortened("disks", shown.map((disk) => drawDisk(cluster, disk)), ITEMS) : h("p", { class: "soft" }, "No disk matches."));
+}
+
+function drawBackup(backup) {
+  return h("li", { class: "item", "data-key": backup.name }, icon(backup.mark), h("span", { class: "name" }, backup.name),
+    h("small", null, joined([backup.last ? `${ageOf(backup.last)} old` : "none yet", backup.size, backup.running && "running", backup.error && "the last attempt has failed"], ", ")));
+}
+
+function drawBackups(cluster) {
+  const shown = cluster.backups.filter((backup) => matches(backup.name)).sort((a, b) => !a.error - !b.error);
+  return cluster.backups.length > 0 && h("section", { id: "backups", "aria-label": "Backups" }, h("h2", null, "Backups"),
+    shown.length ? drawShortened("backups", shown.map(drawBackup), ITEMS) : h("p", { class: "soft" }, "No backup matches."));
 }
 
 // ---- nodes
@@ -438,7 +449,7 @@ function draw() {
   patch($("head"), drawHead(cluster));
   patch($("main"), h("main", { id: "main" }, drawEntries(cluster), (cluster.exists || cluster.nodes.length > 0) &&
     h("div", { id: "board", class: isOld(cluster) && "old" },
-      h("div", { id: "work" }, drawServices(cluster), drawSites(cluster), drawDisks(cluster)), drawNodes(cluster), drawSide(cluster))));
+      h("div", { id: "work" }, drawServices(cluster), drawSites(cluster), drawDisks(cluster), drawBackups(cluster)), drawNodes(cluster), drawSide(cluster))));
   if (focused?.isConnected && document.activeElement !== focused) focused.focus({ preventScroll: true });
   const title = `${{ person: "▲", ok: "✓" }[level] || "…"} ${cluster.name}: ${level === "old" ? "no current data" : verdict}`;
   if (document.title !== title) speak((document.title = title).slice(2));

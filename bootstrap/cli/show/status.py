@@ -9,6 +9,7 @@ import click
 
 from bootstrap.agent.protocol.names import LABEL_INSTANCE
 from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status, StatusProblem
+from bootstrap.agent.protocol.text import format_size
 from bootstrap.cli.show.plan import ROLL_HINT
 from bootstrap.cli.show.tables import Column, table
 
@@ -28,6 +29,7 @@ COLUMNS = (
 DISKS = (Column("DISK"), Column("ZONE", 3), Column("SIZE"), Column("FREE", 2), Column("MACHINE"), Column("LAST SNAPSHOT", 1),
          Column("ID", 4, fold=False))  # fmt: skip
 SITES = (Column("SITE"), Column("SERVICES", 1), Column("TLS", 3), Column("CERTIFICATE"), Column("EXPIRES", 2))
+BACKUPS = (Column("BACKUP"), Column("KIND", 2), Column("AGE"), Column("SIZE"), Column("DUE", 1))
 MAX_NAMES = 6  # names in one line
 _COLOURS = {"ready": "green", "unknown": "yellow", "leader": "", "reachable": ""}  # else red
 _NORMAL_STATES = {"running", "pending", "terminating"}  # machine states that add nothing to the node's state
@@ -39,6 +41,8 @@ def text(document: Status, room: int) -> str:
         parts.append(table(COLUMNS, [_row(node) for node in document["nodes"]], room, _paint))
     if document["disks"]:
         parts.append(table(DISKS, [_disk_row(disk) for disk in document["disks"]], room, _paint))
+    if document["backups"]:
+        parts.append(table(BACKUPS, [_backup_row(backup) for backup in document["backups"]], room))
     if https := document["https"]:
         dns = f"DNS must point to: {', '.join(https['addresses']) or 'no address yet'}"
         parts.append(f"{table(SITES, [_site_row(site) for site in https['sites']], room, _paint)}\n{dns}")
@@ -101,6 +105,17 @@ def _disk_row(disk: Mapping[str, Any]) -> list[str]:
         disk["last_snapshot"] or "none",
         disk["id"],
     ]
+
+
+def _backup_row(backup: Mapping[str, Any]) -> list[str]:
+    size = "" if backup["size_bytes"] is None else format_size(backup["size_bytes"])
+    age = "none yet" if backup["age_s"] is None else _format_age(backup["age_s"])
+    return [backup["name"], backup["kind"], age, size, "running" if backup["running"] else backup["due"] or "none"]
+
+
+def _format_age(seconds: int) -> str:
+    unit, length = next((pair for pair in (("d", 86400), ("h", 3600), ("m", 60)) if seconds >= 2 * pair[1]), ("s", 1))
+    return f"{seconds // length}{unit}"
 
 
 def _site_row(site: Mapping[str, Any]) -> list[str]:

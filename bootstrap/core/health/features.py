@@ -1,4 +1,4 @@
-"""The table through which disks, HTTPS, logs, the nodes' machines and the clouds' background work report their health."""
+"""The table through which disks, HTTPS, logs, backups, the nodes' machines and the clouds' background work report their health."""
 
 from __future__ import annotations
 
@@ -9,7 +9,17 @@ from typing import Literal, NamedTuple
 from bootstrap.agent.health import faults
 from bootstrap.agent.health.advice import advise, advise_note
 from bootstrap.agent.protocol.status import Status
-from bootstrap.core.health import FeatureHealth, InventoryFacts, alerts, background, disks, https, logs, unapplied
+from bootstrap.core.health import (
+    FeatureHealth,
+    InventoryFacts,
+    alerts,
+    background,
+    backups,
+    disks,
+    https,
+    logs,
+    unapplied,
+)
 from bootstrap.providers.base import Provider
 
 
@@ -26,7 +36,7 @@ class Feature(NamedTuple):
 
     check: Callable[[InventoryFacts, Provider], FeatureHealth | None]
     when: When
-    key: Literal["disks", "https"] | None = None  # of its document in the status
+    key: Literal["backups", "disks", "https"] | None = None  # of its document in the status
     causes_others: bool = False  # its problems are listed first
 
 
@@ -42,6 +52,7 @@ FEATURES = (
     Feature(background.check_setbacks, When.REPORT),
     Feature(unapplied.check_networks, When.REPORT),
     Feature(alerts.check_alerts, When.REPORT),
+    Feature(backups.check_backups, When.REPORT, "backups"),
     Feature(logs.check_logs, When.REQUEST),
 )
 

@@ -32,6 +32,7 @@ from bootstrap.providers.base import CanEject, Instance, Provider
 from bootstrap.providers.logs import StoresLogs
 from bootstrap.swarm.agents import outdated_agents
 from bootstrap.swarm.alerts import plan_alerts
+from bootstrap.swarm.backups import plan_backups
 from bootstrap.swarm.network import desired_networks, existing_networks
 from bootstrap.swarm.node import (
     Leaving,
@@ -122,14 +123,20 @@ def _plan_with_resources(
     disks = plan_disks(cluster, provider, control, listed.instances)
     logs = provider.plan_logs() if cluster.logs_in_cloud and isinstance(provider, StoresLogs) else ((), ())
     alerts = plan_alerts(cluster, view, say, is_new=not listed.existing)
+    backups = plan_backups(cluster, view, say, is_new=not listed.existing)
     plan = diff(
         cluster.name,
-        [*listed.desired, *disks.desired, *logs[0], *alerts.desired],
-        [*listed.existing, *disks.existing, *logs[1], *alerts.existing],
+        [*listed.desired, *disks.desired, *logs[0], *alerts.desired, *backups.desired],
+        [*listed.existing, *disks.existing, *logs[1], *alerts.existing, *backups.existing],
         outdated=[old for old in _outdated(cluster, provider, view, listed) if old.name not in listed.leaving],
         unknown=() if isinstance(view, View) else unknown_kinds(cluster, exists=bool(listed.existing)),
     )
-    refusals = (*disks.refusals, *alerts.refusals, *find_refusals(cluster, control, view, plan.changes))
+    refusals = (
+        *disks.refusals,
+        *alerts.refusals,
+        *backups.refusals,
+        *find_refusals(cluster, control, view, plan.changes),
+    )
     notes = (
         *mixed_engines(cluster, control, view, listed.desired),
         *newer_agent(view),
@@ -249,8 +256,11 @@ def refuse_unfinished_run(cluster: Cluster, control: Control | None) -> None:
 
 def unknown_kinds(cluster: Cluster, *, exists: bool) -> tuple[str, ...]:
     """The kinds of resources that cannot be compared without a manager."""
-    kinds = (("node", exists), ("network", cluster.networks), ("stack", cluster.stacks), ("alerts", cluster.alerts))
-    return ("swarm", *(kind for kind, wanted in kinds if wanted))
+    kinds = {
+        "node": exists, "network": cluster.networks, "stack": cluster.stacks, "alerts": cluster.alerts,
+        "backups": cluster.data_backups,
+    }  # fmt: skip
+    return ("swarm", *(kind for kind, wanted in kinds.items() if wanted))
 
 
 def list_ejectable(provider: Provider, cluster: Cluster) -> Sequence[Resource]:

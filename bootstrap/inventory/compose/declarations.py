@@ -20,6 +20,22 @@ def read_volumes(stack: str, merged: Merged) -> dict[str, Declaration]:
     )
 
 
+def name_mounts(stack: str, merged: Merged) -> dict[str, dict[str, str]]:
+    """By service, the names that its volumes have in the swarm, with their paths in its containers."""
+    declared = merged.declared.get("volumes", {})
+
+    def name(key: str) -> str:
+        node = declared[key]
+        external = node.text_at("external", "name") or (key if node.text_at("external") == "true" else "")
+        return node.text_at("name") or external or f"{stack}_{key}"
+
+    named = {service.name: [mount for mount in service.mounts if mount.type == "volume"] for service in merged.services}
+    return {
+        service: {name(mount.source): mount.target for mount in mounts if mount.source in declared}
+        for service, mounts in named.items()
+    }
+
+
 def _list_networks(service: Service) -> list[str]:
     nodes = service.every("networks")
     return [key for node in nodes for key in (*node.entries, *(item.text for item in node.items))] or ["default"]

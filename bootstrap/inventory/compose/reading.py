@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from bootstrap.inventory.compose.attachments import EnvFiles, Objects
 from bootstrap.inventory.compose.checks import check_stack
-from bootstrap.inventory.compose.declarations import read_networks, read_volumes
+from bootstrap.inventory.compose.declarations import name_mounts, read_networks, read_volumes
 from bootstrap.inventory.compose.documents import PROFILES, Document, Extensions, apply_profiles
 from bootstrap.inventory.compose.merged import Merged, Service, merge
 from bootstrap.inventory.compose.nodes import Aborted, File, Findings, Node
@@ -39,11 +39,13 @@ class StackReading:
 
 
 def read_stack(
-    name: str, files: Sequence[tuple[str, str]], env: Mapping[str, str], environ: Mapping[str, str], directory: Path
-) -> StackReading:
+    name: str, files: Sequence[tuple[str, str]], env: Mapping[str, str], environ: Mapping[str, str], directory: Path,
+    *, dumped: Collection[str] = (),
+) -> StackReading:  # fmt: skip
     """Read a stack. `files` are pairs of a path, relative to `directory`, and a text.
 
     Variables in `env` take precedence over `environ`. Of `environ`, the stack only contains what its files use.
+    `dumped` are the services of all stacks whose dumps are backed up.
     """
     reader = _Reader(Substitution({**NODE_VARIABLES, **environ, **env}))
     roots = reader.read([(directory / path, text) for path, text in files])
@@ -53,6 +55,7 @@ def read_stack(
     inherited = {key: environ[key] for key in sorted(named) if key in environ and key not in env}
     roots = [root.with_entry(("version",), root.changed(f"3.{findings.version}")) for root in roots]
     replicas = _read_replicas(merged)
+    databases = {service.name for service in merged.services if f"{name}_{service.name}" in dumped}
     stack = Stack(
         name,
         tuple(files),
@@ -70,6 +73,8 @@ def read_stack(
         images={service.name: service.text("image") for service in merged.services},
         networks=read_networks(name, merged),
         volumes=read_volumes(name, merged),
+        mounts=name_mounts(name, merged),
+        databases=tuple(write(_with_services(root, databases)) for root in roots) if databases else (),
         needed=frozenset(findings.needed),
     )
     return StackReading(stack, merged, findings)
@@ -96,6 +101,11 @@ def _with_variables(root: Node, replicas: Mapping[str, tuple[int, str]]) -> Node
         variable = replace(root.changed(""), sent=f"${{{replicas[name][1]}}}")
         services[name] = services[name].with_entry(("deploy", "replicas"), variable)
     return root.with_entry(("services",), root.changed(services)) if services else root
+
+
+def _with_services(root: Node, names: Collection[str]) -> Node:
+    kept = {name: node for name, node in root.entries_at("services").items() if name in names}
+    return root.with_entry(("services",), root.changed(kept))
 
 
 class _Reader:

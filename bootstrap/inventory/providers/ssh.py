@@ -10,8 +10,8 @@ from bootstrap.inventory.draft import Draft, InventoryProvider, Range
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.schema.blocks import Block, Within, field
-from bootstrap.inventory.schema.document import SecretReference
 from bootstrap.inventory.schema.groups import Port
+from bootstrap.inventory.schema.references import SecretReference
 from bootstrap.inventory.schema.value_types import Cidr, FilePath, HostAddress, HostKey, ListOf, TextPattern, UserName
 from bootstrap.inventory.source import Unreadable, read_text, reason
 from bootstrap.inventory.tree import Loc

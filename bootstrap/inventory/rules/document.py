@@ -53,7 +53,6 @@ def check_document(draft: Draft) -> Iterator[Finding]:
     if draft.file.managers is None:
         yield Finding("E030", ("managers",), "'managers' is missing", _MANAGERS_HINT)
     yield from _check_swarm(draft)
-    yield from _check_backup(draft)
     yield from _check_registries(draft)
     if draft.provider is not None and draft.settings is not None:
         yield from draft.provider.check(draft, draft.settings)
@@ -87,18 +86,6 @@ def _check_swarm(draft: Draft) -> Iterator[Finding]:
     if swarm.autolock and draft.provider and draft.provider.by_hosts and swarm.unlock_key is None:
         hint = "add swarm.unlock_key: {save: [COMMAND, …], load: [COMMAND, …]}"
         yield Finding("E020", ("swarm", "unlock_key"), "'unlock_key' is missing: autolock on ssh requires it", hint)
-
-
-def _check_backup(draft: Draft) -> Iterator[Finding]:
-    backup, provider = draft.file.backup, draft.provider
-    if backup is None or provider is None:
-        return
-    if backup.folder and not provider.by_hosts:
-        what = f"'folder' is only for ssh: {provider.name} has its own place for backups"
-        yield Finding("E059", ("backup", "folder"), what, "remove the key", at_key=True)
-    if provider.by_hosts and not backup.folder and backup.written and backup.every is not None:
-        what = "'folder' is missing, so no backups are scheduled"
-        yield Finding("W081", ("backup",), what, "add a folder on a mounted file system, or write `every: off`")
 
 
 def _check_registries(draft: Draft) -> Iterator[Finding]:

@@ -3,22 +3,21 @@
 A block has the rules and descriptions of its keys. Defaults that a `Cluster` has too are those of `bootstrap.model`.
 """
 
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 from bootstrap.inventory.problems import InvalidValue
+from bootstrap.inventory.schema.backup import BackupBlock
 from bootstrap.inventory.schema.blocks import Block, Within, field
 from bootstrap.inventory.schema.cleanup import CleanupBlock
 from bootstrap.inventory.schema.groups import Layer, ManagersBlock, PoolBlock, ShortForms, StackBlock
 from bootstrap.inventory.schema.https import HttpsBlock
 from bootstrap.inventory.schema.logs import LogsBlock
+from bootstrap.inventory.schema.references import Command, SecretReference
 from bootstrap.inventory.schema.value_types import (
-    BackupEvery,
     CertExpiry,
     Cidr,
     ClusterName,
     Duration,
-    FilePath,
-    FolderPath,
     Line,
     NetworkName,
     PoolName,
@@ -26,11 +25,8 @@ from bootstrap.inventory.schema.value_types import (
     RotateEvery,
     StackName,
     UpkeepTime,
-    VariableName,
 )
-from bootstrap.model.cluster import Alerts, Backup, Cluster, SwarmSettings
-
-Command = Annotated[tuple[Line, ...], Within(1, 64)]
+from bootstrap.model.cluster import Alerts, Cluster, SwarmSettings
 
 
 class UnlockKeyBlock(Block):
@@ -93,25 +89,6 @@ class UpkeepBlock(Block):
     )
 
 
-class BackupBlock(Block):
-    """Backups of the swarm's state."""
-
-    every: BackupEvery = field(
-        default=6 * 3600, description="Interval of the scheduled backups, 15m to 30d, or off. Default: 6h."
-    )
-    keep: Annotated[int, Within(1, 1000)] = field(
-        default=Backup.keep, description="Number of backups to keep. Default: 28."
-    )
-    allow_downtime: bool = field(
-        default=False,
-        description="Allow scheduled backups that stop containers, or interrupt the quorum of one or two managers.",
-    )
-    folder: FolderPath | None = field(
-        default=None,
-        description="Folder for the backups (ssh only). A file system that is not on the managers must be mounted there.",
-    )
-
-
 class NetworkBlock(Block):
     """An overlay network."""
 
@@ -123,31 +100,6 @@ class NetworkBlock(Block):
     subnet: Cidr | None = field(
         default=None, description="Address range. Default: a free subnet of swarm.address_pool."
     )
-
-
-class SecretReference(Block):
-    """The source of a secret, as exactly one key. An inventory never contains the secret itself."""
-
-    env: VariableName | None = field(default=None, description="Environment variable of the bootstrap command.")
-    file: FilePath | None = field(default=None, description="File on the machine where you run bootstrap.")
-    command: Command | None = field(default=None, description="Command that prints the secret.")
-    ssm: Line | None = field(default=None, description="Name of a parameter in AWS Systems Manager.")
-    gsm: Line | None = field(default=None, description="Name of a secret in Google Secret Manager.")
-
-    @classmethod
-    def long_form(cls, value: object) -> object:
-        """The map, which must have exactly one key. InvalidValue for text, which could be the secret itself."""
-        hint = "write {env: NAME}, or file, command, ssm, gsm"
-        if isinstance(value, str):
-            raise InvalidValue("E051", "an inventory must not contain a password or a secret URL", hint)
-        if isinstance(value, dict) and len(value) != 1:
-            raise InvalidValue("E022", "expected exactly one of env, file, command, ssm, gsm", hint)
-        return value
-
-    @property
-    def source(self) -> dict[str, Any]:
-        """The only key that is set, with its value."""
-        return self.as_map(written=True)
 
 
 class RegistryBlock(Block):
@@ -206,7 +158,7 @@ class Inventory(Layer):
         default=None, description="How long the cluster waits before it repairs itself. The local provider waits less."
     )
     backup: BackupBlock | None = field(
-        default=None, description="Scheduled backups of the swarm's state. Default: none."
+        default=None, description="Scheduled backups of the swarm's state, and of volumes and databases. Default: none."
     )
     managers: ManagersBlock | None = field(default=None, description="The swarm's managers.")
     pools: Annotated[dict[PoolName, PoolBlock], Within(most=1000)] | None = field(

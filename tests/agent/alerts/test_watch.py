@@ -304,4 +304,4 @@ def test_an_interrupted_change_of_the_settings_is_completed_by_the_next_one(worl
         change()
 
     assert present() == urls
-    assert urls or not engine.labelled("configs", stored.LABEL)
+    assert urls or not engine.labelled("configs", "bootstrap.alerts")

@@ -3,7 +3,7 @@ from __future__ import annotations
 import tarfile
 from pathlib import Path
 
-from bootstrap.cli.commands.dump import inventory_text, redactor
+from bootstrap.cli.commands.dump import inventory_text, private_values, redactor
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack
 from bootstrap.model.finding import ok
@@ -170,3 +170,8 @@ def test_an_invalid_inventory_is_left_out(tmp_path: Path) -> None:
     file.write_text("a: [hunter2")
 
     assert inventory_text(file) == "the inventory is not valid YAML\n"
+
+
+def test_the_commands_of_a_dump_are_private_but_a_pool_with_their_name_is_not():
+    inventory = {"pools": {"load": {"type": "t3.small"}}, "backup": {"data": {"a": {"dump": "out", "load": "in"}}}}
+    assert list(private_values(inventory)) == ["out", "in"]

@@ -135,13 +135,11 @@ def count(session: Session, *rounds: set[str]) -> Rounds:
     return counted
 
 
-def test_an_up_without_changes_waits_for_two_exchanges(
-    session: Session, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_an_up_without_changes_waits_for_two_exchanges(session: Session, capsys: pytest.CaptureFixture[str]) -> None:
     """One takes the lock and reads everything, and one releases the lock. Nothing is recorded."""
     rounds = count(session, LOCKED, END)
 
-    up(Run(open_session=lambda *_, **__: session, yes=True), tmp_path / "scale.yml", None, wait=True)
+    up(Run(yes=True), session, wait=True)
 
     assert "no changes" in capsys.readouterr().err
     assert (rounds.unexpected, rounds.missing) == ([], [])

@@ -1,0 +1,63 @@
+"""Run the backups of data on the leader. Their steps are only loaded if the cluster has some."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from functools import partial
+from typing import Callable
+
+from .backups import schedule
+from .backups.stored import CONFIGS, Run, Stored
+from .context import Context, open_context
+from .errors import Attempts, explain
+
+_IDLE_INTERVAL = 15.0  # seconds between two looks at the schedule; a request ends this pause
+_RETRY_INTERVAL = 3.0  # seconds, after an error and on the other managers
+
+
+def run(shared: Context, own_id: Callable[[], str | None]) -> None:
+    """Work until `own_id`, the ID of this node, is None: it is a worker then."""
+    context = open_context(shared.paths.root, agent=shared.agent)
+    attempts = Attempts(context.clock.now)
+    while (node_id := own_id()) is not None:
+        try:
+            if node_id and tick(context, node_id):
+                continue
+        except Exception as error:  # noqa: BLE001 - stopped services must be started again, whatever has happened
+            attempts.log_once(f"the backups of data will be retried: {explain(error)}")
+        context.clock.sleep(_RETRY_INTERVAL)
+
+
+def tick(context: Context, node_id: str) -> bool:
+    """Carry out one run, or wait for one. Returns whether the next tick can follow at once."""
+    engine, read_at = context.engine, context.clock.wall()
+    if (stored := CONFIGS.read(engine)) is None:
+        context.clock.sleep(_IDLE_INTERVAL)
+        return True
+    leads = partial(_leads, context, node_id)
+    if not leads():
+        return False
+    from .backups import cleanup, runs, steps
+
+    if active := stored.ledger["active"]:
+        with suppress(steps.Superseded):
+            runs.carry_out(steps.Steps(context, stored, active, leads))
+    elif not cleanup.tidy(context, stored) and not _begin(context, stored):
+        engine.events(["config"], read_at, context.clock.wall() + _IDLE_INTERVAL, first=True)
+    return True
+
+
+def _leads(context: Context, node_id: str) -> bool:
+    return bool((context.engine.request("GET", f"/nodes/{node_id}").get("ManagerStatus") or {}).get("Leader"))
+
+
+def _begin(context: Context, stored: Stored) -> bool:
+    """Make the next run the active one. The schedule waits while a command such as `up` or `roll` changes the cluster."""
+    now, queue = context.clock.wall(), stored.ledger["queue"]
+    due = queue[0] if queue else schedule.find_next(stored, now)
+    if due is None or (not queue and context.metadata.is_busy()):
+        return False
+    active: Run = {**due, "id": due.get("id") or os.urandom(4).hex(), "started": now}
+    CONFIGS.write(context.engine, stored, {**stored.ledger, "active": active, "queue": queue[1:]})
+    return True

@@ -1,0 +1,12 @@
+"""Backups of volumes and databases. restic stores them; the leader runs it as jobs of the swarm, one run at a time.
+
+setup      new settings, and the volumes of `up --restore`; `cleanup` undoes what runs have left
+runs       a backup and the repository's upkeep, and the end of each run; `restore` and `steps` have the rest
+jobs       specifications of jobs, and their results; `scripts` has what they run
+places     the node and the services of a volume or database
+services   stop services, and start them again
+schedule   which run is due
+stored     the settings and the ledger
+
+health/repository.py reads restic's list of snapshots, which the command line needs too.
+"""

@@ -1,0 +1,65 @@
+"""Undo what runs have left: their jobs, stopped services, and the secrets of earlier settings."""
+
+from __future__ import annotations
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.stacks.tasks import ENDED, Task, list_tasks, state_of
+
+from . import services
+from .jobs import EXPIRES, JOB, is_lost
+from .places import Spec
+from .stored import CONFIGS, Stored
+
+SECRET = "bootstrap.backups"  # noqa: S105 - a label of the secrets: the time from which an unused one is deleted
+_END_TIMEOUT = 15.0  # seconds; the engine kills a container after ten
+
+
+def tidy(context: Context, stored: Stored) -> bool:
+    """Call it between two runs. Returns whether the ledger has changed."""
+    engine, now = context.engine, context.clock.wall()
+    jobs, tickets = engine.labelled("services", JOB), engine.labelled("configs", JOB)
+    active = CONFIGS.read_existing(engine).ledger["active"] if jobs or tickets else None  # of a newer leader
+    labels = {job["ID"]: job["Spec"]["Labels"] for job in jobs}
+    kept = active["id"] if active else None
+    remove_jobs(context, [key for key, own in labels.items() if float(own.get(EXPIRES, 0)) <= now and own[JOB] != kept])
+    delete_tickets(engine, [ticket for ticket in tickets if ticket["Spec"]["Labels"][JOB] != kept])
+    if released := services.list_released(stored.ledger):
+        services.start_released(engine, released)
+    delete_secrets(engine, {key for key, _ in stored.settings["secrets"].values()}, now)
+    return bool(released)
+
+
+def remove_jobs(context: Context, jobs: list[str]) -> None:
+    """Wait for their containers too, because a cancelled restore could still write to the data of a starting service."""
+    engine, end = context.engine, context.clock.now() + _END_TIMEOUT
+    running = [
+        task for job in jobs for task in list_tasks(engine, job) if task.get("NodeID") and state_of(task) not in ENDED
+    ]
+    for job in jobs:
+        engine.delete("services", job)
+    for task in running:
+        while context.clock.now() < end and _is_running(engine, task) and not is_lost(engine, task["NodeID"]):
+            context.clock.sleep(0.5)
+
+
+def delete_tickets(engine: Engine, tickets: list[Spec]) -> None:
+    """Raises EngineError if a former leader has just created a job with one. The next try removes that job first."""
+    for ticket in tickets:
+        engine.delete("configs", ticket["ID"])
+
+
+def _is_running(engine: Engine, task: Task) -> bool:
+    """Swarm lists the task of a removed service until its node has stopped it."""
+    return any(other["ID"] == task["ID"] and state_of(other) not in ENDED for other in engine.tasks(task["NodeID"]))
+
+
+def delete_secrets(engine: Engine, kept: set[str], now: float) -> None:
+    """A secret that a job still uses is left for the next call."""
+    for secret in engine.labelled("secrets", SECRET):
+        if secret["ID"] not in kept and float(secret["Spec"]["Labels"][SECRET]) <= now:
+            try:
+                engine.delete("secrets", secret["ID"])
+            except EngineError as error:
+                if error.status != 400:
+                    raise

@@ -1,0 +1,139 @@
+"""Carry out a run, and record its result: a backup, a restore, or the repository's upkeep."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import RETRYABLE, AgentError, Unavailable, explain, log
+from bootstrap.agent.health import repository
+from bootstrap.agent.protocol.backups import BACKUP, CHECK, FORGET, GOOD, RESTORE, SMALL, VOLUME, Result, Snapshot
+
+from . import jobs, places, restore, scripts
+from .places import Spec
+from .schedule import CHECK_INTERVAL
+from .steps import Steps
+from .stored import Ledger, Record, find_overwritten, list_expired, list_failed, with_result
+
+_UPKEEP_TIMEOUT = 12 * 3600  # seconds
+_PRUNE_INTERVAL = 86400  # seconds
+_CHECKED_PARTS = 20  # each check reads another one
+_MAX_EXPIRED = 50  # of one item at a time, since the ledger is a label
+_TRANSIENT = ("down", "no_quorum", "unreachable", "out_of_sequence", "not_manager", "locked")  # kinds of EngineError
+
+
+def carry_out(steps: Steps) -> None:
+    """Raises Superseded, and errors of the swarm or the store, after which the run can continue."""
+    action = {BACKUP: _back_up, RESTORE: restore.restore, FORGET: _forget, CHECK: _check}[steps.run["kind"]]
+    try:
+        snapshot = action(steps)
+    except RETRYABLE as error:
+        if isinstance(error, Unavailable) or (isinstance(error, EngineError) and error.kind in _TRANSIENT):
+            raise
+        known = error if isinstance(error, AgentError) else AgentError(explain(error))
+        _end(steps, {"error": known.what, "fix": known.fix, "snapshot": None, "node": ""}, known.code)
+    else:
+        names = {node["ID"]: node["Description"]["Hostname"] for node in steps.engine.nodes()}
+        node = names.get(steps.run["place"]["node"], "") if "place" in steps.run else ""
+        _end(steps, {"error": "", "fix": "", "snapshot": snapshot, "node": node}, "")
+
+
+def _back_up(steps: Steps) -> Snapshot | None:
+    if steps.record["failures"]:
+        _mark_failed(steps)
+    if steps.item["kind"] == VOLUME:
+        _prepare_volume(steps)
+    good, uid = steps.record["good"], steps.settings["uid"]
+    tags = {repository.ACCEPTED: steps.run.get("accept"), repository.LATER: good and good["uid"] == uid}
+    made, listed = steps.save(*(tag for tag, applies in tags.items() if applies))
+    newest_first = [snapshot for snapshot in reversed(listed) if snapshot["kind"] == made["kind"]]
+    good_ones = sorted((one for one in newest_first if one["state"] == GOOD), key=lambda one: one["uid"] != uid)
+    since = steps.record["done"] or steps.run["started"]
+    expired = repository.find_expired((snapshot for snapshot in listed if snapshot["uid"] == uid), steps.item["keep"])
+    steps.record = {
+        **steps.record, "good": next(iter(good_ones), None), "small": made if made["state"] == SMALL else None,
+        "rival": next((other for other in newest_first if other["uid"] != uid and other["time"] > since), None),
+        "expired": list(expired)[-_MAX_EXPIRED:], "keep": steps.item["keep"],
+    }  # fmt: skip
+    return made
+
+
+def _mark_failed(steps: Steps) -> None:
+    """restic may have saved a snapshot although its run has failed, as when a stopped service was started meanwhile."""
+    listed = steps.jobs.list_snapshots(steps.choose_node)
+    own = [snapshot for snapshot in listed if snapshot["name"] == steps.name and snapshot["run"] != steps.run["id"]]
+    for snapshot in list_failed(steps.settings, steps.record, own):
+        tags = repository.build_tags(steps.name, snapshot["uid"], snapshot["run"])
+        template = jobs.describe_restic(steps.settings, scripts.MARK_INCOMPLETE, [], {"TAGS": tags}, [])
+        steps.jobs.run(f"mark{snapshot['run']}", partial(_place_anywhere, steps, template), jobs.START_TIMEOUT)
+
+
+def _place_anywhere(steps: Steps, template: Spec) -> tuple[str | None, list[Spec]]:
+    return steps.choose_node(), [template]
+
+
+def _prepare_volume(steps: Steps) -> None:
+    users = places.find_users(places.read_specs(steps.engine), steps.name)
+    if (database := find_overwritten(steps.stored.ledger)) in (spec["Name"] for spec in users):
+        fix = f"complete it with `bootstrap restore FILE {database}`"
+        raise AgentError(f"the restore of {database} has not ended", fix=fix, code="restore_unfinished")
+    if not steps.item["stop"]:
+        steps.fix_place(lambda: places.find_in_use(steps.engine, users, steps.name, steps.record["node"]))
+        return
+    place = steps.fix_place(lambda: places.find_pinned(steps.engine, users, steps.name))
+    steps.jobs.list_snapshots(lambda: place["node"])  # no service is stopped if the store cannot be reached
+    steps.stop(users)
+
+
+def _forget(steps: Steps) -> Snapshot | None:
+    expired, now, pruned = list_expired(steps.stored), steps.run["started"], steps.stored.ledger["pruned"]
+    prunes = now - pruned >= _PRUNE_INTERVAL
+    if expired:
+        _run_restic(steps, "forget", "--quiet", *["--prune"] * prunes, *expired)
+
+    def clear(ledger: Ledger) -> Ledger:
+        records: dict[str, Record] = {key: {**record, "expired": []} for key, record in ledger["records"].items()}
+        return {**ledger, "records": records, "pruned": now if prunes else pruned}
+
+    steps.change(clear)
+    return None
+
+
+def _check(steps: Steps) -> Snapshot | None:
+    """After a failure, the same part is read again."""
+    part = int((steps.record["failing_since"] or steps.run["started"]) // CHECK_INTERVAL) % _CHECKED_PARTS + 1
+    _run_restic(steps, "check", "--quiet", f"--read-data-subset={part}/{_CHECKED_PARTS}")
+    return None
+
+
+def _run_restic(steps: Steps, *arguments: str) -> None:
+    template = jobs.describe_restic(steps.settings, scripts.RESTIC, arguments, {}, [])
+    steps.jobs.run(arguments[0], partial(_place_anywhere, steps, template), _UPKEEP_TIMEOUT)
+
+
+def _end(steps: Steps, result: Result, code: str) -> None:
+    kind, error = steps.run["kind"], result["error"]
+
+    def edit(ledger: Ledger) -> Ledger:
+        ended = restore.with_end(steps, result, ledger) if kind == RESTORE else _with_record(steps, error, code, ledger)
+        return with_result(ended, steps.run, result)
+
+    steps.change(edit)
+    what = f"{kind} {steps.name}" if kind in (BACKUP, RESTORE) else f"{kind} of backups"
+    log(f"{what}: {error or 'done'}")
+    if error or kind == RESTORE:
+        outcome = "failed" if error else "done"
+        steps.context.record(what, epoch=steps.run.get("epoch", 0), outcome=outcome, detail=error)
+
+
+def _with_record(steps: Steps, error: str, code: str, ledger: Ledger) -> Ledger:
+    """The records of items that the inventory does not have any more are dropped."""
+    before, started = steps.record, steps.run["started"]
+    record: Record = {
+        **before, "tried": steps.context.clock.wall(), "done": before["done"] if error else started,
+        "error": error, "code": code, "failures": before["failures"] + 1 if error else 0,
+        "failing_since": (before["failing_since"] or started) if error else 0.0,
+        "interrupted": bool(error) and any(stopped["by"] == steps.name for stopped in ledger["stopped"].values()),
+    }  # fmt: skip
+    kept = {key: own for key, own in ledger["records"].items() if key in steps.settings["items"] or key[0] == "/"}
+    return {**ledger, "records": {**kept, steps.name: record}}

@@ -1,0 +1,120 @@
+"""Decide which run is due, and describe the schedule for `status`. Times are in seconds since 1970."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from bootstrap.agent.protocol.backups import BACKUP, CHECK, FORGET, FULL, Attempts, BackupsReport, Item, ItemReport
+
+from .stored import (
+    Record,
+    Run,
+    Stored,
+    find_overwritten,
+    find_record,
+    find_unreported,
+    list_expired,
+    list_missing,
+    upkeep_key,
+)
+
+CHECK_INTERVAL = 7 * 86400
+_FIRST_RETRY = 60.0  # each further one waits twice as long
+_MAX_RETRY, _MAX_UPKEEP_RETRY = 3600.0, 6 * 3600.0
+
+
+def find_next(stored: Stored, now: float) -> Run | None:
+    """The backup that has been due for the longest time; without one, the repository's upkeep."""
+    due = [(run["kind"] != BACKUP, when, run) for when, run in _list_planned(stored) if when <= now]
+    return min(due, key=lambda entry: entry[:2])[2] if due else None
+
+
+def _list_planned(stored: Stored) -> Iterator[tuple[float, Run]]:
+    settings, overwritten = stored.settings, find_overwritten(stored.ledger)
+    if not settings["writes"] or list_missing(stored):
+        return
+    records = {name: find_record(settings, stored.ledger["records"], name) for name in settings["items"]}
+    for name, item in settings["items"].items():
+        when = _find_attempt(item, records[name], settings["since"][name])
+        if when is not None and name != overwritten:
+            yield when, {"kind": BACKUP, "name": name}
+    forgetting, checking = (
+        find_record(settings, stored.ledger["records"], upkeep_key(kind)) for kind in (FORGET, CHECK)
+    )
+    # An unfinished restore may need a snapshot that has expired.
+    if settings["summary"]["access"] == FULL and not overwritten and list_expired(stored):
+        yield _find_retry(forgetting, _MAX_UPKEEP_RETRY), {"kind": FORGET, "name": upkeep_key(FORGET)}
+    when = _find_retry(checking, _MAX_UPKEEP_RETRY) or (checking["done"] or settings["since"][""]) + CHECK_INTERVAL
+    yield when, {"kind": CHECK, "name": upkeep_key(CHECK)}
+
+
+def _find_attempt(item: Item, record: Record, since: float) -> float | None:
+    """After a failure that has stopped services, these are not stopped again before the next regular time."""
+    if item["every"] is None:
+        return None
+    if record["interrupted"]:
+        return _find_slot(item, record["tried"])
+    return _find_retry(record, min(_MAX_RETRY, item["every"])) or _find_due(item, record, since)
+
+
+def _find_retry(record: Record, limit: float) -> float:
+    """0 if the last run has not failed."""
+    return (
+        record["tried"] + min(_FIRST_RETRY * 2.0 ** min(record["failures"] - 1, 20), limit)
+        if record["failures"]
+        else 0.0
+    )
+
+
+def _find_due(item: Item, record: Record, since: float) -> float | None:
+    """The first backup is due at once, unless it would stop services at another time than `at`."""
+    if record["done"] or (item["stop"] and item["at"] is not None):
+        return _find_slot(item, record["done"] or since)
+    return None if item["every"] is None else since
+
+
+def _find_slot(item: Item, after: float) -> float | None:
+    every, at = item["every"], item["at"]
+    if every is None:
+        return None
+    return after + every if at is None else at + ((after - at) // every + 1) * every
+
+
+def describe(stored: Stored, now: float) -> BackupsReport:
+    settings, ledger = stored.settings, stored.ledger
+    kinds = (FORGET, CHECK) if settings["summary"]["access"] == FULL else (CHECK,)
+    return {
+        "summary": settings["summary"],
+        "writes": settings["writes"],
+        "items": {name: _describe_item(stored, name) for name in settings["items"]},
+        "upkeep": {kind: _attempts(find_record(settings, ledger["records"], upkeep_key(kind))) for kind in kinds},
+        "running": ledger["active"]["name"].lstrip("/") if ledger["active"] else None,
+        "restoration": ledger["restoration"],
+        "unreported": unreported[1] if (unreported := find_unreported(ledger, now)) else None,
+        "at": settings["at"],
+        "missing": None if settings["restoring"] is None else list_missing(stored),
+    }
+
+
+def _describe_item(stored: Stored, name: str) -> ItemReport:
+    item, record = stored.settings["items"][name], find_record(stored.settings, stored.ledger["records"], name)
+    due = _find_due(item, record, stored.settings["since"][name]) if stored.settings["writes"] else None
+    described = _attempts(record)
+    return {
+        **described,
+        "kind": item["kind"],
+        "every": item["every"],
+        "due": due,
+        "good": record["good"],
+        "small": record["small"],
+        "rival": record["rival"],
+    }
+
+
+def _attempts(record: Record) -> Attempts:
+    return {
+        "failures": record["failures"],
+        "failing_since": record["failing_since"],
+        "error": record["error"],
+        "code": record["code"],
+    }

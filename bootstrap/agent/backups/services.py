@@ -1,0 +1,146 @@
+"""Stop services, and start them again. The ledger names a service before it is stopped, so any leader can start it.
+
+A service is read before the ledger is, and written with the version that was read. So the engine refuses the write of a
+former leader if another one has continued meanwhile.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from functools import partial
+from typing import Callable
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.errors import AgentError, log
+from bootstrap.agent.stacks.moved import read_move, replicas_of, update_state
+from bootstrap.agent.stacks.record import NAMESPACE, Service
+from bootstrap.agent.stacks.stopped import Spec, is_stopped, with_stop, without_stop
+from bootstrap.agent.stacks.tasks import ENDED, UPDATING, find_complete, list_tasks, state_of
+
+from .stored import CONFIGS, Ledger, Stopped, find_overwritten, list_missing
+
+_STOP_TIMEOUT = 900.0  # seconds, for an update or a move to end, and then for the tasks
+_UPDATE_TIMEOUT = 60.0  # seconds after which a service is stopped in the middle of an update
+_DEPLOY_TIMEOUT = 60.0  # seconds for which a deployment waits for a backup
+
+
+def _read(engine: Engine, names: Collection[str]) -> list[Service]:
+    """Jobs are left out: each change would run them again."""
+    services = (service for service in engine.request("GET", "/services") or () if service["Spec"]["Name"] in names)
+    return [service for service in services if service["Spec"]["Mode"].keys() & {"Replicated", "Global"}]
+
+
+def _is_stopped(service: Service) -> bool:
+    return is_stopped(service["Spec"]) and not replicas_of(service["Spec"])
+
+
+def _write(engine: Engine, service: Service, spec: Spec) -> None:
+    engine.request("POST", f"/services/{service['ID']}/update", spec, version=service["Version"]["Index"])
+
+
+def _with_replicas(spec: Spec, replicas: int) -> Spec:
+    return {**spec, "Mode": {"Replicated": {"Replicas": replicas}}} if "Replicated" in spec["Mode"] else spec
+
+
+def list_unfinished(engine: Engine, names: Collection[str]) -> list[str]:
+    """Without the services whose tasks have all completed, such as migrations: stopping and starting would run them again."""
+    services = _read(engine, names)
+    return [service["Spec"]["Name"] for service in services if not _has_completed(engine, service)]
+
+
+def _has_completed(engine: Engine, service: Service) -> bool:
+    return 0 < replicas_of(service["Spec"]) <= len(find_complete(list_tasks(engine, service["ID"])))
+
+
+def stop(context: Context, names: Collection[str], by: str, check: Callable[[], None]) -> None:
+    """Return when their tasks have ended. `check` raises an error if this run must not continue."""
+    engine, began = context.engine, context.clock.now()
+    while True:
+        services, waited = _read(engine, names), context.clock.now() - began
+        check()
+        running = [service for service in services if not _is_stopped(service)]
+        updates = waited < _UPDATE_TIMEOUT and any(update_state(service) in UPDATING for service in running)
+        if running and not updates and not any(read_move(service["Spec"]) for service in running):
+            CONFIGS.change(engine, partial(_with_stopped, running, by))
+            for service in running:
+                _write(engine, service, _with_replicas(with_stop(service["Spec"]), 0))
+        elif not running and not _has_tasks(engine, services):
+            return
+        if waited >= _STOP_TIMEOUT:
+            fix = "`bootstrap status FILE --services` shows their tasks"
+            raise AgentError(
+                f"cannot stop {', '.join(sorted(names))} within {_STOP_TIMEOUT:g} s", fix=fix, code="not_stopped"
+            )
+        context.clock.sleep(0.5)
+
+
+def _with_stopped(services: list[Service], by: str, ledger: Ledger) -> Ledger:
+    specs = (service["Spec"] for service in services)
+    new: dict[str, Stopped] = {spec["Name"]: {"by": by, "replicas": replicas_of(spec)} for spec in specs}
+    return {**ledger, "stopped": {**ledger["stopped"], **new}}
+
+
+def _has_tasks(engine: Engine, services: list[Service]) -> bool:
+    """A node that is down cannot confirm the end of its tasks."""
+    alive = {node["ID"] for node in engine.nodes() if node["Status"]["State"] != "down"}
+    tasks = (task for service in services for task in list_tasks(engine, service["ID"]))
+    return any(state_of(task) not in ENDED and task.get("NodeID") in alive for task in tasks)
+
+
+def require_stopped(engine: Engine, names: Collection[str]) -> None:
+    if started := [service["Spec"]["Name"] for service in _read(engine, names) if not _is_stopped(service)]:
+        raise AgentError(f"service {started[0]} was started meanwhile", code="not_stopped")
+
+
+def start_released(engine: Engine, names: Collection[str]) -> None:
+    """Start those of these services that neither the present run nor an unfinished restore keeps stopped."""
+    for service in _read(engine, names):
+        name = service["Spec"]["Name"]
+        stopped = list_released(CONFIGS.read_existing(engine).ledger).get(name)
+        # A deployment during the stop removes the mark, and keeps the 0.
+        if stopped and (is_stopped(service["Spec"]) or (stopped["replicas"] and not replicas_of(service["Spec"]))):
+            spec = without_stop(service["Spec"])
+            _write(engine, service, _with_replicas(spec, replicas_of(spec) or stopped["replicas"]))
+            log(f"service {name} is started again")
+            for started in _read(engine, [name]):  # or `docker service rollback` would stop it again
+                _write(engine, started, started["Spec"])
+
+    def forget(ledger: Ledger) -> Ledger:
+        ended = list_released(ledger).keys() & set(names)
+        return {**ledger, "stopped": {name: entry for name, entry in ledger["stopped"].items() if name not in ended}}
+
+    CONFIGS.change(engine, forget)
+
+
+def list_released(ledger: Ledger) -> dict[str, Stopped]:
+    if ledger["active"]:
+        return {}
+    held = find_overwritten(ledger)
+    return {name: stopped for name, stopped in ledger["stopped"].items() if stopped["by"] != held}
+
+
+def await_released(context: Context, stack: str, *, restoring: bool) -> None:
+    """Raise AgentError if a deployment of this stack could start a service on data that is being copied or restored."""
+    engine, end = context.engine, context.clock.now() + _DEPLOY_TIMEOUT
+    while stored := CONFIGS.read(engine):
+        if list_missing(stored) and not restoring:
+            what, fix = "the data of this cluster is not restored yet", "run `bootstrap up FILE --restore` again"
+            raise AgentError(what, where=stack, fix=fix, code="restore_unfinished")
+        if (name := find_overwritten(stored.ledger)) and not restoring:  # any stack could use its data
+            command = f"bootstrap restore FILE {name}"
+            fix = f"complete it with `{command}`, or give up with `{command} --abort`"
+            raise AgentError(f"the restore of {name} has not ended", where=stack, fix=fix, code="restore_unfinished")
+        specs = (service["Spec"] for service in _read(engine, stored.ledger["stopped"]))
+        held = [
+            stored.ledger["stopped"][spec["Name"]]["by"] for spec in specs if spec["Labels"].get(NAMESPACE) == stack
+        ]
+        if not held:
+            return
+        if context.clock.now() >= end:
+            what, fix = (
+                f"the backup of {held[0]} has stopped its services",
+                "run the same command again when it has ended",
+            )
+            raise AgentError(what, where=stack, fix=fix, code="change_in_flight")
+        context.clock.sleep(1)

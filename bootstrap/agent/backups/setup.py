@@ -1,0 +1,205 @@
+"""Store and remove the settings of backups, and prepare the volumes of `up --restore`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import Engine, encode
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.protocol.backups import READ, VOLUME, Configure, Snapshot
+from bootstrap.agent.protocol.names import LABEL_DISK
+from bootstrap.agent.protocol.requests import Deployment
+from bootstrap.agent.stacks import objects
+from bootstrap.agent.stacks.rehearsal import rehearse
+
+from . import cleanup, places, services
+from .jobs import JOB, Jobs
+from .places import Spec
+from .stored import CONFIGS, Ledger, Place, Settings, Stored, find_overwritten, list_missing
+
+_COMMAND_TIMEOUT = 3600.0  # seconds after which the leader removes the jobs and secrets of a killed command
+_NOT_EMPTY = (
+    "remove it from its node, such as with `docker volume rm`; to keep all data as it is, "
+    "run `bootstrap restore FILE --abort`, then `bootstrap up FILE --inherit-backups`"
+)
+_PROBED = ("to", "image", "access", "secrets", "network")  # if one of them changes, the repository is tried
+
+
+@contextmanager
+def _own_jobs(context: Context, settings: Settings) -> Iterator[Jobs]:
+    """Jobs that only read, and so need not wait for the leader's run."""
+    jobs = Jobs(context, settings, os.urandom(4).hex(), lambda: None, context.clock.wall() + _COMMAND_TIMEOUT)
+    try:
+        yield jobs
+    finally:
+        jobs.remove()
+
+
+def list_snapshots(
+    context: Context, settings: Settings, present: Stored | None, *, create: bool = False
+) -> list[Snapshot]:
+    trusted = [record["node"] for record in present.ledger["records"].values()] if present else []
+    with _own_jobs(context, settings) as jobs:
+        return jobs.list_snapshots(lambda: places.choose_node(context.engine, trusted), create=create)
+
+
+def configure(context: Context, wanted: Configure) -> None:
+    """The earlier settings stay if the repository cannot be opened with the new ones, or belongs to another cluster."""
+    engine, present = context.engine, CONFIGS.read(context.engine)
+    try:
+        settings = _build_settings(context, wanted, present)
+        summary: Mapping[str, object] = present.settings["summary"] if present else {}
+        is_changed = any(summary.get(key) != wanted["summary"].get(key) for key in _PROBED)
+        if is_changed or wanted["restoring"] or not settings["writes"]:
+            settings = _open_repository(context, settings, present, wanted)
+        CONFIGS.configure(engine, settings)
+    finally:
+        stored = CONFIGS.read(engine)
+        cleanup.delete_secrets(
+            engine, {key for key, _ in stored.settings["secrets"].values()} if stored else set(), float("inf")
+        )
+
+
+def _build_settings(context: Context, wanted: Configure, present: Stored | None) -> Settings:
+    old, now = present.settings if present else None, context.clock.wall()
+    same = old if old and old["summary"]["to"] == wanted["summary"]["to"] else None
+    if wanted["values"] is not None and not (old and old["summary"]["secrets"] == wanted["summary"]["secrets"]):
+        secrets = _create_secrets(context.engine, wanted["values"], now + _COMMAND_TIMEOUT)
+    else:
+        secrets = (present or CONFIGS.read_existing(context.engine)).settings["secrets"]
+    restoring = old["restoring"] if old else None
+    return {
+        "summary": wanted["summary"], "cluster": context.config["cluster"], "uid": context.store.read()[0]["uid"],
+        "items": wanted["items"], "proxies": wanted["proxies"], "secrets": secrets, "writes": bool(same and same["writes"]),
+        "since": {name: same["since"].get(name, now) if same else now for name in ("", *wanted["items"])},
+        "login": old["login"] if old and wanted["login"] is None else wanted["login"] or "",
+        "restoring": restoring and [name for name in restoring if name in wanted["items"]],
+        "at": _choose_time(wanted, present),
+    }  # fmt: skip
+
+
+def _choose_time(wanted: Configure, present: Stored | None) -> str | None:
+    """The `--at` of `up --restore`. Once something is restored, it cannot change."""
+    if present is None or (wanted["restoring"] and not present.ledger["restored"]):
+        return wanted["at"]
+    at = present.settings["at"]
+    if wanted["at"] not in (None, at):
+        what = f"some data is already restored, from {f'the backups up to {at}' if at else 'the last backups'}"
+        fix = "complete the run without --at, then use `bootstrap restore FILE NAME --at TIME`"
+        raise AgentError(what, fix=fix, code="restore_unfinished")
+    return at
+
+
+def _create_secrets(engine: Engine, values: Mapping[str, str], expires: float) -> dict[str, list[str]]:
+    prefix, secrets = f"bootstrap-backups-{os.urandom(4).hex()}", {}
+    for number, (variable, value) in enumerate(values.items()):
+        name = f"{prefix}-{number}"
+        spec = {"Name": name, "Labels": {cleanup.SECRET: f"{expires:.0f}"}, "Data": encode(value)}
+        secrets[variable] = [engine.request("POST", "/secrets/create", spec)["ID"], name]
+    return secrets
+
+
+def _open_repository(context: Context, settings: Settings, present: Stored | None, wanted: Configure) -> Settings:
+    """The settings with the decision that this cluster writes. `up --restore` takes over from a cluster of its name."""
+    to, reads, restoring = settings["summary"]["to"], settings["summary"]["access"] == READ, wanted["restoring"]
+    try:
+        listed = list_snapshots(context, settings, present, create=not (reads or restoring))
+    except AgentError as error:
+        fix = error.fix or "check `backup.to` and `backup.env`, and that the nodes reach the store"
+        raise AgentError(f"cannot open the repository: {error.what}", where=to, fix=fix, code=error.code) from None
+    is_own = settings["writes"] or not listed or any(snapshot["uid"] == settings["uid"] for snapshot in listed)
+    if not (is_own or reads or wanted["inherits"] or (restoring and listed[-1]["cluster"] == settings["cluster"])):
+        what = f"the repository has the backups of another cluster, named {listed[-1]['cluster']}"
+        fix = "for a copy of it, set `backup.access: read` or another `backup.to`; if this cluster replaces it, add "
+        fix += (
+            "--inherit-backups"
+            if restoring
+            else "--restore for its data, or --inherit-backups to keep the present data"
+        )
+        raise AgentError(what, where=to, fix=fix, code="foreign_repository")
+    names = {snapshot["name"] for snapshot in listed}
+    restored = [name for name, item in settings["items"].items() if item["every"] or name in names]
+    may_serve = present and settings["restoring"] is not None and not list_missing(present)  # then nothing is added
+    return {
+        **settings,
+        "writes": not reads,
+        "restoring": restored if restoring and not may_serve else settings["restoring"],
+    }
+
+
+def remove(context: Context) -> None:
+    """Cancel all runs, and delete what the swarm has of backups. The repository is not touched."""
+    engine = context.engine
+    if (stored := CONFIGS.read(engine)) is None:
+        return
+    if name := find_overwritten(stored.ledger):
+        fix = "complete it, or give up with `bootstrap restore FILE --abort`"
+        raise AgentError(f"the restore of {name} has not ended", fix=fix, code="restore_unfinished")
+    CONFIGS.configure(engine, {**stored.settings, "writes": False})
+    CONFIGS.change(engine, lambda ledger: {**ledger, "active": None, "queue": [], "restoration": None})
+    cleanup.remove_jobs(context, [job["ID"] for job in engine.labelled("services", JOB)])
+    cleanup.delete_tickets(engine, engine.labelled("configs", JOB))
+    services.start_released(engine, CONFIGS.read_existing(engine).ledger["stopped"])
+    cleanup.delete_secrets(engine, set(), float("inf"))
+    CONFIGS.remove(engine)
+
+
+def prepare_volumes(context: Context, stacks: Mapping[str, Deployment]) -> None:
+    """Record where the stacks will find their volumes. Raises AgentError if one has files that a restore would replace.
+
+    Each place is checked once, since a run that continues has written to it. Data whose node has changed is missing again.
+    """
+    engine, stored = context.engine, CONFIGS.read_existing(context.engine)
+    specs = [spec for name, wanted in stacks.items() for spec in _rehearse(context, name, wanted)]
+    kinds = {name: stored.settings["items"][name]["kind"] for name in stored.settings["restoring"] or ()}
+    volumes = {
+        name: places.find_pinned(engine, places.find_users(specs, name), name)
+        for name in kinds
+        if kinds[name] == VOLUME
+    }
+    found = {name: [volumes[name]] if name in volumes else places.list_written(engine, specs, name) for name in kinds}
+    identify = partial(
+        _identify, {node["ID"]: (node["Spec"].get("Labels") or {}).get(LABEL_DISK) for node in engine.nodes()}
+    )
+    new = {
+        identify(place): place
+        for own in found.values()
+        for place in own
+        if identify(place) not in stored.ledger["checked"]
+    }
+    with _own_jobs(context, stored.settings) as jobs:
+        for number, place in enumerate(new.values()):
+            jobs.require_empty(f"empty{number}", place, _NOT_EMPTY)
+    moved = {name for name, own in found.items() if own and all(identify(place) in new for place in own)}
+
+    def record(ledger: Ledger) -> Ledger:
+        restored = [name for name in ledger["restored"] if name not in moved]
+        return {**ledger, "places": volumes, "checked": [*ledger["checked"], *new], "restored": restored}
+
+    CONFIGS.change(engine, record)
+
+
+def _identify(disks: Mapping[str, str | None], place: Place) -> str:
+    """A data disk keeps its volumes when it gets a new machine. `disks` has the names of these, by node."""
+    mount, node = place["mount"], place["node"]
+    disk = disks.get(node) if mount["Type"] == "volume" else None
+    return f"{mount['Source']}@{'' if places.is_shared(mount) else disk or node}"
+
+
+def _rehearse(context: Context, stack: str, wanted: Deployment) -> list[Spec]:
+    placed, _ = objects.predict_names(context.engine, stack, wanted.get("objects") or [])
+    return [
+        service.spec
+        for service in rehearse(context, stack, {**wanted, "env": {**wanted["env"], **placed}, "logins": {}}).values()
+    ]
+
+
+def end_restoring(engine: Engine) -> None:
+    settings = CONFIGS.read_existing(engine).settings
+    if settings["restoring"] is not None:
+        CONFIGS.configure(engine, {**settings, "restoring": None, "at": None})
+    CONFIGS.change(engine, lambda ledger: {**ledger, "places": {}, "checked": [], "restored": []})

@@ -1,0 +1,167 @@
+"""The settings and the ledger of backups in the swarm."""
+
+from __future__ import annotations
+
+from typing import Any, TypedDict, cast
+
+from bootstrap.agent.protocol.backups import (
+    GOOD,
+    SMALL,
+    Attempts,
+    Item,
+    Request,
+    Restoration,
+    Result,
+    Snapshot,
+    Summary,
+)
+from bootstrap.agent.swarm import ledger
+
+UNREPORTED_TTL = 86400.0  # seconds in which the same command reports the end of a restore, and does not repeat it
+MAX_RESULTS = 120  # more than a request for all items has
+
+
+class Settings(TypedDict):
+    """What `up` has stored. The values of the secrets are in the swarm's secrets."""
+
+    summary: Summary
+    cluster: str
+    uid: str
+    items: dict[str, Item]
+    since: dict[str, float]  # when each item was added to this repository; "" for the repository itself
+    proxies: dict[str, str]
+    login: str
+    secrets: dict[str, list[str]]  # by variable: the ID and the name
+    writes: bool
+    restoring: list[str] | None  # the items of an unfinished `up --restore`
+    at: str | None  # its `--at`
+
+
+class Place(TypedDict):
+    """Where a volume is. `mount` is as in a service's specification."""
+
+    node: str
+    mount: dict[str, Any]
+
+
+class Run(Request, total=False):
+    """A request, or a scheduled run."""
+
+    id: str
+    requested: bool
+    started: float
+    epoch: int  # of the control object
+    place: Place
+
+
+class Record(Attempts):
+    """The last runs for an item, or of one kind of upkeep."""
+
+    to: str  # their repository
+    done: float  # when the last successful one began, or 0
+    tried: float  # when the last one ended
+    interrupted: bool  # it has stopped services in vain
+    good: Snapshot | None
+    small: Snapshot | None
+    rival: Snapshot | None  # of another cluster, made since the backup before
+    node: str  # that had the volume
+    expired: list[str]  # the IDs of snapshots
+    keep: int  # by which they have expired
+
+
+class Stopped(TypedDict):
+    """A service that must be started again."""
+
+    by: str  # the name of the item
+    replicas: int  # 0 for a global service
+
+
+class Ledger(TypedDict):
+    """What a new leader must know to continue."""
+
+    queue: list[Run]
+    active: Run | None
+    results: list[tuple[str, Result]]  # of the last requests, with their IDs
+    records: dict[str, Record]  # by the name of an item, or by `upkeep_key`
+    pruned: float
+    stopped: dict[str, Stopped]  # by the name of the service
+    restoration: Restoration | None
+    unreported: tuple[str, float, Restoration] | None  # the run and the end of a restore whose command was interrupted
+    places: dict[str, Place]  # of the volumes of `up --restore`
+    checked: list[str]  # what it has found empty, as VOLUME@NODE
+    restored: list[str]  # the items that it has restored
+
+
+def _parse_ledger(stored: dict[str, Any] | None) -> Ledger:
+    empty: Ledger = {
+        "queue": [], "active": None, "results": [], "records": {}, "pruned": 0.0, "stopped": {}, "restoration": None,
+        "unreported": None, "places": {}, "checked": [], "restored": [],
+    }  # fmt: skip
+    return cast("Ledger", {**empty, **(stored or {})})
+
+
+CONFIGS = ledger.Configs[Settings, Ledger]("backups", "backup.data", _parse_ledger)
+Stored = ledger.Stored[Settings, Ledger]
+
+
+def upkeep_key(kind: str) -> str:
+    return f"/{kind}"  # no volume or service has a slash
+
+
+def find_record(settings: Settings, records: dict[str, Record], key: str) -> Record:
+    """An empty record if there is none for the present repository."""
+    to, record = settings["summary"]["to"], records.get(key)
+    if record and record["to"] == to:
+        return record
+    return {
+        "to": to, "done": 0.0, "tried": 0.0, "failures": 0, "failing_since": 0.0, "error": "", "code": "",
+        "interrupted": False, "good": None, "small": None, "rival": None, "node": "", "expired": [], "keep": 0,
+    }  # fmt: skip
+
+
+def list_failed(settings: Settings, record: Record, snapshots: list[Snapshot]) -> list[Snapshot]:
+    """Those of one item's snapshots that look complete, but are from the runs that have failed since its last success."""
+    since = max(record["failing_since"], *(own["time"] for own in (record["good"], record["small"]) if own), 0.0)
+    return [
+        snapshot
+        for snapshot in snapshots
+        if record["failures"]
+        and snapshot["time"] > since
+        and snapshot["uid"] == settings["uid"]
+        and snapshot["state"] in (GOOD, SMALL)
+    ]
+
+
+def list_missing(stored: Stored) -> list[str]:
+    """The items that `up --restore` has yet to restore."""
+    return [name for name in stored.settings["restoring"] or () if name not in stored.ledger["restored"]]
+
+
+def list_expired(stored: Stored) -> list[str]:
+    """The IDs of the snapshots to forget. After a change of `keep`, the next backup decides again."""
+    items = stored.settings["items"]
+    records = {name: find_record(stored.settings, stored.ledger["records"], name) for name in items}
+    return [
+        key for name, record in records.items() if record["keep"] == items[name]["keep"] for key in record["expired"]
+    ]
+
+
+def find_overwritten(present: Ledger) -> str | None:
+    """The item of an unfinished restore, unless that goes into another volume."""
+    restoration = present["restoration"]
+    return restoration["name"] if restoration and not restoration["into"] else None
+
+
+def find_unreported(present: Ledger, now: float) -> tuple[str, Restoration] | None:
+    run, ended, restoration = present["unreported"] or ("", 0.0, None)
+    return (
+        (run, restoration) if restoration and now - ended < UNREPORTED_TTL and run in dict(present["results"]) else None
+    )
+
+
+def with_result(present: Ledger, run: Run, result: Result) -> Ledger:
+    """The ledger after this run has ended, or was cancelled."""
+    results = [*present["results"], (run["id"], result)] if run.get("requested") else present["results"]
+    active = present["active"] if present["active"] and present["active"]["id"] != run["id"] else None
+    queue = [other for other in present["queue"] if other["id"] != run["id"]]
+    return {**present, "active": active, "queue": queue, "results": results[-MAX_RESULTS:]}

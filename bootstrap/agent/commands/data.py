@@ -1,0 +1,210 @@
+"""The verb `data`: ask the leader for a backup or a restore, wait for it, and manage the settings."""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+from types import SimpleNamespace
+from typing import Any, cast
+
+from bootstrap.agent.backups import jobs, places, setup
+from bootstrap.agent.backups.services import list_released
+from bootstrap.agent.backups.stored import (
+    CONFIGS,
+    Ledger,
+    Run,
+    find_record,
+    find_unreported,
+    list_failed,
+    list_missing,
+    with_result,
+)
+from bootstrap.agent.context import Context, read_document
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.protocol.backups import (
+    BACKUP,
+    INCOMPLETE,
+    RESTORE,
+    VOLUME,
+    Listing,
+    Progress,
+    Request,
+    Restoration,
+    Result,
+)
+from bootstrap.agent.stacks.tasks import list_tasks
+
+_WAIT_TIMEOUT = 10.0  # seconds, after which the command line asks again
+_MAX_QUEUE = 200
+_STEPS = {"list": "opening the repository", "empty": "checking the volume", "save": "saving", "load": "restoring"}
+
+
+def run(context: Context, args: SimpleNamespace) -> Any:
+    engine = context.engine
+    if args.action == "list":
+        return list_backups(context)
+    if args.action == "request":
+        return {"run": request(context, read_document(args.input))}
+    if args.action == "wait":
+        return wait(context, args.name)
+    if args.action == "users":
+        return {"services": list_users(context, args.name)}
+    actions = {
+        "configure": lambda: setup.configure(context, read_document(args.input)),
+        "prepare": lambda: setup.prepare_volumes(context, read_document(args.input)),
+        "remove": lambda: setup.remove(context),
+        "end": lambda: setup.end_restoring(engine),
+        "abort": lambda: abort(context),
+        "reported": lambda: CONFIGS.change(engine, lambda ledger: {**ledger, "unreported": None}),
+    }
+    actions[args.action]()
+    return {"done": True}
+
+
+def list_backups(context: Context) -> Listing:
+    """The snapshot of a failed run gets its mark only with the next try, so the ledger decides until then."""
+    stored = CONFIGS.read_existing(context.engine)
+    settings, snapshots = stored.settings, setup.list_snapshots(context, stored.settings, stored)
+    records = CONFIGS.read_existing(context.engine).ledger["records"]
+    for name in settings["items"]:
+        own = [snapshot for snapshot in snapshots if snapshot["name"] == name]
+        for snapshot in list_failed(settings, find_record(settings, records, name), own):
+            snapshot["state"] = INCOMPLETE
+    return {"snapshots": snapshots, "uid": settings["uid"]}
+
+
+def list_users(context: Context, name: str) -> list[str]:
+    """The services that a restore stops."""
+    item, specs = CONFIGS.read_existing(context.engine).settings["items"][name], places.read_specs(context.engine)
+    users = (
+        places.find_users(specs, name) if item["kind"] == VOLUME else places.find_clients(specs, name, item["clients"])
+    )
+    return sorted(spec["Name"] for spec in users if spec["Mode"].keys() & {"Replicated", "Global"})
+
+
+def request(context: Context, wanted: Request) -> str:
+    """Returns the ID of the run. If the same restore is running, or has ended without its command, this is its ID."""
+    stored = CONFIGS.read_existing(context.engine)
+    run = cast("Run", {**wanted, "id": os.urandom(4).hex(), "requested": True})
+    if (wanted["kind"] == BACKUP or wanted.get("save")) and not stored.settings["writes"]:
+        fix = (
+            "give it its own `backup.to` and leave out `backup.access: read`"
+            if wanted["kind"] == BACKUP
+            else "add --no-save"
+        )
+        raise AgentError("this cluster does not write to its repository", fix=fix, code="foreign_repository")
+    if wanted["kind"] == BACKUP:
+        if list_missing(stored):
+            raise AgentError(
+                "the data is not restored yet", fix="run `bootstrap up FILE --restore` again", code="restore_unfinished"
+            )
+        CONFIGS.change(context.engine, partial(_with_backup, run))
+        return run["id"]
+    begun = {
+        (other["name"], other["snapshot"], other.get("into", "")): other["id"]
+        for other in _list_restores(stored.ledger)
+    }
+    if unreported := find_unreported(stored.ledger, context.clock.wall()):
+        begun.setdefault((unreported[1]["name"], unreported[1]["snapshot"], unreported[1]["into"]), unreported[0])
+    if same := begun.get((run["name"], run["snapshot"], run.get("into", ""))):
+        return same
+    CONFIGS.change(
+        context.engine,
+        partial(_with_restore, {**run, "epoch": context.store.read()[0]["epoch"]}, is_new=bool(list_missing(stored))),
+    )
+    return run["id"]
+
+
+def _list_restores(ledger: Ledger) -> list[Run]:
+    return [run for run in (ledger["active"], *ledger["queue"]) if run and run["kind"] == RESTORE]
+
+
+def _refuse(restoration: Restoration) -> AgentError:
+    command = f"bootstrap restore FILE {restoration['name']}" + (
+        f" --into {restoration['into']}" if restoration["into"] else ""
+    )
+    fix = f"complete it with `{command}`, or give up with `bootstrap restore FILE --abort`"
+    return AgentError(f"the restore of {restoration['name']} has not ended", fix=fix, code="restore_unfinished")
+
+
+def _with_backup(run: Run, ledger: Ledger) -> Ledger:
+    restoration = ledger["restoration"]
+    if restoration and restoration["name"] == run["name"] and not restoration["into"]:
+        raise _refuse(restoration)
+    if len(ledger["queue"]) >= _MAX_QUEUE:
+        raise AgentError(
+            "too many backups are waiting", fix="`bootstrap status FILE` shows the one that runs", code="refused"
+        )
+    return {**ledger, "queue": [*ledger["queue"], run]}
+
+
+def _with_restore(run: Run, ledger: Ledger, *, is_new: bool) -> Ledger:
+    """A restore does not wait for other runs: it cancels them. The schedule makes up for them."""
+    before, into = ledger["restoration"], run.get("into", "")
+    is_same = before is not None and (before["name"], before["into"]) == (run["name"], into)
+    if before and (_list_restores(ledger) or not (is_same or before["into"] or is_new)):
+        raise _refuse(before)
+    restoration: Restoration = {
+        "name": run["name"], "snapshot": run["snapshot"], "into": into, "error": "",
+        "saved": before["saved"] if before and is_same else None, "touched": bool(before and is_same and before["touched"]),
+    }  # fmt: skip
+    return {
+        **_cancel(ledger, [ledger["active"], *ledger["queue"]], "a restore has cancelled it"),
+        "queue": [run],
+        "unreported": None,
+        "restoration": restoration,
+    }
+
+
+def _cancel(ledger: Ledger, runs: list[Run | None], why: str) -> Ledger:
+    result: Result = {"error": why, "fix": "", "snapshot": None, "node": ""}
+    for cancelled in filter(None, runs):
+        ledger = with_result(ledger, cancelled, result)
+    return ledger
+
+
+def abort(context: Context) -> None:
+    """Give up all restores. The leader then starts their services."""
+    CONFIGS.change(
+        context.engine,
+        lambda ledger: {**_cancel(ledger, [*_list_restores(ledger)], "it was aborted"), "restoration": None},
+    )
+    stored = CONFIGS.read_existing(context.engine)
+    if list_missing(stored):  # a cluster without the data must not continue its backups
+        CONFIGS.configure(context.engine, {**stored.settings, "writes": False})
+    setup.end_restoring(context.engine)
+
+
+def wait(context: Context, run_id: str) -> Progress:
+    """Wait for some seconds until a run has ended and its services are started again."""
+    end = context.clock.now() + _WAIT_TIMEOUT
+    while True:
+        ledger = CONFIGS.read_existing(context.engine).ledger
+        result, is_over = dict(ledger["results"]).get(run_id), context.clock.now() >= end
+        if result and (is_over or not list_released(ledger)):
+            return {"result": result, "doing": ""}
+        if not result and not any(run and run["id"] == run_id for run in (ledger["active"], *ledger["queue"])):
+            raise AgentError(
+                "the managers do not know the request any more", fix="run the same command again", code="unknown_run"
+            )
+        if is_over:
+            return {"result": None, "doing": _describe_work(context, ledger["active"], run_id)}
+        context.clock.sleep(0.2)
+
+
+def _describe_work(context: Context, active: Run | None, run_id: str) -> str:
+    """Empty if the leader has not begun any run."""
+    if active is None or active["id"] != run_id:
+        return (
+            f"waiting for the {active['kind']} of {active['name'] if active['kind'] == BACKUP else 'the repository'}"
+            if active
+            else ""
+        )
+    services = context.engine.labelled("services", f"{jobs.JOB}={run_id}")
+    job = max(services, key=lambda service: str(service["CreatedAt"]), default=None)
+    if job is None:
+        return "waiting for its services"
+    tasks = list_tasks(context.engine, job["ID"])
+    lines = [line for task in tasks[:1] for line in jobs.read_output(context.engine, task, "stderr", tail=1)]
+    step = _STEPS.get(job["Spec"]["Name"].split("-")[3], "working")
+    return ": ".join([step, *map(jobs.describe_line, lines)])

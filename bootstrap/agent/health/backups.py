@@ -1,0 +1,88 @@
+"""Backups of data that have failed, are late or have shrunk, and restores that have not ended."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+
+from bootstrap.agent.health import DURING_RUN, Facts, Passing, Problem
+from bootstrap.agent.health.observed import SwarmView
+from bootstrap.agent.protocol.backups import CHECK, READ, BackupsReport, ItemReport
+from bootstrap.agent.protocol.text import format_size, format_stamp
+
+LATE_AFTER = 900.0  # seconds, while the leader has no other run
+_RETRY_TIME = 240.0  # seconds in which a backup is tried three times
+_LOCK_TIME = 7200.0  # seconds in which the lock of a killed job expires, and the next attempt follows
+
+
+def find_problems(facts: Facts, report: BackupsReport) -> Iterator[Problem]:
+    now = facts.view.now if isinstance(facts.view, SwarmView) else time.time()
+    restoration = report["restoration"]
+    if report["missing"]:
+        message = f"the stacks are not deployed, because `up --restore` has not restored {', '.join(report['missing'])}"
+        yield Problem("restore_unfinished", None, message, facts.command("up", "--restore"), DURING_RUN)
+        return
+    if restoration and restoration["error"] and not restoration["into"]:
+        name = restoration["name"]
+        message = f"the restore of {name} has failed, so its services stay stopped: {restoration['error']}"
+        fix = f"correct the cause, then run `{facts.command('restore', name)}`; `{facts.command('restore', '--abort')}` starts them as they are"
+        yield Problem("restore_unfinished", None, message, fix)
+    if not report["writes"]:
+        yield from _find_foreign(facts, report)
+        return
+    for name, item in report["items"].items():
+        if not (restoration and restoration["name"] == name and not restoration["into"]):
+            yield from _judge_item(facts, name, item, now, is_busy=report["running"] is not None)
+    yield from _judge_upkeep(facts, report, now)
+
+
+def _find_foreign(facts: Facts, report: BackupsReport) -> Iterator[Problem]:
+    if report["summary"]["access"] != READ:
+        message = "this cluster makes no backups of its data, because the repository has those of another cluster"
+        yield Problem("foreign_repository", None, message, f"`{facts.up}` shows the choices", DURING_RUN)
+
+
+def _judge_item(facts: Facts, name: str, item: ItemReport, now: float, *, is_busy: bool) -> Iterator[Problem]:
+    command, subject, good, small = (
+        facts.command("backup", "--data", name),
+        f"backup {name}",
+        item["good"],
+        item["small"],
+    )
+    last = f"the last good one is from {format_stamp(good['time'])}" if good else "there is none yet"
+    if item["failures"]:
+        left = _RETRY_TIME - (now - item["failing_since"]) if item["every"] else 0.0
+        passing = Passing(left, "wait until the leader has tried again", usual=False)
+        message = f"the backup of {name} has failed, and {last}: {item['error']}"
+        yield Problem("data_backup_failed", None, message, f"correct the cause, then run `{command}`", passing, subject)
+    elif item["due"] is not None and now - item["due"] > max(LATE_AFTER, (item["every"] or 0) * is_busy):
+        message = f"the backup of {name} was due at {format_stamp(item['due'])}, and {last}"
+        fix = f"run `{command}`; `{facts.command('logs', facts.leader)}` shows what the leader does"
+        yield Problem("data_backup_late", None, message, fix, DURING_RUN, subject)
+    if rival := item["rival"]:
+        message = (
+            f"another cluster, named {rival['cluster']}, also writes to the repository, so a restore could use its data"
+        )
+        fix = "delete that cluster, or set `backup.access: read` in its inventory; this ends with the next backups"
+        yield Problem("foreign_repository", None, message, fix)
+    if small and good:
+        sizes = f"{format_size(small['size'] or 0)}, but the one of {format_stamp(good['time'])} has {format_size(good['size'] or 0)}"
+        restore = facts.command("restore", name, "--at", good["id"])
+        fix = f"if data is lost, run `{restore}`; if it was deleted on purpose, run `{command} --accept-size`"
+        yield Problem(
+            "data_backup_small", None, f"the last backup of {name} has only {sizes}", fix, subject=f"size {name}"
+        )
+
+
+def _judge_upkeep(facts: Facts, report: BackupsReport, now: float) -> Iterator[Problem]:
+    for kind, attempts in report["upkeep"].items():
+        is_waiting = attempts["code"] == "repository_locked" and now - attempts["failing_since"] < _LOCK_TIME
+        if attempts["failures"] and not is_waiting:
+            what = "the check of the repository has failed" if kind == CHECK else "old backups cannot be removed"
+            cure = (
+                "run `restic check` for the details"
+                if kind == CHECK
+                else f"if the store forbids deleting, set `backup.access: append` and run `{facts.up}`"
+            )
+            fix = f"{cure}; the leader tries again within six hours"
+            yield Problem("repository_failing", None, f"{what}: {attempts['error']}", fix, subject=f"repository {kind}")

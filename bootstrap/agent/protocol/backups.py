@@ -1,0 +1,146 @@
+"""Backups of volumes and databases: their settings, the requests of the command line, and what managers report."""
+
+from __future__ import annotations
+
+from typing import TypedDict
+
+VOLUME, DUMP = "volume", "dump"  # what a snapshot contains
+FULL, APPEND, READ = "full", "append", "read"  # what a cluster may do with its repository
+# The states of snapshots. A small one is much smaller than the last good one; a saved one was made before a restore.
+GOOD, SMALL, SAVED, INCOMPLETE = "good", "small", "saved", "incomplete"
+BACKUP, RESTORE, FORGET, CHECK = "backup", "restore", "forget", "check"  # the kinds of runs
+PASSWORD = "RESTIC_PASSWORD"  # noqa: S105 - its key among the secrets
+FILE_VARIABLES = ("GOOGLE_APPLICATION_CREDENTIALS", "RESTIC_CACERT")  # restic expects the path of a file in these
+
+
+class Item(TypedDict):
+    """An entry of `backup.data`. Times are in seconds."""
+
+    kind: str  # VOLUME or DUMP
+    every: int | None
+    at: int | None  # after midnight in UTC
+    keep: int
+    timeout: int
+    stop: bool
+    database: str  # empty for a volume, and with `dump` and `load`
+    dump: str
+    load: str
+    clients: list[str] | None  # None: the other services of its stack
+
+
+class Summary(TypedDict):
+    """What plans compare."""
+
+    to: str
+    image: str
+    access: str
+    sources: str  # a digest of the inventory's references to the secrets
+    secrets: str  # a digest of their values
+    network: str  # a digest of the proxies and the registry's login
+    data: dict[str, str]  # a description of each item
+
+
+class Configure(TypedDict):
+    """New settings."""
+
+    summary: Summary
+    items: dict[str, Item]
+    proxies: dict[str, str]  # variables for restic
+    values: dict[str, str] | None  # of PASSWORD and the variables of `backup.env`; None keeps the stored ones
+    login: str | None  # to the registry of the image, as the engine's header; None keeps the stored one
+    restoring: bool  # by `up --restore`
+    at: str | None  # its `--at`; None keeps that of an earlier run
+    inherits: bool  # the cluster may write to a repository with the backups of another one
+
+
+class Snapshot(TypedDict):
+    """A backup in the repository."""
+
+    id: str
+    name: str
+    kind: str
+    time: float
+    size: int | None  # in bytes; restic before 0.17 does not list it
+    state: str
+    cluster: str
+    uid: str  # of that cluster
+    run: str
+
+
+class Listing(TypedDict):
+    """The snapshots of a repository, the oldest first."""
+
+    snapshots: list[Snapshot]
+    uid: str  # of the cluster that has listed them; empty without one
+
+
+class Request(TypedDict, total=False):
+    """A backup or a restore that the leader is asked for."""
+
+    kind: str
+    name: str
+    accept: bool  # a backup counts as good, however small it is
+    snapshot: str  # the ID of the one to restore
+    into: str  # another volume
+    save: bool  # make a backup before the restore
+
+
+class Result(TypedDict):
+    """The end of a run."""
+
+    error: str  # empty after a success
+    fix: str
+    snapshot: Snapshot | None  # that it has made
+    node: str  # the hostname of the node with its volume; empty for a dump
+
+
+class Progress(TypedDict):
+    """The state of a request."""
+
+    result: Result | None
+    doing: str  # for people
+
+
+class Restoration(TypedDict):
+    """A restore that has not succeeded yet."""
+
+    name: str
+    snapshot: str
+    into: str
+    saved: Snapshot | None
+    touched: bool  # it has begun to write, so its services stay stopped
+    error: str  # empty while it runs
+
+
+class Attempts(TypedDict):
+    """The runs of one kind that have failed since the last success."""
+
+    failures: int
+    failing_since: float
+    error: str
+    code: str
+
+
+class ItemReport(Attempts):
+    """The backups of one item."""
+
+    kind: str
+    every: int | None
+    due: float | None  # when the next one should have begun
+    good: Snapshot | None  # the newest
+    small: Snapshot | None  # if it is newer
+    rival: Snapshot | None  # that another cluster has made between the last two
+
+
+class BackupsReport(TypedDict):
+    """The part of a manager's report."""
+
+    summary: Summary
+    writes: bool  # false with READ, and if the repository belongs to another cluster
+    items: dict[str, ItemReport]
+    upkeep: dict[str, Attempts]  # of FORGET and CHECK
+    running: str | None  # the name of the item, or the kind of upkeep
+    restoration: Restoration | None
+    unreported: Restoration | None  # it has succeeded after its command was interrupted
+    at: str | None  # the `--at` of an unfinished `up --restore`
+    missing: list[str] | None  # the items that `up --restore` has yet to restore; None unless it is unfinished

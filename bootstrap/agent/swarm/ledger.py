@@ -1,0 +1,97 @@
+"""Settings and a ledger in the swarm's configs, which workers cannot read.
+
+The data of a config cannot change, so new settings are a new config. The ledger is a label of another one, which the
+engine changes only if the request names its present version. So a former leader cannot write it.
+"""
+
+from __future__ import annotations
+
+import base64
+import os
+from dataclasses import dataclass
+from typing import Any, Callable, Generic, TypeVar, cast
+
+from bootstrap.agent.engine.api import Engine, EngineError, encode
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.files import canonical, parse_object
+
+Settings = TypeVar("Settings")
+Ledger = TypeVar("Ledger")
+_CONTENT = "bootstrap.ledger"
+_MAX_TRIES = 5
+
+
+@dataclass(frozen=True)
+class Stored(Generic[Settings, Ledger]):
+    """The configs as they were read."""
+
+    settings: Settings
+    ledger: Ledger
+    config: dict[str, Any] | None  # with the ledger; None until it is first written
+
+
+class Configs(Generic[Settings, Ledger]):
+    """The configs of one feature. `key` is its key in the inventory, and `parse` fills in the defaults of a ledger."""
+
+    def __init__(self, feature: str, key: str, parse: Callable[[dict[str, Any] | None], Ledger]) -> None:
+        self._feature, self._key, self._parse = feature, key, parse
+        self._label, self._name = f"bootstrap.{feature}", f"bootstrap-{feature}"
+
+    def read(self, engine: Engine) -> Stored[Settings, Ledger] | None:
+        """None if the cluster lacks the feature. Raises EngineError, for example without a quorum."""
+        all_settings, ledgers = self._list(engine)
+        settings = parse_object(base64.b64decode(all_settings[-1]["Spec"]["Data"])) if all_settings else None
+        if not settings:
+            return None
+        config = next(iter(ledgers), None)
+        ledger = self._parse(parse_object(config["Spec"]["Labels"].get(_CONTENT)) if config else None)
+        return Stored(cast("Settings", settings), ledger, config)
+
+    def read_existing(self, engine: Engine) -> Stored[Settings, Ledger]:
+        if stored := self.read(engine):
+            return stored
+        fix = f"add `{self._key}`, then run `bootstrap up FILE`"
+        raise AgentError(f"the cluster has no {self._feature}", fix=fix, code=f"no_{self._feature}")
+
+    def write(self, engine: Engine, stored: Stored[Settings, Ledger], ledger: Ledger) -> None:
+        """Raises EngineError if the ledger was changed since it was read."""
+        if ledger == stored.ledger:
+            return
+        labels = {self._label: "ledger", _CONTENT: canonical(ledger)}
+        if config := stored.config:
+            spec, version = {**config["Spec"], "Labels": labels}, config["Version"]["Index"]
+            engine.request("POST", f"/configs/{config['ID']}/update", spec, version=version)
+        else:
+            text = f"The state of the {self._feature} is in the labels of this object. It is kept by the program `bootstrap`.\n"
+            engine.request("POST", "/configs/create", {"Name": self._name, "Labels": labels, "Data": encode(text)})
+
+    def change(self, engine: Engine, edit: Callable[[Ledger], Ledger]) -> None:
+        """Write what `edit` returns. If another writer was faster, it gets the new ledger."""
+        for attempt in range(_MAX_TRIES):
+            stored = self.read_existing(engine)
+            try:
+                return self.write(engine, stored, edit(stored.ledger))
+            except EngineError as error:
+                if attempt == _MAX_TRIES - 1 or not (error.kind == "out_of_sequence" or error.status == 409):
+                    raise
+        return None
+
+    def configure(self, engine: Engine, settings: Settings) -> None:
+        """Store new settings, then delete the earlier ones."""
+        earlier, _ = self._list(engine)
+        name, data = f"{self._name}-{os.urandom(4).hex()}", encode(canonical(settings))
+        engine.request("POST", "/configs/create", {"Name": name, "Labels": {self._label: "settings"}, "Data": data})
+        for config in earlier:
+            engine.delete("configs", config["ID"])
+
+    def remove(self, engine: Engine) -> None:
+        """The newest settings are deleted last, so that a plan still finds them after an interruption."""
+        all_settings, ledgers = self._list(engine)
+        for config in (*ledgers, *all_settings):
+            engine.delete("configs", config["ID"])
+
+    def _list(self, engine: Engine) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
+        """The configs with settings, the oldest first, and those with a ledger."""
+        configs = sorted(engine.labelled("configs", self._label), key=lambda config: config["Version"]["Index"])
+        kinds = [(config["Spec"]["Labels"][self._label], config) for config in configs]
+        return [raw for kind, raw in kinds if kind == "settings"], [raw for kind, raw in kinds if kind == "ledger"]

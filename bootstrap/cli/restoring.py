@@ -1,0 +1,126 @@
+"""The sequence of `up --restore`: the machines, then the volumes, then the databases, and only then the other services."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.backups import DUMP, RESTORE, VOLUME, Request
+from bootstrap.checkpoint import reach
+from bootstrap.cli.run import Run
+from bootstrap.cli.show.progress import Progress
+from bootstrap.cli.stages import (
+    apply_inside_swarm,
+    apply_stages,
+    confirm_plan,
+    make_plan,
+    report_status,
+    require_possible,
+    wait_for_swarm,
+    wait_until_healthy,
+)
+from bootstrap.core.events import Event, Note
+from bootstrap.core.operations import data
+from bootstrap.core.operations.tasks import spread_new_stacks, wait_for_pools
+from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError, UsageError
+from bootstrap.model.backups import ID
+from bootstrap.model.cluster import Stack
+from bootstrap.remote.agent import Agent
+from bootstrap.swarm.backups import SwarmBackups, plan_backups
+from bootstrap.swarm.stack import DEPLOY_TIMEOUT, deployment, read_logins
+from bootstrap.swarm.view import View
+
+MAX_ROUNDS = 3
+PREPARE_TIMEOUT = 3000.0  # seconds; each node with a volume pulls restic's image
+
+
+def up_with_data(run: Run, session: Session, at: str | None) -> None:
+    """The managers record what is restored, so a new run continues."""
+    data.require_backups(session.cluster)
+    if at and ID.fullmatch(at):
+        raise UsageError("an ID names the backup of only one volume or database", fix="use a time with --at")
+    session = replace(session, again="up --restore")
+    with session.locked("up --restore", run.lock_timeout):
+        progress = Progress(run)
+        plan = make_plan(session)
+        if not plan.unknown:
+            _require_new(session, session.ask())
+        confirm_plan(run, plan)
+        apply_stages(run, session, plan, progress, wait=True, later={"backups", "stack"})
+        with progress:
+            progress.follow(wait_for_pools(session))
+            progress.follow(_restore_all(session, at))
+        inside = wait_for_swarm(session, progress, wait=True)
+        apply_inside_swarm(run, session, inside, progress, confirmed=True, failure=None)
+        status = wait_until_healthy(run, session, progress, wait=True)
+        data.end_restoring(session)
+        with progress:
+            progress.follow(spread_new_stacks(session, inside))
+    report_status(run, status)
+
+
+def _require_new(session: Session, view: View) -> None:
+    """A cluster that has no stacks and makes no backups is new. It can be from an aborted run, or from a refused `up`."""
+    report = view.swarm["backups"]
+    continues = report and report["missing"] is not None
+    if not continues and (view.stacks or (report and report["writes"])):
+        fix = f"restore single volumes and databases with `bootstrap restore {session.cluster.file} NAME`"
+        raise BootstrapError(
+            "--restore is only for a new cluster, but this one exists",
+            where=session.cluster.name,
+            fix=fix,
+            code="exists",
+        )
+
+
+def _restore_all(session: Session, at: str | None) -> Iterator[Event]:
+    """The places are checked again at the end, because a machine can be replaced meanwhile."""
+    cluster, view = session.cluster, session.ask()
+    _require_new(session, view)
+    planned = plan_backups(cluster, view, lambda _: None, is_new=False)
+    require_possible(planned.refusals)
+    yield Note("opening the repository")
+    for settings in planned.desired:
+        assert isinstance(settings, SwarmBackups)  # noqa: S101
+        settings.create(restoring=True, at=at)
+    stacks = {stack.name: deployment(stack) for stack in cluster.stacks if stack.mounts}
+    for _ in range(MAX_ROUNDS):
+        data.ask_manager(session)[0].call(verbs.PREPARE_VOLUMES, document=stacks, timeout=PREPARE_TIMEOUT)
+        agent, report = data.ask_manager(session)
+        if not report["missing"]:
+            return
+        yield from _restore_missing(session, agent, report["missing"], report["at"])
+    fix = "pin the services to data disks, or to machines that stay, then run the same command again"
+    raise BootstrapError("the nodes with the data keep changing", where=cluster.name, fix=fix, code="not_pinned")
+
+
+def _restore_missing(session: Session, agent: Agent, names: Sequence[str], at: str | None) -> Iterator[Event]:
+    listing, items = data.list_in_cluster(agent), data.require_backups(session.cluster).items
+    chosen = {name: data.choose(listing, name, items[name], at) for name in names}
+
+    def restore(kind: str) -> Iterator[Event]:
+        for name in (name for name in names if items[name]["kind"] == kind):
+            yield Note(f"{name}: restoring {data.describe(chosen[name], listing)}")
+            request = Request(kind=RESTORE, name=name, snapshot=chosen[name]["id"], into="", save=False)
+            yield from data.restore(session, agent, request)
+
+    yield from restore(VOLUME)
+    dumps = {name for name in names if items[name]["kind"] == DUMP}
+    for stack in session.cluster.stacks:
+        if dumps & {f"{stack.name}_{service}" for service in stack.images}:
+            yield Note(f"stack {stack.name}: starting its databases")
+            _deploy_databases(session, agent, stack)
+    reach("restore.databases")
+    yield from restore(DUMP)
+
+
+def _deploy_databases(session: Session, agent: Agent, stack: Stack) -> None:
+    """Its hash differs from that of the whole stack, so the next plan deploys the rest."""
+    logins = read_logins(session.cluster, lambda _: None)
+    if error := next((login.error for login in logins.values() if login.error), None):
+        raise error
+    document = deployment(replace(stack, texts=stack.databases, replicas={}, ports={}), logins)
+    document.update({"hash": "databases", "base": "", "restoring": True})
+    agent.call(verbs.DEPLOY_STACK, stack.name, document=document, timeout=DEPLOY_TIMEOUT)

@@ -1,0 +1,62 @@
+"""Backups of data as JSON and as text."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from bootstrap.agent.protocol.backups import SMALL, Result, Snapshot
+from bootstrap.agent.protocol.text import format_size, format_stamp
+from bootstrap.cli.run import complete_commands
+from bootstrap.cli.show.tables import Column, table
+
+COLUMNS = (
+    Column("NAME"),
+    Column("TIME"),
+    Column("SIZE"),
+    Column("STATE"),
+    Column("ID"),
+    Column("KIND", 2),
+    Column("CLUSTER", 1),
+)
+
+
+def describe_snapshot(snapshot: Snapshot) -> dict[str, Any]:
+    return {
+        "name": snapshot["name"], "kind": snapshot["kind"], "id": snapshot["id"], "time": format_stamp(snapshot["time"]),
+        "size_bytes": snapshot["size"], "state": snapshot["state"], "cluster": snapshot["cluster"], "cluster_id": snapshot["uid"],
+    }  # fmt: skip
+
+
+def format_list(entries: Sequence[Mapping[str, Any]], room: int) -> str:
+    rows = [
+        [*(entry[key] for key in ("name", "time")), _format_size(entry), *(entry[key] for key in ("state", "id", "kind")),
+         f"{entry['cluster']} ({entry['cluster_id'][:6]})"]
+        for entry in entries
+    ]  # fmt: skip
+    return table(COLUMNS, rows, room)
+
+
+def _format_size(entry: Mapping[str, Any]) -> str:
+    return "" if entry["size_bytes"] is None else format_size(entry["size_bytes"])
+
+
+def describe_result(name: str, result: Result, file: str) -> dict[str, Any]:
+    """A backup that was asked for. A small one counts as an error."""
+    snapshot, error, fix = result["snapshot"], result["error"], complete_commands(result["fix"], file)
+    if snapshot and snapshot["state"] == SMALL:
+        error = f"it has only {format_size(snapshot['size'] or 0)}, much less than the last good one, which is kept"
+        fix = f"if data was deleted on purpose, run `bootstrap backup {file} --data {shlex.quote(name)} --accept-size`"
+    return {
+        "name": name,
+        "backup": snapshot and describe_snapshot(snapshot),
+        "error": error or None,
+        "fix": fix or None,
+    }
+
+
+def format_result(entry: Mapping[str, Any]) -> str:
+    if entry["error"]:
+        return f"{entry['name']}: failed: {entry['error']}" + (f"\n  {entry['fix']}" if entry["fix"] else "")
+    return f"{entry['name']}: backup {entry['backup']['id']} is saved, {_format_size(entry['backup'])}"

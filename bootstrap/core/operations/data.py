@@ -1,0 +1,196 @@
+"""Back up, list and restore volumes and databases. The leader does the work, and continues if this process ends."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from typing import Any, TypeVar
+
+from bootstrap.agent.health.repository import MARK, parse_listing
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.backups import (
+    BACKUP,
+    GOOD,
+    INCOMPLETE,
+    SAVED,
+    SMALL,
+    BackupsReport,
+    Item,
+    Listing,
+    Request,
+    Result,
+    Snapshot,
+)
+from bootstrap.agent.protocol.text import format_size, format_stamp
+from bootstrap.core.events import Event, Note, Waiting
+from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError, UsageError
+from bootstrap.model.backups import DataBackups, parse_moment
+from bootstrap.model.cluster import Cluster
+from bootstrap.remote import restic
+from bootstrap.remote.agent import Agent
+from bootstrap.swarm.backups import LIST_TIMEOUT, read_values
+
+SILENCE_TIMEOUT = 300.0  # seconds without an answer of a manager, or without a leader that works
+_RETRY_INTERVAL = 3.0  # seconds
+_Answer = TypeVar("_Answer", bound=Any)
+
+
+def require_backups(cluster: Cluster) -> DataBackups:
+    if cluster.data_backups is None:
+        raise UsageError(
+            "the inventory has no backups of data",
+            where=cluster.name,
+            fix="add `to`, `password` and `data` to `backup`",
+        )
+    return cluster.data_backups
+
+
+def select_items(cluster: Cluster, name: str | None) -> Mapping[str, Item]:
+    """The named item, or all that have a schedule. Raises UsageError."""
+    items = require_backups(cluster).items
+    if name is None:
+        return {key: item for key, item in items.items() if item["every"]} or items
+    if name not in items:
+        raise UsageError(
+            f"`backup.data` has no entry '{name}'", where=cluster.name, fix=f"use one of {', '.join(items)}"
+        )
+    return {name: items[name]}
+
+
+def ask_manager(session: Session, names: Sequence[str] = ()) -> tuple[Agent, BackupsReport]:
+    """Raises BootstrapError unless the cluster has the inventory's repository, and these items."""
+    with session.managers_only():
+        view = session.ask()
+    report, wanted = view.swarm["backups"], require_backups(session.cluster)
+    kinds = {name: item["kind"] for name, item in report["items"].items()} if report else {}
+    if (
+        not report
+        or report["summary"]["to"] != wanted.to
+        or any(kinds.get(name) != wanted.items[name]["kind"] for name in names)
+    ):
+        fix = f"run `bootstrap up {session.cluster.file}`"
+        raise BootstrapError(
+            "the cluster does not have these settings of `backup` yet",
+            where=session.cluster.name,
+            fix=fix,
+            code="no_backups",
+        )
+    return view.current_agent, report
+
+
+def back_up(session: Session, names: Sequence[str], results: dict[str, Result], *, accept: bool) -> Iterator[Event]:
+    """Fills `results`. A failure of one does not stop the others."""
+    agent, _ = ask_manager(session, names)
+    requests = {name: Request(kind=BACKUP, name=name, accept=accept) for name in names}
+    runs = {name: agent.call(verbs.REQUEST_RUN, document=request)["run"] for name, request in requests.items()}
+    for name, run in runs.items():
+        results[name] = yield from _await_run(session, agent, name, run)
+
+
+def restore(
+    session: Session, agent: Agent, request: Request, ended: Callable[[Result], None] = lambda _: None
+) -> Iterator[Event]:
+    """Raises BootstrapError if it fails."""
+    name = request["name"]
+    result = yield from _await_run(session, agent, name, agent.call(verbs.REQUEST_RUN, document=request)["run"])
+    if result["error"]:
+        fix = result["fix"] or "correct the cause, then run the same command again"
+        raise BootstrapError(f"the restore has failed: {result['error']}", where=name, fix=fix, code="restore_failed")
+    ended(result)
+
+
+def _await_run(session: Session, first: Agent, name: str, run: str) -> Generator[Event, None, Result]:
+    """The leader limits the time of a run. If a manager fails, another one is asked."""
+    agent: Agent | None = first
+    alive, said = session.clock.now(), ""
+    while True:
+        trouble = "the leader has not begun it"
+        try:
+            agent = agent or ask_manager(session)[0]
+            progress = agent.call(verbs.AWAIT_RUN, run)
+        except BootstrapError as error:
+            if error.code in {"unknown_run", "no_backups", "lock_lost"}:
+                raise
+            agent, trouble, progress = None, error.what, {"result": None, "doing": ""}
+            session.clock.sleep(_RETRY_INTERVAL)
+        if progress["result"]:
+            return progress["result"]
+        alive = session.clock.now() if progress["doing"] else alive
+        if session.clock.now() - alive >= SILENCE_TIMEOUT:
+            fix = f"it stays requested; `bootstrap status {session.cluster.file}` shows its state"
+            raise BootstrapError(
+                f"no progress for {SILENCE_TIMEOUT:g} s: {trouble}", where=name, fix=fix, code="timeout"
+            )
+        yield Note(f"{name}: {progress['doing']}") if progress["doing"] not in {"", said} else Waiting()
+        said = progress["doing"]
+
+
+def list_in_cluster(agent: Agent) -> Listing:
+    return agent.call(verbs.LIST_SNAPSHOTS, timeout=LIST_TIMEOUT)
+
+
+def list_anywhere(session: Session) -> list[Snapshot]:
+    """The snapshots, through the cluster, or else with this machine's restic."""
+    wanted = require_backups(session.cluster)
+    try:
+        listed = list_in_cluster(ask_manager(session)[0])["snapshots"]
+    except BootstrapError as error:
+        if not restic.is_installed():
+            fix = "install restic on this machine, which then needs no cluster"
+            raise BootstrapError(
+                f"the cluster cannot list the backups: {error.what}", where=error.where, fix=fix, code=error.code
+            ) from None
+        session.say(f"using this machine's restic, because the cluster cannot list the backups: {error.what}")
+        listed = parse_listing(restic.list_snapshots(wanted.to, read_values(session.cluster, wanted)))
+    return [snapshot for snapshot in listed if snapshot["kind"] != MARK]
+
+
+def choose(listing: Listing, name: str, item: Item, at: str | None) -> Snapshot:
+    """The backup to restore. Raises BootstrapError if there is none, or if a person must choose.
+
+    The cluster's own backups come first. A saved state is only chosen by its ID, or by its time to the second.
+    """
+    usable = [
+        own
+        for own in listing["snapshots"]
+        if (own["name"], own["kind"]) == (name, item["kind"]) and own["state"] != INCOMPLETE
+    ]
+    span = parse_moment(at) if at else (0.0, float("inf"))
+    if at and span is None:
+        found = [own for own in usable if own["id"].startswith(at[: len(own["id"])])]
+    else:
+        begin, end = span or (0.0, 0.0)
+        found = [
+            own
+            for own in usable
+            if own["time"] < end and (own["state"] != SAVED or (end - begin == 1 and own["time"] >= begin))
+        ]
+    if not found:
+        fix = "`bootstrap backups FILE` lists the backups; for `up --restore` without it, remove it from `backup.data`"
+        raise BootstrapError(
+            f"the repository has no backup{f' for {at}' if at else ''}", where=name, fix=fix, code="no_backup"
+        )
+    is_exact = span is None or (span[1] - span[0] == 1 and found[-1]["time"] >= span[0])
+    found = [own for own in found if own["uid"] == listing["uid"] and not is_exact] or found
+    good = [own for own in usable if own["state"] == GOOD]
+    if found[-1]["state"] == SMALL and good and not at:
+        what = (
+            f"the newest backup has only {describe(found[-1], listing)}, but another has {describe(good[-1], listing)}"
+        )
+        raise BootstrapError(what, where=name, fix="choose one of these times with --at", code="data_backup_small")
+    return found[-1]
+
+
+def describe(snapshot: Snapshot, listing: Listing) -> str:
+    """Such as `12 MiB of 2026-12-24T03:00:02Z`, with its cluster if that is another one."""
+    source = (
+        "" if snapshot["uid"] == listing["uid"] else f" from the cluster {snapshot['cluster']} ({snapshot['uid'][:6]})"
+    )
+    return f"{format_size(snapshot['size'] or 0)} of {format_stamp(snapshot['time'])}{source}"
+
+
+def end_restoring(session: Session) -> None:
+    """After all stacks are deployed, `up --restore` has nothing left to continue."""
+    view = session.ask()
+    if view.swarm["backups"] and view.swarm["backups"]["missing"] == []:
+        view.current_agent.call(verbs.END_RESTORING)

@@ -1,0 +1,103 @@
+"""The block `backup` of an inventory."""
+
+import re
+from typing import Annotated, Literal
+
+from bootstrap.inventory.problems import InvalidValue
+from bootstrap.inventory.schema.blocks import Block, Within, field
+from bootstrap.inventory.schema.references import SecretReference
+from bootstrap.inventory.schema.value_types import BackupEvery, Duration, FolderPath, ListOf, TextPattern, VariableName
+from bootstrap.model.backups import IMAGE
+from bootstrap.model.cluster import Backup
+
+SWARM_KEYS = frozenset({"every", "keep", "allow_downtime", "folder"})
+_STORES = "s3|gs|b2|azure|swift|rest"
+
+
+def _without_password(value: str) -> str:
+    """The message does not repeat the value."""
+    if re.search(r"^[^@]*:[^@]*:[^@]*@", value) and not value.startswith("sftp:"):
+        hint = "remove the login, and add it to `backup.env`, such as RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD"
+        raise InvalidValue("E051", "an inventory must not contain a password or a secret URL", hint)
+    return value
+
+
+Repository = Annotated[
+    str,
+    _without_password,
+    TextPattern(
+        "E035", f"({_STORES}):[A-Za-z0-9._~:/%+=\\[\\]-]+", "repository",
+        "use a value such as s3:https://s3.example.com/bucket/prod; gs, b2, azure, swift and rest work too",
+    ),
+]  # fmt: skip
+DataName = Annotated[
+    str, TextPattern("E023", "[a-zA-Z0-9][a-zA-Z0-9_.-]+", "name of a volume or service", "write it as STACK_NAME", 200)
+]
+TimeOfDay = Annotated[str, TextPattern("E022", "([01]?[0-9]|2[0-3]):[0-5][0-9]", "time", 'use a value such as "03:00"')]
+Image = Annotated[
+    str, TextPattern("E035", "[a-zA-Z0-9][a-zA-Z0-9._:/@-]*", "image", f"use a value such as {IMAGE}", 512)
+]
+ShellCommand = Annotated[
+    str, TextPattern("E022", "[^\\x00]*\\S[^\\x00]*", "command", "write a command for `sh -c`", 4096)
+]
+
+
+class BackupItemBlock(Block):
+    """The backups of a volume, or with `database` or `dump`, of a database's service."""
+
+    every: BackupEvery = field(default=86400, description="Interval, 15m to 30d, or off. Default: 24h.")
+    at: TimeOfDay | None = field(default=None, description="Time of a backup in UTC, from which the intervals count.")
+    keep: Annotated[int, Within(1, 1000)] = field(default=Backup.keep, description="Number of backups to keep.")
+    timeout: Annotated[int, Duration("10s", "2d")] | None = field(
+        default=None, description="Time after which a backup counts as failed. Default: 6h, or 1h with `stop`."
+    )
+    stop: bool = field(default=False, description="Stop the volume's services during the copy.")
+    database: Literal["postgres", "mysql", "mariadb"] | None = field(
+        default=None, description="Kind of the database. Its service must have the variables of the official image."
+    )
+    dump: ShellCommand | None = field(
+        default=None, description="For other databases: a shell command in the service's image that prints a dump."
+    )
+    load: ShellCommand | None = field(default=None, description="A command that reads this dump from stdin.")
+    clients: ListOf[DataName] | None = field(
+        default=None, description="Services to stop while a dump is restored. Default: the others of its stack."
+    )
+
+    @property
+    def is_dump(self) -> bool:
+        return bool(self.database or self.dump or self.load)
+
+
+class BackupBlock(Block):
+    """Backups of the swarm's state (every, keep, allow_downtime, folder), and of volumes and databases (the other keys)."""
+
+    every: BackupEvery = field(
+        default=6 * 3600,
+        description="Interval of the swarm's backups, 15m to 30d, or off. Default: 6h; off if the block has only keys for data.",
+    )
+    keep: Annotated[int, Within(1, 1000)] = field(
+        default=Backup.keep, description="Number of the swarm's backups to keep. Default: 28."
+    )
+    allow_downtime: bool = field(
+        default=False,
+        description="Allow scheduled backups that stop containers, or interrupt the quorum of one or two managers.",
+    )
+    folder: FolderPath | None = field(
+        default=None,
+        description="Folder for the backups (ssh only). A file system that is not on the managers must be mounted there.",
+    )
+    to: Repository | None = field(
+        default=None, description="Repository of restic for the data. It is created if needed."
+    )
+    password: SecretReference | None = field(default=None, description="Source of the repository's password.")
+    env: Annotated[dict[VariableName, SecretReference], Within(most=20)] | None = field(
+        default=None, description="Sources of restic's variables, such as AWS_ACCESS_KEY_ID."
+    )
+    image: Image = field(default=IMAGE, description="Image with restic 0.17.1 or newer, and a shell.")
+    access: Literal["full", "append", "read"] = field(
+        default="full",
+        description="With append, no backup is removed. With read, none is made, as for a copy for tests.",
+    )
+    data: Annotated[dict[DataName, BackupItemBlock], Within(1, 100)] | None = field(
+        default=None, description="Volumes and databases by their names in the swarm, such as STACK_NAME."
+    )

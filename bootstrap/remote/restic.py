@@ -1,0 +1,63 @@
+"""Run restic on this machine, to list a repository without its cluster."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Mapping
+from contextlib import ExitStack
+
+from bootstrap.agent.protocol.backups import FILE_VARIABLES, PASSWORD
+from bootstrap.agent.protocol.text import printable
+from bootstrap.errors import BootstrapError
+
+TIMEOUT = 90.0  # seconds; restic would retry for 15 minutes
+_ERRORS = {10: ("no_repository", "check `backup.to`"), 12: ("wrong_password", "check `backup.password`")}
+
+
+def is_installed() -> bool:
+    return shutil.which("restic") is not None
+
+
+def list_snapshots(to: str, values: Mapping[str, str]) -> str:
+    """restic's JSON. The password and files reach it through pipes; it reads the keys of a store only from variables."""
+    own = tuple({f"{name.partition('_')[0]}_" for name in values})  # such as AWS_: a session's token fits no other key
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(own)}
+    with ExitStack() as stack:
+        pipes = {
+            name: _fill_pipe(stack, value) for name, value in values.items() if name in (PASSWORD, *FILE_VARIABLES)
+        }
+        environment |= {name: value for name, value in values.items() if name not in pipes}
+        environment |= {f"{name}_FILE" if name == PASSWORD else name: f"/dev/fd/{pipe}" for name, pipe in pipes.items()}
+        argv = ["restic", "--repo", to, "--no-cache", "--no-lock", "snapshots", "--json"]
+        try:
+            done = subprocess.run(
+                argv, env=environment, pass_fds=tuple(pipes.values()), stdin=subprocess.DEVNULL, capture_output=True,
+                timeout=TIMEOUT, check=False,
+            )  # fmt: skip
+        except subprocess.TimeoutExpired as late:
+            raise _explain(to, 1, late.stderr or b"the store does not answer") from None
+    if done.returncode:
+        raise _explain(to, done.returncode, done.stderr)
+    return done.stdout.decode(errors="replace")
+
+
+def _fill_pipe(stack: ExitStack, value: str) -> int:
+    """The end from which the value can be read. What does not fit into the pipe's buffer is refused, not awaited."""
+    reading, writing = os.pipe()
+    stack.callback(os.close, reading)
+    os.set_blocking(writing, False)
+    written = os.write(writing, value.encode())
+    os.close(writing)
+    if written < len(value.encode()):
+        raise BootstrapError("a secret of `backup` is too large", fix="run `restic snapshots` yourself")
+    return reading
+
+
+def _explain(to: str, exit_code: int, errors: bytes) -> BootstrapError:
+    code, fix = _ERRORS.get(
+        exit_code, ("failed", "check `backup.to` and `backup.env`, and that this machine reaches the store")
+    )
+    reason = printable(" ".join(errors.decode(errors="replace").strip().splitlines()[-3:]))[-500:]
+    return BootstrapError(f"restic cannot list the repository: {reason}", where=to, fix=fix, code=code)

@@ -1,0 +1,242 @@
+"""A swarm in memory with the stack `shop`. Its jobs copy `data` to a simulated repository and back."""
+
+import json
+from datetime import UTC, datetime
+from itertools import count
+from types import SimpleNamespace
+
+from bootstrap.agent import backup_loop
+from bootstrap.agent.backups import schedule, scripts, setup
+from bootstrap.agent.backups.stored import CONFIGS
+from bootstrap.agent.commands import data
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.stacks.record import NAMESPACE
+from tests.agent.fakes import FakeClock, MemoryStore
+
+HOUR, DAY, FILES, DB = 3600, 86400, "shop_files", "shop_db"
+HALF = "half restored"
+VALUES = {"RESTIC_PASSWORD": "secret-password", "AWS_SECRET_ACCESS_KEY": "secret-key"}
+
+
+def item(**changed):
+    usual = {"kind": "volume", "every": DAY, "at": None, "keep": 3, "timeout": 60, "stop": False, "clients": None}
+    return {**usual, "database": "", "dump": "", "load": "", **changed}
+
+
+ITEMS = {FILES: item(stop=True), DB: item(kind="dump", database="postgres")}
+
+
+def service(name, volume, mode=None, rules=("node.hostname == w1",), options=None, **container):
+    mount = {"Type": "volume", "Source": volume, "Target": "/data", "VolumeOptions": options or {}}
+    template = {
+        "ContainerSpec": {"Image": name, "Mounts": [mount], **container},
+        "Placement": {"Constraints": list(rules)}, "Networks": [{"Target": "net", "Aliases": [name]}],
+    }  # fmt: skip
+    mode = mode or {"Replicated": {"Replicas": 1}}
+    return {"Name": name, "Labels": {NAMESPACE: name.partition("_")[0]}, "Mode": mode, "TaskTemplate": template}
+
+
+SHOP = (
+    service("shop_web", FILES, {"Replicated": {"Replicas": 2}}),
+    service("shop_scan", FILES, {"Global": {}}),
+    service(DB, "shop_rows", Env=["POSTGRES_PASSWORD_FILE=/run/secrets/db"], Secrets=[{"SecretID": "db"}], User="70"),
+)
+
+
+def stamp(time):
+    return datetime.fromtimestamp(time, UTC).isoformat()
+
+
+def node(name):
+    return {
+        "ID": name, "Description": {"Hostname": name}, "Status": {"State": "ready"},
+        "Spec": {"Availability": "active", "Role": "manager" if name.startswith("m") else "worker"},
+    }  # fmt: skip
+
+
+class Swarm(Engine):
+    """The engine of all managers. A task starts at once, and ends during the next sleep."""
+
+    def __init__(self, specs=SHOP, *, name="prod", uid="u1", after=None):
+        """`after` is an earlier cluster whose repository this one gets."""
+        self.clock, self.numbers, store = FakeClock(), count(1), MemoryStore()
+        self.objects = {"configs": {}, "secrets": {}, "services": {}}
+        self.members, self.leader = {key: node(key) for key in ("m1", "m2", "w1")}, "m1"
+        self.task_of, self.output = {}, {}  # by the ID of the service
+        self.data = {FILES: "files", DB: "rows"} if specs else {}
+        self.snapshots, self.clock.time = (list(after.snapshots), after.clock.time + 1) if after else ([], 1000.0)
+        self.lost_tasks = []  # of nodes that are down
+        self.worker = "w1"  # gets all tasks
+        self.failing = {}  # exit codes by script
+        self.jobs, self.overlaps = [], set()  # all specifications; the data that was not safe while its clients ran
+        self.is_busy = self.is_idle = False
+        self.around = lambda method, call: call()  # replaced to cause faults
+        self.clock.meanwhile, store.control = self._end_tasks, {**store.control, "phase": "FORMED", "uid": uid}
+        metadata = SimpleNamespace(is_busy=lambda: self.is_busy, registries="")
+        self.context = Context({"cluster": name}, None, self, store, metadata, self.clock, None, None)
+        self.deploy(*specs)
+
+    def deploy(self, *specs):
+        for spec in specs:
+            self._store("services", spec)
+
+    def configure(self, items=ITEMS, *, values=VALUES, restoring=False, inherits=False, at=None, **changed):
+        summary = {"to": "s3:store/prod", "image": "restic", "access": "full", "secrets": str(len(str(values)))}
+        wanted = {"summary": {**summary, **changed}, "items": items, "proxies": {}, "values": values, "login": ""}
+        setup.configure(self.context, {**wanted, "restoring": restoring, "inherits": inherits, "at": at})
+        return self
+
+    def settle(self, seconds=0):
+        """After this time, let the leader work until nothing is due."""
+        self.clock.sleep(seconds)
+        self.is_idle = False
+        for _ in range(50):
+            backup_loop.tick(self.context, self.leader)
+            if self.is_idle:
+                return self
+        raise AssertionError("the leader never becomes idle")
+
+    def ask(self, kind, name, **more):
+        return data.request(self.context, {"kind": kind, "name": name, **more})
+
+    def finish(self, run):
+        return data.wait(self.settle().context, run)["result"]
+
+    def listed(self, name):
+        return [snapshot for snapshot in self.snapshots if f"data={name}" in snapshot["tags"]]
+
+    def first_id(self, name):
+        return self.listed(name)[0]["id"]
+
+    def report(self):
+        return (stored := CONFIGS.read(self)) and schedule.describe(stored, self.clock.wall())
+
+    def specs(self):
+        return tuple(raw["Spec"] for raw in self.objects["services"].values())
+
+    def running(self):
+        return {task["Name"] for task in self.task_of.values() if task["Status"]["State"] == "running"}
+
+    def request(self, method, path, body=None, *, login="", **query):
+        return self.around(method, lambda: self._answer(method, path.split("/")[1:], body, query))
+
+    def read(self, path, **query):
+        line = self.output[path.split("/")[2]] if "stdout" in query else "Fatal: restic's reason"
+        return self.around("GET", f"2026-01-01T00:00:00.000000000Z {line}\n".encode)
+
+    def events(self, kinds, since, until, *, first):
+        self.is_idle = True
+
+    def _answer(self, method, path, body, query):
+        kind, filters = path[0], json.loads(query.get("filters", "{}"))
+        if kind == "nodes" and path[1:]:
+            if path[1] not in self.members:
+                raise EngineError("node not found", status=404)
+            return {**self.members[path[1]], "ManagerStatus": {"Leader": path[1] == self.leader}}
+        if kind == "nodes":
+            return list(self.members.values())
+        if kind == "tasks" and "node" in filters:
+            return [task for task in self.task_of.values() if task["NodeID"] in filters["node"]]
+        if kind == "tasks":
+            tasks = (*self.task_of.values(), *self.lost_tasks)
+            return [task for task in tasks if filters["service"][0] in (task["ID"], task["Name"])]
+        if method == "GET":
+            key, _, value = filters.get("label", [""])[0].partition("=")
+            found = [raw for raw in self.objects[kind].values() if not key or key in raw["Spec"]["Labels"]]
+            return [raw for raw in found if not value or raw["Spec"]["Labels"][key] == value]
+        return self._write(method, path, body, query)
+
+    def _write(self, method, path, body, query):
+        kind, objects = path[0], self.objects[path[0]]
+        if path[1] == "create":
+            if any(raw["Spec"]["Name"] == body["Name"] for raw in objects.values()):
+                raise EngineError("name conflicts with an existing object", status=409)
+            used = body["TaskTemplate"]["ContainerSpec"].get("Configs", ()) if kind == "services" else ()
+            if any(config["ConfigID"] not in self.objects["configs"] for config in used):
+                raise EngineError("config not found", status=400)
+            return self._store(kind, body)
+        if path[1] not in objects:
+            raise EngineError("not found", status=404)
+        if method == "DELETE":
+            if kind != "services" and path[1] in json.dumps(self.specs()):
+                raise EngineError("it is in use", status=400)
+            self.task_of.pop(path[1], None)
+            return objects.pop(path[1])
+        if query["version"] != objects[path[1]]["Version"]["Index"]:
+            raise EngineError("update out of sequence", status=500)
+        return self._store(kind, body, path[1])
+
+    def _store(self, kind, spec, key=None):
+        number = next(self.numbers)
+        key, created = key or f"id{number:06}", stamp(self.clock.wall())
+        self.objects[kind][key] = {"ID": key, "Spec": spec, "Version": {"Index": number}, "CreatedAt": created}
+        if kind == "services" and _wants_tasks(spec):
+            self.task_of[key] = {
+                "ID": key, "Name": spec["Name"], "Spec": spec["TaskTemplate"], "NodeID": self.worker, "CreatedAt": created,
+                "DesiredState": "running", "Status": {"State": "running", "ContainerStatus": {"ContainerID": key}},
+            }  # fmt: skip
+            if "ReplicatedJob" in spec["Mode"]:
+                self.jobs.append(spec)
+                script, _, _, name = read_job(spec)
+                if script in (scripts.RESTORE_FILES, scripts.RESTORE_DUMP):
+                    self.data[name] = HALF
+            self._find_overlaps()
+        return {"ID": key}
+
+    def _find_overlaps(self):
+        running = self.running()
+        if running & {"shop_web", "shop_scan"}:
+            jobs = [read_job(job) for job in self.jobs[-3:] if job["Name"] in running]
+            self.overlaps |= {name for script, _, _, name in jobs if script == scripts.BACK_UP_VOLUME}
+            self.overlaps |= {name for name in ITEMS if self.data.get(name) == HALF}
+
+    def _end_tasks(self):
+        for key, task in self.task_of.items():
+            spec = self.objects["services"][key]["Spec"]
+            if "ReplicatedJob" in spec["Mode"] and task["Status"]["State"] == "running":
+                code = self._run_job(key, *read_job(spec))
+                status = {"ContainerID": key, "ExitCode": code}
+                self.task_of[key] = {
+                    **task,
+                    "Status": {"State": "failed" if code else "complete", "ContainerStatus": status},
+                }
+            elif not _wants_tasks(spec):
+                self.task_of[key] = {**task, "Status": {**task["Status"], "State": "shutdown"}}
+
+    def _run_job(self, key, script, arguments, env, name):
+        """Returns the exit code."""
+        if script in self.failing:
+            return self.failing[script]
+        if script == scripts.REQUIRE_EMPTY:
+            return scripts.EXIT_NOT_EMPTY if self.data.get(name) else 0
+        if script == scripts.MARK_INCOMPLETE:
+            mark = {"id": f"mark{key}", "time": stamp(self.clock.wall()), "tags": [*env["TAGS"].split(","), "mark"]}
+            self.snapshots.append(mark)
+        elif script in (scripts.BACK_UP_VOLUME, scripts.BACK_UP_DUMP):
+            self.snapshots.append({
+                "id": f"{int(self.clock.wall()):08x}{key[-4:]}", "time": stamp(self.clock.wall()), "paths": arguments,
+                "tags": env["TAGS"].split(","), "hostname": env["CLUSTER"], "content": self.data[name],
+                "summary": {"total_bytes_processed": len(self.data[name])},
+            })  # fmt: skip
+        elif script in (scripts.RESTORE_FILES, scripts.RESTORE_DUMP):
+            (self.data[name],) = (snapshot["content"] for snapshot in self.snapshots if snapshot["id"] == arguments[0])
+        elif arguments[0] == "forget":
+            self.snapshots[:] = [snapshot for snapshot in self.snapshots if snapshot["id"] not in arguments]
+        selected = set(env.get("SELECTED", "").split(","))
+        self.output[key] = json.dumps([snapshot for snapshot in self.snapshots if selected <= set(snapshot["tags"])])
+        return 0
+
+
+def _wants_tasks(spec):
+    rules = spec["TaskTemplate"]["Placement"]["Constraints"]
+    return spec["Mode"] != {"Replicated": {"Replicas": 0}} and "node.id==none" not in rules
+
+
+def read_job(spec):
+    """Its script, its arguments, its variables, and the name of its data."""
+    container = spec["TaskTemplate"]["ContainerSpec"]
+    _, _, script, _, *arguments = container["Command"]
+    name = container["Mounts"][-1]["Source"]
+    env = dict(entry.split("=", 1) for entry in container["Env"])
+    return script, arguments, env, DB if name == "bootstrap-backup-pipe" else name

@@ -1,0 +1,253 @@
+"""Backups, restores and settings on a swarm in memory."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from bootstrap.agent import backup_loop
+from bootstrap.agent.backups import scripts, services, setup
+from bootstrap.agent.backups.stored import CONFIGS
+from bootstrap.agent.commands import data
+from bootstrap.agent.engine.api import encode
+from bootstrap.agent.errors import AgentError
+from tests.agent.backups.swarm import DAY, DB, FILES, HALF, ITEMS, SHOP, VALUES, Swarm, item, read_job
+
+
+@pytest.fixture
+def swarm():
+    """It has one backup of each item."""
+    return Swarm().configure().settle()
+
+
+def restore(swarm, name=FILES, **more):
+    result = swarm.finish(swarm.ask("restore", name, snapshot=swarm.first_id(name), **more))
+    data.run(swarm.context, SimpleNamespace(action="reported"))
+    return result
+
+
+def test_only_the_leader_works_and_its_schedule_waits_for_a_command():
+    swarm = Swarm().configure()
+    assert not backup_loop.tick(swarm.context, "m2")
+    swarm.is_busy = True
+    assert not swarm.settle().snapshots
+    assert swarm.finish(swarm.ask("backup", DB))["snapshot"]["state"] == "good"
+
+
+def test_only_the_swarms_secrets_have_the_password_and_the_keys(swarm, capsys):
+    restore(swarm, DB, save=True)
+    public = json.dumps([swarm.jobs, swarm.report(), CONFIGS.read(swarm).settings, capsys.readouterr()])
+
+    assert {raw["Spec"]["Data"] for raw in swarm.objects["secrets"].values()} == set(map(encode, VALUES.values()))
+    assert not [text for value in VALUES.values() for text in (value, encode(value), '"bind"') if text in public]
+
+
+def test_the_job_of_a_dump_has_only_a_pipe_and_two_variables_that_its_database_lacks(swarm):
+    restore(swarm, DB)
+    own = SHOP[2]["TaskTemplate"]["ContainerSpec"]
+    dump, load = (job["TaskTemplate"] for job in swarm.jobs if read_job(job)[0] in (scripts.DUMP, scripts.LOAD))
+
+    for template in (dump, load):
+        added = {key: value for key, value in template["ContainerSpec"].items() if own.get(key) != value}
+        assert added.keys() == {"Command", "Healthcheck", "StopSignal", "Env", "Mounts"}
+        assert [entry.partition("=")[0] for entry in added["Env"] if entry not in own["Env"]] == [
+            "BOOTSTRAP_HOST",
+            "BOOTSTRAP_PATIENCE",
+        ]
+        assert [mount["Target"] for mount in added["Mounts"]] == [scripts.PIPES]
+        assert (template["Networks"], template["Placement"]) == ([{"Target": "net"}], {"Constraints": ["node.id==w1"]})
+
+
+def test_an_empty_volume_does_not_replace_the_good_backups_until_it_is_accepted(swarm):
+    swarm.data[FILES] = ""
+    for _ in range(5):
+        swarm.settle(DAY)
+    assert [snapshot["content"] for snapshot in swarm.listed(FILES)] == ["files", "", "", ""]
+    assert swarm.report()["items"][FILES]["good"]["id"] == swarm.first_id(FILES)
+
+    assert swarm.finish(swarm.ask("backup", FILES, accept=True))["snapshot"]["state"] == "good"
+    assert swarm.report()["items"][FILES]["small"] is None
+
+
+def test_a_failed_restore_keeps_its_services_stopped_until_it_is_repeated(swarm):
+    swarm.failing[scripts.RESTORE_FILES] = 1
+    assert "restic's reason" in restore(swarm, save=True)["error"]
+    assert (swarm.settle(2 * DAY).running(), len(swarm.listed(FILES))) == ({DB}, 2)
+    for refused in (
+        lambda: swarm.ask("backup", FILES), lambda: restore(swarm, DB), lambda: setup.remove(swarm.context),
+        lambda: services.await_released(swarm.context, "shop", restoring=False),
+    ):  # fmt: skip
+        with pytest.raises(AgentError) as caught:
+            refused()
+        assert caught.value.code == "restore_unfinished"
+
+    swarm.failing.clear()
+    assert not restore(swarm, save=True)["error"]
+    assert (swarm.specs(), swarm.overlaps) == (SHOP, set())
+    assert HALF not in [snapshot["content"] for snapshot in swarm.snapshots]
+
+
+def test_an_aborted_restore_starts_its_services(swarm):
+    swarm.failing[scripts.RESTORE_FILES] = 1
+    restore(swarm)
+    data.abort(swarm.context)
+    assert (swarm.settle().specs(), swarm.report()["restoration"]) == (SHOP, None)
+
+
+def test_nothing_is_overwritten_if_the_present_state_cannot_be_saved(swarm):
+    swarm.data[DB], swarm.failing[scripts.DUMP] = "broken", 1
+    assert "--no-save" in restore(swarm, DB, save=True)["fix"]
+    assert (swarm.data[DB], swarm.specs()) == ("broken", SHOP)
+
+
+def test_a_restore_into_another_volume_needs_an_empty_one_and_leaves_the_data_alone(swarm):
+    swarm.data[FILES] = "newer"
+    assert restore(swarm, into="old")["node"] == "w1"
+    assert "is not empty" in restore(swarm, into="old")["error"]
+    assert "service shop_db uses" in restore(swarm, into="shop_rows")["error"]
+    assert swarm.data == {FILES: "newer", DB: "rows", "old": "files"}
+
+
+@pytest.mark.parametrize(("name", "options", "writes"), [
+    ("prod", {}, None), ("staging", {}, None), ("staging", {"restoring": True}, None), ("prod", {"access": "append"}, None),
+    ("prod", {"restoring": True}, True), ("staging", {"inherits": True}, True), ("staging", {"access": "read"}, False),
+    ("prod", {"access": "read", "restoring": True}, False), ("prod", {"access": "read", "inherits": True}, False),
+])  # fmt: skip
+def test_another_cluster_writes_to_a_repository_only_as_its_successor(swarm, name, options, writes):
+    """None means that the settings are refused."""
+    other = Swarm(name=name, uid="u2", after=swarm)
+    if writes is None:
+        with pytest.raises(AgentError, match="another cluster, named prod"):
+            other.configure(**options)
+        assert (other.objects["configs"], other.objects["secrets"], other.specs()) == ({}, {}, SHOP)
+    else:
+        assert other.configure(**options).report()["writes"] is writes
+
+
+def test_a_cluster_that_only_reads_restores_but_never_writes(swarm):
+    copy = Swarm(name="staging", uid="u2", after=swarm).configure(access="read")
+    copy.data[FILES] = ""
+    for refused in (lambda: copy.ask("backup", FILES), lambda: restore(copy, save=True), copy.configure):
+        with pytest.raises(AgentError) as caught:
+            refused()
+        assert caught.value.code == "foreign_repository"
+
+    assert not restore(copy.settle(8 * DAY))["error"]
+    assert (copy.data[FILES], len(copy.snapshots)) == ("files", 2)
+    assert not [job for job in copy.jobs if read_job(job)[0] == scripts.RESTIC]
+
+
+def test_a_new_cluster_that_gives_up_its_restore_does_not_continue_the_backups(swarm):
+    new = Swarm(uid="u2", after=swarm).configure(restoring=True)
+    data.abort(new.settle(DAY).context)
+    assert (new.settle(DAY).report()["writes"], len(new.snapshots)) == (False, 2)
+
+
+@pytest.mark.parametrize(("access", "kept"), [("full", 1), ("append", 3)])
+def test_a_successor_removes_only_its_own_backups_and_none_with_append(swarm, access, kept):
+    new = Swarm(uid="u2", after=swarm).configure({FILES: item(keep=1)}, access=access, inherits=True)
+    for _ in range(3):
+        new.settle(DAY)
+    assert ["uid=u1" in snapshot["tags"] for snapshot in new.listed(FILES)] == [True] + [False] * kept
+
+
+def test_the_earlier_settings_and_secrets_stay_if_the_new_ones_fail(swarm):
+    before, swarm.failing[scripts.LIST] = json.dumps(swarm.objects), 12
+    with pytest.raises(AgentError) as caught:
+        swarm.configure(values={"RESTIC_PASSWORD": "wrong"})
+    assert (caught.value.code, json.dumps(swarm.objects)) == ("wrong_password", before)
+
+
+def test_removal_during_a_backup_starts_the_services_and_keeps_the_repository(swarm):
+    made = list(swarm.snapshots)
+    swarm.ask("backup", FILES)
+    backup_loop.tick(swarm.context, "m1")
+    swarm.clock.meanwhile = lambda: setup.remove(swarm.context)  # while the leader waits for the end of the tasks
+
+    backup_loop.tick(swarm.context, "m1")
+
+    assert (swarm.specs(), swarm.objects["configs"], swarm.objects["secrets"], swarm.snapshots) == (SHOP, {}, {}, made)
+
+
+def test_a_backup_starts_its_services_again_after_a_failed_restore_into_another_volume(swarm):
+    swarm.failing[scripts.RESTORE_FILES] = 1
+    assert restore(swarm, into="old")["error"]
+    assert swarm.settle(DAY).specs() == SHOP
+
+
+def test_old_backups_expire_after_a_failed_restore_into_another_volume(swarm):
+    swarm.failing[scripts.RESTORE_FILES] = 1
+    assert restore(swarm, DB, into="old")["error"]
+    for _ in range(6):
+        swarm.settle(DAY)
+    assert len(swarm.listed(FILES)) == 3
+
+
+def when_a_copy_runs(swarm, action):
+    """Call `action` once, while the job that copies the volume runs."""
+    usual = swarm.clock.meanwhile
+
+    def meanwhile():
+        if any(name.endswith("-save") for name in swarm.running()):
+            swarm.clock.meanwhile = usual
+            action()
+        usual()
+
+    swarm.clock.meanwhile = meanwhile
+
+
+def redeploy_web(swarm, replicas):
+    (raw,) = (raw for raw in swarm.objects["services"].values() if raw["Spec"]["Name"] == "shop_web")
+    spec = {**SHOP[0], "Mode": {"Replicated": {"Replicas": replicas}}}
+    swarm.request("POST", f"/services/{raw['ID']}/update", spec, version=raw["Version"]["Index"])
+
+
+def test_a_service_starts_again_if_a_deployment_has_removed_its_mark(swarm):
+    when_a_copy_runs(swarm, lambda: redeploy_web(swarm, 0))
+    swarm.finish(swarm.ask("backup", FILES))
+    assert swarm.specs() == SHOP
+
+
+def test_the_snapshot_of_a_failed_run_is_never_good(swarm):
+    def states():
+        listed = data.list_backups(swarm.context)["snapshots"]
+        return [snapshot["state"] for snapshot in listed if snapshot["kind"] == "volume"]
+
+    when_a_copy_runs(swarm, lambda: redeploy_web(swarm, 2))
+    assert "was started meanwhile" in swarm.finish(swarm.ask("backup", FILES))["error"]
+    assert states() == ["good", "incomplete"]
+    assert not swarm.finish(swarm.ask("backup", FILES))["error"]
+    assert states() == ["good", "good"]
+
+
+def test_a_service_that_has_completed_does_not_run_again(swarm):
+    (task,) = (task for task in swarm.task_of.values() if task["Name"] == "shop_web")
+    redeploy_web(swarm, 1)
+    swarm.task_of[task["ID"]].update(DesiredState="shutdown", Status={"State": "complete"})
+    assert not restore(swarm)["error"]
+    assert "shop_web" not in swarm.running()
+
+
+def test_the_task_of_a_dead_node_is_not_a_second_place(swarm):
+    (task,) = (task for task in swarm.task_of.values() if task["Name"] == "shop_web")
+    swarm.members["dead"] = {**swarm.members["w1"], "ID": "dead", "Status": {"State": "down"}}
+    swarm.lost_tasks.append({**task, "NodeID": "dead", "DesiredState": "shutdown"})
+    assert not restore(swarm)["error"]
+
+
+def test_a_half_loaded_database_admits_no_deployment_and_no_backup_of_its_volume(swarm):
+    swarm.configure({**ITEMS, "shop_rows": item(every=None)}).failing[scripts.RESTORE_DUMP] = 1
+    assert restore(swarm, DB)["error"]
+    assert swarm.finish(swarm.ask("backup", "shop_rows"))["error"] == "the restore of shop_db has not ended"
+    with pytest.raises(AgentError, match="has not ended"):
+        services.await_released(swarm.context, "other", restoring=False)
+
+
+def test_a_restore_is_repeated_only_after_its_command_has_reported_it(swarm):
+    def ask():
+        return swarm.ask("restore", FILES, snapshot=swarm.first_id(FILES))
+
+    swarm.finish(first := ask())
+    assert ask() == first
+    data.run(swarm.context, SimpleNamespace(action="reported"))
+    assert ask() != first

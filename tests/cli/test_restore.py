@@ -1,0 +1,76 @@
+"""`restore`, `backup --data`, `backups` and `up --restore`."""
+
+import pytest
+
+from bootstrap.agent.backups import scripts
+from tests.agent.backups.swarm import DB, FILES, SHOP
+from tests.cli.commands.test_backup import speaker
+from tests.cli.conftest import document
+from tests.core.backed_up import backed_up
+
+
+@pytest.fixture
+def shop(monkeypatch):
+    """The command line and the swarm. The files have changed since their backup."""
+    session, _, swarm = backed_up(monkeypatch)
+    swarm.data[FILES] = "newer"
+    return speaker(session), swarm
+
+
+@pytest.mark.parametrize(("line", "message"), [
+    ("restore a --abort --no-save", "--abort cannot be combined"), ("restore a --into /srv", "needs the name of a volume"),
+    ("restore a --at yesterday", "is not a time"), ("restore a", "has no backups of data"), ("backups", "has no backups of data"),
+    ("backup --data", "has no backups of data"), ("backup --data --to x", "--to is only for"), ("backup a", "unexpected argument"),
+    ("backup --accept-size", "needs --data"), ("up --yes --at 2026-12-24", "add --restore"),
+    ("up --yes --restore --no-wait", "waits for it"), ("up --yes --restore", "has no backups of data"),
+])  # fmt: skip
+def test_a_usage_error_contacts_nothing(invoke, world, file, line, message):
+    verb, *words = line.split()
+    result = invoke(verb, file, *words)
+    assert (result.exit_code, message in result.stderr, world.log) == (2, True, []), result.stderr
+
+
+@pytest.mark.parametrize(("words", "message"), [
+    ([FILES], "add --confirm prod"), ([FILES, "--yes"], "--yes is not enough"), ([FILES, "--confirm", "test"], "names 'test'"),
+    (["--abort", "--yes"], "--yes is not enough"), (["files", "--confirm", "prod"], "use one of shop_files, shop_db"),
+])  # fmt: skip
+def test_a_restore_needs_the_names_of_the_data_and_the_cluster(shop, words, message):
+    say, swarm = shop
+    result = say("restore", "prod.yml", *words)
+    assert (bool(result.exit_code), message in result.stderr, swarm.settle().data[FILES]) == (True, True, "newer")
+
+
+@pytest.mark.parametrize(("answer", "content"), [("prod", "files"), ("y", "newer")])
+def test_a_restore_names_what_it_overwrites_and_asks_for_the_clusters_name(shop, answer, content):
+    say, swarm = shop
+    result = say("restore", "prod.yml", FILES, answer=f"{answer}\n", terminal=True)
+
+    assert "will overwrite all files of the volume shop_files" in result.stderr
+    assert "these services are stopped meanwhile: shop_scan, shop_web" in result.stderr
+    assert (result.exit_code == 0, swarm.settle().data[FILES], swarm.specs()) == (answer == "prod", content, SHOP)
+
+
+def test_the_saved_state_undoes_a_restore_and_into_needs_no_confirmation(shop):
+    say, swarm = shop
+    saved = document(say("restore", "prod.yml", FILES, "--confirm", "prod", "-o", "json"))["saved"]
+
+    assert say("restore", "prod.yml", FILES, "--confirm", "prod", "--at", saved["id"]).exit_code == 0
+    assert say("restore", "prod.yml", FILES, "--into", "old").exit_code == 0
+    assert (swarm.data[FILES], swarm.data["old"]) == ("newer", "files")
+
+
+def test_a_failed_backup_does_not_stop_the_others_and_is_not_listed(shop):
+    say, swarm = shop
+    swarm.failing[scripts.BACK_UP_VOLUME] = 1
+
+    result = say("backup", "prod.yml", "--data")
+
+    assert (result.exit_code, "restic's reason" in result.output) == (1, True)
+    assert [entry["name"] for entry in document(say("backups", "prod.yml", "-o", "json"))["backups"]] == [DB, DB, FILES]
+
+
+@pytest.mark.parametrize(("words", "message"), [([], "only for a new cluster"), (["--at", "a" * 8], "use a time")])
+def test_up_with_restore_refuses_an_existing_cluster_and_an_id(shop, file, words, message):
+    say, swarm = shop
+    result = say("up", str(file), "--yes", "--restore", *words)
+    assert (bool(result.exit_code), message in result.stderr, swarm.data[FILES]) == (True, True, "newer")

@@ -1,0 +1,48 @@
+"""A session whose managers run the agent's real commands for backups on a swarm in memory."""
+
+import io
+import json
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+from bootstrap.agent.commands import data
+from bootstrap.agent.errors import AgentError
+from bootstrap.errors import BootstrapError
+from bootstrap.model.backups import DataBackups
+from tests.agent.backups.swarm import ITEMS, VALUES, Swarm
+from tests.core.formed import formed
+from tests.fakes.provider import FakeRunner
+
+BACKUPS = DataBackups("s3:store/prod", "restic", "full", {name: {"env": f"TEST_{name}"} for name in VALUES}, ITEMS)
+
+
+def with_backups(session, backups):
+    return replace(session, cluster=replace(session.cluster, data_backups=backups, path=Path("prod.yml")))
+
+
+def backed_up(monkeypatch):
+    """The session, its world and its swarm, after `up` and the first backups."""
+    (session, world), swarm, usual = formed(), Swarm(), FakeRunner._do
+
+    def do(runner, verb, rest, document):
+        if verb != "data":
+            answer = usual(runner, verb, rest, document)
+            if verb == "status" and answer["swarm"]:
+                answer["swarm"]["backups"] = swarm.report()
+            return answer
+        if rest[0] == "wait":
+            swarm.settle()
+        args = SimpleNamespace(action=rest[0], name=rest[-1], input=io.StringIO(json.dumps(document)))
+        try:
+            return data.run(swarm.context, args)
+        except AgentError as error:
+            raise BootstrapError(error.what, fix=error.fix, code=error.code) from None
+
+    monkeypatch.setattr(FakeRunner, "_do", do)
+    monkeypatch.setattr("bootstrap.swarm.stack.HASH_ROUNDS", 1)
+    for name, value in VALUES.items():
+        monkeypatch.setenv(f"TEST_{name}", value)
+    session = with_backups(session, BACKUPS)
+    list(session.apply(session.plan_up()))
+    return session, world, swarm.settle()

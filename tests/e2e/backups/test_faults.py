@@ -1,0 +1,241 @@
+"""Backups and restores on real engines, with faults. Each test has its own cluster."""
+
+import json
+import os
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import pytest
+
+from tests.e2e import overlay
+from tests.e2e.backups import rig
+from tests.e2e.chat import chat_for
+from tests.e2e.face import Face, eventually
+from tests.lab.live import output_of
+
+pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+
+PINNED = "node.labels.bootstrap.disk == db-1"
+# Both commands wait while the file `hold` exists in the volume, and fail halfway while `fail` does.
+STEP = "while [ -e /notes/hold ]; do sleep 0.2; done; [ ! -e /notes/fail ] || { echo out of ink >&2; exit 7; }"
+COMMANDS = {
+    "dump": f"echo first; {STEP}; cat /notes/text",
+    "load": f"read -r _; : >/notes/text; {STEP}; cat >/notes/text",
+}
+IDLE = {"image": "busybox:1", "command": ["sleep", "inf"], "stop_grace_period": "1s"}
+NOTES = {
+    "services": {
+        "db": {**IDLE, "volumes": ["text:/notes"], "deploy": rig.pinned(PINNED)},
+        "web": {**IDLE, "volumes": ["files:/files"], "deploy": rig.pinned(PINNED, replicas=2)},
+        "everywhere": {**IDLE, "deploy": {"mode": "global", "endpoint_mode": "dnsrr"}},
+    },
+    "volumes": {"text": {}, "files": {}},
+}
+
+
+class Cluster:
+    def __init__(self, name, folder, outside, data, managers):
+        self.name, self.outside, self.face = name, outside, Face(folder / "cluster.yml", env=dict(outside.env))
+        self.document = {
+            "version": 1, "cluster": name, "provider": "local", "docker": {"daemon": outside.daemon},
+            "managers": {"count": managers}, "pools": {"db": {"count": 1, "data": "2GiB"}},
+            "stacks": {"notes": "notes.yml"}, "backup": outside.describe(name, data),
+        }  # fmt: skip
+        (folder / "notes.yml").write_text(json.dumps(NOTES))
+        self.write()
+
+    def write(self, **keys):
+        self.document |= keys
+        self.face.file.write_text(json.dumps(self.document))
+
+    @property
+    def node(self):
+        return next(host for host in overlay.hosts(self.name) if host.pool == "db")
+
+    def in_volume(self, volume, script):
+        return output_of(
+            self.node, f"cd $(docker volume inspect -f '{{{{.Mountpoint}}}}' {volume}) && {script}"
+        ).strip()
+
+    def back_up(self, name, *options, code=0):
+        return self.face.json("backup", "--data", name, *options, code=code)["backups"][0]
+
+    def restore(self, name, *options, code=0):
+        return self.face.json("restore", name, "--confirm", self.name, "--lock-timeout", "2m", *options, code=code)
+
+    def list(self, name):
+        return self.face.json("backups", name)["backups"]
+
+    def running(self):
+        """The services on the node of the data, once for each task."""
+        names = output_of(self.node, "docker ps --format '{{.Label \"com.docker.swarm.service.name\"}}'").split()
+        return sorted(name.removeprefix("notes_") for name in names if name.startswith("notes_"))
+
+    def await_job(self):
+        eventually("both jobs", lambda: len(output_of(self.node, "docker ps -qf name=bootstrap-backup").split()) == 2)
+
+    def problems(self):
+        return {problem["code"]: problem["message"] for problem in self.face.status()["problems"]}
+
+    @contextmanager
+    def starting(self, verb, *argv):
+        command = [sys.executable, "-m", "bootstrap", verb, str(self.face.file), *argv, "-o", "json"]
+        with subprocess.Popen(command, env={**os.environ, **self.face.env}, stdout=subprocess.PIPE) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+
+@pytest.fixture
+def create(outside, tmp_path):
+    clusters = []
+
+    def create(name, data, managers=1):
+        clusters.append(Cluster(name, tmp_path, outside, data, managers))
+        clusters[-1].face.up()
+        clusters[-1].in_volume("notes_text", "echo one >text")
+        return clusters[-1]
+
+    yield create
+    for cluster in clusters:
+        cluster.face.json("down", "--yes", "--purge", "--lock-timeout", "2m")
+        assert not [text for text in cluster.face.printed for secret in rig.SECRETS.values() if secret in text]
+
+
+ALL = ["db", "everywhere", "web", "web"]
+
+
+def test_failures_leave_no_good_backup_and_the_next_one_follows_by_itself(create, outside):
+    cluster = create(
+        "bk-fail",
+        {"notes_db": {**COMMANDS, "every": "off"}, "notes_files": {"every": "off", "stop": True, "timeout": "20s"}},
+    )
+    face, first = cluster.face, cluster.back_up("notes_db")["backup"]
+
+    wrong = face.run("up", str(face.file), "--yes", "-o", "json", code=1, env={"BACKUP_PASSWORD": "wrong"})
+    assert json.loads(wrong.stdout)["error"]["code"] == "wrong_password"
+    assert face.plan()["changes"] == []
+
+    cluster.in_volume("notes_files", "head -c 30M /dev/urandom >large")
+    with outside.full():
+        assert "has not ended within 20 s" in cluster.back_up("notes_files", code=1)["error"]
+    eventually("started services", lambda: cluster.running() == ALL)
+    assert cluster.list("notes_files") == []
+    assert cluster.back_up("notes_files")["backup"]["size_bytes"] == 30 << 20
+
+    with chat_for(cluster.node.address) as chat:
+        face.env |= chat.env
+        cluster.in_volume("notes_text", "touch fail")
+        assert "out of ink" in cluster.back_up("notes_db", code=1)["error"]
+        cluster.write(alerts={"to": {"env": "CHAT_WEBHOOK"}, "after": "10s"})
+        face.up()
+        assert [problem["code"] for problem in chat.next("problem")["problems"]] == ["data_backup_failed"]
+        assert cluster.list("notes_db") == [first]
+        cluster.in_volume("notes_text", "rm fail")
+        cluster.document["backup"]["data"]["notes_db"]["every"] = "24h"
+        cluster.write()
+        face.up()
+        chat.next("resolved")
+    assert [one["state"] for one in cluster.list("notes_db")] == ["good"] * 2
+
+
+def test_an_emptied_or_missing_volume_replaces_no_good_backup(create):
+    cluster = create("bk-empty", {"notes_files": {"every": "off", "keep": 1}})
+    cluster.in_volume("notes_files", "head -c 1M /dev/urandom >large")
+    digest, good = cluster.in_volume("notes_files", "sha256sum *"), cluster.back_up("notes_files")["backup"]
+
+    cluster.face.run("docker", str(cluster.face.file), "--", "service", "scale", "--detach", "notes_web=0")
+    eventually("a removed volume", lambda: output_of(cluster.node, "docker volume rm notes_files"))
+    last = [cluster.back_up("notes_files", code=1)["backup"] for _ in range(2)][-1]
+    eventually("one of each state", lambda: cluster.list("notes_files") == [good, last])
+    assert list(cluster.problems()) == ["data_backup_small"]
+    assert cluster.restore("notes_files", code=1)["error"]["code"] == "data_backup_small"
+
+    assert cluster.restore("notes_files", "--at", good["time"], "--into", "copy")["node"] == cluster.node.hostname
+    assert (cluster.in_volume("copy", "sha256sum *"), cluster.in_volume("notes_files", "ls")) == (digest, "")
+    assert (
+        "is not empty" in cluster.restore("notes_files", "--at", good["id"], "--into", "copy", code=1)["error"]["what"]
+    )
+
+    cluster.in_volume("notes_files", "echo later >later")
+    saved = cluster.restore("notes_files", "--at", good["id"])["saved"]
+    assert cluster.in_volume("notes_files", "sha256sum *") == digest
+    cluster.restore("notes_files", "--at", saved["id"], "--no-save")
+    assert cluster.in_volume("notes_files", "ls") == "later"
+    assert cluster.running() == ["db", "everywhere"]  # a person has scaled the other one
+    cluster.back_up("notes_files", "--accept-size")
+    assert cluster.problems() == {}
+
+    cluster.document.pop("backup")
+    cluster.write()
+    cluster.face.up()
+    left = cluster.face.run("docker", str(cluster.face.file), "--", "secret", "ls", "-q").stdout
+    assert (
+        left
+        + cluster.face.run(
+            "docker", str(cluster.face.file), "--", "config", "ls", "-qf", "label=bootstrap.backups"
+        ).stdout
+        == ""
+    )
+
+
+def test_no_service_runs_on_half_of_its_data(create):
+    cluster = create("bk-half", {"notes_db": {**COMMANDS, "every": "off"}})
+    face = cluster.face
+    cluster.back_up("notes_db")
+    cluster.in_volume("notes_text", "echo two >text; touch fail")
+
+    assert "--no-save" in cluster.restore("notes_db", code=1)["error"]["fix"]
+    eventually("started services", lambda: cluster.running() == ALL)
+    assert cluster.in_volume("notes_text", "cat text") == "two"
+
+    assert "out of ink" in cluster.restore("notes_db", "--no-save", code=1)["error"]["what"]
+    assert (cluster.running(), cluster.in_volume("notes_text", "cat text")) == (["db"], "")
+    assert "restore_unfinished" in cluster.problems()
+    stack = face.file.with_name("notes.yml")
+    stack.write_text(stack.read_text().replace('"replicas": 2', '"replicas": 3'))
+    assert face.json("up", "--yes", code=1)["error"]["code"] == "restore_unfinished"
+    stack.write_text(json.dumps(NOTES))
+    assert face.json("backup", "--data", "notes_db", code=1)["error"]["code"] == "restore_unfinished"
+
+    cluster.in_volume("notes_text", "mv fail hold")
+    with cluster.starting("restore", "notes_db", "--confirm", cluster.name):
+        cluster.await_job()
+    assert cluster.running() == ["db"]
+    cluster.in_volume("notes_text", "rm hold")
+    eventually("started services", lambda: cluster.running() == ALL)
+    cluster.in_volume("notes_text", "echo newer >>text")
+    cluster.restore("notes_db")
+    assert cluster.in_volume("notes_text", "cat text") == "one\nnewer"
+    assert face.plan()["changes"] == []
+
+
+def test_a_killed_leader_and_a_killed_node(create):
+    cluster = create("bk-kill", {"notes_db": {**COMMANDS, "every": "24h"}}, managers=3)
+    face = cluster.face
+    cluster.back_up("notes_db")
+    before = cluster.list("notes_db")
+
+    cluster.in_volume("notes_text", "touch hold")
+    with cluster.starting("backup", "--data", "notes_db") as backup:
+        cluster.await_job()
+        leader = face.leader()
+        face.run("local", "kill", str(face.file), leader)
+        eventually("another leader", lambda: face.leader() != leader)
+        cluster.in_volume("notes_text", "rm hold")
+        made = json.loads(backup.communicate(timeout=300)[0])["backups"][0]["backup"]
+    assert cluster.list("notes_db") == [*before, made]
+    face.run("local", "start", str(face.file), leader)
+
+    cluster.in_volume("notes_text", "touch hold; sync")
+    with cluster.starting("backup", "--data", "notes_db") as backup:
+        cluster.await_job()
+        face.run("local", "kill", str(face.file), cluster.node.hostname)
+        assert backup.wait(300) == 1
+    assert cluster.list("notes_db") == [*before, made]
+    face.run("local", "start", str(face.file), cluster.node.hostname)
+    eventually("its volume", lambda: cluster.in_volume("notes_text", "rm hold && echo done"))
+    face.healthy(300)
+    assert [(one["state"], one["size_bytes"]) for one in cluster.list("notes_db")[len(before) :]] == [("good", 10)] * 2

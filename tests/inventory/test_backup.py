@@ -1,0 +1,87 @@
+"""The block `backup`: its findings, and the settings that follow from it."""
+
+import pytest
+
+from bootstrap import inventory
+
+LOCAL = "provider: local\nmanagers: {count: 1}"
+SSH = "provider: ssh\nmanagers: {hosts: [{address: 10.0.0.1, name: m1}]}"
+AWS = "provider: aws\naws: {region: eu-central-1%s}\nmanagers: {count: 1}"
+GCP = "provider: gcp\ngcp: {project: demo-project, region: europe-west3}\nmanagers: {count: 1}"
+STACK = """\
+services:
+  web: {image: x, volumes: [files:/files, shared:/shared]}
+  db: {image: postgres, volumes: [rows:/var/lib/postgresql/data]}
+volumes: {files: {}, rows: {}, shared: {name: common}}
+"""
+
+
+def read(folder, provider=LOCAL, /, **changed):
+    keys = {"to": "s3:https://s3.test/b", "password": "{env: P}", "data": "{shop_files: {}}", **changed}
+    block = "".join(f"  {key}: {value}\n" for key, value in keys.items() if value)
+    (folder / "shop.yml").write_text(STACK)
+    (folder / "c.yml").write_text(f"version: 1\ncluster: c\n{provider}\nstacks: {{shop: shop.yml}}\nbackup:\n{block}")
+    return inventory.read(folder / "c.yml", environ={})
+
+
+def found(reading):
+    return [(problem.code, problem.where) for problem in reading.problems if problem.where.startswith("backup")]
+
+
+@pytest.mark.parametrize(("key", "value", "code", "below"), [
+    ("to", None, "E020", ""), ("password", None, "E020", ""), ("data", None, "E020", ""), ("folder", "/mnt", "E059", ""),
+    ("to", "rest:https://me:hunter2@host/b", "E051", ""), ("to", "/srv/backups", "E035", ""), ("password", "hunter2", "E051", ""),
+    ("env", "{RESTIC_PASSWORD_FILE: {env: P}}", "E150", ".RESTIC_PASSWORD_FILE"), ("env", "{KEY: hunter2}", "E051", ".KEY"),
+    ("image", "a b", "E035", ""), ("access", "write", "E022", ""), ("data", "{a/b: {}}", "E023", "['a/b']"),
+])  # fmt: skip
+def test_a_problem_of_the_repository_is_reported_without_a_secret(tmp_path, key, value, code, below):
+    reading = read(tmp_path, **{key: value})
+    assert found(reading) == [(code, f"backup.{key}{below}")]
+    assert "hunter2" not in repr(reading.problems)
+
+
+@pytest.mark.parametrize(("name", "keys", "code", "below"), [
+    ("shop_db", "database: postgres, dump: a, load: b", "E150", ".database"), ("shop_db", "dump: a", "E020", ".load"),
+    ("shop_db", "load: a", "E020", ".dump"), ("shop_db", "dump: ' ', load: b", "E022", ".dump"),
+    ("shop_db", "database: postgres, stop: true", "E150", ".stop"), ("shop_files", "clients: []", "E150", ".clients"),
+    ("shop_db", "database: mysql, clients: [shop_db]", "E150", ".clients[0]"),
+    ("shop_db", "database: mysql, clients: [web]", "E151", ".clients[0]"), ("shop_files", "database: mysql", "E151", ""),
+    ("shop_files", "at: '03:00', every: 7h", "E058", ".at"), ("shop_files", "at: '03:00', every: off", "E058", ".at"),
+    ("shop_files", "at: '24:00'", "E022", ".at"), ("shop_rows", "", "W150", ""),
+])  # fmt: skip
+def test_a_problem_of_an_entry_is_reported_at_its_place(tmp_path, name, keys, code, below):
+    assert found(read(tmp_path, data=f"{{{name}: {{{keys}}}}}")) == [(code, f"backup.data.{name}{below}")]
+
+
+@pytest.mark.parametrize(
+    ("name", "hint"), [("files", "'shop_files'?"), ("shop_db", "add `database`"), ("zzz", "an underscore")]
+)
+def test_an_unknown_name_gets_a_hint(tmp_path, name, hint):
+    (error,) = read(tmp_path, data=f"{{{name}: {{}}}}").errors
+    assert (error.code, hint in error.hint) == ("E151", True)
+
+
+@pytest.mark.parametrize(("provider", "to", "is_own"), [
+    (AWS % "", "s3:s3.amazonaws.com/bootstrap-c-eu-central-1-123456789012/data", True),
+    (AWS % ", bucket: ours", "s3:https://s3.eu-central-1.amazonaws.com/ours", True),
+    (AWS % ", bucket: ours", "s3:https://s3.test/ours", False), (GCP, "gs:bootstrap-c-europe-west3-1:/data", True),
+])  # fmt: skip
+def test_the_clusters_own_bucket_is_refused(tmp_path, provider, to, is_own):
+    assert found(read(tmp_path, provider, to=to)) == [("E150", "backup.to")] * is_own
+
+
+def test_keys_for_data_alone_schedule_no_backups_of_the_swarm(tmp_path):
+    assert read(tmp_path).cluster.backup.every is None
+    assert read(tmp_path, keep=5).cluster.backup.every == 6 * 3600
+    assert (found(read(tmp_path, SSH)), found(read(tmp_path, SSH, keep=5))) == ([], [("W081", "backup")])
+
+
+def test_the_entries_become_items_with_their_defaults(tmp_path):
+    entries = "{common: {every: off}, shop_rows: {stop: true, at: '3:30', every: 2d}, shop_db: {database: postgres}}"
+    reading = read(tmp_path, data=entries, env="{KEY: {env: K}}")
+    backups = reading.cluster.data_backups
+
+    assert (found(reading), backups.sources) == ([], {"RESTIC_PASSWORD": {"env": "P"}, "KEY": {"env": "K"}})
+    assert [(item["kind"], item["every"], item["at"], item["timeout"]) for item in backups.items.values()] == [
+        ("volume", None, None, 21600), ("volume", 172800, 12600, 3600), ("dump", 86400, None, 21600),
+    ]  # fmt: skip
