@@ -73,9 +73,11 @@ class Cluster:
         self.env |= {"ALERTS_URL": f"http://{self.registry}/alerts", "PING_URL": f"http://{self.registry}/heartbeat"}
         return address
 
+    def describe(self) -> dict:
+        return inventory.describe_machines(self.name, self.rolls) | self.services
+
     def _write(self) -> None:
-        document = inventory.describe_machines(self.name, self.rolls) | self.services
-        self.face.file.write_text(json.dumps(document, indent=1))
+        self.face.file.write_text(json.dumps(self.describe(), indent=1))
         if self.services:
             inventory.write_stacks(self.folder, self.registry, self.release)
 
@@ -138,6 +140,16 @@ class Cluster:
         self.run("ssh", self._list_hosts("managers")[-1].hostname, "--", "true")  # it could leave a known host
         self.journal.add("samples", quarter=step.quarter, number=step.number, **take_sample(self.name, self.home))
 
+    def sql(self, query: str) -> str:
+        script = 'docker exec $(docker ps -qf name=shop_db) /pg/psql -h /tmp -Atc "$0"'
+        return overlay.on(self._list_hosts("store")[0], "sh", "-c", script, query, timeout=PATIENCE)
+
+    def list_acknowledged(self) -> set[int]:
+        return {one["row"] for one in self.journal.read("requests") if "row" in one}
+
+    def list_stored(self) -> set[int]:
+        return set(map(int, self.sql("select id from rows").split()))
+
     def finish(self, step: Step) -> None:
         """Wait for the last renewals of the sites, then record which rows and logs the cluster has."""
 
@@ -147,9 +159,7 @@ class Cluster:
         eventually("the sites' renewals", is_renewed, PATIENCE * self.year.renew)
         self.run("status", "--wait", f"{PATIENCE}s")
         self.run("alerts", "test")  # it shows that other messages would have arrived
-        acknowledged = {one["row"] for one in self.journal.read("requests") if "row" in one}
-        query = "docker exec $(docker ps -qf name=shop_db) /pg/psql -h /tmp -Atc 'select id from rows'"
-        stored = set(map(int, overlay.on(self._list_hosts("store")[0], "sh", "-c", query, timeout=PATIENCE).split()))
+        acknowledged, stored = self.list_acknowledged(), self.list_stored()
         lines = json.loads(self.run("logs", "--service", "shop_web", "--grep", "has started", "-o", "json"))["lines"]
         logged = {one["message"] for one in lines} - {"release 0 has started"}
         self.journal.add("end", acknowledged=len(acknowledged), lost=sorted(acknowledged - stored), logged=len(logged))

@@ -20,7 +20,7 @@ USERS = {
     "etc/group": "root:x:0:\npostgres:x:70:\n",
 }
 DATA = "var/lib/postgresql/data"
-ENV = ["PATH=/bin", f"PGDATA=/{DATA}"]
+ENV = ["PATH=/bin:/pg", f"PGDATA=/{DATA}"]
 # The answer names the row only after PostgreSQL has committed it.
 WRITE_ROW = """\
 #!/bin/sh
@@ -106,7 +106,8 @@ def _pack_rsyslog(root: Path) -> bytes:
 
 def _pack_postgres(root: Path) -> bytes:
     (home,) = root.glob("usr/lib/postgresql/*")
-    names = ("bin/postgres", "bin/initdb", "bin/psql", "lib/dict_snowball.so", "lib/plpgsql.so")
+    programs = ("postgres", "initdb", "psql", "pg_isready", "pg_dump", "pg_dumpall")
+    names = (*(f"bin/{name}" for name in programs), "lib/dict_snowball.so", "lib/plpgsql.so")
     files = _with_libraries(root, [home / name for name in names])
     files["usr/share/postgresql"] = root / "usr/share/postgresql"
     link, data, temporary, zones = map(tarfile.TarInfo, ("pg", DATA, "tmp", "usr/share/zoneinfo"))
