@@ -25,7 +25,7 @@ def words(text: str) -> set[str]:
 
 
 def named_clouds(text: str) -> set[str]:
-    found = words(text)
+    found = words(text.replace("GOOGLE_APPLICATION_CREDENTIALS", ""))  # a variable of restic, on every provider
     return {one for one in CLOUDS if found & {one, *SPELLINGS.get(one, ())}}
 
 

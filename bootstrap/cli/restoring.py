@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from bootstrap.agent.protocol import verbs
-from bootstrap.agent.protocol.backups import DUMP, RESTORE, VOLUME, Request
+from bootstrap.agent.protocol.backups import DUMP, READ, RESTORE, VOLUME, Request
 from bootstrap.checkpoint import reach
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
@@ -38,7 +38,7 @@ PREPARE_TIMEOUT = 3000.0  # seconds; each node with a volume pulls restic's imag
 
 def up_with_data(run: Run, session: Session, at: str | None) -> None:
     """The managers record what is restored, so a new run continues."""
-    data.require_backups(session.cluster)
+    wanted = data.require_backups(session.cluster)
     if at and ID.fullmatch(at):
         raise UsageError("an ID names the backup of only one volume or database", fix="use a time with --at")
     session = replace(session, again="up --restore")
@@ -47,6 +47,11 @@ def up_with_data(run: Run, session: Session, at: str | None) -> None:
         plan = make_plan(session)
         if not plan.unknown:
             _require_new(session, session.ask())
+        if wanted.access != READ:
+            run.say(
+                "this cluster will continue the backups; if it is only a copy, set `backup.access: read`",
+                level="warning",
+            )
         confirm_plan(run, plan)
         apply_stages(run, session, plan, progress, wait=True, later={"backups", "stack"})
         with progress:

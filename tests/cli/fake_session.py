@@ -6,6 +6,7 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, ClassVar
 
 from ruamel.yaml import YAML
@@ -166,6 +167,10 @@ class FakeSession:
 
     def upkeep(self, on: bool) -> None:
         self.world.touch(f"upkeep {on}")
+
+    def ask(self) -> SimpleNamespace:
+        self._contact()
+        return SimpleNamespace(swarm={"backups": None})
 
     def retire(self) -> None:
         self.world.touch("retire")

@@ -3,10 +3,10 @@
 import pytest
 
 from bootstrap.agent.backups import scripts
-from tests.agent.backups.swarm import DB, FILES, SHOP
+from tests.agent.backups.swarm import DAY, DB, FILES, HALF, SHOP
 from tests.cli.commands.test_backup import speaker
 from tests.cli.conftest import document
-from tests.core.backed_up import backed_up
+from tests.core.backed_up import backed_up, with_backups
 
 
 @pytest.fixture
@@ -74,3 +74,88 @@ def test_up_with_restore_refuses_an_existing_cluster_and_an_id(shop, file, words
     say, swarm = shop
     result = say("up", str(file), "--yes", "--restore", *words)
     assert (bool(result.exit_code), message in result.stderr, swarm.data[FILES]) == (True, True, "newer")
+
+
+def restore(say, *words):
+    return say("restore", "prod.yml", *words, "--confirm", "prod", "-o", "json")
+
+
+@pytest.fixture
+def failed(shop):
+    """A restore has written half of the files."""
+    say, swarm = shop
+    swarm.failing[scripts.RESTORE_FILES] = 1
+    assert restore(say, FILES).exit_code == 1
+    swarm.failing.clear()
+    return shop
+
+
+@pytest.mark.parametrize("accepts", [False, True])
+def test_backups_after_an_aborted_restore_are_suspect_until_a_person_decides(failed, accepts):
+    say, swarm = failed
+    assert restore(say, "--abort").exit_code == 0
+    swarm.settle(DAY)
+
+    assert document(restore(say, FILES))["error"]["code"] == "data_backup_suspect"
+    assert "data_backup_suspect" in [
+        one["code"] for one in document(say("status", "prod.yml", "-o", "json"))["problems"]
+    ]
+    if accepts:
+        assert say("backup", "prod.yml", "--data", FILES, "--accept-size").exit_code == 0
+    else:
+        assert restore(say, FILES, "--at", swarm.first_id(FILES)).exit_code == 0
+    assert (say("backup", "prod.yml", "--data", FILES).exit_code, swarm.data[FILES]) == (
+        0,
+        HALF if accepts else "files",
+    )
+
+
+def test_abort_refuses_another_name(failed):
+    say, swarm = failed
+    assert restore(say, DB, "--abort").exit_code == 1
+    assert "shop_web" not in swarm.settle().running()
+
+
+def test_abort_works_without_the_block(monkeypatch):
+    session, _, swarm = backed_up(monkeypatch)
+    swarm.failing[scripts.RESTORE_FILES] = 1
+    restore(speaker(session), FILES)
+    assert document(restore(speaker(with_backups(session, None)), "--abort"))["aborted"]
+
+
+@pytest.mark.parametrize("same", [False, True])
+def test_only_the_same_command_reports_an_interrupted_restore(shop, same):
+    say, swarm = shop
+    old = swarm.first_id(FILES)
+    swarm.settle(DAY)
+    swarm.finish(swarm.ask("restore", FILES, snapshot=old, at=old, into="", save=True))
+
+    result = document(restore(say, FILES, *["--at", old] * same))
+
+    assert (result["done_before"], swarm.data[FILES]) == (same, "files" if same else "newer")
+
+
+def test_no_save_replaces_a_run_that_is_still_saving(shop):
+    say, swarm = shop
+    swarm.ask("restore", DB, snapshot=swarm.first_id(DB), into="", save=True)
+    swarm.failing[scripts.BACK_UP_DUMP] = 1
+    assert restore(say, DB, "--no-save").exit_code == 0
+
+
+def test_a_single_word_after_data_is_a_name(shop):
+    say, _ = shop
+    assert [one["name"] for one in document(say("backup", "--data", DB, "-o", "json"))["backups"]] == [DB]
+
+
+def test_up_prints_the_backups_as_status_does(shop, file):
+    say, _ = shop
+    assert [one["name"] for one in document(say("up", str(file), "--yes", "-o", "json"))["backups"]] == [DB, FILES]
+
+
+def test_an_interrupted_restore_whose_backup_has_expired_does_not_block_the_next(shop):
+    say, swarm = shop
+    old = swarm.first_id(FILES)
+    swarm.finish(swarm.ask("restore", FILES, snapshot=old))
+    say("backup", "prod.yml", "--data", FILES)
+    swarm.snapshots[:] = [one for one in swarm.snapshots if not one["id"].startswith(old)]
+    assert document(restore(say, FILES))["done_before"] is False

@@ -129,7 +129,8 @@ def test_the_schemas_notice_every_missing_key(verb: str, schema: Schema) -> None
     """Except for keys that the user chose, old and new values of a plan, and keys that 48faf95 did not have."""
     validator = Draft202012Validator(schema)
     document = run(impaired, verb, code=3 if verb == "doctor" else 0)
-    free, later = ("labels", "zones", "old", "new"), [("agents",), ("reserve",), ("disks",), ("services",), ("https",)]
+    free = ("labels", "zones", "old", "new")
+    later = [(key,) for key in ("agents", "reserve", "disks", "services", "https", "backups")]
     later += [
         path
         for path in paths(document)

@@ -54,7 +54,7 @@ def test_an_incomplete_backup_or_one_of_other_data_is_never_chosen(at):
 
 def test_a_small_backup_must_be_chosen_explicitly():
     listed = [snapshot("a", 0), snapshot("b", 1, "small")]
-    with pytest.raises(BootstrapError, match="the newest backup has only"):
+    with pytest.raises(BootstrapError, match="the newest backup is small"):
         choose(None, listed)
     assert choose("2026-12-24", listed) == "b"
 

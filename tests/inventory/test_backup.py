@@ -32,7 +32,8 @@ def found(reading):
     ("to", None, "E020", ""), ("password", None, "E020", ""), ("data", None, "E020", ""), ("folder", "/mnt", "E059", ""),
     ("to", "rest:https://me:hunter2@host/b", "E051", ""), ("to", "/srv/backups", "E035", ""), ("password", "hunter2", "E051", ""),
     ("env", "{RESTIC_PASSWORD_FILE: {env: P}}", "E150", ".RESTIC_PASSWORD_FILE"), ("env", "{KEY: hunter2}", "E051", ".KEY"),
-    ("image", "a b", "E035", ""), ("access", "write", "E022", ""), ("data", "{a/b: {}}", "E023", "['a/b']"),
+    ("to", "sftp:u:hunter2@h:/b", "E051", ""), ("to", "s3:https://h/b?key=hunter2", "E051", ""), ("to", "s3://b/prod", "E035", ""),
+    ("to", "gs://b/prod", "E035", ""), ("image", "a b", "E035", ""), ("access", "write", "E022", ""), ("data", "{a/b: {}}", "E023", "['a/b']"),
 ])  # fmt: skip
 def test_a_problem_of_the_repository_is_reported_without_a_secret(tmp_path, key, value, code, below):
     reading = read(tmp_path, **{key: value})

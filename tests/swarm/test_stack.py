@@ -33,10 +33,10 @@ SECRET = StackFile("secrets", "db", "V0", Secret("aHVudGVyMg=="))
 @pytest.fixture(autouse=True)
 def _quick_digest(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Computes the digests of secrets with a single round."""
-    stack._slow_hash.cache_clear()
+    stack.slow_hash.cache_clear()
     monkeypatch.setattr(stack, "HASH_ROUNDS", 1)
     yield
-    stack._slow_hash.cache_clear()
+    stack.slow_hash.cache_clear()
 
 
 class Calls:

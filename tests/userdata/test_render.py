@@ -241,7 +241,7 @@ def test_hooks_are_numbered_and_have_safe_names():
         assert f" /etc/bootstrap/hooks/pre-join/{file} " in text
 
 
-@pytest.mark.parametrize(("provider", "limit"), [("aws", 16), ("gcp", 256), ("local", 1024)])
+@pytest.mark.parametrize(("provider", "limit"), [("aws", 16), ("gcp", 256), ("local", 2048)])
 def test_a_script_that_is_too_large_is_refused(provider: str, limit: int):
     noise = "".join(f"{number * 2654435761 % 2**32:08x}" for number in range(limit * 1024 // 4))
 

@@ -125,9 +125,11 @@ class Jobs:
                 raise self._explain(_find_tasks(engine, services), waited, timeout)
             self._context.clock.sleep(_POLL_INTERVAL if waited < _SLOW_AFTER else _SLOW_POLL_INTERVAL)
 
-    def list_snapshots(self, node: Callable[[], str | None], *, create: bool = False) -> list[Snapshot]:
+    def list_snapshots(
+        self, node: Callable[[], str | None], *, create: bool = False, step: str = "list"
+    ) -> list[Snapshot]:
         template = describe_restic(self._settings, scripts.LIST, ["create" * create], {}, [])
-        return self.read_snapshots(self.run("list", lambda: (node(), [template]), START_TIMEOUT))
+        return self.read_snapshots(self.run(step, lambda: (node(), [template]), START_TIMEOUT))
 
     def read_snapshots(self, task: Task) -> list[Snapshot]:
         """The list with which a job has ended."""
@@ -227,7 +229,7 @@ class Jobs:
             reason = "; ".join(filter(None, (_read_reason(engine, task) for task in tasks))) or error_of(tasks[0])
             fix = "check the store, or increase `timeout` in the entry of `backup.data`"
             return AgentError(f"it has not ended within {timeout:g} s: {reason}", fix=fix, code="timeout")
-        names = {node["ID"]: node["Description"]["Hostname"] for node in engine.nodes()}
+        names = read_hostnames(engine)
         reasons = dict.fromkeys(_describe_failure(engine, task, names) for task in reversed(failed))
         code, fix = _CODES.get(_exit_code(tasks[0]), ("job_failed", ""))
         if state_of(tasks[0]) == "rejected":
@@ -242,6 +244,11 @@ def _find_tasks(engine: Engine, services: list[Spec]) -> list[Task]:
 def _find_task(engine: Engine, service: str) -> Task:
     """The oldest one; {} before swarm has created it."""
     return min(list_tasks(engine, service), key=lambda task: str(task["CreatedAt"]), default={})
+
+
+def read_hostnames(engine: Engine) -> dict[str, str]:
+    """A node whose join has timed out has none."""
+    return {node["ID"]: (node.get("Description") or {}).get("Hostname") or node["ID"] for node in engine.nodes()}
 
 
 def is_lost(engine: Engine, node_id: str) -> bool:

@@ -7,13 +7,25 @@ from functools import partial
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import RETRYABLE, AgentError, Unavailable, explain, log
 from bootstrap.agent.health import repository
-from bootstrap.agent.protocol.backups import BACKUP, CHECK, FORGET, GOOD, RESTORE, SMALL, VOLUME, Result, Snapshot
+from bootstrap.agent.protocol.backups import (
+    BACKUP,
+    CHECK,
+    DOUBTFUL,
+    FORGET,
+    GOOD,
+    INCOMPLETE,
+    RESTORE,
+    SUSPECT,
+    VOLUME,
+    Result,
+    Snapshot,
+)
 
 from . import jobs, places, restore, scripts
 from .places import Spec
 from .schedule import CHECK_INTERVAL
 from .steps import Steps
-from .stored import Ledger, Record, find_overwritten, list_expired, list_failed, with_result
+from .stored import Ledger, Record, find_overwritten, list_expired, list_failed, with_result, without_aborted
 
 _UPKEEP_TIMEOUT = 12 * 3600  # seconds
 _PRUNE_INTERVAL = 86400  # seconds
@@ -33,8 +45,7 @@ def carry_out(steps: Steps) -> None:
         known = error if isinstance(error, AgentError) else AgentError(explain(error))
         _end(steps, {"error": known.what, "fix": known.fix, "snapshot": None, "node": ""}, known.code)
     else:
-        names = {node["ID"]: node["Description"]["Hostname"] for node in steps.engine.nodes()}
-        node = names.get(steps.run["place"]["node"], "") if "place" in steps.run else ""
+        node = jobs.read_hostnames(steps.engine).get(steps.run["place"]["node"], "") if "place" in steps.run else ""
         _end(steps, {"error": "", "fix": "", "snapshot": snapshot, "node": node}, "")
 
 
@@ -44,28 +55,44 @@ def _back_up(steps: Steps) -> Snapshot | None:
     if steps.item["kind"] == VOLUME:
         _prepare_volume(steps)
     good, uid = steps.record["good"], steps.settings["uid"]
-    tags = {repository.ACCEPTED: steps.run.get("accept"), repository.LATER: good and good["uid"] == uid}
+    tags = {
+        repository.ACCEPTED: steps.run.get("accept"), repository.LATER: good and good["uid"] == uid,
+        SUSPECT: steps.name in steps.stored.ledger["aborted"] and not steps.run.get("accept"),
+    }  # fmt: skip
     made, listed = steps.save(*(tag for tag, applies in tags.items() if applies))
     newest_first = [snapshot for snapshot in reversed(listed) if snapshot["kind"] == made["kind"]]
     good_ones = sorted((one for one in newest_first if one["state"] == GOOD), key=lambda one: one["uid"] != uid)
     since = steps.record["done"] or steps.run["started"]
-    expired = repository.find_expired((snapshot for snapshot in listed if snapshot["uid"] == uid), steps.item["keep"])
+    _note_expired(steps, [snapshot for snapshot in listed if snapshot["uid"] == uid])
     steps.record = {
-        **steps.record, "good": next(iter(good_ones), None), "small": made if made["state"] == SMALL else None,
+        **steps.record, "good": next(iter(good_ones), None), "doubtful": made if made["state"] in DOUBTFUL else None,
         "rival": next((other for other in newest_first if other["uid"] != uid and other["time"] > since), None),
-        "expired": list(expired)[-_MAX_EXPIRED:], "keep": steps.item["keep"],
     }  # fmt: skip
     return made
 
 
 def _mark_failed(steps: Steps) -> None:
-    """restic may have saved a snapshot although its run has failed, as when a stopped service was started meanwhile."""
-    listed = steps.jobs.list_snapshots(steps.choose_node)
+    """restic may have saved a snapshot although its run has failed, as when a stopped service was started meanwhile.
+
+    Of those that are already marked, only the newest is kept.
+    """
+    listed = steps.jobs.list_snapshots(steps.choose_node, step="failed")
     own = [snapshot for snapshot in listed if snapshot["name"] == steps.name and snapshot["run"] != steps.run["id"]]
     for snapshot in list_failed(steps.settings, steps.record, own):
+        snapshot["state"] = INCOMPLETE
         tags = repository.build_tags(steps.name, snapshot["uid"], snapshot["run"])
         template = jobs.describe_restic(steps.settings, scripts.MARK_INCOMPLETE, [], {"TAGS": tags}, [])
         steps.jobs.run(f"mark{snapshot['run']}", partial(_place_anywhere, steps, template), jobs.START_TIMEOUT)
+    ours = [snapshot for snapshot in own if snapshot["uid"] == steps.settings["uid"]]
+    newest = [
+        snapshot["run"] for snapshot in ours if snapshot["state"] == INCOMPLETE and snapshot["kind"] != repository.MARK
+    ][-1:]
+    _note_expired(steps, [snapshot for snapshot in ours if snapshot["run"] not in newest])
+
+
+def _note_expired(steps: Steps, own: list[Snapshot]) -> None:
+    expired = list(repository.find_expired(own, steps.item["keep"]))
+    steps.record = {**steps.record, "expired": expired[-_MAX_EXPIRED:], "keep": steps.item["keep"]}
 
 
 def _place_anywhere(steps: Steps, template: Spec) -> tuple[str | None, list[Spec]]:
@@ -116,7 +143,8 @@ def _end(steps: Steps, result: Result, code: str) -> None:
 
     def edit(ledger: Ledger) -> Ledger:
         ended = restore.with_end(steps, result, ledger) if kind == RESTORE else _with_record(steps, error, code, ledger)
-        return with_result(ended, steps.run, result)
+        is_trusted = steps.run.get("accept") or (kind == RESTORE and not steps.run.get("into"))
+        return with_result(without_aborted(ended, steps.name) if is_trusted and not error else ended, steps.run, result)
 
     steps.change(edit)
     what = f"{kind} {steps.name}" if kind in (BACKUP, RESTORE) else f"{kind} of backups"

@@ -21,11 +21,17 @@ from .stored import (
 CHECK_INTERVAL = 7 * 86400
 _FIRST_RETRY = 60.0  # each further one waits twice as long
 _MAX_RETRY, _MAX_UPKEEP_RETRY = 3600.0, 6 * 3600.0
+_MAX_UPKEEP_DELAY = 86400.0
 
 
 def find_next(stored: Stored, now: float) -> Run | None:
-    """The backup that has been due for the longest time; without one, the repository's upkeep."""
-    due = [(run["kind"] != BACKUP, when, run) for when, run in _list_planned(stored) if when <= now]
+    """The run that has been due for the longest time. Upkeep lets backups go first, unless it was not tried for a day."""
+
+    def gives_way(run: Run) -> bool:
+        tried = find_record(stored.settings, stored.ledger["records"], run["name"])["tried"]
+        return run["kind"] != BACKUP and now - (tried or stored.settings["since"][""]) < _MAX_UPKEEP_DELAY
+
+    due = [(gives_way(run), when, run) for when, run in _list_planned(stored) if when <= now]
     return min(due, key=lambda entry: entry[:2])[2] if due else None
 
 
@@ -106,7 +112,7 @@ def _describe_item(stored: Stored, name: str) -> ItemReport:
         "every": item["every"],
         "due": due,
         "good": record["good"],
-        "small": record["small"],
+        "doubtful": record["doubtful"],
         "rival": record["rival"],
     }
 

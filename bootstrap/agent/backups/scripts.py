@@ -76,17 +76,20 @@ export PGHOST PGPASSWORD PGCONNECT_TIMEOUT PGUSER="${{PGUSER:-postgres}}"
 await pg_isready
 """
 # Existing roles stay, and our own keeps its password. Templates and databases with connections must be dropped too. An
-# interrupted load can have dropped postgres or template1. Rows are never changed.
+# interrupted load can have dropped postgres or template1, or left a database invalid, which ALTER refuses. Rows are never changed.
 _LOAD_POSTGRES = r"""
 sql() { psql -XqAtw -v ON_ERROR_STOP=1 "$@"; }
 sql -d postgres -c '' </dev/null 2>/dev/null || sql -d template1 -c 'CREATE DATABASE postgres' </dev/null
+used=$(sql -d postgres -c 'SELECT subname FROM pg_subscription
+  UNION SELECT slot_name FROM pg_replication_slots WHERE active AND database IS NOT NULL LIMIT 1' </dev/null)
+[ -z "$used" ] || { echo "first drop the subscription or replication slot $used" >&2; exit 1; }
 own=$(sql -d postgres -c 'SELECT quote_ident(current_user)' </dev/null | sed 's/[][\/.*^$]/\\&/g')
 LC_ALL=C sed '/^COPY .* FROM stdin;$/,/^\\\.$/b
 1,/^\\connect /{
 /^DROP ROLE /d
 /^ALTER ROLE '"$own"' WITH /d
 s/^CREATE ROLE .*;$/DO $role$BEGIN & EXCEPTION WHEN duplicate_object THEN NULL; END$role$;/
-s/^DROP DATABASE IF EXISTS \(.*\);$/DO $db$BEGIN ALTER DATABASE \1 IS_TEMPLATE false; EXCEPTION WHEN invalid_catalog_name THEN NULL; END$db$; DROP DATABASE IF EXISTS \1 WITH (FORCE);/
+s/^DROP DATABASE IF EXISTS \(.*\);$/UPDATE pg_database SET datistemplate = false WHERE datistemplate AND quote_ident(datname) = $name$\1$name$; DROP DATABASE IF EXISTS \1 WITH (FORCE);/
 }
 s/^DROP DATABASE template1;$/DROP DATABASE IF EXISTS template1 WITH (FORCE);/
 s/^DROP DATABASE postgres;$/DROP DATABASE IF EXISTS postgres WITH (FORCE);/' | sql -d postgres

@@ -13,7 +13,7 @@ from typing import Callable
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import AgentError, log
-from bootstrap.agent.stacks.moved import read_move, replicas_of, update_state
+from bootstrap.agent.stacks.moved import UNFINISHED, read_move, replicas_of, update_state
 from bootstrap.agent.stacks.record import NAMESPACE, Service
 from bootstrap.agent.stacks.stopped import Spec, is_stopped, with_stop, without_stop
 from bootstrap.agent.stacks.tasks import ENDED, UPDATING, find_complete, list_tasks, state_of
@@ -21,7 +21,7 @@ from bootstrap.agent.stacks.tasks import ENDED, UPDATING, find_complete, list_ta
 from .stored import CONFIGS, Ledger, Stopped, find_overwritten, list_missing
 
 _STOP_TIMEOUT = 900.0  # seconds, for an update or a move to end, and then for the tasks
-_UPDATE_TIMEOUT = 60.0  # seconds after which a service is stopped in the middle of an update
+_UPDATE_TIMEOUT = 60.0  # seconds after which a restore stops a service in the middle of an update
 _DEPLOY_TIMEOUT = 60.0  # seconds for which a deployment waits for a backup
 
 
@@ -53,14 +53,19 @@ def _has_completed(engine: Engine, service: Service) -> bool:
     return 0 < replicas_of(service["Spec"]) <= len(find_complete(list_tasks(engine, service["ID"])))
 
 
-def stop(context: Context, names: Collection[str], by: str, check: Callable[[], None]) -> None:
-    """Return when their tasks have ended. `check` raises an error if this run must not continue."""
+def stop(context: Context, names: Collection[str], by: str, check: Callable[[], None], *, is_urgent: bool) -> None:
+    """Return when their tasks have ended. `check` raises an error if this run must not continue.
+
+    After a stop, all tasks have the new version. So a service whose update has not ended is only stopped if `is_urgent`.
+    """
     engine, began = context.engine, context.clock.now()
     while True:
         services, waited = _read(engine, names), context.clock.now() - began
         check()
         running = [service for service in services if not _is_stopped(service)]
         updates = waited < _UPDATE_TIMEOUT and any(update_state(service) in UPDATING for service in running)
+        if not updates and not is_urgent:
+            _require_updated(running)
         if running and not updates and not any(read_move(service["Spec"]) for service in running):
             CONFIGS.change(engine, partial(_with_stopped, running, by))
             for service in running:
@@ -75,8 +80,16 @@ def stop(context: Context, names: Collection[str], by: str, check: Callable[[], 
         context.clock.sleep(0.5)
 
 
+def _require_updated(services: list[Service]) -> None:
+    if late := [service["Spec"]["Name"] for service in services if update_state(service) in UNFINISHED]:
+        what = f"service {late[0]} is not stopped, because its update has not ended"
+        raise AgentError(what, fix="`bootstrap status FILE --services` shows its state", code="not_stopped")
+
+
 def _with_stopped(services: list[Service], by: str, ledger: Ledger) -> Ledger:
+    """A deployment during the stop removes the mark and keeps the 0, which must not replace the recorded number."""
     specs = (service["Spec"] for service in services)
+    specs = (spec for spec in specs if replicas_of(spec) or spec["Name"] not in ledger["stopped"])
     new: dict[str, Stopped] = {spec["Name"]: {"by": by, "replicas": replicas_of(spec)} for spec in specs}
     return {**ledger, "stopped": {**ledger["stopped"], **new}}
 

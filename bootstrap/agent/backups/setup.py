@@ -83,15 +83,15 @@ def _build_settings(context: Context, wanted: Configure, present: Stored | None)
 
 
 def _choose_time(wanted: Configure, present: Stored | None) -> str | None:
-    """The `--at` of `up --restore`. Once something is restored, it cannot change."""
-    if present is None or (wanted["restoring"] and not present.ledger["restored"]):
+    """The `--at` of `up --restore`, or that of its earlier run. Once something is restored, it cannot change."""
+    if present is None:
         return wanted["at"]
-    at = present.settings["at"]
-    if wanted["at"] not in (None, at):
+    at, restoration = present.settings["at"], present.ledger["restoration"]
+    if wanted["at"] not in (None, at) and (present.ledger["restored"] or (restoration and not restoration["error"])):
         what = f"some data is already restored, from {f'the backups up to {at}' if at else 'the last backups'}"
         fix = "complete the run without --at, then use `bootstrap restore FILE NAME --at TIME`"
         raise AgentError(what, fix=fix, code="restore_unfinished")
-    return at
+    return wanted["at"] or at
 
 
 def _create_secrets(engine: Engine, values: Mapping[str, str], expires: float) -> dict[str, list[str]]:
@@ -174,7 +174,10 @@ def prepare_volumes(context: Context, stacks: Mapping[str, Deployment]) -> None:
     with _own_jobs(context, stored.settings) as jobs:
         for number, place in enumerate(new.values()):
             jobs.require_empty(f"empty{number}", place, _NOT_EMPTY)
-    moved = {name for name, own in found.items() if own and all(identify(place) in new for place in own)}
+    on_nodes = {
+        name: [place for place in own if not places.is_shared(place["mount"])] or own for name, own in found.items()
+    }
+    moved = {name for name, own in on_nodes.items() if own and all(identify(place) in new for place in own)}
 
     def record(ledger: Ledger) -> Ledger:
         restored = [name for name in ledger["restored"] if name not in moved]

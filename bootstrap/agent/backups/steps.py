@@ -7,7 +7,7 @@ from typing import Callable
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.health import repository
-from bootstrap.agent.protocol.backups import VOLUME, Item, Snapshot
+from bootstrap.agent.protocol.backups import RESTORE, VOLUME, Item, Snapshot
 from bootstrap.agent.stacks.tasks import Task
 
 from . import jobs, places, scripts, services
@@ -65,7 +65,7 @@ class Steps:
 
     def stop(self, specs: list[Spec]) -> None:
         names = services.list_unfinished(self.engine, [spec["Name"] for spec in specs])
-        services.stop(self.context, names, self.name, self.check)
+        services.stop(self.context, names, self.name, self.check, is_urgent=self.run["kind"] == RESTORE)
         self._kept_stopped = names
 
     def save(self, *tags: str) -> tuple[Snapshot, list[Snapshot]]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, TypedDict, cast
 
 from bootstrap.agent.protocol.backups import (
+    DOUBTFUL,
     GOOD,
-    SMALL,
     Attempts,
     Item,
     Request,
@@ -62,7 +62,7 @@ class Record(Attempts):
     tried: float  # when the last one ended
     interrupted: bool  # it has stopped services in vain
     good: Snapshot | None
-    small: Snapshot | None
+    doubtful: Snapshot | None
     rival: Snapshot | None  # of another cluster, made since the backup before
     node: str  # that had the volume
     expired: list[str]  # the IDs of snapshots
@@ -87,6 +87,7 @@ class Ledger(TypedDict):
     stopped: dict[str, Stopped]  # by the name of the service
     restoration: Restoration | None
     unreported: tuple[str, float, Restoration] | None  # the run and the end of a restore whose command was interrupted
+    aborted: list[str]  # the items that an aborted restore has written to, until they are restored or accepted
     places: dict[str, Place]  # of the volumes of `up --restore`
     checked: list[str]  # what it has found empty, as VOLUME@NODE
     restored: list[str]  # the items that it has restored
@@ -95,7 +96,7 @@ class Ledger(TypedDict):
 def _parse_ledger(stored: dict[str, Any] | None) -> Ledger:
     empty: Ledger = {
         "queue": [], "active": None, "results": [], "records": {}, "pruned": 0.0, "stopped": {}, "restoration": None,
-        "unreported": None, "places": {}, "checked": [], "restored": [],
+        "unreported": None, "aborted": [], "places": {}, "checked": [], "restored": [],
     }  # fmt: skip
     return cast("Ledger", {**empty, **(stored or {})})
 
@@ -115,20 +116,23 @@ def find_record(settings: Settings, records: dict[str, Record], key: str) -> Rec
         return record
     return {
         "to": to, "done": 0.0, "tried": 0.0, "failures": 0, "failing_since": 0.0, "error": "", "code": "",
-        "interrupted": False, "good": None, "small": None, "rival": None, "node": "", "expired": [], "keep": 0,
+        "interrupted": False, "good": None, "doubtful": None, "rival": None, "node": "", "expired": [], "keep": 0,
     }  # fmt: skip
 
 
 def list_failed(settings: Settings, record: Record, snapshots: list[Snapshot]) -> list[Snapshot]:
-    """Those of one item's snapshots that look complete, but are from the runs that have failed since its last success."""
-    since = max(record["failing_since"], *(own["time"] for own in (record["good"], record["small"]) if own), 0.0)
+    """Those of one item's snapshots that look complete, but are from the runs that have failed since its last success.
+
+    After `recover`, the record can be old. So later snapshots do not count.
+    """
+    since = max(record["failing_since"], *(own["time"] for own in (record["good"], record["doubtful"]) if own), 0.0)
     return [
         snapshot
         for snapshot in snapshots
         if record["failures"]
-        and snapshot["time"] > since
+        and since < snapshot["time"] <= record["tried"]
         and snapshot["uid"] == settings["uid"]
-        and snapshot["state"] in (GOOD, SMALL)
+        and snapshot["state"] in (GOOD, *DOUBTFUL)
     ]
 
 
@@ -157,6 +161,10 @@ def find_unreported(present: Ledger, now: float) -> tuple[str, Restoration] | No
     return (
         (run, restoration) if restoration and now - ended < UNREPORTED_TTL and run in dict(present["results"]) else None
     )
+
+
+def without_aborted(present: Ledger, name: str) -> Ledger:
+    return {**present, "aborted": [other for other in present["aborted"] if other != name]}
 
 
 def with_result(present: Ledger, run: Run, result: Result) -> Ledger:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
@@ -13,6 +14,7 @@ from bootstrap.agent.backups.stored import (
     CONFIGS,
     Ledger,
     Run,
+    find_overwritten,
     find_record,
     find_unreported,
     list_failed,
@@ -36,7 +38,13 @@ from bootstrap.agent.stacks.tasks import list_tasks
 
 _WAIT_TIMEOUT = 10.0  # seconds, after which the command line asks again
 _MAX_QUEUE = 200
-_STEPS = {"list": "opening the repository", "empty": "checking the volume", "save": "saving", "load": "restoring"}
+_STEPS = {
+    "list": "opening the repository",
+    "failed": "opening the repository",
+    "empty": "checking the volume",
+    "save": "saving",
+    "load": "restoring",
+}
 
 
 def run(context: Context, args: SimpleNamespace) -> Any:
@@ -100,14 +108,12 @@ def request(context: Context, wanted: Request) -> str:
             )
         CONFIGS.change(context.engine, partial(_with_backup, run))
         return run["id"]
-    begun = {
-        (other["name"], other["snapshot"], other.get("into", "")): other["id"]
-        for other in _list_restores(stored.ledger)
-    }
-    if unreported := find_unreported(stored.ledger, context.clock.wall()):
-        begun.setdefault((unreported[1]["name"], unreported[1]["snapshot"], unreported[1]["into"]), unreported[0])
-    if same := begun.get((run["name"], run["snapshot"], run.get("into", ""))):
-        return same
+    unreported = find_unreported(stored.ledger, context.clock.wall())
+    if unreported and _identify(unreported[1]) == _identify(run):
+        return unreported[0]
+    for other in _list_restores(stored.ledger):
+        if _identify(other) == _identify(run) and not _skips_saving(run, other, stored.ledger):
+            return other["id"]
     CONFIGS.change(
         context.engine,
         partial(_with_restore, {**run, "epoch": context.store.read()[0]["epoch"]}, is_new=bool(list_missing(stored))),
@@ -117,6 +123,16 @@ def request(context: Context, wanted: Request) -> str:
 
 def _list_restores(ledger: Ledger) -> list[Run]:
     return [run for run in (ledger["active"], *ledger["queue"]) if run and run["kind"] == RESTORE]
+
+
+def _identify(restore: Mapping[str, Any]) -> tuple[str, str, str]:
+    return restore["name"], restore["snapshot"], restore.get("into", "")
+
+
+def _skips_saving(run: Run, other: Run, ledger: Ledger) -> bool:
+    """Whether a request with --no-save replaces a run that is still saving the present state."""
+    is_early = ledger["restoration"] is not None and not ledger["restoration"]["touched"]
+    return is_early and bool(other.get("save")) and not run.get("save") and _identify(other) == _identify(run)
 
 
 def _refuse(restoration: Restoration) -> AgentError:
@@ -142,10 +158,11 @@ def _with_restore(run: Run, ledger: Ledger, *, is_new: bool) -> Ledger:
     """A restore does not wait for other runs: it cancels them. The schedule makes up for them."""
     before, into = ledger["restoration"], run.get("into", "")
     is_same = before is not None and (before["name"], before["into"]) == (run["name"], into)
-    if before and (_list_restores(ledger) or not (is_same or before["into"] or is_new)):
+    is_running = any(not _skips_saving(run, other, ledger) for other in _list_restores(ledger))
+    if before and (is_running or not (is_same or before["into"] or is_new)):
         raise _refuse(before)
     restoration: Restoration = {
-        "name": run["name"], "snapshot": run["snapshot"], "into": into, "error": "",
+        "name": run["name"], "snapshot": run["snapshot"], "at": run.get("at", ""), "into": into, "error": "",
         "saved": before["saved"] if before and is_same else None, "touched": bool(before and is_same and before["touched"]),
     }  # fmt: skip
     return {
@@ -165,14 +182,18 @@ def _cancel(ledger: Ledger, runs: list[Run | None], why: str) -> Ledger:
 
 def abort(context: Context) -> None:
     """Give up all restores. The leader then starts their services."""
-    CONFIGS.change(
-        context.engine,
-        lambda ledger: {**_cancel(ledger, [*_list_restores(ledger)], "it was aborted"), "restoration": None},
-    )
+    CONFIGS.change(context.engine, _with_abort)
     stored = CONFIGS.read_existing(context.engine)
     if list_missing(stored):  # a cluster without the data must not continue its backups
         CONFIGS.configure(context.engine, {**stored.settings, "writes": False})
     setup.end_restoring(context.engine)
+
+
+def _with_abort(ledger: Ledger) -> Ledger:
+    name, restoration = find_overwritten(ledger), ledger["restoration"]
+    aborted = {*ledger["aborted"], *([name] if name and restoration and restoration["touched"] else [])}
+    cancelled = _cancel(ledger, [*_list_restores(ledger)], "it was aborted")
+    return {**cancelled, "restoration": None, "aborted": sorted(aborted)}
 
 
 def wait(context: Context, run_id: str) -> Progress:

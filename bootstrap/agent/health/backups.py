@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from bootstrap.agent.health import DURING_RUN, Facts, Passing, Problem
 from bootstrap.agent.health.observed import SwarmView
-from bootstrap.agent.protocol.backups import CHECK, READ, BackupsReport, ItemReport
+from bootstrap.agent.protocol.backups import CHECK, READ, SUSPECT, BackupsReport, ItemReport, Snapshot
 from bootstrap.agent.protocol.text import format_size, format_stamp
 
 LATE_AFTER = 900.0  # seconds, while the leader has no other run
@@ -43,12 +43,7 @@ def _find_foreign(facts: Facts, report: BackupsReport) -> Iterator[Problem]:
 
 
 def _judge_item(facts: Facts, name: str, item: ItemReport, now: float, *, is_busy: bool) -> Iterator[Problem]:
-    command, subject, good, small = (
-        facts.command("backup", "--data", name),
-        f"backup {name}",
-        item["good"],
-        item["small"],
-    )
+    command, subject, good = facts.command("backup", "--data", name), f"backup {name}", item["good"]
     last = f"the last good one is from {format_stamp(good['time'])}" if good else "there is none yet"
     if item["failures"]:
         left = _RETRY_TIME - (now - item["failing_since"]) if item["every"] else 0.0
@@ -65,13 +60,21 @@ def _judge_item(facts: Facts, name: str, item: ItemReport, now: float, *, is_bus
         )
         fix = "delete that cluster, or set `backup.access: read` in its inventory; this ends with the next backups"
         yield Problem("foreign_repository", None, message, fix)
-    if small and good:
-        sizes = f"{format_size(small['size'] or 0)}, but the one of {format_stamp(good['time'])} has {format_size(good['size'] or 0)}"
-        restore = facts.command("restore", name, "--at", good["id"])
-        fix = f"if data is lost, run `{restore}`; if it was deleted on purpose, run `{command} --accept-size`"
-        yield Problem(
-            "data_backup_small", None, f"the last backup of {name} has only {sizes}", fix, subject=f"size {name}"
-        )
+    if item["doubtful"]:
+        yield _describe_doubt(facts, item["doubtful"], good)
+
+
+def _describe_doubt(facts: Facts, last: Snapshot, good: Snapshot | None) -> Problem:
+    name, subject = last["name"], f"size {last['name']}"
+    restore = facts.command("restore", name, "--at", good["id"] if good else "ID")
+    accept = facts.command("backup", "--data", name, "--accept-size")
+    fix = f"if data is lost, run `{restore}`; if it is as it should be, run `{accept}`"
+    if last["state"] == SUSPECT:
+        message = f"the backups of {name} may be incomplete, because its restore was aborted"
+        return Problem("data_backup_suspect", None, message, fix, subject=subject)
+    other = f", but the one of {format_stamp(good['time'])} has {format_size(good['size'] or 0)}" if good else ""
+    message = f"the last backup of {name} has only {format_size(last['size'] or 0)}{other}"
+    return Problem("data_backup_small", None, message, fix, subject=subject)
 
 
 def _judge_upkeep(facts: Facts, report: BackupsReport, now: float) -> Iterator[Problem]:

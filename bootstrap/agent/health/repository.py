@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from bootstrap.agent.health import parse_time
-from bootstrap.agent.protocol.backups import DUMP, GOOD, INCOMPLETE, SAVED, SMALL, VOLUME, Snapshot
+from bootstrap.agent.protocol.backups import DOUBTFUL, DUMP, GOOD, INCOMPLETE, SAVED, SMALL, SUSPECT, VOLUME, Snapshot
 
 OURS = "bootstrap"  # a tag of all our snapshots
 ACCEPTED = "accepted"  # a tag: its size is right
@@ -35,8 +35,8 @@ def parse_listing(output: str) -> list[Snapshot]:
         before = sizes.get(key, None if LATER in raw["tags"] else sizes.get((*key[:2], "")))
         if snapshot["run"] in marked:
             snapshot["state"] = INCOMPLETE
-        elif SAVED in raw["tags"]:
-            snapshot["state"] = SAVED
+        elif named := {SAVED, SUSPECT}.intersection(raw["tags"]):
+            snapshot["state"] = min(named)
         elif ACCEPTED not in raw["tags"] and _has_shrunk(before, snapshot["size"]):
             snapshot["state"] = SMALL
         else:
@@ -73,11 +73,11 @@ def find_expired(snapshots: Iterable[Snapshot], keep: int) -> Iterator[str]:
     """
     newest_first, counts = list(snapshots)[::-1], dict[tuple[str, str], int]()
     present = {snapshot["run"] for snapshot in newest_first if snapshot["kind"] != MARK}
-    limits = {GOOD: keep, SMALL: keep, SAVED: KEPT_SAVED, INCOMPLETE: 0}
+    limits = {GOOD: keep, SMALL: keep, SUSPECT: keep, SAVED: KEPT_SAVED, INCOMPLETE: 0}
     for snapshot in newest_first:
         key = snapshot["kind"], snapshot["state"]
         counts[key] = counts.get(key, 0) + 1
-        is_outdated = snapshot["state"] == SMALL and counts.get((snapshot["kind"], GOOD), 0) >= keep
+        is_outdated = snapshot["state"] in DOUBTFUL and counts.get((snapshot["kind"], GOOD), 0) >= keep
         if (is_outdated or counts[key] > limits[snapshot["state"]]) and not (
             snapshot["kind"] == MARK and snapshot["run"] in present
         ):

@@ -6,8 +6,10 @@ from typing import TypedDict
 
 VOLUME, DUMP = "volume", "dump"  # what a snapshot contains
 FULL, APPEND, READ = "full", "append", "read"  # what a cluster may do with its repository
-# The states of snapshots. A small one is much smaller than the last good one; a saved one was made before a restore.
-GOOD, SMALL, SAVED, INCOMPLETE = "good", "small", "saved", "incomplete"
+# The states of snapshots. A small one is much smaller than the last good one. A suspect one was made after an aborted
+# restore, and a saved one before a restore.
+GOOD, SMALL, SUSPECT, SAVED, INCOMPLETE = "good", "small", "suspect", "saved", "incomplete"
+DOUBTFUL = (SMALL, SUSPECT)  # a person must decide whether they are good
 BACKUP, RESTORE, FORGET, CHECK = "backup", "restore", "forget", "check"  # the kinds of runs
 PASSWORD = "RESTIC_PASSWORD"  # noqa: S105 - its key among the secrets
 FILE_VARIABLES = ("GOOGLE_APPLICATION_CREDENTIALS", "RESTIC_CACERT")  # restic expects the path of a file in these
@@ -81,6 +83,7 @@ class Request(TypedDict, total=False):
     name: str
     accept: bool  # a backup counts as good, however small it is
     snapshot: str  # the ID of the one to restore
+    at: str  # the `--at` by which it was chosen
     into: str  # another volume
     save: bool  # make a backup before the restore
 
@@ -106,6 +109,7 @@ class Restoration(TypedDict):
 
     name: str
     snapshot: str
+    at: str
     into: str
     saved: Snapshot | None
     touched: bool  # it has begun to write, so its services stay stopped
@@ -128,7 +132,7 @@ class ItemReport(Attempts):
     every: int | None
     due: float | None  # when the next one should have begun
     good: Snapshot | None  # the newest
-    small: Snapshot | None  # if it is newer
+    doubtful: Snapshot | None  # if it is newer
     rival: Snapshot | None  # that another cluster has made between the last two
 
 

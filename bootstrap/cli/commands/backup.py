@@ -7,11 +7,12 @@ from contextlib import nullcontext
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
 from bootstrap.agent.guard import survives_stop
 from bootstrap.agent.protocol.backups import Result
 from bootstrap.cli.new_file import new_file
-from bootstrap.cli.options import default_file, file_and_optional, option, verb, words_argument
+from bootstrap.cli.options import default_file, file_argument, is_file, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import backups as show
 from bootstrap.cli.show.progress import Progress
@@ -25,15 +26,14 @@ from bootstrap.swarm.moves import Absence
 
 @verb(examples=["bootstrap backup prod.yml", "bootstrap backup prod.yml --to /backups/",
                 "bootstrap backup prod.yml --data", "bootstrap backup prod.yml --data shop_db"])  # fmt: skip
-@words_argument("[NAME]")
+@file_argument()
+@click.argument("name", required=False)
 @option("--to", metavar="PATH", type=click.Path(readable=False),
         help="Also write the backup to this file, or to a new file in this directory.")  # fmt: skip
-@option("--data", "is_data", is_flag=True, help="Back up NAME, or all of `backup.data`, instead of the swarm's state.")
-@option(
-    "--accept-size", is_flag=True, help="With --data: the backup is good, even if it is much smaller than the last one."
-)
+@option("--data", "is_data", is_flag=True, help="Back up NAME, or all scheduled data, instead of the swarm's state.")
+@option("--accept-size", is_flag=True, help="With --data: count the backup as good, even if it is small or suspect.")
 @click.pass_obj
-def command(run: Run, words: tuple[str, ...], to: str | None, *, is_data: bool, accept_size: bool) -> int:
+def command(run: Run, file: Path, name: str | None, to: str | None, *, is_data: bool, accept_size: bool) -> int:
     """Save the swarm's state, or volumes and databases, outside the cluster.
 
     One manager makes the backup. Its engine restarts, because Docker requires it to be off while the state is copied. The
@@ -46,10 +46,13 @@ def command(run: Run, words: tuple[str, ...], to: str | None, *, is_data: bool, 
     if is_data:
         if to:
             raise click.UsageError("--to is only for the swarm's state; data is stored in `backup.to`")
-        return _back_up_data(run, *file_and_optional(words, "NAME"), accept=accept_size)
-    if accept_size or len(words) > 1:
-        raise click.UsageError("--accept-size needs --data" if accept_size else f"unexpected argument '{words[1]}'")
-    _back_up_swarm(run, Path(words[0]) if words else default_file(), to)
+        is_typed = click.get_current_context().get_parameter_source("file") is ParameterSource.COMMANDLINE
+        if name is None and is_typed and not is_file(str(file)):
+            file, name = default_file(), str(file)
+        return _back_up_data(run, file, name, accept=accept_size)
+    if accept_size or name is not None:
+        raise click.UsageError("--accept-size needs --data" if accept_size else f"unexpected argument '{name}'")
+    _back_up_swarm(run, file, to)
     return 0
 
 

@@ -32,15 +32,8 @@ _VOLUME_NAME = re.compile("[a-zA-Z0-9][a-zA-Z0-9_.-]{1,199}")
 @option("--confirm", metavar="NAME", help="The cluster's name, to confirm in advance. --yes is not enough.")
 @click.pass_obj
 def command(
-    run: Run,
-    words: tuple[str, ...],
-    *,
-    at: str | None,
-    into: str | None,
-    no_save: bool,
-    abort: bool,
-    confirm: str | None,
-) -> None:
+    run: Run, words: tuple[str, ...], *, at: str | None, into: str | None, no_save: bool, abort: bool, confirm: str | None
+) -> None:  # fmt: skip
     """Restore a volume or a database from a backup.
 
     Stops the services that use the data, saves the present state, restores, and starts them again. The leader does this,
@@ -53,7 +46,8 @@ def command(
         raise click.UsageError("--into needs the name of a volume: use letters, digits and . _ -")
     file, name = file_and_optional(words, "NAME") if abort else file_and(words, "NAME")
     session = run.open(file)
-    data.select_items(session.cluster, None if abort else name)
+    if not abort:
+        data.select_items(session.cluster, name)
     run.check_name(session.cluster.name, confirm)
     if confirm is None and not into:
         run.need_name(
@@ -61,33 +55,31 @@ def command(
         )
     run.resume_with("restore", file, *filter(None, [name]))
     if abort or name is None:
-        _abort(run, session, is_confirmed=confirm is not None)
+        _abort(run, session, name, is_confirmed=confirm is not None)
     else:
-        _restore(
-            run,
-            session,
-            {"kind": RESTORE, "name": name, "into": into or "", "save": not (no_save or into)},
-            at,
-            is_confirmed=confirm is not None,
-        )
+        request = Request(kind=RESTORE, name=name, at=at or "", into=into or "", save=not (no_save or into))
+        _restore(run, session, request, is_confirmed=confirm is not None)
 
 
-def _restore(run: Run, session: Session, request: Request, at: str | None, *, is_confirmed: bool) -> None:
+def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool) -> None:
     name, into, results = request["name"], request["into"], list[Result]()
     with session.locked(f"restore {name}", run.lock_timeout):
         agent, report = data.ask_manager(session, [name])
         begun = _find_begun(report, request)
         item = data.select_items(session.cluster, name)[name]
         listing = data.list_in_cluster(agent)
-        snapshot = data.choose(listing, name, item, at or (begun["snapshot"] if begun else None))
         continues = begun is not None and begun is report["restoration"]
+        is_listed = begun is not None and any(one["id"] == begun["snapshot"] for one in listing["snapshots"])
+        earlier = begun["snapshot"] if begun and (continues or (is_listed and not begun["at"])) else None
+        snapshot = data.choose(listing, name, item, request["at"] or earlier)
+        is_done = begun is not None and not continues and begun["snapshot"] == snapshot["id"]
         request = {
             **request,
             "snapshot": snapshot["id"],
             "save": request["save"] and not (begun and continues and begun["touched"]),
         }
         services = [] if into else agent.call(verbs.LIST_USERS, name)["services"]
-        if begun and not continues and begun["snapshot"] == snapshot["id"]:
+        if is_done:
             run.say("this restore has succeeded after its command was interrupted; run the command again to repeat it")
         else:
             effect = _describe_effect(
@@ -100,7 +92,7 @@ def _restore(run: Run, session: Session, request: Request, at: str | None, *, is
             progress.follow(data.restore(session, agent, request, results.append))
         if services:
             _await_services(run, session)
-        _report(run, session, request, snapshot, results[0])
+        _report(run, session, request, snapshot, results[0], is_done=is_done)
         run.resume = ""
         with suppress(BootstrapError):  # then the next command only reports this restore, and says so
             agent.call(verbs.END_REPORT)
@@ -139,11 +131,11 @@ def _describe_effect(
     ])  # fmt: skip
 
 
-def _report(run: Run, session: Session, request: Request, snapshot: Snapshot, result: Result) -> None:
+def _report(run: Run, session: Session, request: Request, snapshot: Snapshot, result: Result, *, is_done: bool) -> None:
     name, saved = request["name"], result["snapshot"]
     document = {
         "cluster": session.cluster.name, "restored": describe_snapshot(snapshot), "into": request["into"] or None,
-        "saved": saved and describe_snapshot(saved), "node": result["node"] or None,
+        "saved": saved and describe_snapshot(saved), "node": result["node"] or None, "done_before": is_done,
     }  # fmt: skip
     text = f"{name} is restored" + (
         f" into the volume {request['into']} on {result['node']}" if request["into"] else ""
@@ -152,10 +144,10 @@ def _report(run: Run, session: Session, request: Request, snapshot: Snapshot, re
     run.emit(document, text + undo)
 
 
-def _abort(run: Run, session: Session, *, is_confirmed: bool) -> None:
+def _abort(run: Run, session: Session, name: str | None, *, is_confirmed: bool) -> None:
     with session.locked("restore --abort", run.lock_timeout):
         view = session.ask()
-        unfinished = _describe_unfinished(view.swarm["backups"])
+        unfinished = _describe_unfinished(view.swarm["backups"], name)
         if unfinished:
             run.say(unfinished, level="info" if is_confirmed else "question")
             if not is_confirmed:
@@ -165,13 +157,18 @@ def _abort(run: Run, session: Session, *, is_confirmed: bool) -> None:
     run.emit({"cluster": session.cluster.name, "aborted": bool(unfinished)}, text)
 
 
-def _describe_unfinished(report: BackupsReport | None) -> str:
+def _describe_unfinished(report: BackupsReport | None, name: str | None) -> str:
+    """Raises BootstrapError if it is the restore of another name."""
+    names = report and (report["missing"] or [one["name"] for one in [report["restoration"]] if one])
+    if name and names and name not in names:
+        what, fix = f"the unfinished restore is that of {', '.join(names)}", "leave out the name to abort that one"
+        raise BootstrapError(what, where=name, fix=fix, code="restore_unfinished")
     if report and report["missing"]:
         return f"`up --inherit-backups` will then deploy the stacks without the data of {', '.join(report['missing'])}"
     if report and (restoration := report["restoration"]):
         is_partial = restoration["touched"] and not restoration["into"]
         return (
             f"the restore of {restoration['name']} will end"
-            + ", and its services will start on incomplete data" * is_partial
+            + ", and its services will start on incomplete data; its next backups count as suspect" * is_partial
         )
     return ""

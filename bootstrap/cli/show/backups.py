@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from bootstrap.agent.protocol.backups import SMALL, Result, Snapshot
+from bootstrap.agent.protocol.backups import DOUBTFUL, SMALL, Result, Snapshot
 from bootstrap.agent.protocol.text import format_size, format_stamp
 from bootstrap.cli.run import complete_commands
 from bootstrap.cli.show.tables import Column, table
@@ -43,11 +43,12 @@ def _format_size(entry: Mapping[str, Any]) -> str:
 
 
 def describe_result(name: str, result: Result, file: str) -> dict[str, Any]:
-    """A backup that was asked for. A small one counts as an error."""
+    """A backup that was asked for. A doubtful one counts as an error."""
     snapshot, error, fix = result["snapshot"], result["error"], complete_commands(result["fix"], file)
-    if snapshot and snapshot["state"] == SMALL:
+    if snapshot and snapshot["state"] in DOUBTFUL:
         error = f"it has only {format_size(snapshot['size'] or 0)}, much less than the last good one, which is kept"
-        fix = f"if data was deleted on purpose, run `bootstrap backup {file} --data {shlex.quote(name)} --accept-size`"
+        error = error if snapshot["state"] == SMALL else "it may be incomplete, because a restore was aborted"
+        fix = f"if the data is as it should be, run `bootstrap backup {file} --data {shlex.quote(name)} --accept-size`"
     return {
         "name": name,
         "backup": snapshot and describe_snapshot(snapshot),

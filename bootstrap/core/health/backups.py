@@ -25,7 +25,7 @@ def check_backups(facts: InventoryFacts, _: Provider) -> FeatureHealth | None:
     report, notes = facts.view.swarm["backups"], list(_note_unsaved(facts.cluster, wanted))
     if report is None:
         return FeatureHealth(
-            [Problem("drift", None, "the managers make no backups of data yet", facts.up, DURING_RUN)], notes, []
+            [Problem("drift", None, "the managers make no backups of data yet", facts.up, DURING_RUN)], notes
         )
     problems = list(dict.fromkeys(find_problems(facts, report)))
     if summarize(facts.cluster, wanted, report["summary"]["secrets"]) != report["summary"]:
@@ -34,7 +34,14 @@ def check_backups(facts: InventoryFacts, _: Provider) -> FeatureHealth | None:
         )
     if (restoration := report["restoration"]) and not restoration["error"]:
         notes.append(Note("restoring", None, f"{restoration['name']} is being restored", ""))
-    return FeatureHealth(problems, notes, [_describe(report, name, facts.view.now) for name in sorted(report["items"])])
+    return FeatureHealth(problems, notes)
+
+
+def describe_backups(facts: InventoryFacts, _: Provider) -> FeatureHealth | None:
+    """Only the document, which `up` prints too."""
+    if facts.cluster.data_backups and isinstance(facts.view, View) and (report := facts.view.swarm["backups"]):
+        return FeatureHealth([], [], [_describe(report, name, facts.view.now) for name in sorted(report["items"])])
+    return None
 
 
 def _describe(report: BackupsReport, name: str, now: float) -> dict[str, Any]:

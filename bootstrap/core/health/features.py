@@ -48,11 +48,12 @@ FEATURES = (
     Feature(disks.check_disks, When.ALWAYS, "disks", causes_others=True),
     Feature(https.check_https, When.ALWAYS, "https"),
     Feature(background.check_targets, When.ALWAYS),
+    Feature(backups.describe_backups, When.ALWAYS, "backups"),
     Feature(_check_faults, When.REPORT, causes_others=True),
     Feature(background.check_setbacks, When.REPORT),
     Feature(unapplied.check_networks, When.REPORT),
     Feature(alerts.check_alerts, When.REPORT),
-    Feature(backups.check_backups, When.REPORT, "backups"),
+    Feature(backups.check_backups, When.REPORT),
     Feature(logs.check_logs, When.REQUEST),
 )
 

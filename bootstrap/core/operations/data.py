@@ -9,10 +9,10 @@ from bootstrap.agent.health.repository import MARK, parse_listing
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.backups import (
     BACKUP,
+    DOUBTFUL,
     GOOD,
     INCOMPLETE,
     SAVED,
-    SMALL,
     BackupsReport,
     Item,
     Listing,
@@ -167,17 +167,16 @@ def choose(listing: Listing, name: str, item: Item, at: str | None) -> Snapshot:
         ]
     if not found:
         fix = "`bootstrap backups FILE` lists the backups; for `up --restore` without it, remove it from `backup.data`"
+        fix += "; `bootstrap restore FILE --abort` gives up"
         raise BootstrapError(
             f"the repository has no backup{f' for {at}' if at else ''}", where=name, fix=fix, code="no_backup"
         )
     is_exact = span is None or (span[1] - span[0] == 1 and found[-1]["time"] >= span[0])
     found = [own for own in found if own["uid"] == listing["uid"] and not is_exact] or found
     good = [own for own in usable if own["state"] == GOOD]
-    if found[-1]["state"] == SMALL and good and not at:
-        what = (
-            f"the newest backup has only {describe(found[-1], listing)}, but another has {describe(good[-1], listing)}"
-        )
-        raise BootstrapError(what, where=name, fix="choose one of these times with --at", code="data_backup_small")
+    if (state := found[-1]["state"]) in DOUBTFUL and good and not at:
+        what = f"the newest backup is {state}: {describe(found[-1], listing)}; the last good one has {describe(good[-1], listing)}"
+        raise BootstrapError(what, where=name, fix="choose one of these times with --at", code=f"data_backup_{state}")
     return found[-1]
 
 

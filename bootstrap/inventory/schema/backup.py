@@ -16,15 +16,24 @@ _STORES = "s3|gs|b2|azure|swift|rest"
 
 def _without_password(value: str) -> str:
     """The message does not repeat the value."""
-    if re.search(r"^[^@]*:[^@]*:[^@]*@", value) and not value.startswith("sftp:"):
+    if re.search(r"^[^@]*:[^@]*:[^@]*@|\?.*=", value) and not re.match(r"sftp://[^:@]*@[^?]*$", value):
         hint = "remove the login, and add it to `backup.env`, such as RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD"
         raise InvalidValue("E051", "an inventory must not contain a password or a secret URL", hint)
+    return value
+
+
+def _as_restic_reads(value: str) -> str:
+    """restic takes the word after `s3://` as a host, and knows no `gs://`."""
+    if re.match(r"gs://|s3://[^.:/]+(/|$)", value):
+        hint = "write gs:BUCKET:/PATH" if value.startswith("gs") else "write s3:s3.REGION.amazonaws.com/BUCKET/PATH"
+        raise InvalidValue("E035", "restic names a bucket in another way", hint)
     return value
 
 
 Repository = Annotated[
     str,
     _without_password,
+    _as_restic_reads,
     TextPattern(
         "E035", f"({_STORES}):[A-Za-z0-9._~:/%+=\\[\\]-]+", "repository",
         "use a value such as s3:https://s3.example.com/bucket/prod; gs, b2, azure, swift and rest work too",

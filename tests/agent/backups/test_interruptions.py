@@ -156,7 +156,8 @@ def new(lost):
 
 
 def test_the_time_of_a_new_cluster_cannot_change_once_something_is_restored(new):
-    assert new.configure(restoring=True, at="2026-01-01").configure(restoring=True).report()["at"] is None
+    new.configure(restoring=True, at="2026-01-01").configure(restoring=True, at="2100-01-01")
+    assert new.configure(restoring=True).report()["at"] == "2100-01-01"
     prepare(new)
     restore_missing(new)
     with pytest.raises(AgentError, match="already restored"):

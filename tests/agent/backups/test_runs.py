@@ -66,7 +66,7 @@ def test_an_empty_volume_does_not_replace_the_good_backups_until_it_is_accepted(
     assert swarm.report()["items"][FILES]["good"]["id"] == swarm.first_id(FILES)
 
     assert swarm.finish(swarm.ask("backup", FILES, accept=True))["snapshot"]["state"] == "good"
-    assert swarm.report()["items"][FILES]["small"] is None
+    assert swarm.report()["items"][FILES]["doubtful"] is None
 
 
 def test_a_failed_restore_keeps_its_services_stopped_until_it_is_repeated(swarm):

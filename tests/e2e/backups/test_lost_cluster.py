@@ -89,6 +89,9 @@ def test_all_acknowledged_data_returns_before_a_service_starts(outside, bare, tm
 
     face.json("backup", "--data")  # or the first scheduled one could come after the damage
     rig.sql(worker, "drop table other")
+    rig.sql(
+        worker, "update pg_database set datconnlimit = -2, datistemplate = false where datname = 'model'"
+    )  # invalid
     rig.maria(worker, "drop table large")
     for name in ("shop_db", "shop_maria"):
         assert face.json("restore", name, "--confirm", "lost")["saved"]["state"] == "saved"

@@ -1,8 +1,6 @@
 """Backups in the cluster of the year: a database, sites, logs and alerts, under traffic, through a roll and failures."""
 
-import json
 import threading
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -71,7 +69,6 @@ def test_rows_come_back_after_a_roll_and_failures(cluster, outside):
         cluster.deploy(cluster.begin("deploy"))
         cluster.elect(cluster.begin("elect"))
         cluster.roll(cluster.begin("roll"))
-    print(Counter(json.dumps(one.get("error") or one["backups"][0]["error"]) for one in answers))  # noqa: T201
     assert any(one["backups"][0]["backup"] for one in answers if "backups" in one)
 
     cluster.begin("failure")
@@ -100,7 +97,5 @@ def test_rows_come_back_after_a_roll_and_failures(cluster, outside):
     assert face.plan()["changes"] == []
     assert cluster.run("docker", "--", "config", "ls", "-qf", "label=bootstrap.backup-job") == ""
 
-    requests = cluster.journal.read("requests")
-    failed = Counter((one["during"], one["site"]) for one in requests if one["error"])
-    print(len(requests), failed, len(acknowledged), cluster.journal.read("alerts"))  # noqa: T201
+    failed = {(one["during"], one["site"]) for one in cluster.journal.read("requests") if one["error"]}
     assert [key for key in failed if key[0] in {"deploy", "backup"} or key == ("restore", BLOG)] == []
