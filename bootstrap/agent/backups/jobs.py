@@ -232,6 +232,8 @@ class Jobs:
         names = read_hostnames(engine)
         reasons = dict.fromkeys(_describe_failure(engine, task, names) for task in reversed(failed))
         code, fix = _CODES.get(_exit_code(tasks[0]), ("job_failed", ""))
+        if _exit_code(tasks[-1]) == scripts.EXIT_REFUSED:
+            code, fix = "load_refused", ""
         if state_of(tasks[0]) == "rejected":
             fix = "check that the node can pull `backup.image`, and can mount the volume"
         return AgentError("; ".join(reasons), fix=fix, code=code)

@@ -106,9 +106,10 @@ def _describe_load(steps: Steps) -> tuple[str, list[Spec]]:
     return steps.describe_pair(scripts.RESTORE_DUMP, [steps.run["snapshot"], f"{steps.name}.dump"], {}, loads=True)
 
 
-def with_end(steps: Steps, result: Result, ledger: Ledger) -> Ledger:
+def with_end(steps: Steps, result: Result, code: str, ledger: Ledger) -> Ledger:
     restoration = ledger["restoration"]
-    if restoration is None or (result["error"] and (restoration["into"] or not restoration["touched"])):
+    is_refused = code == "load_refused" and not steps.run.get("continues") and steps.item["database"]
+    if restoration is None or is_refused or (result["error"] and (restoration["into"] or not restoration["touched"])):
         return {**ledger, "restoration": None}
     if result["error"]:
         return {**ledger, "restoration": {**restoration, "error": result["error"]}}

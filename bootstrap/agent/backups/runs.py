@@ -25,12 +25,13 @@ from . import jobs, places, restore, scripts
 from .places import Spec
 from .schedule import CHECK_INTERVAL
 from .steps import Steps
-from .stored import Ledger, Record, find_overwritten, list_expired, list_failed, with_result, without_aborted
+from .stored import Ledger, Record, find_overwritten, list_expired, list_failed, with_result, with_trust
 
 _UPKEEP_TIMEOUT = 12 * 3600  # seconds
 _PRUNE_INTERVAL = 86400  # seconds
 _CHECKED_PARTS = 20  # each check reads another one
 _MAX_EXPIRED = 50  # of one item at a time, since the ledger is a label
+_MAX_UNMARKED = 5  # a run saves only after it has marked the earlier ones, so the first are enough
 _TRANSIENT = ("down", "no_quorum", "unreachable", "out_of_sequence", "not_manager", "locked")  # kinds of EngineError
 
 
@@ -57,7 +58,7 @@ def _back_up(steps: Steps) -> Snapshot | None:
     good, uid = steps.record["good"], steps.settings["uid"]
     tags = {
         repository.ACCEPTED: steps.run.get("accept"), repository.LATER: good and good["uid"] == uid,
-        SUSPECT: steps.name in steps.stored.ledger["aborted"] and not steps.run.get("accept"),
+        SUSPECT: _list_related(steps).intersection(steps.stored.ledger["aborted"]) and not steps.run.get("accept"),
     }  # fmt: skip
     made, listed = steps.save(*(tag for tag, applies in tags.items() if applies))
     newest_first = [snapshot for snapshot in reversed(listed) if snapshot["kind"] == made["kind"]]
@@ -71,6 +72,16 @@ def _back_up(steps: Steps) -> Snapshot | None:
     return made
 
 
+def _list_related(steps: Steps) -> set[str]:
+    """The item and, after an aborted restore, those with the same data: a database's dump and its volumes."""
+    specs = places.read_specs(steps.engine) if steps.stored.ledger["aborted"] else []
+    mounts = (
+        mount for spec in specs if spec["Name"] == steps.name for mount in places.list_mounts(spec["TaskTemplate"])
+    )
+    users = (spec["Name"] for spec in places.find_users(specs, steps.name))
+    return {steps.name, *users, *(mount["Source"] for mount in mounts)}
+
+
 def _mark_failed(steps: Steps) -> None:
     """restic may have saved a snapshot although its run has failed, as when a stopped service was started meanwhile.
 
@@ -78,11 +89,12 @@ def _mark_failed(steps: Steps) -> None:
     """
     listed = steps.jobs.list_snapshots(steps.choose_node, step="failed")
     own = [snapshot for snapshot in listed if snapshot["name"] == steps.name and snapshot["run"] != steps.run["id"]]
-    for snapshot in list_failed(steps.settings, steps.record, own):
+    for snapshot in list_failed(steps.record, own):
         snapshot["state"] = INCOMPLETE
         tags = repository.build_tags(steps.name, snapshot["uid"], snapshot["run"])
         template = jobs.describe_restic(steps.settings, scripts.MARK_INCOMPLETE, [], {"TAGS": tags}, [])
         steps.jobs.run(f"mark{snapshot['run']}", partial(_place_anywhere, steps, template), jobs.START_TIMEOUT)
+    steps.record = {**steps.record, "unmarked": []}
     ours = [snapshot for snapshot in own if snapshot["uid"] == steps.settings["uid"]]
     newest = [
         snapshot["run"] for snapshot in ours if snapshot["state"] == INCOMPLETE and snapshot["kind"] != repository.MARK
@@ -140,11 +152,16 @@ def _run_restic(steps: Steps, *arguments: str) -> None:
 
 def _end(steps: Steps, result: Result, code: str) -> None:
     kind, error = steps.run["kind"], result["error"]
+    is_trusted = not error and (steps.run.get("accept") or (kind == RESTORE and not steps.run.get("into")))
+    trusted = _list_related(steps) if is_trusted else set()
 
     def edit(ledger: Ledger) -> Ledger:
-        ended = restore.with_end(steps, result, ledger) if kind == RESTORE else _with_record(steps, error, code, ledger)
-        is_trusted = steps.run.get("accept") or (kind == RESTORE and not steps.run.get("into"))
-        return with_result(without_aborted(ended, steps.name) if is_trusted and not error else ended, steps.run, result)
+        ended = (
+            restore.with_end(steps, result, code, ledger)
+            if kind == RESTORE
+            else _with_record(steps, error, code, ledger)
+        )
+        return with_result(with_trust(ended, trusted), steps.run, result)
 
     steps.change(edit)
     what = f"{kind} {steps.name}" if kind in (BACKUP, RESTORE) else f"{kind} of backups"
@@ -161,6 +178,7 @@ def _with_record(steps: Steps, error: str, code: str, ledger: Ledger) -> Ledger:
         **before, "tried": steps.context.clock.wall(), "done": before["done"] if error else started,
         "error": error, "code": code, "failures": before["failures"] + 1 if error else 0,
         "failing_since": (before["failing_since"] or started) if error else 0.0,
+        "unmarked": [*before["unmarked"], steps.run["id"]][:_MAX_UNMARKED] if error else [],
         "interrupted": bool(error) and any(stopped["by"] == steps.name for stopped in ledger["stopped"].values()),
     }  # fmt: skip
     kept = {key: own for key, own in ledger["records"].items() if key in steps.settings["items"] or key[0] == "/"}

@@ -11,6 +11,7 @@ from bootstrap.agent.health.repository import MARK
 PIPES = "/bootstrap-pipe"
 EXIT_LOCKED = 11  # of restic
 EXIT_NOT_EMPTY, EXIT_NO_ANSWER = 90, 91
+EXIT_REFUSED = 92  # of `_LOAD_POSTGRES`, before it has changed anything
 
 # As process 1, the shell must pass on SIGTERM, after which restic releases its lock. `unlock` removes only locks that
 # have not been refreshed for 30 minutes.
@@ -82,7 +83,7 @@ sql() { psql -XqAtw -v ON_ERROR_STOP=1 "$@"; }
 sql -d postgres -c '' </dev/null 2>/dev/null || sql -d template1 -c 'CREATE DATABASE postgres' </dev/null
 used=$(sql -d postgres -c 'SELECT subname FROM pg_subscription
   UNION SELECT slot_name FROM pg_replication_slots WHERE active AND database IS NOT NULL LIMIT 1' </dev/null)
-[ -z "$used" ] || { echo "first drop the subscription or replication slot $used" >&2; exit 1; }
+[ -z "$used" ] || { echo "first drop the subscription or replication slot $used" >&2; exit 92; }
 own=$(sql -d postgres -c 'SELECT quote_ident(current_user)' </dev/null | sed 's/[][\/.*^$]/\\&/g')
 LC_ALL=C sed '/^COPY .* FROM stdin;$/,/^\\\.$/b
 1,/^\\connect /{

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any, TypedDict, cast
 
 from bootstrap.agent.protocol.backups import (
@@ -49,6 +50,7 @@ class Run(Request, total=False):
 
     id: str
     requested: bool
+    continues: bool  # an earlier run of this restore has written
     started: float
     epoch: int  # of the control object
     place: Place
@@ -65,6 +67,7 @@ class Record(Attempts):
     doubtful: Snapshot | None
     rival: Snapshot | None  # of another cluster, made since the backup before
     node: str  # that had the volume
+    unmarked: list[str]  # the IDs of failed runs whose snapshots may lack their mark
     expired: list[str]  # the IDs of snapshots
     keep: int  # by which they have expired
 
@@ -117,23 +120,13 @@ def find_record(settings: Settings, records: dict[str, Record], key: str) -> Rec
     return {
         "to": to, "done": 0.0, "tried": 0.0, "failures": 0, "failing_since": 0.0, "error": "", "code": "",
         "interrupted": False, "good": None, "doubtful": None, "rival": None, "node": "", "expired": [], "keep": 0,
+        "unmarked": [],
     }  # fmt: skip
 
 
-def list_failed(settings: Settings, record: Record, snapshots: list[Snapshot]) -> list[Snapshot]:
-    """Those of one item's snapshots that look complete, but are from the runs that have failed since its last success.
-
-    After `recover`, the record can be old. So later snapshots do not count.
-    """
-    since = max(record["failing_since"], *(own["time"] for own in (record["good"], record["doubtful"]) if own), 0.0)
-    return [
-        snapshot
-        for snapshot in snapshots
-        if record["failures"]
-        and since < snapshot["time"] <= record["tried"]
-        and snapshot["uid"] == settings["uid"]
-        and snapshot["state"] in (GOOD, *DOUBTFUL)
-    ]
+def list_failed(record: Record, snapshots: list[Snapshot]) -> list[Snapshot]:
+    """The snapshots that look complete, but whose runs have failed. Times would mislead after `recover`."""
+    return [one for one in snapshots if one["run"] in record["unmarked"] and one["state"] in (GOOD, *DOUBTFUL)]
 
 
 def list_missing(stored: Stored) -> list[str]:
@@ -163,8 +156,12 @@ def find_unreported(present: Ledger, now: float) -> tuple[str, Restoration] | No
     )
 
 
-def without_aborted(present: Ledger, name: str) -> Ledger:
-    return {**present, "aborted": [other for other in present["aborted"] if other != name]}
+def with_trust(present: Ledger, names: Collection[str]) -> Ledger:
+    """The ledger after the data of these items was restored, or a person has accepted it."""
+    records: dict[str, Record] = {
+        name: {**record, "doubtful": None} if name in names else record for name, record in present["records"].items()
+    }
+    return {**present, "records": records, "aborted": [name for name in present["aborted"] if name not in names]}
 
 
 def with_result(present: Ledger, run: Run, result: Result) -> Ledger:

@@ -75,8 +75,7 @@ def list_backups(context: Context) -> Listing:
     settings, snapshots = stored.settings, setup.list_snapshots(context, stored.settings, stored)
     records = CONFIGS.read_existing(context.engine).ledger["records"]
     for name in settings["items"]:
-        own = [snapshot for snapshot in snapshots if snapshot["name"] == name]
-        for snapshot in list_failed(settings, find_record(settings, records, name), own):
+        for snapshot in list_failed(find_record(settings, records, name), snapshots):
             snapshot["state"] = INCOMPLETE
     return {"snapshots": snapshots, "uid": settings["uid"]}
 
@@ -167,7 +166,7 @@ def _with_restore(run: Run, ledger: Ledger, *, is_new: bool) -> Ledger:
     }  # fmt: skip
     return {
         **_cancel(ledger, [ledger["active"], *ledger["queue"]], "a restore has cancelled it"),
-        "queue": [run],
+        "queue": [{**run, "continues": restoration["touched"]}],
         "unreported": None,
         "restoration": restoration,
     }

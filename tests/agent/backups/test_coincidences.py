@@ -5,8 +5,9 @@ from types import SimpleNamespace
 
 from bootstrap.agent import backup_loop
 from bootstrap.agent.backups import scripts, setup
+from bootstrap.agent.commands import data
 from bootstrap.agent.stacks.stopped import is_stopped, without_stop
-from tests.agent.backups.swarm import DAY, DB, FILES, HOUR, Swarm, item, node, service
+from tests.agent.backups.swarm import DAY, DB, FILES, HALF, HOUR, ITEMS, Swarm, item, node, service
 
 
 def find(swarm, name):
@@ -122,3 +123,90 @@ def test_a_database_with_a_shared_volume_is_loaded_again_on_a_new_node(monkeypat
     new.worker = "w2"
     setup.prepare_volumes(new.context, {"shop": {"env": {}}})
     assert new.report()["missing"] == [DB]
+
+
+def states(swarm, name):
+    return [
+        s["state"] for s in data.list_backups(swarm.context)["snapshots"] if s["name"] == name and s["kind"] != "mark"
+    ]
+
+
+def later_backups_then_recover(swarm, configs):
+    for hour in range(5):
+        swarm.data[FILES] = f"files{hour}"
+        swarm.settle(HOUR)
+    assert states(swarm, FILES) == ["good"] * 3
+    swarm.objects["configs"] = configs
+    swarm.failing[scripts.BACK_UP_VOLUME] = 1  # the volume's node is not back yet
+    swarm.settle(60)
+    first = states(swarm, FILES)
+    swarm.settle(300)
+    assert (first, states(swarm, FILES)) == (["good"] * 3, ["good"] * 3)
+
+
+def test_failures_before_and_after_a_recovery_condemn_no_good_backup():
+    swarm = Swarm().configure({FILES: item(every=HOUR, keep=3)}).settle()
+    swarm.failing[scripts.BACK_UP_VOLUME] = 1
+    swarm.settle(HOUR)
+    configs = copy.deepcopy(swarm.objects["configs"])
+    swarm.failing.clear()
+    later_backups_then_recover(swarm, configs)
+
+
+def test_a_run_that_fails_after_a_recovery_condemns_no_later_backup():
+    swarm = Swarm().configure({FILES: item(every=HOUR, keep=3)}).settle()
+    usual, kept = swarm._run_job, []
+
+    def run_job(key, script, *rest):
+        if script == scripts.BACK_UP_VOLUME and not kept:
+            kept.append(copy.deepcopy(swarm.objects["configs"]))
+        return usual(key, script, *rest)
+
+    swarm._run_job = run_job
+    swarm.settle(HOUR)
+    later_backups_then_recover(swarm, kept[0])
+
+
+def abort(swarm, name, script):
+    swarm.failing[script] = 1
+    assert swarm.finish(swarm.ask("restore", name, snapshot=swarm.first_id(name), save=True))["error"]
+    data.abort(swarm.context)
+    swarm.failing.clear()
+
+
+def test_the_volume_of_a_database_is_suspect_after_its_aborted_restore():
+    swarm = Swarm()
+    swarm.data["shop_rows"] = "pages"
+    swarm.configure({DB: ITEMS[DB], "shop_rows": item()}).settle()
+    abort(swarm, DB, scripts.RESTORE_DUMP)
+    swarm.data["shop_rows"] = HALF
+    for _ in range(3):
+        swarm.settle(DAY)
+    assert "pages" in [s["content"] for s in swarm.listed("shop_rows")], states(swarm, "shop_rows")
+
+
+def test_a_dump_is_suspect_after_the_aborted_restore_of_its_volume():
+    swarm = Swarm()
+    swarm.data["shop_rows"] = "pages"
+    swarm.configure({DB: ITEMS[DB], "shop_rows": item()}).settle()
+    abort(swarm, "shop_rows", scripts.RESTORE_FILES)
+    swarm.data[DB] = HALF
+    for _ in range(3):
+        swarm.settle(DAY)
+    assert "rows" in [s["content"] for s in swarm.listed(DB)], states(swarm, DB)
+
+
+def test_a_successful_restore_ends_the_suspicion():
+    swarm = Swarm().configure({FILES: item()}).settle()
+    abort(swarm, FILES, scripts.RESTORE_FILES)
+    swarm.settle(DAY)
+    assert not swarm.finish(swarm.ask("restore", FILES, snapshot=swarm.first_id(FILES), save=True))["error"]
+    swarm.settle(HOUR)
+    assert swarm.report()["items"][FILES]["doubtful"] is None
+
+
+def test_a_refused_load_starts_the_services():
+    swarm = Swarm().configure().settle()
+    swarm.failing[scripts.LOAD] = scripts.EXIT_REFUSED
+    assert swarm.finish(swarm.ask("restore", DB, snapshot=swarm.first_id(DB), save=True))["error"]
+    assert "shop_web" in swarm.settle(HOUR).running()
