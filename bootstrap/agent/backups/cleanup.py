@@ -25,7 +25,7 @@ def tidy(context: Context, stored: Stored) -> bool:
     remove_jobs(context, [key for key, own in labels.items() if float(own.get(EXPIRES, 0)) <= now and own[JOB] != kept])
     delete_tickets(engine, [ticket for ticket in tickets if ticket["Spec"]["Labels"][JOB] != kept])
     if released := services.list_released(stored.ledger):
-        services.start_released(engine, released)
+        services.start_released(context, released)
     delete_secrets(engine, {key for key, _ in stored.settings["secrets"].values()}, now)
     return bool(released)
 

@@ -16,12 +16,13 @@ from bootstrap.agent.errors import AgentError, log
 from bootstrap.agent.stacks.moved import UNFINISHED, read_move, replicas_of, update_state
 from bootstrap.agent.stacks.record import NAMESPACE, Service
 from bootstrap.agent.stacks.stopped import Spec, is_stopped, with_stop, without_stop
-from bootstrap.agent.stacks.tasks import ENDED, UPDATING, find_complete, list_tasks, state_of
+from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, find_complete, list_tasks, state_of
 
 from .stored import CONFIGS, Ledger, Stopped, find_overwritten, list_missing
 
 _STOP_TIMEOUT = 900.0  # seconds, for an update or a move to end, and then for the tasks
 _UPDATE_TIMEOUT = 60.0  # seconds after which a restore stops a service in the middle of an update
+_PLACING_TIMEOUT = 3.0  # seconds in which swarm finds nodes for new tasks
 _DEPLOY_TIMEOUT = 60.0  # seconds for which a deployment waits for a backup
 
 
@@ -106,8 +107,9 @@ def require_stopped(engine: Engine, names: Collection[str]) -> None:
         raise AgentError(f"service {started[0]} was started meanwhile", code="not_stopped")
 
 
-def start_released(engine: Engine, names: Collection[str]) -> None:
+def start_released(context: Context, names: Collection[str]) -> None:
     """Start those of these services that neither the present run nor an unfinished restore keeps stopped."""
+    engine = context.engine
     for service in _read(engine, names):
         name = service["Spec"]["Name"]
         stopped = list_released(CONFIGS.read_existing(engine).ledger).get(name)
@@ -116,14 +118,28 @@ def start_released(engine: Engine, names: Collection[str]) -> None:
             spec = without_stop(service["Spec"])
             _write(engine, service, _with_replicas(spec, replicas_of(spec) or stopped["replicas"]))
             log(f"service {name} is started again")
-            for started in _read(engine, [name]):  # or `docker service rollback` would stop it again
-                _write(engine, started, started["Spec"])
+            _replace_previous(context, name)
 
     def forget(ledger: Ledger) -> Ledger:
         ended = list_released(ledger).keys() & set(names)
         return {**ledger, "stopped": {name: entry for name, entry in ledger["stopped"].items() if name not in ended}}
 
     CONFIGS.change(engine, forget)
+
+
+def _replace_previous(context: Context, name: str) -> None:
+    """Write a started service again, or `docker service rollback` would stop it.
+
+    Its tasks must be placed first: after a write, swarm forgets those that wait for a node (moby/moby#53722).
+    """
+    engine, end = context.engine, context.clock.now() + _PLACING_TIMEOUT
+    while (services := _read(engine, [name])) and context.clock.now() < end:
+        tasks = [task for task in list_tasks(engine, name) if task["DesiredState"] in WANTED]
+        is_placed = all(task.get("NodeID") and state_of(task) not in ("new", "pending") for task in tasks)
+        if tasks and is_placed:
+            return _write(engine, services[0], services[0]["Spec"])
+        context.clock.sleep(0.2)
+    return None
 
 
 def list_released(ledger: Ledger) -> dict[str, Stopped]:

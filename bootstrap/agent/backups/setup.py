@@ -143,7 +143,7 @@ def remove(context: Context) -> None:
     CONFIGS.change(engine, lambda ledger: {**ledger, "active": None, "queue": [], "restoration": None})
     cleanup.remove_jobs(context, [job["ID"] for job in engine.labelled("services", JOB)])
     cleanup.delete_tickets(engine, engine.labelled("configs", JOB))
-    services.start_released(engine, CONFIGS.read_existing(engine).ledger["stopped"])
+    services.start_released(context, CONFIGS.read_existing(engine).ledger["stopped"])
     cleanup.delete_secrets(engine, set(), float("inf"))
     CONFIGS.remove(engine)
 

@@ -3,6 +3,8 @@
 import copy
 from types import SimpleNamespace
 
+import pytest
+
 from bootstrap.agent import backup_loop
 from bootstrap.agent.backups import scripts, setup
 from bootstrap.agent.commands import data
@@ -210,3 +212,21 @@ def test_a_refused_load_starts_the_services():
     swarm.failing[scripts.LOAD] = scripts.EXIT_REFUSED
     assert swarm.finish(swarm.ask("restore", DB, snapshot=swarm.first_id(DB), save=True))["error"]
     assert "shop_web" in swarm.settle(HOUR).running()
+
+
+@pytest.mark.parametrize(("state", "writes"), [("running", 3), ("pending", 2)])
+def test_a_started_service_is_only_written_again_if_its_tasks_are_placed(state, writes):
+    swarm, written = Swarm().configure({FILES: item(stop=True)}), []
+    usual = swarm._store
+
+    def store(kind, spec, *key):
+        stored = usual(kind, spec, *key)
+        if spec["Name"] == "shop_web":
+            written.append(spec)
+            if not is_stopped(spec):
+                swarm.task_of[key[0]]["Status"]["State"] = state
+        return stored
+
+    swarm._store = store
+    swarm.settle()
+    assert len(written) == writes
