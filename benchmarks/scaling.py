@@ -1,4 +1,4 @@
-"""One evaluation of the leader's rules for waiting tasks and for spreading, for 500 nodes and 5,000 tasks, on one core."""
+"""One evaluation of the leader's rules for waiting tasks, spreading and replicas, for 500 nodes and 5,000 tasks."""
 
 from __future__ import annotations
 
@@ -9,11 +9,14 @@ import sys
 import time
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).parents[1]))  # this checkout, also if `bootstrap` is not installed
 
 from bootstrap.agent.leader import capacity, layout, spreading, workload
+from bootstrap.agent.replicas.following import Following
+from bootstrap.agent.reports.inbox import Inbox
 
 NODES, TASKS, GIB = 500, 5000, 1 << 30
 SHARES = {"none waits": 0.0, "half of them wait": 0.5, "all wait": 1.0}
@@ -87,6 +90,34 @@ def service(first: dict[str, Any], replicas: int, *, zones: bool) -> dict[str, A
     return {"ID": first["ServiceID"], "Spec": spec}
 
 
+def measure_replicas(services: int) -> float:
+    """CPU seconds of a round that changes every service, from the engine's parsed answers and the nodes' reports."""
+    tasks, inbox, now = [task(number, services, waits=False) for number in range(TASKS)], Inbox(), 0.0
+    known = [{**service(one, TASKS // services, zones=False), "Version": {}} for one in tasks[:services]]
+    reports: dict[str, Any] = {f"n{number}": {"tasks": {}} for number in range(NODES)}
+    by_service: dict[str, list[Any]] = {}
+    for number, one in enumerate(tasks):
+        one.update(ID=f"t{number}", Slot=number // services, DesiredState="running")
+        reports[one["NodeID"]]["tasks"][one["ID"]] = {"service": one["ServiceID"], "cpus": 9.0}
+        by_service.setdefault(one["ServiceID"], []).append(one)
+    for one in known:
+        one["Spec"]["Labels"] = {"bootstrap.autoscale.max": "100", "bootstrap.autoscale.idle": "10m"}
+
+    def request(*_: str, filters: str) -> list[Any]:
+        return [one for key in json.loads(filters)["service"] for one in by_service[key]]
+
+    vars(inbox)["list_recent"] = lambda: reports
+    clock = SimpleNamespace(now=lambda: now, wall=time.time)
+    following = Following(SimpleNamespace(clock=clock, engine=SimpleNamespace(request=request)), inbox)
+    for now in (0.0, 5.0, 10.0):
+        known = [{**one, "Version": {"Index": now}} for one in known]  # so that all tasks are read again
+        began = time.process_time()
+        decisions = following.decide(known)
+    seconds = time.process_time() - began
+    assert len(decisions) == services
+    return seconds
+
+
 def main() -> None:
     """Print the medians."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -108,10 +139,15 @@ def main() -> None:
         for zones in (False, True)
         for name, (used, allowed) in LAYOUTS.items()
     }
+    replicas = {
+        f"replicas of 500 services with {TASKS} tasks": statistics.median(
+            measure_replicas(500) for _ in range(given.runs)
+        )
+    }
     if given.json:
-        print(json.dumps({"scaling": found, "spreading": spread}))
+        print(json.dumps({"scaling": found, "spreading": spread, "replicas": replicas}))
         return
-    for name, seconds in {**found, **spread}.items():
+    for name, seconds in {**found, **spread, **replicas}.items():
         print(f"{1000 * seconds:4.0f} ms  {name}")
 
 

@@ -9,6 +9,7 @@ __main__, reconcile  one command, or the main loop
 commands/            what the command line runs on a node
 recovery/            backups of the swarm, restoring them, and a lost quorum
 alerts/, backups/    messages to people; backups of volumes and databases
+replicas/            the number of replicas for the load of a service
 leader/              labels, removals, tokens, scaling, and moves of tasks
 https/               the stack that serves the sites: its secrets, certificates, proxies and state
 member/, stacks/     this node's boot, settings and membership; compose stacks

@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 
 _INVITATION_TIMEOUT = 30.0  # seconds in which `bootstrap up` lets a new host on ssh join
 _REPORT_DELAY = 2.0  # seconds in which the first round of the main loop has the CPU for itself
-_LOOP_DELAY = 10.0  # seconds until a manager checks for alerts and backups
+_MANAGER_LOOPS = ("alert_loop", "backup_loop", "replica_loop")  # modules, each with its own thread
+_LOOP_DELAY = 10.0  # seconds until a manager starts them
 _NEW_WORKER_DELAY = 15.0  # seconds between the join of a new worker and its main loop
 
 
@@ -95,8 +96,8 @@ def _stay(context: Context, version: str) -> None:
     if new and context.role == "manager":  # all modules are loaded by now, since other hosts wait for its main loop
         wake.wait(_INVITATION_TIMEOUT)
     threading.Thread(target=_watch_machine, args=(context, reconciler), daemon=True).start()
-    threading.Thread(target=_keep_alerts, args=(context, reconciler), daemon=True).start()
-    threading.Thread(target=_keep_backups, args=(context, reconciler), daemon=True).start()
+    for loop in _MANAGER_LOOPS:
+        threading.Thread(target=_run_on_manager, args=(loop, context, reconciler), daemon=True).start()
     reconciler.run(wake)
 
 
@@ -117,23 +118,14 @@ def _watch_machine(context: Context, reconciler: Reconciler) -> None:
     report_loop.run(context, lambda: reconciler.local, lambda: housekeeper.contents)
 
 
-def _keep_alerts(context: Context, reconciler: Reconciler) -> None:
-    """A worker only checks whether it was promoted."""
+def _run_on_manager(loop: str, context: Context, reconciler: Reconciler) -> None:
+    """A worker only checks whether it was promoted, and does not load the module."""
+    from importlib import import_module
+
     while True:
         context.clock.sleep(_LOOP_DELAY)
         if reconciler.manager_id() is not None:
-            from . import alert_loop
-
-            alert_loop.run(context, reconciler.manager_id)
-
-
-def _keep_backups(context: Context, reconciler: Reconciler) -> None:
-    while True:
-        context.clock.sleep(_LOOP_DELAY)
-        if reconciler.manager_id() is not None:
-            from . import backup_loop
-
-            backup_loop.run(context, reconciler.manager_id)
+            import_module(f"bootstrap.agent.{loop}").run(context, reconciler.manager_id)
 
 
 def _wait_for_invitation(context: Context, wake: Event) -> None:

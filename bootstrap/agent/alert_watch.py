@@ -114,9 +114,12 @@ class LeaderWatch:
         if report["control"] and report["control"]["phase"] != FORMED:
             return
         control: Control = report["control"] or {**NO_CONTROL, "phase": FORMED}
-        facts, services = self._surveyor.survey(control, SwarmView(report)), self._workload.read(context)["services"]
+        facts, work = (
+            self._surveyor.survey(control, SwarmView(report)),
+            workload.with_usage(self._workload.read(context)),
+        )
         snapshots = self._snapshots.find(control) if report["control"] else None
-        found = findings.find_all(facts, services, self._ask_https(facts), snapshots)
+        found = findings.find_all(facts, work["services"], self._ask_https(facts), snapshots, work["usage"])
         if not report["control"]:
             failure = next((failure for failure in report["problems"] if failure["code"] == "unavailable"), None)
             found = findings.without_control(facts, found, failure)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -13,7 +14,7 @@ from bootstrap.inventory.schema.blocks import Block
 from bootstrap.inventory.schema.document import Inventory
 from bootstrap.inventory.schema.groups import HostBlock, ManagersBlock, PoolBlock
 from bootstrap.inventory.tree import Loc
-from bootstrap.model.cluster import MANAGERS, Packages
+from bootstrap.model.cluster import MANAGERS, MachineSize, Packages, Pool
 
 if TYPE_CHECKING:
     from bootstrap.inventory.compose.reading import StackReading
@@ -57,6 +58,11 @@ class Draft:
         """The merged settings of a group or one of its hosts. The most specific value applies."""
         layers = [self.file.settings(), group.settings(), *([host.settings()] if host else [])]
         return {**merge_settings(*layers), "docker": merge_docker(*layers)}
+
+    def size_of(self, pool: Pool) -> MachineSize:
+        """That of its largest machine type."""
+        sizes = [self.provider.size_of(name, self.settings) for name in pool.machines or [""] if self.provider]
+        return max(sizes, key=lambda size: size.cpus or math.inf, default=MachineSize())
 
     @property
     def zones(self) -> tuple[str, ...]:
@@ -133,6 +139,11 @@ class InventoryProvider:
         """Whether the group's machines have public addresses, if the provider `has_firewall`."""
         del block
         return bool(getattr(group, "public", None))
+
+    def size_of(self, machine: str, block: Any) -> MachineSize:
+        """What is known about a machine type without asking the provider."""
+        del machine, block
+        return MachineSize()
 
     def known_image(self, image: str) -> bool:
         return image in self.families or bool(self.image_id and re.fullmatch(self.image_id, image))

@@ -152,7 +152,7 @@ def _stack_problems(draft: Draft | None, cluster: Cluster | None) -> list[Proble
     from bootstrap.inventory.compose.checks import check_shared_ports  # noqa: PLC0415 - not always needed
 
     check_shared_ports({stack.stack.name: stack.merged for stack in draft.stacks})
-    problems = dict.fromkeys(problem for stack in draft.stacks for problem in stack.problems(cluster))
+    problems = dict.fromkeys(problem for stack in draft.stacks for problem in stack.problems(cluster, draft.size_of))
     return sorted(problems, key=lambda problem: (problem.file, problem.line, problem.col, problem.code))
 
 

@@ -10,6 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from bootstrap.agent.protocol.autoscale import Limits
 from bootstrap.agent.protocol.outline import MANAGERS as MANAGERS  # noqa: PLC0414 - part of the model
 from bootstrap.agent.protocol.outline import Outline, PoolOutline
 from bootstrap.agent.protocol.outline import Role as Role  # noqa: PLC0414 - likewise
@@ -148,6 +149,14 @@ class Host:
 
 
 @dataclass(frozen=True)
+class MachineSize:
+    """What a machine has at most, or 0 if that is unknown. `memory` is in bytes."""
+
+    cpus: int = 0
+    memory: int = 0
+
+
+@dataclass(frozen=True)
 class Pool:
     """A group of identical machines: the managers or a worker pool, with merged settings."""
 
@@ -277,6 +286,7 @@ class Stack:
     # (80, "tcp", ingress) by service
     ports: Mapping[str, tuple[tuple[int, str, bool], ...]] = field(default_factory=dict)
     replicas: Mapping[str, tuple[int, str]] = field(default_factory=dict)  # by service, with its variable in `scalable`
+    limits: Mapping[str, Limits] = field(default_factory=dict)  # of the services whose replicas follow their load
     scalable: tuple[str, ...] = ()  # `texts` with a variable for the `replicas` of each replicated service
     images: Mapping[str, str] = field(default_factory=dict)  # by service
     networks: Mapping[str, Declaration] = field(default_factory=dict)  # those that services use, by name in the swarm

@@ -152,11 +152,15 @@ def deployment(stack: Stack, logins: Mapping[str, Login] | None = None) -> Deplo
         "logins": {registry: _sent_login(login) for registry, login in (logins or {}).items()},
         "ports": claimed_ports(stack),
         "replicas": {
-            f"{stack.name}_{name}": {"count": count, "variable": variable}
+            f"{stack.name}_{name}": {"count": count, "variable": variable, **_describe_limits(stack, name)}
             for name, (count, variable) in stack.replicas.items()
         },
         "scalable": list(stack.scalable),
     }
+
+
+def _describe_limits(stack: Stack, service: str) -> dict[str, int]:
+    return {"min": limits.min, "max": limits.max} if (limits := stack.limits.get(service)) else {}
 
 
 def _sent_login(login: Login) -> dict[str, str]:

@@ -58,8 +58,7 @@ def test_the_agent_maintains_its_node_even_if_it_cannot_take_commands(
     for endless in (
         "_watch_machine",
         "_keep_https",
-        "_keep_alerts",
-        "_keep_backups",
+        "_run_on_manager",
     ):  # they would go on in other tests
         monkeypatch.setattr(cli, endless, lambda *_: None)
     before = set(threading.enumerate())

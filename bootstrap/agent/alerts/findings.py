@@ -16,6 +16,7 @@ from bootstrap.agent.health import (
     faults,
     logs,
     node_subject,
+    replicas,
     service_subject,
     stacks,
     upkeep,
@@ -36,7 +37,7 @@ SNAPSHOTS = "snapshots/"  # the scope of what the cloud says about snapshots
 # The notes that need a person. They are no problems, so that they keep neither `up` nor `roll` waiting.
 URGENT_NOTES = frozenset({
     "backup_late", "certificate_expiring", "certificate_failed", "logs_dropped", "logs_stopped", "logs_uncollected",
-    "logs_waiting", "rotation_late", "scaling_failed", "tasks_wait",
+    "logs_waiting", "replicas_at_max", "rotation_late", "scaling_failed", "tasks_wait",
 })  # fmt: skip
 # Problems that a lost node can cause without a rule that says so.
 _CONSEQUENCE_CODES = frozenset({
@@ -77,11 +78,16 @@ class Findings(NamedTuple):
 
 
 def find_all(
-    facts: Facts, services: Sequence[ServiceSummary], https: HttpsState, snapshots: Sequence[Problem] | None = ()
+    facts: Facts,
+    services: Sequence[ServiceSummary],
+    https: HttpsState,
+    snapshots: Sequence[Problem] | None = (),
+    usage: replicas.Usage | None = None,
 ) -> Findings:
     """What the leader finds. `snapshots` is None if their state is unknown."""
     of_nodes = [*faults.find_faults(facts), *_find_in_reports(facts)]
     general = [*find_problems(facts), *causes.repeated_failures(facts, services), *_find_in_upkeep(facts)]
+    general += (note for note in replicas.note_limits(facts, services, usage or {}) if note.code in URGENT_NOTES)
     scoped = [
         *((problem.node or "", problem) for problem in of_nodes),
         *(("", problem) for problem in general),

@@ -13,7 +13,7 @@ from typing import Callable
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import AgentError, log
-from bootstrap.agent.stacks.moved import UNFINISHED, read_move, replicas_of, update_state
+from bootstrap.agent.stacks.moved import UNFINISHED, read_move, replicas_of, update_state, with_replicas
 from bootstrap.agent.stacks.record import NAMESPACE, Service
 from bootstrap.agent.stacks.stopped import Spec, is_stopped, with_stop, without_stop
 from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, find_complete, list_tasks, state_of
@@ -38,10 +38,6 @@ def _is_stopped(service: Service) -> bool:
 
 def _write(engine: Engine, service: Service, spec: Spec) -> None:
     engine.request("POST", f"/services/{service['ID']}/update", spec, version=service["Version"]["Index"])
-
-
-def _with_replicas(spec: Spec, replicas: int) -> Spec:
-    return {**spec, "Mode": {"Replicated": {"Replicas": replicas}}} if "Replicated" in spec["Mode"] else spec
 
 
 def list_unfinished(engine: Engine, names: Collection[str]) -> list[str]:
@@ -70,7 +66,7 @@ def stop(context: Context, names: Collection[str], by: str, check: Callable[[], 
         if running and not updates and not any(read_move(service["Spec"]) for service in running):
             CONFIGS.change(engine, partial(_with_stopped, running, by))
             for service in running:
-                _write(engine, service, _with_replicas(with_stop(service["Spec"]), 0))
+                _write(engine, service, with_replicas(with_stop(service["Spec"]), 0))
         elif not running and not _has_tasks(engine, services):
             return
         if waited >= _STOP_TIMEOUT:
@@ -116,7 +112,7 @@ def start_released(context: Context, names: Collection[str]) -> None:
         # A deployment during the stop removes the mark, and keeps the 0.
         if stopped and (is_stopped(service["Spec"]) or (stopped["replicas"] and not replicas_of(service["Spec"]))):
             spec = without_stop(service["Spec"])
-            _write(engine, service, _with_replicas(spec, replicas_of(spec) or stopped["replicas"]))
+            _write(engine, service, with_replicas(spec, replicas_of(spec) or stopped["replicas"]))
             log(f"service {name} is started again")
             _replace_previous(context, name)
 

@@ -97,7 +97,7 @@ class Workload:
             "services": self._document["services"],
             "nodes": {key: {"cpus": node["cpus"], "memory_bytes": node["memory"]} for key, node in self._nodes.items()},
             "states": {key: [node["state"], node["spec"].get("Availability")] for key, node in self._nodes.items()},
-            "usage": {},  # see `_with_usage`
+            "usage": {},  # see `with_usage`
         }
 
     def _read_nodes(self, context: Context) -> set[str]:
@@ -181,23 +181,23 @@ class Workload:
 _KNOWN = Workload()
 
 
-def report(context: Context, after: str, seconds: float, known: Workload = _KNOWN) -> answers.Workload | dict[str, str]:
+def report(context: Context, after: str, seconds: float, known: Workload = _KNOWN) -> answers.Workload | dict[str, Any]:
     """Return the document of `Workload.read`.
 
-    With `after`, wait until its version is another one. If it is the same after `seconds`, return only {"version"}.
+    With `after`, wait until its version is another one. If it is the same after `seconds`, return only {"version", "usage"}.
     """
     context.engine.deadline = _CALL_TIMEOUT
     if not after:
-        return _with_usage(Workload().read(context))
+        return with_usage(Workload().read(context))
     end = context.clock.now() + min(seconds, MAX_WAIT)
     while (document := known.read(context))["version"] == after:
         if context.clock.now() >= end:
-            return {"version": after}
+            return {"version": after, "usage": with_usage(document)["usage"]}
         context.clock.sleep(POLL_INTERVAL)
-    return _with_usage(document)
+    return with_usage(document)
 
 
-def _with_usage(document: answers.Workload) -> answers.Workload:
+def with_usage(document: answers.Workload) -> answers.Workload:
     """Add what the tasks of each service use. A node counts only for the services that have tasks on it."""
     placed = {(place[0], service["name"]) for service in document["services"] for place in service["placed"]}
     usage: dict[str, dict[str, float]] = {}

@@ -20,6 +20,7 @@ from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import RETRYABLE, explain, log
+from bootstrap.agent.protocol.answers import ReplicaChange
 from bootstrap.agent.stacks import logins, moved
 from bootstrap.agent.stacks.moved import DONE, KEPT, MOVE, SPREAD, UNFINISHED, Move, read_move, update_state
 from bootstrap.agent.stacks.record import Service
@@ -184,6 +185,22 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     return begun
 
 
+def scale(context: Context, service: Service, change: ReplicaChange) -> bool:
+    """Change the replicas for good. False if the service has changed meanwhile.
+
+    It is written as the end of a move, which keeps the previous version and the state of the last update.
+    """
+    last, kept = read_move(service.get("PreviousSpec")), _keep(moved.as_deployed(service))
+    move = Move(DONE, {**kept, moved.SCALED: change}, login=last.login if last else 0.0)
+    if not _write(context.engine, {**service, "Spec": moved.with_replicas(service["Spec"], change["to"])}, move):
+        return False
+    with suppress(EngineError):  # then the leader removes the label later
+        written = context.engine.request("GET", f"/services/{service['ID']}")
+        if (own := read_move(written["Spec"])) and own.kind == DONE:
+            _finish(context, written, own)
+    return True
+
+
 def _list_running(tasks: list[Task]) -> list[Task]:
     return [task for task in tasks if state_of(task) == "running" and task.get("DesiredState") in WANTED]
 
@@ -291,10 +308,11 @@ def _roll_back(context: Context, service: Service, move: Move) -> bool:
         if _update(context.engine, service, service["Spec"], rollback="previous"):
             context.record(what, detail="its update has failed during a move of its tasks")
         return True
-    if state != "rollback_completed" or not moved.is_rolled_into(service) or not move.kept.get("PreviousSpec"):
+    previous = moved.find_previous(move, moved.replicas_of(service["Spec"]))
+    if state != "rollback_completed" or not moved.is_rolled_into(service) or not previous:
         return False
     try:
-        if _update(context.engine, service, move.kept["PreviousSpec"]):
+        if _update(context.engine, service, previous):
             context.record(what, detail="`docker service rollback` had only returned to a move of its tasks")
     except EngineError as error:
         if not 400 <= error.status < 500:

@@ -139,7 +139,7 @@ class Preview(TypedDict):
 
 
 class Workload(TypedDict):
-    """The services, their tasks and the sizes of the nodes. After a wait without a change, it has only `version`."""
+    """The services, their tasks and the sizes of the nodes. After a wait without a change, it has only `version` and `usage`."""
 
     version: str  # changes with this document
     health: str  # changes only with what the checks of `status` depend on
@@ -168,6 +168,20 @@ class Service(TypedDict):
     changed_at: str | None
     change: str
     failures: list[dict[str, Any]]
+    autoscale: Autoscale | None  # if its replicas follow its load
+
+
+ReplicaChange = TypedDict("ReplicaChange", {"time": str, "from": int, "to": int, "why": str})
+
+
+class Autoscale(TypedDict):
+    """The labels of a service whose replicas follow its load."""
+
+    min: int
+    max: int
+    cpu: int  # the target, in percent of the reservation
+    idle_s: int
+    last_change: ReplicaChange | None  # since another program has last changed the service
 
 
 class ServiceSummary(Service):
@@ -182,6 +196,7 @@ class ServiceSummary(Service):
     suited: list[str]  # if it is piled or tasks wait: the IDs of the nodes that meet its constraints
     unplaced: Unplaced | None  # if tasks wait
     series: FailureSeries | None  # None without recent failures
+    autoscale_error: str  # why its labels for autoscaling have no effect, or empty
 
 
 class FailureSeries(TypedDict):
@@ -197,6 +212,8 @@ def parse_workload(answer: Mapping[str, Any]) -> Workload:
     """The answer with all its keys, whichever release has written it."""
     services = [
         {
+            "autoscale": None,
+            "autoscale_error": "",
             "piled": None,
             "series": None,
             "unplaced": None,

@@ -53,4 +53,6 @@ def recorded_versions(labels: Mapping[str, str]) -> list[str]:
 
 # Docker's own
 GOSSIP_PORT = 7946  # on every node: the engines exchange the names of tasks
+SHARED_VOLUMES = ("nfs", "nfs4", "cifs")  # types of volumes that are on another machine
+TEMPORARY_FOLDERS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")  # of a node: without data, but with sockets
 SERVICE_LABEL = "com.docker.swarm.service.name"  # of a task's container

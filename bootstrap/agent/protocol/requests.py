@@ -57,7 +57,8 @@ class Deployment(TypedDict):
     logins: NotRequired[dict[str, dict[str, str]]]  # by registry: username, fingerprint, and usually password
     # Each Port by service; other services of our stacks release them first.
     ports: NotRequired[Mapping[str, Sequence[Sequence[Any]]]]
-    replicas: NotRequired[dict[str, dict[str, Any]]]  # by service: the `count` in the files, and a `variable` for it
+    # By service: the `count` in the files, a `variable` for it, and `min` and `max` if it follows its load.
+    replicas: NotRequired[dict[str, dict[str, Any]]]
     scalable: NotRequired[list[str]]  # the texts of the files with these variables
     floating: NotRequired[list[str]]  # for a preview without a deployment: the services whose tags are looked up
     resolve: NotRequired[str]  # the value of `--resolve-image`

@@ -63,6 +63,7 @@ class ServiceStatus(Service):
     fix: str | None
     needs_action: bool
     usage: dict[str, float] | None  # `cpus` and `memory_bytes` of the `tasks` whose nodes report them
+    cpu_percent: int | None  # of their reservation
 
 
 class UnjoinedMachine(TypedDict):

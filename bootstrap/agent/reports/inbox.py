@@ -70,6 +70,9 @@ class Inbox:
         received, report = self._reports.get(node or "", (0.0, None))
         return report if self._now() - received < _TTL else None
 
+    def list_recent(self) -> dict[str, MachineReport]:
+        return {node: report for node in list(self._reports) if (report := self.get(node))}
+
     def state(self, node: str) -> MachineState | None:
         report = cast("dict[str, Any] | None", self.get(node))
         return cast("MachineState", {key: report[key] for key in MachineState.__annotations__}) if report else None

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
+from typing import Any
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, explain, log
 from bootstrap.agent.protocol.answers import Deployed, Done
+from bootstrap.agent.protocol.autoscale import Limits
 from bootstrap.agent.protocol.requests import Deployment
 
 from . import client, conflicts, objects, record, registries
@@ -127,13 +130,20 @@ def _run(context: Context, name: str, wanted: Deployment, resolve: str, former: 
 
 
 def keep_replicas(wanted: Deployment, former: dict[str, int], services: list[Service]) -> Deployment:
-    """The deployment in which services that others have scaled keep their number, unless it has changed in the files."""
+    """The deployment in which services that others have scaled keep their number."""
     numbers, present = _numbers(wanted), record.count_replicas(services)
-    kept = {name: present.get(name, count) if former.get(name) == count else count for name, count in numbers.items()}
+    kept = {name: _choose_replicas(wanted["replicas"][name], former.get(name), present.get(name)) for name in numbers}
     if kept == numbers:
         return wanted
     variables = {wanted["replicas"][name]["variable"]: str(count) for name, count in kept.items()}
     return {**wanted, "files": [{"text": text} for text in wanted["scalable"]], "env": {**wanted["env"], **variables}}
+
+
+def _choose_replicas(entry: Mapping[str, Any], former: int | None, present: int | None) -> int:
+    """A changed number in the files applies. For a service that follows its load, it can only stop or start it."""
+    count, follows = int(entry["count"]), "max" in entry
+    chosen = present if present is not None and (former == count or (follows and count and present)) else count
+    return Limits(entry["max"], entry["min"]).clamp(chosen) if follows and chosen else chosen
 
 
 def _write_with_rollbacks(engine: Engine, name: str, done: Record, services: list[Service]) -> None:

@@ -17,7 +17,8 @@ MOVE = "bootstrap.move"
 EMPTY = "empty"  # the kinds of moves
 SPREAD = "spread"
 DONE = "done"  # changes nothing but the label
-KEPT = ("PreviousSpec", "UpdateStatus", "UpdatedAt")
+SCALED = "Scaled"  # our own key of a service: the last change of its replicas that followed its load
+KEPT = ("PreviousSpec", "UpdateStatus", "UpdatedAt", SCALED)
 UNFINISHED = ("updating", "paused", "rollback_started", "rollback_paused")  # states of updates
 Spec = dict[str, Any]
 
@@ -118,6 +119,16 @@ def replicas_of(spec: Mapping[str, Any]) -> int:
     return int(((spec.get("Mode") or {}).get("Replicated") or {}).get("Replicas") or 0)
 
 
+def with_replicas(spec: Spec, replicas: int) -> Spec:
+    return {**spec, "Mode": {"Replicated": {"Replicas": replicas}}} if "Replicated" in spec["Mode"] else spec
+
+
+def find_previous(move: Move, replicas: int) -> Spec | None:
+    """The version to which a rollback returns. A service that follows its load keeps these `replicas`."""
+    previous = move.kept.get("PreviousSpec")
+    return with_replicas(previous, replicas) if previous and SCALED in move.kept else previous
+
+
 def starts_first(spec: Mapping[str, Any]) -> bool:
     return (spec.get("UpdateConfig") or {}).get("Order") == "start-first"
 
@@ -183,7 +194,7 @@ def _after_move(service: dict[str, Any], last: Move) -> dict[str, Any]:
         own = state in UNFINISHED or state.startswith("rollback")
         return {**_with_kept(service, last), **({"UpdateStatus": service["UpdateStatus"]} if own else {})}
     shown = {**service, "PreviousSpec": before}
-    if last.kind == DONE and last.kept.get("PreviousSpec") == service["Spec"] and state not in UNFINISHED:
+    if last.kind == DONE and find_previous(last, replicas_of(before)) == service["Spec"] and state not in UNFINISHED:
         shown["UpdateStatus"] = {**(service.get("UpdateStatus") or {}), "State": "rollback_completed"}  # by the leader
     return shown
 

@@ -7,7 +7,8 @@ from bootstrap.agent.protocol.report import StackReport
 
 from . import record as records
 from . import registries
-from .moved import update_state
+from .autoscaled import judge_labels
+from .moved import replicas_of, update_state
 from .record import Record, Service
 from .tasks import error_of, find_newest_failure, read_tasks, waiting
 
@@ -31,7 +32,8 @@ def _describe_stack(engine: Engine, name: str, record: Record, services: list[Se
     )
     rollbacks = {} if unchanged or not record.get(records.HASH) else find_rollbacks(engine, services)
     specs, deployed = [service["Spec"] for service in services], records.deployed_replicas(record)
-    counts = records.count_replicas(services)
+    following = {spec["Name"] for spec in specs if replicas_of(spec) and judge_labels(spec)[0]}
+    counts = {key: count for key, count in records.count_replicas(services).items() if key not in following}
     return {
         "name": name, "ours": bool(record), "hash": record.get(records.HASH) or None,
         "live": unchanged and not stale_login, "waiting": late,

@@ -11,11 +11,13 @@ from datetime import datetime
 from typing import Any
 
 from bootstrap.agent.engine.api import Engine
-from bootstrap.agent.protocol.answers import FailureSeries, ServiceSummary
+from bootstrap.agent.protocol.answers import Autoscale, FailureSeries, ServiceSummary
+from bootstrap.agent.protocol.autoscale import Limits
 from bootstrap.agent.protocol.report import LateService
 
+from .autoscaled import judge_labels
 from .causes import explain_failure, failed_by_itself
-from .moved import update_state
+from .moved import SCALED, update_state
 from .record import Service, stack_of
 from .tasks import (
     ENDED,
@@ -52,7 +54,7 @@ def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str
     counted = {**service, "ServiceStatus": {**counts, "RunningTasks": running}}
     late = None if mode == "job" else describe_late(engine, counted, tasks)
     waiting = [task for task in alive if is_unplaced(task)]
-    cpus, memory = _reservation(template)
+    (cpus, memory), (limits, ignored) = _reservation(template), judge_labels(spec)
     return {
         "name": spec["Name"], "stack": stack_of(service) or None, "mode": mode, "image": _image(template),
         "running": running, "desired": _count_desired(service, mode, alive, late),
@@ -66,7 +68,18 @@ def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str
         "late": late, "looping": is_looping(tasks, now), "piled": None, "suited": [],
         "series": None if mode == "job" else _find_series(tasks, now),
         "unplaced": describe_unplaced(service, alive),
+        "autoscale": _describe_limits(limits, service) if limits else None, "autoscale_error": ignored,
     }  # fmt: skip
+
+
+def _describe_limits(limits: Limits, service: Service) -> Autoscale:
+    return {
+        "min": limits.min,
+        "max": limits.max,
+        "cpu": limits.cpu,
+        "idle_s": limits.idle,
+        "last_change": service.get(SCALED),
+    }
 
 
 def is_settled(summary: ServiceSummary) -> bool:

@@ -193,6 +193,7 @@ function drawEntries(cluster) {
 function drawServiceFacts(cluster, service) {
   const places = cluster.nodes.flatMap((node) => tasksOf(node, service.name).map((tasks) => ({ ...tasks, node: shortName(cluster, node) })));
   const images = [...new Set(places.map((one) => one.image))], failure = service.failures.at(-1);
+  const rule = service.autoscale, scaled = rule?.last_change;
   const describePlaces = (image) => {
     const found = places.filter((one) => one.image === image).sort((a, b) => byName(a.node, b.node));
     const names = found.map((one) => joined([one.node, one.count > 1 && `× ${one.count}`, one.state !== "running" && `(${one.state})`], "\u00a0"));
@@ -202,6 +203,8 @@ function drawServiceFacts(cluster, service) {
     ["State", service.message || joined([service.state, service.mode !== "replicated" && service.mode], ", ")],
     ["Runs on", drawLines(images.map(describePlaces))],
     ["Reserves", service.reserved ? `${service.reserved} per task` : "nothing"],
+    ["Replicas", rule && `${rule.min} to ${rule.max}, for ${rule.cpu}% of the reserved CPUs; ${service.cpu_percent === null ? "the use is unknown" : `they use ${service.cpu_percent}%`}`],
+    ["Scaled", scaled && `${ageOf(scaled.time)} ago: ${scaled.from} → ${scaled.to}: ${scaled.why}`],
     ["Only on", drawLines(service.constraints)],
     ["Ports", service.ports.join(", ")],
     ["Changed", service.changed_at && `${ageOf(service.changed_at)} ago: ${service.change === "unchanged" ? "deployed with the same settings" : arrows(service.change)}`],

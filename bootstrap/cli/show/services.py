@@ -17,6 +17,7 @@ from bootstrap.core.health.services import describe_reservation, format_bytes
 SERVICES = (Column("SERVICE"), Column("STATE"), Column("TASKS"), Column("IMAGE", 1), Column("RESERVES", 3),
             Column("PORTS", 2), Column("CHANGED", 4))  # fmt: skip
 NODES = (Column("NODE"), Column("CPUS RESERVED"), Column("MEMORY RESERVED"), Column("TASKS"))
+AUTOSCALED = (Column("AUTOSCALED"), Column("REPLICAS"), Column("LIMITS"), Column("CPU"), Column("TARGET"))
 _Document = Mapping[str, Any]
 
 
@@ -28,6 +29,7 @@ def text(document: Status, room: int) -> str:
         urgent = {service["state"] for service in services if service["needs_action"]}
         parts += [
             table(SERVICES, rows, room, partial(_paint, urgent)) if rows else "no services yet",
+            *filter(None, [_autoscaled(services, room)]),
             _nodes(document, room),
         ]
     lines = [headline(document), *list_findings(without_repeats(document)), *_troubles(services or [])]
@@ -60,6 +62,23 @@ def _service_row(service: _Document) -> list[str]:
     tasks, reserves = f"{service['running']}/{service['desired']}", describe_reservation(service["reserved"])
     ports = ", ".join(format_ports(service))
     return [service["name"], service["state"], tasks, service["image"], reserves, ports, changed]
+
+
+def _autoscaled(services: Sequence[_Document], room: int) -> str:
+    """A row for each service that follows its load, and below it its last change."""
+    following = [service for service in services if service["autoscale"]]
+    head, *rows = table(AUTOSCALED, [_autoscaled_row(service) for service in following], room).splitlines()
+    lines = [head] if following else []
+    for row, service in zip(rows, following, strict=True):
+        last = service["autoscale"]["last_change"]
+        change = f"{last['time'][:16].replace('T', ' ')}: {last['from']} -> {last['to']}: {last['why']}" if last else ""
+        lines += [row, *textwrap.wrap(change, room, initial_indent="  ", subsequent_indent="  ")]
+    return "\n".join(lines)
+
+
+def _autoscaled_row(service: _Document) -> list[str]:
+    rule, use = service["autoscale"], "unknown" if service["cpu_percent"] is None else f"{service['cpu_percent']}%"
+    return [service["name"], str(service["desired"]), f"{rule['min']} to {rule['max']}", use, f"{rule['cpu']}%"]
 
 
 def _nodes(document: Status, room: int) -> str:

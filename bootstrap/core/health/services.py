@@ -22,6 +22,7 @@ from bootstrap.agent.health import (
 )
 from bootstrap.agent.health.advice import advise, advise_note
 from bootstrap.agent.health.causes import describe_series, find_cure, limit_passing, rare_failures, repeated_failures
+from bootstrap.agent.health.replicas import measure_use, note_limits
 from bootstrap.agent.health.stacks import starting
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import Service, ServiceSummary, Workload, parse_workload
@@ -92,11 +93,16 @@ def with_services(cluster: Cluster, survey: Survey, workload: Workload | Bootstr
             "failures": [{**failure, "node": names.get(failure["node"])} for failure in service["failures"]],
             **judge.describe(service),
             "usage": workload["usage"].get(service["name"]),
+            "cpu_percent": None if (use := measure_use(service, workload["usage"])) is None else round(use),
         }
         for service in workload["services"]
     ]
     failing = [advise(facts, problem) for problem in repeated_failures(facts, workload["services"])]
-    notes = (*rare_failures(facts, workload["services"]), *_pile_notes(facts, workload["services"]))
+    notes = (
+        *rare_failures(facts, workload["services"]),
+        *_pile_notes(facts, workload["services"]),
+        *note_limits(facts, workload["services"], workload["usage"]),
+    )
     return {
         **document,
         "healthy": document["healthy"] and not failing,

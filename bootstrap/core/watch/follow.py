@@ -195,7 +195,8 @@ class Follower:
             return True
         with self._lock:
             if manager is self._manager:
-                self._workload = workload = known if known and answer["version"] == after else answer
+                workload: Workload = {**known, **answer} if known and answer["version"] == after else answer
+                self._workload = workload
                 self._workload_at, self._follows = self._now(), True
                 if known is None or workload["health"] != known["health"]:
                     self._due = 0.0

@@ -8,6 +8,7 @@ from ipaddress import ip_network
 
 from bootstrap.inventory.compose import scalars
 from bootstrap.inventory.compose.attachments import MAX_SIZES, has_content
+from bootstrap.inventory.compose.autoscale import check_labels
 from bootstrap.inventory.compose.merged import Merged, Service, source_of
 from bootstrap.inventory.compose.mounts import check_mount
 from bootstrap.inventory.compose.nodes import Node
@@ -38,6 +39,7 @@ def check_stack(name: str, stack: Merged) -> None:
         for check in (_check_image, _check_values, _check_restart, _check_conflicts, _check_targets, _check_ports):
             check(service)
         _check_references(service, stack)
+        check_labels(service, stack)
     _check_published_ports(stack.services)
     for node in (
         entry for kind in MAX_SIZES for entry in stack.declared.get(kind, {}).values() if not has_content(entry)

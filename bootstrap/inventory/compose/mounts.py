@@ -27,6 +27,7 @@ class Mount:
     target: str
     options: tuple[str, ...]
     node: Node
+    read_only: bool
 
 
 def read_mounts(node: Node) -> tuple[Mount, ...]:
@@ -34,11 +35,14 @@ def read_mounts(node: Node) -> tuple[Mount, ...]:
     if match := _SHORT.fullmatch(node.text):
         source, flags = match["source"] or "", set((match["options"] or "").split(","))
         options = ("bind",) * (not flags.isdisjoint(_PROPAGATIONS)) + ("volume",) * ("nocopy" in flags)
-        return (Mount("bind" if _PATH.match(source) else "volume", source, match["target"], options, node),)
+        return (
+            Mount("bind" if _PATH.match(source) else "volume", source, match["target"], options, node, "ro" in flags),
+        )
     if not node.entries or any(child.invalid for child in node.entries.values()):
         return ()
     options = tuple(key for key in _OPTIONS if key in node.entries)
-    return (Mount(node.text_at("type") or "volume", node.text_at("source"), node.text_at("target"), options, node),)
+    kind, read_only = node.text_at("type") or "volume", node.text_at("read_only") == "true"
+    return (Mount(kind, node.text_at("source"), node.text_at("target"), options, node, read_only),)
 
 
 def check_mount(mount: Mount) -> None:

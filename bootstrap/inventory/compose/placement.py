@@ -61,6 +61,13 @@ def _is_on_node(volume: Node) -> bool:
     return local and not volume.invalid and volume.text_at(PER_NODE) != "true"
 
 
+def count_suited(service: Service, pool: Pool, zones: Sequence[str]) -> int:
+    """How many machines of a pool can at most meet the constraints of a service."""
+    rules = [rule for rule in _constraints(service) if rule[0].lower().startswith(("node.role", "node.labels."))]
+    suited = (count for facts, count in _machines(pool, zones) if all(_meets(facts, *rule) for rule in rules))
+    return min(sum(suited), max(pool.size.maximum, len(pool.hosts)))
+
+
 def _constraints(service: Service) -> tuple[Constraint, ...]:
     return tuple(parts for node in service.items("deploy.placement.constraints") if (parts := split_constraint(node)))
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from bootstrap.inventory.compose.attachments import EnvFiles, Objects
+from bootstrap.inventory.compose.autoscale import check_room, find_limits
 from bootstrap.inventory.compose.checks import check_stack
 from bootstrap.inventory.compose.declarations import name_mounts, read_networks, read_volumes
 from bootstrap.inventory.compose.documents import PROFILES, Document, Extensions, apply_profiles
@@ -20,7 +21,7 @@ from bootstrap.inventory.compose.schema import DOCUMENT
 from bootstrap.inventory.compose.syntax import parse, write
 from bootstrap.inventory.compose.variables import NODE_VARIABLES, Substitution
 from bootstrap.inventory.problems import Problem
-from bootstrap.model.cluster import Cluster, Stack
+from bootstrap.model.cluster import Cluster, MachineSize, Pool, Stack
 
 
 @dataclass(frozen=True)
@@ -31,10 +32,13 @@ class StackReading:
     merged: Merged
     findings: Findings
 
-    def problems(self, cluster: Cluster | None) -> list[Problem]:
+    def problems(
+        self, cluster: Cluster | None, size_of: Callable[[Pool], MachineSize] = lambda _: MachineSize()
+    ) -> list[Problem]:
         """The problems of its files. Those that depend on the nodes need the cluster."""
         if cluster:
             check_placement(self.merged, cluster)
+            check_room(self.merged, cluster, size_of)
         return list(self.findings.problems.values())
 
 
@@ -69,6 +73,7 @@ def read_stack(
         extended=tuple(reader.extensions.texts),
         ports={service.name: ports for service in merged.services if (ports := _published_ports(service))},
         replicas=replicas,
+        limits={service.name: limits for service in merged.services if (limits := find_limits(service))},
         scalable=tuple(write(_with_variables(root, replicas)) for root in roots),
         images={service.name: service.text("image") for service in merged.services},
         networks=read_networks(name, merged),

@@ -17,7 +17,7 @@ _NUMBER = re.compile(rf"[-+]?{_FLOAT}")
 _DURATION = re.compile(rf"[-+]?(?:0|(?:{_DECIMAL}(?:ns|[uµμm]s|[smhdw]))++)")
 _DAYS = re.compile(rf"({_DECIMAL})([dw])")
 _SIZE = re.compile(rf"\+?({_FLOAT}) ?(?:([kmgtp])(?:i?b)?|b)?", re.IGNORECASE)
-_CPUS = re.compile(rf"\+?(?:{_FLOAT}|[0-9]{{1,9}}/[1-9][0-9]{{0,9}})")
+CPUS = re.compile(rf"\+?(?:{_FLOAT}|[0-9]{{1,9}}/[1-9][0-9]{{0,9}})")
 _WORD = r"""(?:[^ \t\r\n'"\\]++|\\.|'[^']*+'|"(?:[^"\\]++|\\.)*+")++"""
 _COMMAND = re.compile(rf"(?:[ \t\r\n]++|#[^\n]*+|{_WORD})*+", re.DOTALL)
 _LABEL = r"[a-zA-Z0-9]++(?:-++[a-zA-Z0-9]++)*+"
@@ -138,7 +138,7 @@ def enough_memory(node: Node) -> Node:
 
 def cpus(node: Node) -> Node:
     """A number of processors that swarm accepts."""
-    billionths = Fraction(node.text) * 10**9 if _CPUS.fullmatch(node.text) else None
+    billionths = Fraction(node.text) * 10**9 if CPUS.fullmatch(node.text) else None
     if billionths is None or billionths.denominator != 1 or 0 < billionths < 10**6:
         raise expected(node, "a number of processors", "write a number from 0.001, such as 0.5")
     return node

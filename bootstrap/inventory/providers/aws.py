@@ -13,7 +13,7 @@ from bootstrap.inventory.schema.blocks import Block, Within, field
 from bootstrap.inventory.schema.groups import PoolBlock
 from bootstrap.inventory.schema.value_types import Cidr, LabelValue, Line, SomeOf, TextPattern, UserName
 from bootstrap.inventory.tree import Loc
-from bootstrap.model.cluster import Packages
+from bootstrap.model.cluster import MachineSize, Packages
 
 DEFAULT_CIDR = "10.20.0.0/16"
 # Prefixes of a new VPC. It is split into 16 subnets, two for each zone, and AWS needs a /28 or larger for each.
@@ -218,6 +218,13 @@ class Aws(InventoryProvider):
     def is_public(self, group: Group, block: AwsSettings) -> bool:
         """With `egress: public`, all machines are."""
         return _is_public(group, block)
+
+    def size_of(self, machine: str, block: AwsSettings) -> MachineSize:
+        """Each `xlarge` has up to four vCPUs, except in three old families. The smaller sizes have up to two."""
+        family, _, size = machine.partition(".")
+        if match := re.fullmatch("([0-9]{0,3})xlarge", size):
+            return MachineSize(0 if family in {"c1", "c4", "d2"} else 4 * int(match[1] or 1))
+        return MachineSize(2 if size in {"nano", "micro", "small", "medium", "large"} else 0)
 
     def ranges(self, draft: Draft) -> Iterator[Range]:
         block = draft.settings

@@ -10,6 +10,7 @@ from bootstrap.inventory.providers.clouds import check_network, check_tags, chec
 from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.schema.blocks import Block, Within, field
 from bootstrap.inventory.schema.value_types import Cidr, LabelValue, Line, SomeOf, TextPattern
+from bootstrap.model.cluster import MachineSize
 
 DEFAULT_CIDR = "10.20.0.0/16"
 DEFAULT_ZONES = ("a", "b", "c")
@@ -158,6 +159,11 @@ class Gcp(InventoryProvider):
         hint = "use lowercase letters, digits, _ and -, with a letter first"
         yield from check_tags(layers, name=name, value=value, most=50, hint=hint)
         yield from _check_pools(draft)
+
+    def size_of(self, machine: str, block: GcpSettings) -> MachineSize:
+        """Most names have the number of vCPUs. A shared core of E2 looks like two."""
+        match = re.search("(?:standard|highmem|highcpu|custom)-([0-9]{1,4})(?:-|$)", machine)
+        return MachineSize(int(match[1]) if match else 2 if machine in {"e2-micro", "e2-small", "e2-medium"} else 0)
 
     def ranges(self, draft: Draft) -> Iterator[Range]:
         block = draft.settings

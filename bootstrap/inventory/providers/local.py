@@ -1,12 +1,13 @@
 """The inventory's settings for `local`: Docker engines in network namespaces on one machine."""
 
+import os
 from collections.abc import Iterator
 
 from bootstrap.inventory.draft import Draft, InventoryProvider, Range
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.schema.blocks import Block, field
 from bootstrap.inventory.schema.value_types import Memory, SomeOf, ZoneName
-from bootstrap.model.cluster import Packages
+from bootstrap.model.cluster import MachineSize, Packages
 
 DEFAULT_IMAGE = "debian-13"
 DEFAULT_MEMORY = 1 << 30  # bytes
@@ -51,6 +52,10 @@ class Local(InventoryProvider):
             if pool.autoscale and pool.autoscale.cpu:
                 place = ("autoscale", "cpu") if pool.autoscale.tasks else ("autoscale",)
                 yield Finding("W021", ("pools", name, *place), f"'{place[-1]}' has no effect on local", "remove it")
+
+    def size_of(self, machine: str, block: LocalSettings) -> MachineSize:
+        """Each host sees all CPUs of this machine."""
+        return MachineSize(os.cpu_count() or 0, block.memory)
 
     def ranges(self, draft: Draft) -> Iterator[Range]:
         yield Range(HOST_RANGE, "the local hosts")

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from bootstrap.agent.alerts.findings import find_all
 from bootstrap.agent.health import Facts
 from bootstrap.agent.health.observed import SwarmView
@@ -19,7 +21,7 @@ FAILING = {"name": "site_db", "running": 2, "desired": 3, "error": "exit 1"}
 ON_WEB = {"since": None, "constraints": ["node.role == worker"], "is_global": False, "makes_room": False}
 
 
-def causes(machines=MACHINES, control=FORMED, *, reports=None, https=None, **stack):
+def causes(machines=MACHINES, control=FORMED, *, reports=None, https=None, services=(), usage=None, **stack):
     """The cause of each subject that needs a person."""
     stacks = [{"name": "site", "ours": True, "hash": "h", "live": True, **stack}]
     view = SwarmView(report({"nodes": [node(one) for one in MACHINES], "stacks": stacks, "machines": reports or {}}))
@@ -27,7 +29,7 @@ def causes(machines=MACHINES, control=FORMED, *, reports=None, https=None, **sta
     facts = Facts(OUTLINE, describe_cluster(MADE.outline, *known, reserve={}), *known[1:], machines)
     return {
         subject: found.cause or found.milder
-        for subject, found in find_all(facts, [], https or {}).by_subject.items()
+        for subject, found in find_all(facts, services, https or {}, (), usage).by_subject.items()
         if found.entries
     }
 
@@ -79,3 +81,15 @@ def test_a_certificate_that_cannot_be_renewed_is_found_while_it_is_valid():
 
 def test_a_backup_of_the_swarm_that_was_not_made_is_found():
     assert causes(control={**FORMED, "backup_run": {"why": "no manager is free"}}).keys() == {"backup_late "}
+
+
+@pytest.mark.parametrize(("least", "desired", "running", "cpus", "found"), [
+    (2, 5, 5, 0.9, True), (2, 5, 5, 0.6, True), (2, 5, 2, 2.0, True), (2, 5, 5, 0.2, False), (2, 4, 4, 0.9, False), (5, 5, 5, 0.6, False),
+])  # fmt: skip
+def test_a_service_that_needs_its_maximum_is_found(least, desired, running, cpus, found):
+    service = {
+        "name": "site_web", "stack": "site", "series": None, "reserved": {"cpus": 1}, "desired": desired, "running": running,
+        "autoscale": {"min": least, "max": 5, "cpu": 70}, "autoscale_error": "",
+    }  # fmt: skip
+    usage = {"site_web": {"cpus": cpus * running, "tasks": running}}
+    assert ("replicas site_web" in causes(services=[service], usage=usage)) == found

@@ -91,9 +91,9 @@ class Docker:
             self.errors.append("port is already in use")
             return
         self.update({
-            "Name": name, "Labels": {record.NAMESPACE: stack}, "EndpointSpec": {"Ports": ports},
+            "Name": name, "Labels": {record.NAMESPACE: stack, **service.get("deploy", {}).get("labels", {})}, "EndpointSpec": {"Ports": ports},
             "Mode": {"Replicated": {"Replicas": int(service.get("deploy", {}).get("replicas", 1))}},
-            "TaskTemplate": {"ContainerSpec": {"Image": service["image"]}},
+            "TaskTemplate": {"ContainerSpec": {"Image": service["image"]}, "Resources": {"Reservations": {"NanoCPUs": 1}}},
         })  # fmt: skip
         if service["image"] == "bad":
             self.roll_back(name, "task: non-zero exit (3)")
@@ -123,6 +123,22 @@ def test_a_scaled_service_keeps_its_number_until_the_file_has_another(docker, co
 
     docker.deploy(web("b", 3))
     assert (docker.replicas(), docker.report()["scaled"]) == ({"app_web": 3, "app_job": count}, {"app_job": [1, count]})
+
+
+def following(replicas=1, most=9):
+    labels = f"{{bootstrap.autoscale.min: '2', bootstrap.autoscale.max: '{most}'}}"
+    return f"{{web: {{image: a, deploy: {{replicas: {replicas}, labels: {labels}, resources: {{reservations: {{cpus: '1'}}}}}}}}}}"
+
+
+@pytest.mark.parametrize(("present", "written", "most", "result"), [(7, 1, 9, 7), (7, 3, 9, 7), (7, 1, 5, 5), (7, 0, 9, 0), (0, 1, 8, 0), (0, 4, 9, 4)])  # fmt: skip
+def test_a_service_that_follows_its_load_keeps_its_number_within_the_limits(docker, present, written, most, result):
+    docker.deploy(following())
+    assert docker.replicas() == {"app_web": 2}
+    docker.scale("app_web", present)
+    assert (docker.report()["live"], bool(docker.report()["scaled"])) == (True, not present)
+
+    docker.deploy(following(written, most))
+    assert (docker.replicas(), docker.report()["live"]) == ({"app_web": result}, True)
 
 
 @pytest.mark.parametrize("failure", ["rollback", "error"])

@@ -1,0 +1,33 @@
+"""Notes about services whose replicas follow their load."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from bootstrap.agent.health import Facts, Note
+from bootstrap.agent.protocol.answers import ServiceSummary
+from bootstrap.agent.protocol.autoscale import MAX
+
+Usage = Mapping[str, Mapping[str, float]]  # as in the workload
+
+
+def measure_use(service: ServiceSummary, usage: Usage) -> float | None:
+    """The CPUs that its tasks use, in percent of their reservation; None if no node reports them."""
+    used, reserved = usage.get(service["name"]), service["reserved"]["cpus"]
+    return 100 * used["cpus"] / (used["tasks"] * reserved) if used and reserved else None
+
+
+def note_limits(facts: Facts, services: Sequence[ServiceSummary], usage: Usage) -> Iterator[Note]:
+    """A service that only waits for its `idle` time at its maximum needs nobody."""
+    for service in services:
+        name, rule, use = service["name"], service["autoscale"], measure_use(service, usage)
+        deploy = f"then run `{facts.up}`" if service["stack"] else "with `docker service update`"
+        if service["autoscale_error"]:
+            message = f"the replicas of service {name} do not follow its load: {service['autoscale_error']}"
+            yield Note("autoscale_invalid", None, message, f"correct the service, {deploy}", subject=f"labels {name}")
+        if not rule or use is None or service["desired"] < rule["max"]:
+            continue
+        if use * service["running"] > rule["cpu"] * max(rule["max"] - 1, rule["min"]):
+            message = f"service {name} is at its maximum of {rule['max']} replicas, which use {use:.0f}% of their reserved CPUs; the target is {rule['cpu']}%"
+            fix = f"increase its label {MAX} or its reservation, {deploy}"
+            yield Note("replicas_at_max", None, message, fix, subject=f"replicas {name}")

@@ -1,0 +1,64 @@
+"""The labels with which the replicas of a service follow its load. The leader and `validate` both read them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import NamedTuple
+
+PREFIX = "bootstrap.autoscale."
+MIN, MAX, CPU, IDLE = LABELS = (f"{PREFIX}min", f"{PREFIX}max", f"{PREFIX}cpu", f"{PREFIX}idle")
+TOLERANCE = 0.1  # the share by which the use may exceed the target
+_MAX_REPLICAS = 10_000
+_RANGES = {
+    MIN: (1, _MAX_REPLICAS, f"a number from 1 to {_MAX_REPLICAS}"),
+    MAX: (1, _MAX_REPLICAS, f"a number from 1 to {_MAX_REPLICAS}"),
+    CPU: (1, 1000, "a whole percentage of the reservation, from 1 to 1000"),
+    IDLE: (10, 86400, "a duration from 10s to 24h, such as 90s or 1h30m"),
+}
+_DURATION = re.compile(r"(?:([0-9]{1,6})h)?(?:([0-9]{1,6})m)?(?:([0-9]{1,6})s)?")
+
+
+class Limits(NamedTuple):
+    """The values of the labels. `cpu` is the target in percent of the reservation, and `idle` is in seconds."""
+
+    max: int
+    min: int = 1
+    cpu: int = 70
+    idle: int = 300
+
+    def clamp(self, replicas: int) -> int:
+        return min(max(replicas, self.min), self.max)
+
+
+def parse_value(label: str, text: str) -> int:
+    """Raises ValueError with what was expected."""
+    (least, most, expected), text = _RANGES[label], text.strip()
+    if label == IDLE:
+        match = _DURATION.fullmatch(text)
+        value = sum(int(part or 0) * unit for part, unit in zip(match.groups(), (3600, 60, 1))) if match else 0
+    else:
+        match = re.fullmatch("([0-9]{1,6})" + " ?%?" * (label == CPU), text)
+        value = int(match[1]) if match else 0
+    if not least <= value <= most:
+        raise ValueError(expected)
+    return value
+
+
+def read_limits(labels: Mapping[str, str]) -> Limits | None:
+    """None without any such label. Raises ValueError with the first problem; it never repeats a value."""
+    values = {}
+    for label in (label for label in labels if label.startswith(PREFIX)):
+        if label not in LABELS:
+            raise ValueError(f"it has an unknown label that begins with {PREFIX}")
+        try:
+            values[label.removeprefix(PREFIX)] = parse_value(label, labels[label])
+        except ValueError as error:
+            raise ValueError(f"its label {label} is not {error}") from None
+    if not values:
+        return None
+    if "max" not in values:
+        raise ValueError(f"it lacks the label {MAX}")
+    if (limits := Limits(**values)).min > limits.max:
+        raise ValueError(f"its label {MIN} is larger than {MAX}")
+    return limits

@@ -1,0 +1,62 @@
+"""The load of a service, from its tasks and the nodes' reports. Pure functions."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from bootstrap.agent.stacks.tasks import WANTED, Task, format_time, is_unplaced, state_of
+
+START_TIME = 30.0  # seconds for which a running task counts as starting
+LOOP_START_TIME = 300.0  # the same after repeated failures of its replica
+_LOOP_FAILURES, _LOOP_WINDOW = 2, 900.0  # so many failures within so many seconds are a loop
+Readings = Mapping[tuple[str, str], float]  # the CPUs in use, by the IDs of the node and the task
+
+
+class Load(NamedTuple):
+    """`cpus` is what the `measured` tasks use together. Nothing is known about the `unknown` replicas."""
+
+    cpus: float
+    measured: int
+    unknown: int
+
+
+class Moments(NamedTuple):
+    """Times in the form of the engine. What is older has started, has started after a loop, or is forgotten."""
+
+    started: str
+    recovered: str
+    forgotten: str
+
+
+def find_moments(now: float) -> Moments:
+    return Moments(*(format_time(now - age) for age in (START_TIME, LOOP_START_TIME, _LOOP_WINDOW)))
+
+
+def measure(tasks: Sequence[Task], replicas: int, readings: Readings, moments: Moments) -> Load:
+    """A starting task counts for no more than the average of the others, since it may be busy with its own start.
+
+    A task that waits for a node is known to use nothing. One in a loop counts as starting, and stays unknown.
+    """
+    failed = (task for task in tasks if state_of(task) in ("failed", "rejected") and _time(task) > moments.forgotten)
+    looping = {slot for slot, count in Counter(task.get("Slot") for task in failed).items() if count >= _LOOP_FAILURES}
+    older, newer, recovering, waiting = [], [], 0, 0
+    for task in (task for task in tasks if task.get("DesiredState") in WANTED):
+        cpus, loops = readings.get((task.get("NodeID", ""), task["ID"])), task.get("Slot") in looping
+        if cpus is None or state_of(task) != "running":
+            waiting += is_unplaced(task)
+        elif _time(task) < (moments.recovered if loops else moments.started):
+            older.append(cpus)
+        else:
+            newer.append(cpus)
+            recovering += loops
+    if not older:
+        return Load(0.0, 0, max(0, replicas - waiting))
+    average, measured = sum(older) / len(older), len(older) + len(newer)
+    total = sum(older) + sum(min(cpus, average) for cpus in newer)
+    return Load(total, measured, max(0, replicas - waiting - measured + recovering))
+
+
+def _time(task: Task) -> str:
+    return str(task["Status"].get("Timestamp") or "")

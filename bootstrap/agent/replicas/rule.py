@@ -1,0 +1,76 @@
+"""The number of replicas for a load. It follows Kubernetes' horizontal autoscaler, but never shrinks on a guess.
+
+The *demand* is the number of tasks that would each use the target. It comes from what all tasks use together, so it does
+not rise with the number of replicas, and tasks that wait for machines do not make it ask for more.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import NamedTuple
+
+from bootstrap.agent.protocol.autoscale import TOLERANCE, Limits
+
+from .load import Load
+
+AVERAGED = 3  # loads, of one round each
+MAX_GAP = 30.0  # seconds without a round, after which the load of that time is unknown
+_STEP_TIME, _MIN_STEP = 15.0, 4  # within these seconds, it at most doubles the replicas, or adds this many
+_HEADROOM = 1.05  # it shrinks to a little more than the demand, so that noise does not make it grow again
+
+
+class Decision(NamedTuple):
+    """A new number, with its reason for people."""
+
+    replicas: int
+    why: str
+
+
+class Rule:
+    """The recent past of one service. A new leader begins without one, and so waits for `idle` before it shrinks."""
+
+    def __init__(self) -> None:
+        self._replicas, self._last = 0, -math.inf
+        self._loads: list[Load] = []
+        self._needed: dict[int, float] = {}  # when each number of replicas was last needed
+        self._steps: list[tuple[float, int]] = []  # when it has grown, and from which number
+
+    def decide(self, limits: Limits, reserved: float, replicas: int, load: Load, now: float) -> Decision | None:
+        """Call it in each round. `reserved` are the CPUs of a task. Returns None if the number is right."""
+        if now - self._last > MAX_GAP:
+            self._loads = []
+        if now - self._last > MAX_GAP or replicas != self._replicas:  # then a person has chosen the number
+            self._needed = {replicas: now}
+        self._replicas, self._last, self._loads = replicas, now, [*self._loads, load][-AVERAGED:]
+        cpus = sum(past.cpus for past in self._loads) / len(self._loads)
+        demand = 100 * cpus / (reserved * limits.cpu)
+        self._note_need(limits, demand + max(1, 100 / limits.cpu) * max(past.unknown for past in self._loads))
+        if (inside := limits.clamp(replicas)) != replicas:
+            return Decision(inside, f"its limits are {limits.min} to {limits.max} replicas")
+        if len(self._loads) < AVERAGED or not load.measured:
+            return None
+        use = f"its tasks use {100 * cpus / (reserved * load.measured):.0f}% of their reserved CPUs"
+        if demand > replicas * (1 + TOLERANCE):
+            wanted, why = min(math.ceil(demand), self._find_largest_step()), f"{use}, and the target is {limits.cpu}%"
+        else:
+            wanted = replicas if load.unknown else min(max(self._needed), replicas)
+            why = f"{use}, and it has needed no more replicas for {limits.idle} s"
+        return Decision(limits.clamp(wanted), why) if limits.clamp(wanted) != replicas else None
+
+    def note_change(self, replicas: int) -> None:
+        """Record that the last decision was carried out."""
+        if replicas > self._replicas:
+            self._steps.append((self._last, self._replicas))
+            self._needed[replicas] = self._last
+        self._replicas = replicas
+
+    def _note_need(self, limits: Limits, demand: float) -> None:
+        """An unknown task is part of `demand` with its whole reservation."""
+        self._needed = {number: time for number, time in self._needed.items() if self._last - time < limits.idle}
+        is_near = demand >= self._replicas * (1 - TOLERANCE)
+        self._needed[self._replicas if is_near else math.ceil(demand * _HEADROOM)] = self._last
+
+    def _find_largest_step(self) -> int:
+        self._steps = [(time, before) for time, before in self._steps if self._last - time < _STEP_TIME]
+        before = self._steps[0][1] if self._steps else self._replicas
+        return max(2 * before, before + _MIN_STEP, self._replicas)

@@ -1,0 +1,149 @@
+"""Checks the labels with which the replicas of a service follow its load."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from difflib import get_close_matches
+from fractions import Fraction
+
+from bootstrap.agent.protocol.autoscale import (
+    CPU,
+    LABELS,
+    MAX,
+    MIN,
+    PREFIX,
+    TOLERANCE,
+    Limits,
+    parse_value,
+    read_limits,
+)
+from bootstrap.agent.protocol.names import SHARED_VOLUMES, TEMPORARY_FOLDERS
+from bootstrap.inventory.compose import scalars
+from bootstrap.inventory.compose.merged import Merged, Service
+from bootstrap.inventory.compose.mounts import Mount
+from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.placement import count_suited
+from bootstrap.inventory.redaction import quoted
+from bootstrap.model.cluster import Cluster, MachineSize, Pool
+
+_RESERVED = "deploy.resources.reservations"
+_SIMILAR = 0.85  # from which a label with another beginning counts as a misspelled one
+
+
+def _read_labels(service: Service, path: str) -> dict[str, tuple[str, Node]]:
+    """The text and the node of each label, from maps and from lists of `NAME=value`."""
+    labels: dict[str, tuple[str, Node]] = {}
+    for node in service.every(path):
+        labels |= {key: (entry.text, entry) for key, entry in node.entries.items()}
+        labels |= {key: (text, item) for item in node.items for key, _, text in [item.text.partition("=")]}
+    return labels
+
+
+def find_limits(service: Service) -> Limits | None:
+    """None if the service has no valid labels."""
+    with suppress(ValueError):
+        return read_limits({key: text for key, (text, _) in _read_labels(service, "deploy.labels").items()})
+    return None
+
+
+def check_labels(service: Service, stack: Merged) -> None:
+    for key, (_, node) in _read_labels(service, "labels").items():
+        if key.startswith(PREFIX):
+            node.report("E160", "this is a label of the containers", "move it to `deploy.labels`", at_key=True)
+    labels = _read_labels(service, "deploy.labels")
+    values = dict(_check_values(labels))
+    if not (first := next((node for key, (_, node) in labels.items() if key in LABELS), None)):
+        return
+    if MAX not in labels and not any(_suggest(key) == MAX for key in labels):
+        first.report("E160", f"the label {MAX} is missing", "add the highest number of replicas", at_key=True)
+    if values.get(MIN, 0) > values.get(MAX, math.inf):
+        labels[MIN][1].refuse("E160", "the minimum is larger than the maximum", "reduce it", other=labels[MAX][1])
+    _check_service(service, stack, first)
+    _check_cpu_limit(service, values.get(CPU, Limits(1).cpu))
+
+
+def _suggest(key: str) -> str | None:
+    """The label that an unknown one resembles."""
+    if key in LABELS or ("aut" not in key.lower() and "scal" not in key.lower()):
+        return None
+    is_ours = key.lower().startswith("bootstrap.autoscal")
+    return next(iter(get_close_matches(key[:64].lower(), LABELS, 1, 0.0 if is_ours else _SIMILAR)), None)
+
+
+def _check_values(labels: dict[str, tuple[str, Node]]) -> Iterator[tuple[str, int]]:
+    for key, (text, node) in labels.items():
+        if similar := _suggest(key):
+            hint = f"did you mean '{similar}'? The labels end with min, max, cpu and idle"
+            node.report("E160", f"unknown label {quoted(key)}", hint, at_key=True)
+        elif key in LABELS and not node.invalid:
+            try:
+                yield key, parse_value(key, text)
+            except ValueError as error:
+                node.refuse("E160", f"{key} cannot be {node.shown}", f"write {error}")
+
+
+def _check_service(service: Service, stack: Merged, label: Node) -> None:
+    what = f"the replicas of service {quoted(service.name)} cannot follow its load"
+    if (mode := service.get("deploy.mode")) and mode.text not in {"", "replicated"}:
+        mode.refuse("E161", f"{what} in this mode", "remove `mode` or the labels", other=label)
+    reservation = service.get(f"{_RESERVED}.cpus")
+    if reservation is None or (_read_cpus(service, _RESERVED) == 0 and not reservation.missing):
+        hint = "add `deploy.resources.reservations.cpus`, of which the target is a percentage"
+        label.report("E161", f"{what}, because it reserves no CPUs", hint, at_key=True)
+    for mount in (mount for mount in service.mounts if _is_written_on_node(mount, stack)):
+        hint = "mount it read-only, or use tmpfs, a volume without a name, or a volume on a file server"
+        mount.node.refuse("E161", f"{what}, because it writes data on its node", hint)
+
+
+def _is_written_on_node(mount: Mount, stack: Merged) -> bool:
+    """An external volume counts too, since the leader cannot see its driver."""
+    if mount.read_only:
+        return False
+    if mount.type == "bind":
+        return not mount.source.startswith(TEMPORARY_FOLDERS)
+    volume = stack.declared.get("volumes", {}).get(mount.source)
+    if mount.type != "volume" or volume is None or volume.invalid:
+        return mount.type == "cluster"
+    is_local = volume.text_at("driver") in {"", "local"}
+    return is_local and volume.text_at("driver_opts", "type") not in {*SHARED_VOLUMES, "tmpfs"}
+
+
+def _read_cpus(service: Service, path: str) -> Fraction | None:
+    """None if they are not set, or invalid."""
+    text = service.text(f"{path}.cpus")
+    return Fraction(text) if scalars.CPUS.fullmatch(text) else None
+
+
+def _check_cpu_limit(service: Service, target: int) -> None:
+    reserved, limit = _read_cpus(service, _RESERVED), _read_cpus(service, "deploy.resources.limits")
+    if reserved and limit and 100 * limit / reserved <= target * (1 + TOLERANCE):
+        what = f"with this limit, tasks never use enough of their reservation to exceed the target of {target}%"
+        service.every("deploy.resources.limits.cpus")[-1].report("W160", what, f"increase it, or reduce {CPU}")
+
+
+def check_room(stack: Merged, cluster: Cluster, size_of: Callable[[Pool], MachineSize]) -> None:
+    """Warn if the pools cannot hold a service's maximum, even at their largest and without other services."""
+    for service in stack.services:
+        if (limits := find_limits(service)) is None:
+            continue
+        counts = ((pool, count_suited(service, pool, cluster.zones)) for pool in cluster.groups)
+        room = sum(count * _count_fitting(service, size_of(pool), limits.max) for pool, count in counts)
+        if room < limits.max:
+            what = f"the pools have room for at most {room} of these {limits.max} replicas"
+            hint = "reduce it or the reservations, or allow more or larger machines"
+            _read_labels(service, "deploy.labels")[MAX][1].report("W160", what, hint)
+
+
+def _count_fitting(service: Service, size: MachineSize, most: int) -> int:
+    """How many of its tasks fit on an empty machine, as far as its size is known."""
+    cpus, memory = _read_cpus(service, _RESERVED), scalars.amount(service.text(f"{_RESERVED}.memory"))
+    per_node = service.text("deploy.placement.max_replicas_per_node")
+    bounds = (
+        size.cpus // cpus if size.cpus and cpus else most,
+        size.memory // memory if size.memory and memory else most,
+        (int(per_node) if per_node.isdecimal() else 0) or most,
+        1 if any(port.published and not port.ingress for port in service.ports) else most,
+    )
+    return int(min(bounds))

@@ -1,0 +1,221 @@
+"""The leader changes the replicas of a service in a swarm that runs tasks."""
+
+import json
+from collections import defaultdict
+
+import pytest
+
+from bootstrap.agent.commands import workload
+from bootstrap.agent.protocol.autoscale import IDLE, MAX, MIN
+from bootstrap.agent.replica_loop import ReplicaLoop
+from bootstrap.agent.reports.inbox import Inbox
+from bootstrap.agent.stacks.moved import replicas_of
+from bootstrap.agent.stacks.report import BY_HAND, find_rollbacks
+from bootstrap.agent.store import StoreUnavailable
+from tests.agent.fake_tasks import spec
+from tests.agent.moving import VOLUME, A, B, Moving, scale, set_image
+
+TARGET = 0.07  # CPUs of a task
+MEASURES = {"used": 0, "total": 0}
+REPORT = {
+    "usage": dict.fromkeys(("cpus", "memory_bytes", "disk_bytes", "inodes"), MEASURES), "faults": [], "data_disk": None,
+    "logs": {"running": False, "error": "", "failing_s": 0, "waiting_bytes": 0, "lost": None, "loss_causes": [], "collect_error": ""},
+    "killed_in": [], "engine_started": "", "endings": {}, "pulls": {},
+}  # fmt: skip
+
+
+class Loaded(Moving):
+    """The running tasks of `web` share `demand`, which is in tasks at their target. `extra(task)` adds to one of them."""
+
+    def __init__(self, folder, places=(A, B), memory=0, labels=None, **more):
+        super().__init__(folder)
+        self.demand, self.extra, self.silent, self.numbers = 1.9, lambda task: 0, set(), [len(places)]
+        self.inbox, self._second = Inbox(self.cluster.clock.now), 0
+        labels = {MIN: "2", MAX: "20", IDLE: "2m", **(labels or {})}
+        resources = {"Reservations": {"NanoCPUs": 10**8, "MemoryBytes": memory << 20}}
+        self.swarm.create(
+            spec("web", len(places), order="start-first", labels=labels, Resources=resources, **more), *places
+        )
+        self.elect()
+
+    def elect(self):
+        self.loop = ReplicaLoop(self.context, self.inbox)
+
+    def _pass_time(self):
+        super()._pass_time()
+        self._second += 1
+        if self._second % 5 == 0:
+            self._report()
+            self.loop.tick(self.cluster.leader.engine.node_id)
+            if self.replicas != self.numbers[-1]:
+                self.numbers.append(self.replicas)
+
+    def _report(self):
+        running, tasks = self.swarm.running("web"), defaultdict(dict)
+        for task in running:
+            cpus = TARGET * (self.demand / len(running) + self.extra(task))
+            tasks[task["NodeID"]][task["ID"]] = {"service": "web", "cpus": cpus, "memory_bytes": 0}
+        for node in self.swarm.swarm.nodes.keys() - set(map(self.swarm.node, self.silent)):
+            self.inbox.put(node, json.dumps({**REPORT, "tasks": tasks[node]}).encode())
+
+    @property
+    def replicas(self):
+        return replicas_of(self.deployed("web")["Spec"])
+
+    def after(self, seconds, demand=None):
+        """The replicas after this time. The main loop runs only in `run`."""
+        self.demand = self.demand if demand is None else demand
+        for _ in range(seconds):
+            self.cluster.clock.sleep(1)
+        return self.replicas
+
+
+@pytest.fixture
+def world(tmp_path):
+    loaded = Loaded(tmp_path)
+    loaded.after(20)
+    return loaded
+
+
+def test_it_grows_quickly_and_shrinks_after_the_idle_time_with_a_reason_for_each_change(world):
+    assert world.after(10, demand=11.4) > 2
+    assert world.after(80) in {11, 12}
+    assert world.after(115, demand=0.5) in {11, 12}
+    assert world.after(30) == 2
+
+    events = [one for one in world.cluster.store.audit if one["what"].startswith("scale service")]
+    assert [one["what"] for one in events] == [f"scale service web={number}" for number in world.numbers[1:]]
+    assert events[0]["detail"] == "from 2: its tasks use 177% of their reserved CPUs, and the target is 70%"
+    (summary,) = workload.Workload().read(world.context)["services"]
+    assert (summary["autoscale"]["last_change"]["to"], summary["change"]) == (2, "created")
+    assert not world.is_moving("web")
+
+
+def test_it_stays_within_its_limits_also_after_a_person_has_left_them(world):
+    assert world.after(120, demand=100) == 20
+    world.write("web", scale(30))
+    assert world.after(10) == 20
+    world.write("web", scale(1))
+    assert world.after(5, demand=0) == 2
+
+
+def test_the_number_of_a_person_stays_for_the_idle_time_and_0_stays(world):
+    world.after(200)
+    world.write("web", scale(8))
+    assert (world.after(115), world.after(20)) == (8, 2)
+    world.write("web", scale(0))
+    assert world.after(200) == 0
+
+
+def test_a_silent_node_keeps_it_from_shrinking_but_not_from_growing(tmp_path):
+    world = Loaded(tmp_path, (A, A, A, B))
+    world.silent = {B}
+    assert world.after(400, demand=0.1) == 4
+    world.silent = {A, B}
+    assert world.after(400) == 4
+    world.silent = {B}
+    assert world.after(30, demand=8) > 4
+
+
+def test_a_new_leader_waits_for_the_idle_time(world):
+    grown = world.after(60, demand=5.8)
+    world.after(100, demand=1)
+    world.elect()
+    assert (world.after(115), world.after(20)) == (grown, 2)
+
+
+def test_a_busy_start_does_not_make_it_grow(world):
+    began = world.cluster.clock.now()
+    world.extra = lambda task: 20 * (task["Since"] > began and world.cluster.clock.now() - task["Since"] < 25)
+    world.write("web", set_image("app:2"))
+    world.after(90)
+    world.write("web", scale(3))
+    world.after(90)
+    assert world.numbers == [2, 3]
+
+
+def test_a_task_that_is_busy_between_its_failures_neither_makes_it_grow_nor_shrink(tmp_path):
+    world = Loaded(tmp_path, (A, B, A))
+    for round_ in range(8):
+        world.extra = lambda task, round_=round_: 20 * (task["Slot"] == 1 and round_ > 0)
+        world.swarm._set(next(task for task in world.swarm.running("web") if task["Slot"] == 1), "failed")
+        world.after(90 if round_ else 20, demand=0.5)
+    assert world.numbers == [3]
+
+
+def test_it_asks_for_no_more_while_tasks_wait_and_gives_them_up_with_the_load(tmp_path):
+    world = Loaded(tmp_path, memory=600)
+    assert (world.after(60, demand=5.9), world.after(600), len(world.swarm.running("web"))) == (6, 6, 3)
+    assert world.after(150, demand=1) == 2
+
+
+def test_reconcile_off_pauses_it_but_a_store_that_does_not_answer_does_not(world, monkeypatch):
+    world.cluster.store.control["reconcile"] = False
+    assert world.after(60, demand=3.9) == 2
+    world.cluster.store.control["reconcile"] = True
+    assert world.after(60) == 4
+
+    def fail():
+        raise StoreUnavailable("no answer")
+
+    monkeypatch.setattr(world.context.store, "read", fail)
+    assert world.after(60, demand=7.9) > 4
+
+
+def test_a_paused_update_is_not_continued(world):
+    world.swarm.fails = lambda task: "failed"
+    world.write("web", set_image("app:2"))
+    assert (world.after(200, demand=10), world.swarm.service("web")["UpdateStatus"]["State"]) == (2, "paused")
+
+
+def test_a_failing_update_under_load_is_rolled_back_and_stays_known_as_that(tmp_path):
+    world = Loaded(tmp_path, action="rollback")
+    world.swarm.fails = lambda task: "failed" if task["Spec"]["ContainerSpec"]["Image"] == "app:2" else ""
+    world.after(20)
+    world.write("web", set_image("app:2"))
+
+    assert world.after(120, demand=5.9) == 6
+    assert world.spec("web")["TaskTemplate"]["ContainerSpec"]["Image"] == "app:1"
+    assert world.deployed("web")["UpdateStatus"]["State"] == "rollback_completed"
+
+
+def test_a_rollback_returns_to_the_previous_version_with_the_present_number(world):
+    world.write("web", set_image("app:2"))
+    world.after(60)
+    grown = world.after(60, demand=5.9)
+    world.write("web", rollback="previous")
+    world.run(120)
+
+    assert (world.spec("web")["TaskTemplate"]["ContainerSpec"]["Image"], world.numbers[-1]) == ("app:1", grown)
+    assert world.numbers == sorted(world.numbers)
+    assert find_rollbacks(world.context.engine, [world.deployed("web")]) == {"web": BY_HAND}
+
+
+def test_it_waits_for_a_drain_and_neither_undoes_the_other(tmp_path):
+    world = Loaded(tmp_path, (A, A, A))
+    world.after(20, demand=2.9)
+    world.demand = 5.9
+    world.drain(A)
+    world.run(60)
+
+    assert (world.replicas, A in world.swarm.shares("web"), world.numbers) == (6, False, sorted(world.numbers))
+    assert (min(world.swarm.seen["web"]), world.moves(["failed"])) == (3, [])
+
+
+def test_the_additional_task_of_spreading_is_not_taken_for_a_change(tmp_path):
+    world = Loaded(tmp_path, (A,) * 6, labels={MAX: "6"})
+    world.demand = 5.9
+    world.spread_pool()
+    world.run(200)
+    assert (world.numbers, set(world.swarm.shares("web").values())) == ([6], {2})
+
+
+@pytest.mark.parametrize(("settings", "why"), [
+    ({"labels": {MIN: "30"}}, "is larger than"), ({"labels": {IDLE: "soon"}}, "is not a duration"),
+    ({"labels": {"bootstrap.autoscale.mni": "3"}}, "unknown label"), (VOLUME, "writes data on its node"),
+])  # fmt: skip
+def test_a_service_with_wrong_labels_is_left_alone_and_says_why(tmp_path, settings, why):
+    world = Loaded(tmp_path, **settings)
+    assert world.after(60, demand=10) == 2
+    (summary,) = workload.Workload().read(world.context)["services"]
+    assert (summary["autoscale"], why in summary["autoscale_error"]) == (None, True)

@@ -1,0 +1,104 @@
+"""What the tests of replicas share: the stack of the manual, and a record of how a cluster follows a wave of requests."""
+
+from __future__ import annotations
+
+import re
+import ssl
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from itertools import pairwise
+from typing import NamedTuple
+
+from bootstrap.errors import BootstrapError
+from tests.e2e import overlay
+from tests.e2e.face import eventually
+from tests.e2e.https.rig import AWAIT_IMAGE, ask, connect
+from tests.e2e.manual import quick_start
+
+LEAST, MAX_SECONDS, SITE = 2, 1800, "shop.test"
+KEYS = f"""\
+hooks: {{pre_join: [image.sh]}}
+stacks: {{shop: shop.yml}}
+https: {{pool: edge, tls: internal, sites: {{{SITE}: "shop_web:8080"}}}}
+"""
+
+
+def write_files(folder, idle):
+    """Write the files of KEYS. The stack runs in the pool `web`."""
+    (block,) = quick_start("autoscaling")
+    stack = re.search(r"cat >shop.yml <<'END'\n(.*?)^END", block, re.DOTALL | re.MULTILINE)[1]
+    stack = stack.replace("node.role == worker", "node.labels.bootstrap.pool == web")
+    (folder / "shop.yml").write_text(stack.replace("idle: 1m", f"idle: {idle}"))
+    (folder / "image.sh").write_text(AWAIT_IMAGE)
+
+
+class Sample(NamedTuple):
+    time: float
+    requests: int  # so far
+    replicas: int
+    running: int
+    machines: int
+
+
+@contextmanager
+def recording(cluster, count_requests):
+    """Yields the growing list of samples. There are none before the service exists, or while the first manager is off."""
+    samples, ended = [], threading.Event()
+
+    def look():
+        hosts = sorted(overlay.hosts(cluster), key=lambda host: host.hostname)
+        manager = next(host for host in hosts if host.role == "manager")
+        shown = overlay.on(manager, "docker", "service", "ls", "-f", "name=shop_web", "--format", "{{.Replicas}}")
+        running, replicas = map(int, shown.split("/"))
+        return Sample(time.time(), count_requests(), replicas, running, sum(host.pool == "web" for host in hosts))
+
+    def watch():
+        for _ in range(MAX_SECONDS // 2):
+            if ended.wait(2):
+                return
+            with suppress(AssertionError, BootstrapError, OSError, StopIteration, ValueError):
+                samples.append(look())
+
+    with ThreadPoolExecutor(1) as pool:
+        watching = pool.submit(watch)
+        try:
+            yield samples
+        finally:
+            ended.set()
+            watching.result()
+
+
+def list_rates(samples):
+    """The requests per second before each sample but the first."""
+    return [(later.requests - earlier.requests) / (later.time - earlier.time) for earlier, later in pairwise(samples)]
+
+
+def check_wave(samples, base_rate):
+    """Replicas grow within 30 s, machines start for them, and both return to what they were."""
+    first = next(number for number, rate in enumerate(list_rates(samples)) if rate > 3 * base_rate)
+    before = samples[first]
+    grown = next(sample for sample in samples[first:] if sample.replicas > before.replicas)
+    assert grown.time - before.time <= 30
+    assert max(sample.running for sample in samples) >= 2 * LEAST
+    assert max(sample.machines for sample in samples) > before.machines == 1
+    assert (samples[-1].replicas <= before.replicas, samples[-1].machines) == (True, 1)
+    return grown.time - before.time
+
+
+def await_site(face):
+    """The arguments of `traffic` for the site, once it is served."""
+    https = face.healthy(300)["https"]
+    site = https["addresses"][0], SITE, ssl.create_default_context(cadata=https["root_certificate"])
+
+    def serves():
+        with suppress(OSError):
+            return ask(connect(*site), SITE).status == 200
+
+    eventually("the site", serves)
+    return site
+
+
+def list_changes(face):
+    return [one for one in face.json("events")["events"] if one["what"].startswith("scale service ")]
