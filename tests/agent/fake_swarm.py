@@ -62,6 +62,7 @@ class World:
         self.late: set[str] = set()  # nodes that run again, while swarm still shows them as down and unreachable
         self._random = random.Random(seed)
         self._count = 0
+        self.wall = lambda: 0.0  # the time of day
 
     def word(self, length: int = 25) -> str:
         return "".join(self._random.choices(_ALPHABET, k=length))

@@ -47,6 +47,7 @@ class Orchestrator:
         self.swarm = cluster.world.swarms[cluster.control["swarm_id"]]
         self.seen, self.started, self.fails = defaultdict(set), Counter(), lambda task: ""
         self._specs, self._updates, self._versions = {}, {}, {}
+        self._revisions = defaultdict(lambda: (None, 0))  # of each service: its specifications, and their number
 
     def service(self, name):
         return next(one for one in self.swarm.services if one["ID"] == name)
@@ -76,6 +77,7 @@ class Orchestrator:
     def step(self):
         self._enforce_constraints()
         for service in self.swarm.services:
+            self._note_revision(service)
             self._restart(service)
             self._reconcile(service)
             self._update(service)
@@ -86,6 +88,11 @@ class Orchestrator:
             service["ServiceStatus"] = {"RunningTasks": running, "DesiredTasks": replicas}
             self.seen[service["ID"]].add(running)
 
+    def _note_revision(self, service):
+        (known, number), present = self._revisions[service["ID"]], [service["Spec"], service.get("PreviousSpec")]
+        if known != present:
+            self._revisions[service["ID"]] = copy_of(present), number + 1
+
     def _is_up(self, node):
         return node in self.swarm.nodes and self.world.alive(self.swarm, node)
 
@@ -93,7 +100,7 @@ class Orchestrator:
         task = {
             "ID": self.world.word(), "ServiceID": service["ID"], "Slot": slot, "DesiredState": desired, "NodeID": "",
             "Spec": copy_of(service["Spec"]["TaskTemplate"]), "CreatedAt": stamp(self.clock.wall()),
-            "Login": service.get("Login", ""), **more,
+            "Login": service.get("Login", ""), "Revision": self._revisions[service["ID"]][1], **more,
         }  # fmt: skip
         self._set(task, "new")
         self.swarm.tasks.append(task)
@@ -227,7 +234,7 @@ class Orchestrator:
             if task["DesiredState"] == "remove" and state(task) in ENDED:
                 self.swarm.tasks.remove(task)
         elif not task["NodeID"]:
-            self._schedule(service, task)
+            task["Forgotten"] = task.get("Forgotten") or self._schedule(service, task)
         elif task["DesiredState"] == "ready":
             behind = any(one["ID"] in task.get("Behind", ()) for one in self.running(service["ID"]))
             if not behind and self.clock.now() >= task.get("After", 0):
@@ -237,6 +244,7 @@ class Orchestrator:
             self._set(task, failure or "running", **({"Err": "it does not start"} if failure else {}))
 
     def _schedule(self, service, task):
+        """Returns whether the scheduler forgets the task: it finds no node, and the service was written since."""
         placed = [one for one in self.swarm.tasks if one["NodeID"] and is_wanted(one)]
         free = {key: 1 << 30 for key, node in self.swarm.nodes.items() if node["Spec"]["Availability"] == "active"}
         for one in (one for one in (*placed, task) if one["NodeID"] in free):
@@ -248,5 +256,8 @@ class Orchestrator:
         if able:
             task["NodeID"] = min(able, key=lambda key: (own[key], every[key]))
             self._set(task, "starting")
-        elif state(task) != "pending":
-            self._set(task, "pending", Err="no suitable node")
+            return False
+        is_old = task["Revision"] != self._revisions[service["ID"]][1]
+        if state(task) != "pending":
+            self._set(task, "pending", **({} if is_old else {"Err": "no suitable node"}))
+        return is_old

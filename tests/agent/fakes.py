@@ -342,6 +342,7 @@ class Cluster:
 
     def __init__(self, root: Path, managers: int = 3, workers: int = 0) -> None:
         self.root, self.world, self.store, self.clock = root, World(), MemoryStore(), FakeClock()
+        self.world.wall = self.clock.wall
         self.machines: dict[str, Machine] = {}
         self.hosts: dict[str, Host] = {}
         self.kept: list[str] = []

@@ -52,6 +52,7 @@ def test_a_fault_is_found_once(tmp_path, arguments, start, part):
 
 @pytest.mark.parametrize("arguments", [
     {"volumes": ["files:/a:ro", "share:/b", "/c", "/var/run/app:/d", {"type": "bind", "source": "/e", "target": "/e", "read_only": True}]},
+    {"volumes": ["/var/run:/run"], "deploy": {"placement": {"constraints": ["node.labels.by_hand == yes"]}}},
     {"labels": {"swarm.autoscaler": "true", "idle": "1h30m"}}, {"machines": AWS % "machines: [t3.small, m7i.metal-24xl]"},
     {"machines": "provider: ssh\nmanagers: {hosts: [{address: 10.0.0.1, name: m1}]}"},
     {"deploy": {"labels": ["bootstrap.autoscale.min=2", "bootstrap.autoscale.max=20"]}},

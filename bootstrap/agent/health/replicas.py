@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from bootstrap.agent.health import Facts, Note
 from bootstrap.agent.protocol.answers import ServiceSummary
-from bootstrap.agent.protocol.autoscale import MAX
+from bootstrap.agent.protocol.autoscale import MAX, TOLERANCE
 
 Usage = Mapping[str, Mapping[str, float]]  # as in the workload
 
@@ -18,7 +18,7 @@ def measure_use(service: ServiceSummary, usage: Usage) -> float | None:
 
 
 def note_limits(facts: Facts, services: Sequence[ServiceSummary], usage: Usage) -> Iterator[Note]:
-    """A service that only waits for its `idle` time at its maximum needs nobody."""
+    """A service at its maximum needs nobody while its tasks are well below their target."""
     for service in services:
         name, rule, use = service["name"], service["autoscale"], measure_use(service, usage)
         deploy = f"then run `{facts.up}`" if service["stack"] else "with `docker service update`"
@@ -27,7 +27,9 @@ def note_limits(facts: Facts, services: Sequence[ServiceSummary], usage: Usage) 
             yield Note("autoscale_invalid", None, message, f"correct the service, {deploy}", subject=f"labels {name}")
         if not rule or use is None or service["desired"] < rule["max"]:
             continue
-        if use * service["running"] > rule["cpu"] * max(rule["max"] - 1, rule["min"]):
+        if use * service["running"] > rule["cpu"] * rule["max"] * (
+            1 - TOLERANCE if rule["min"] < rule["max"] else 1 + TOLERANCE
+        ):
             message = f"service {name} is at its maximum of {rule['max']} replicas, which use {use:.0f}% of their reserved CPUs; the target is {rule['cpu']}%"
             fix = f"increase its label {MAX} or its reservation, {deploy}"
             yield Note("replicas_at_max", None, message, fix, subject=f"replicas {name}")

@@ -185,16 +185,25 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     return begun
 
 
-def scale(context: Context, service: Service, change: ReplicaChange) -> bool:
-    """Change the replicas for good. False if the service has changed meanwhile.
+def scale(
+    context: Context, service: Service, replicas: int, nodeless: int, change: ReplicaChange | None = None
+) -> bool:
+    """Set the replicas for good. False if the service has changed meanwhile.
 
-    It is written as the end of a move, which keeps the previous version and the state of the last update.
+    It is written as the end of a move, which keeps the previous version and the state of the last update. The first
+    write removes the `nodeless` tasks, and only the last one adds tasks: see stranded.py.
     """
-    last, kept = read_move(service.get("PreviousSpec")), _keep(moved.as_deployed(service))
-    move = Move(DONE, {**kept, moved.SCALED: change}, login=last.login if last else 0.0)
-    if not _write(context.engine, {**service, "Spec": moved.with_replicas(service["Spec"], change["to"])}, move):
+    last, deployed = read_move(service["Spec"]) or read_move(service.get("PreviousSpec")), moved.as_deployed(service)
+    first = min(replicas, moved.replicas_of(service["Spec"]) - nodeless)
+    kept = {**_keep(deployed), **({moved.SCALED: change} if change else {})}
+    move = Move(
+        DONE, kept, extra=first - replicas, applied=True, replicas=replicas, login=last.login if last else 0.0,
+        template=moved.hash_template(deployed["Spec"]), step=last.step + 1 if last else 1,
+    )  # fmt: skip
+    if not _update(context.engine, service, moved.with_move(moved.with_replicas(deployed["Spec"], replicas), move)):
         return False
-    with suppress(EngineError):  # then the leader removes the label later
+    context.clock.sleep(POLL_INTERVAL if nodeless else 0)
+    with suppress(EngineError):  # then the leader takes the last step later
         written = context.engine.request("GET", f"/services/{service['ID']}")
         if (own := read_move(written["Spec"])) and own.kind == DONE:
             _finish(context, written, own)
@@ -308,7 +317,7 @@ def _roll_back(context: Context, service: Service, move: Move) -> bool:
         if _update(context.engine, service, service["Spec"], rollback="previous"):
             context.record(what, detail="its update has failed during a move of its tasks")
         return True
-    previous = moved.find_previous(move, moved.replicas_of(service["Spec"]))
+    previous = moved.find_previous(move, moved.replicas_of(moved.without_move(service["Spec"])))
     if state != "rollback_completed" or not moved.is_rolled_into(service) or not previous:
         return False
     try:

@@ -31,6 +31,7 @@ from .changes import NODE, SERVICE, Changes
 from .departures import ROUND_TIMEOUT, Departures, time_to_drain
 from .duties import LabelChange
 from .placement import Placement
+from .stranded import Stranded
 from .tokens import StoredSecrets, publish
 
 if TYPE_CHECKING:
@@ -67,6 +68,7 @@ class Upkeep:
         self._breaker = LeaseBreaker(context)
         self._placement = Placement(context)
         self._departures = Departures(context, self._placement)
+        self._stranded = Stranded(context)
         self._scaling: Scaling | None = None
         self._stored = StoredSecrets(context)
         self._turns = count()
@@ -174,6 +176,7 @@ class Upkeep:
         yield partial(self._label_all, control, all_nodes, machines)
         yield partial(watch.delete_old_reports, machines)
         yield self._renew_logins
+        yield partial(self._stranded.run, all_nodes)
         yield self._copy_certificates
         settled = watch.history.leader_age(self._context.clock.now()) >= timer(control, "settle")
         if settled:  # after a change of the leader, nodes look worse than they are

@@ -10,12 +10,21 @@ from functools import partial
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Attempts, Unavailable, log
 from bootstrap.agent.leader import moves
+from bootstrap.agent.leader.stranded import list_nodeless
 from bootstrap.agent.protocol.answers import ReplicaChange
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.reports.inbox import Inbox
 from bootstrap.agent.stacks.autoscaled import judge_labels, read_reserved_cpus
-from bootstrap.agent.stacks.moved import UNFINISHED, as_deployed, read_move, replicas_of, update_state
-from bootstrap.agent.stacks.record import Service
+from bootstrap.agent.stacks.moved import (
+    SPREAD,
+    UNFINISHED,
+    as_deployed,
+    is_overtaken,
+    read_move,
+    replicas_of,
+    update_state,
+)
+from bootstrap.agent.stacks.record import Service, is_deploying, stack_of
 from bootstrap.agent.stacks.tasks import WANTED, Task, format_time, state_of
 
 from . import load
@@ -41,12 +50,12 @@ class Following:
     def __init__(self, context: Context, inbox: Inbox) -> None:
         self._context, self._inbox, self._attempts = context, inbox, Attempts(context.clock.now)
         self._followed: dict[str, Followed] = {}
-        self._reconciles = False  # as last read
+        self._reconciles: bool | None = None  # as last read
 
     def run(self, services: Sequence[Service]) -> None:
         """`services` are those with the labels, as the engine describes them."""
         decisions = self.decide(services)
-        if decisions and self._may_change():
+        if (decisions or self._reconciles is None) and self._may_change():
             for service, decision in decisions:
                 self._attempts.run(partial(self._change, service, decision))
 
@@ -64,7 +73,7 @@ class Following:
             followed, replicas = self._followed[key], replicas_of(spec)
             present = load.measure(followed.tasks, replicas, readings, moments)
             decision = followed.rule.decide(limits[key], read_reserved_cpus(spec), replicas, present, now)
-            if decision and _is_free(service, settled):
+            if decision and _is_free(service, settled, grows=decision.replicas > replicas):
                 decisions.append((service, decision))
         return decisions
 
@@ -96,19 +105,27 @@ class Following:
         """Services keep following their load while the store does not answer."""
         with suppress(Unavailable):
             self._reconciles = self._context.store.read()[0]["reconcile"]
-        return self._reconciles
+        return bool(self._reconciles)
 
     def _change(self, service: Service, decision: Decision) -> None:
-        name, before = service["Spec"]["Name"], replicas_of(service["Spec"])
+        name, before = service["Spec"]["Name"], replicas_of(as_deployed(service)["Spec"])
+        if is_deploying(self._context, stack_of(service)):
+            return
+        nodeless = list_nodeless(moves.read_tasks(self._context.engine, service))
         time = format_stamp(self._context.clock.wall())
         change: ReplicaChange = {"time": time, "from": before, "to": decision.replicas, "why": decision.why}
-        if moves.scale(self._context, service, change):
+        if moves.scale(self._context, service, decision.replicas, len(nodeless), change):
             self._followed[service["ID"]].rule.note_change(decision.replicas)
             log(f"service {name} is scaled from {before} to {decision.replicas}: {decision.why}")
             self._context.record(f"scale service {name}={decision.replicas}", detail=f"from {before}: {decision.why}")
 
 
-def _is_free(service: Service, settled: str) -> bool:
-    """A write would continue a paused update, replace the version to which swarm rolls back, or end a move."""
-    is_busy = read_move(service["Spec"]) or update_state(service) in UNFINISHED
-    return not is_busy and str(service.get("UpdatedAt") or "") < settled
+def _is_free(service: Service, settled: str, *, grows: bool) -> bool:
+    """A write would continue a paused update, replace the version to which swarm rolls back, or end a move.
+
+    Growth may end a move that only spreads tasks, since the new ones start on the emptiest nodes.
+    """
+    move = read_move(service["Spec"])
+    if move and not (grows and move.kind == SPREAD and not is_overtaken(service)):
+        return False
+    return update_state(service) not in UNFINISHED and str(as_deployed(service).get("UpdatedAt") or "") < settled

@@ -35,27 +35,17 @@ def find_moments(now: float) -> Moments:
 
 
 def measure(tasks: Sequence[Task], replicas: int, readings: Readings, moments: Moments) -> Load:
-    """A starting task counts for no more than the average of the others, since it may be busy with its own start.
-
-    A task that waits for a node is known to use nothing. One in a loop counts as starting, and stays unknown.
-    """
+    """A starting task is unknown, since it may be busy with its own start. One that waits for a node uses nothing."""
     failed = (task for task in tasks if state_of(task) in ("failed", "rejected") and _time(task) > moments.forgotten)
     looping = {slot for slot, count in Counter(task.get("Slot") for task in failed).items() if count >= _LOOP_FAILURES}
-    older, newer, recovering, waiting = [], [], 0, 0
+    used, waiting = [], 0
     for task in (task for task in tasks if task.get("DesiredState") in WANTED):
-        cpus, loops = readings.get((task.get("NodeID", ""), task["ID"])), task.get("Slot") in looping
+        cpus = readings.get((task.get("NodeID", ""), task["ID"]))
         if cpus is None or state_of(task) != "running":
             waiting += is_unplaced(task)
-        elif _time(task) < (moments.recovered if loops else moments.started):
-            older.append(cpus)
-        else:
-            newer.append(cpus)
-            recovering += loops
-    if not older:
-        return Load(0.0, 0, max(0, replicas - waiting))
-    average, measured = sum(older) / len(older), len(older) + len(newer)
-    total = sum(older) + sum(min(cpus, average) for cpus in newer)
-    return Load(total, measured, max(0, replicas - waiting - measured + recovering))
+        elif _time(task) < (moments.recovered if task.get("Slot") in looping else moments.started):
+            used.append(cpus)
+    return Load(sum(used), len(used), max(0, replicas - waiting - len(used)))
 
 
 def _time(task: Task) -> str:

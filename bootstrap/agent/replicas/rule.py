@@ -50,7 +50,10 @@ class Rule:
         if len(self._loads) < AVERAGED or not load.measured:
             return None
         use = f"its tasks use {100 * cpus / (reserved * load.measured):.0f}% of their reserved CPUs"
-        if demand > replicas * (1 + TOLERANCE):
+        self._steps = [(time, before) for time, before in self._steps if now - time < _STEP_TIME]
+        if demand > replicas * (
+            1 if self._steps else 1 + TOLERANCE
+        ):  # the average may not have caught up at the last step
             wanted, why = min(math.ceil(demand), self._find_largest_step()), f"{use}, and the target is {limits.cpu}%"
         else:
             wanted = replicas if load.unknown else min(max(self._needed), replicas)
@@ -71,6 +74,5 @@ class Rule:
         self._needed[self._replicas if is_near else math.ceil(demand * _HEADROOM)] = self._last
 
     def _find_largest_step(self) -> int:
-        self._steps = [(time, before) for time, before in self._steps if self._last - time < _STEP_TIME]
         before = self._steps[0][1] if self._steps else self._replicas
         return max(2 * before, before + _MIN_STEP, self._replicas)

@@ -36,4 +36,4 @@ def _is_on_node(mount: Mapping[str, Any]) -> bool:
         driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
         kind = (driver.get("Options") or {}).get("type")
         return bool(source) and driver.get("Name") in (None, "", "local") and kind not in SHARED_VOLUMES
-    return mount.get("Type") == "bind" and not mount.get("ReadOnly") and not source.startswith(TEMPORARY_FOLDERS)
+    return mount.get("Type") == "bind" and not mount.get("ReadOnly") and not f"{source}/".startswith(TEMPORARY_FOLDERS)

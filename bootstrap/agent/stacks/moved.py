@@ -11,12 +11,13 @@ import json
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from bootstrap.agent.protocol.autoscale import MAX
 from bootstrap.agent.this_node import digest
 
 MOVE = "bootstrap.move"
 EMPTY = "empty"  # the kinds of moves
 SPREAD = "spread"
-DONE = "done"  # changes nothing but the label
+DONE = "done"  # the next write removes the label
 SCALED = "Scaled"  # our own key of a service: the last change of its replicas that followed its load
 KEPT = ("PreviousSpec", "UpdateStatus", "UpdatedAt", SCALED)
 UNFINISHED = ("updating", "paused", "rollback_started", "rollback_paused")  # states of updates
@@ -30,7 +31,7 @@ class Move(NamedTuple):
     kept: dict[str, Any]  # the service's KEPT keys before the move
     until: float = 0.0  # seconds since 1970 at which the move ends in any case
     nodes: tuple[str, ...] = ()  # IDs of the nodes that constraints exclude
-    extra: int = 0  # added to the replicas: 1, -1 or 0
+    extra: int = 0  # added to the replicas: 1, -1 or 0; of DONE, any number up to 0
     applied: bool = False  # the service has these two changes. The first write only sets the label
     began: float = 0.0
     replicas: int = 0  # before the move
@@ -126,7 +127,8 @@ def with_replicas(spec: Spec, replicas: int) -> Spec:
 def find_previous(move: Move, replicas: int) -> Spec | None:
     """The version to which a rollback returns. A service that follows its load keeps these `replicas`."""
     previous = move.kept.get("PreviousSpec")
-    return with_replicas(previous, replicas) if previous and SCALED in move.kept else previous
+    follows = previous and SCALED in move.kept and MAX in (previous.get("Labels") or {})
+    return with_replicas(previous, replicas) if previous and follows else previous
 
 
 def starts_first(spec: Mapping[str, Any]) -> bool:

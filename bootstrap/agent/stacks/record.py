@@ -10,6 +10,7 @@ from typing import Any
 from bootstrap.agent.context import Context, machine_lock
 from bootstrap.agent.engine.api import Engine, encode
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.health import parse_time
 from bootstrap.agent.this_node import digest
 
 from .moved import as_deployed
@@ -27,6 +28,7 @@ REGISTRIES = "bootstrap.registries"  # the logins of the inventory
 REPLICAS = "bootstrap.replicas"  # JSON {service: [number in the files, number in the files of the deployment before]}
 ROLLED_BACK = "bootstrap.rolled-back"  # JSON {service: error}, since swarm forgets a rollback when a service is scaled
 COPY = "bootstrap.https.copy."  # the start of the names of secrets that the leader replaces in a service
+_DEPLOY_TIME = 120.0  # seconds
 Record = Mapping[str, str]
 Service = dict[str, Any]  # as the engine describes it
 
@@ -42,6 +44,17 @@ def read_all(engine: Engine) -> dict[str, Record]:
 
 def find_config(engine: Engine, stack: str) -> dict[str, Any] | None:
     return next(iter(engine.labelled("configs", f"{STACK}={stack}")), None)
+
+
+def is_deploying(context: Context, stack: str) -> bool:
+    """Whether Docker's client may be writing its services. If it met another write, the deployment would run again.
+
+    That would replace the versions to which swarm rolls back. After a failure, the record stays unfinished.
+    """
+    config = find_config(context.engine, stack) if stack else None
+    if config is None or config["Spec"]["Labels"].get(HASH):
+        return False
+    return context.clock.wall() - parse_time(config["UpdatedAt"]) < _DEPLOY_TIME
 
 
 def create(engine: Engine, stack: str) -> None:

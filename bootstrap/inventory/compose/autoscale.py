@@ -93,7 +93,7 @@ def _check_service(service: Service, stack: Merged, label: Node) -> None:
         hint = "add `deploy.resources.reservations.cpus`, of which the target is a percentage"
         label.report("E161", f"{what}, because it reserves no CPUs", hint, at_key=True)
     for mount in (mount for mount in service.mounts if _is_written_on_node(mount, stack)):
-        hint = "mount it read-only, or use tmpfs, a volume without a name, or a volume on a file server"
+        hint = "mount it read-only, or use tmpfs, a volume without a name, or one on NFS or CIFS; `x-per-node` does not apply"
         mount.node.refuse("E161", f"{what}, because it writes data on its node", hint)
 
 
@@ -102,7 +102,7 @@ def _is_written_on_node(mount: Mount, stack: Merged) -> bool:
     if mount.read_only:
         return False
     if mount.type == "bind":
-        return not mount.source.startswith(TEMPORARY_FOLDERS)
+        return not f"{mount.source}/".startswith(TEMPORARY_FOLDERS)
     volume = stack.declared.get("volumes", {}).get(mount.source)
     if mount.type != "volume" or volume is None or volume.invalid:
         return mount.type == "cluster"
@@ -128,7 +128,7 @@ def check_room(stack: Merged, cluster: Cluster, size_of: Callable[[Pool], Machin
     for service in stack.services:
         if (limits := find_limits(service)) is None:
             continue
-        counts = ((pool, count_suited(service, pool, cluster.zones)) for pool in cluster.groups)
+        counts = ((pool, count_suited(service, pool, cluster)) for pool in cluster.groups)
         room = sum(count * _count_fitting(service, size_of(pool), limits.max) for pool, count in counts)
         if room < limits.max:
             what = f"the pools have room for at most {room} of these {limits.max} replicas"

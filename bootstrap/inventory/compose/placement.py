@@ -61,10 +61,11 @@ def _is_on_node(volume: Node) -> bool:
     return local and not volume.invalid and volume.text_at(PER_NODE) != "true"
 
 
-def count_suited(service: Service, pool: Pool, zones: Sequence[str]) -> int:
-    """How many machines of a pool can at most meet the constraints of a service."""
-    rules = [rule for rule in _constraints(service) if rule[0].lower().startswith(("node.role", "node.labels."))]
-    suited = (count for facts, count in _machines(pool, zones) if all(_meets(facts, *rule) for rule in rules))
+def count_suited(service: Service, pool: Pool, cluster: Cluster) -> int:
+    """How many machines of a pool can at most meet the constraints of a service. Other labels may be set by hand."""
+    known = {key for group in cluster.groups for facts, _ in _machines(group, cluster.zones) for key in facts}
+    rules = [rule for rule in _constraints(service) if rule[0] in known - {_HOSTNAME}]
+    suited = (count for facts, count in _machines(pool, cluster.zones) if all(_meets(facts, *rule) for rule in rules))
     return min(sum(suited), max(pool.size.maximum, len(pool.hosts)))
 
 

@@ -84,7 +84,7 @@ def test_a_backup_of_the_swarm_that_was_not_made_is_found():
 
 
 @pytest.mark.parametrize(("least", "desired", "running", "cpus", "found"), [
-    (2, 5, 5, 0.9, True), (2, 5, 5, 0.6, True), (2, 5, 2, 2.0, True), (2, 5, 5, 0.2, False), (2, 4, 4, 0.9, False), (5, 5, 5, 0.6, False),
+    (2, 5, 5, 0.9, True), (2, 5, 5, 0.68, True), (2, 5, 2, 2.0, True), (2, 5, 5, 0.2, False), (2, 4, 4, 0.9, False), (5, 5, 5, 0.68, False),
 ])  # fmt: skip
 def test_a_service_that_needs_its_maximum_is_found(least, desired, running, cpus, found):
     service = {

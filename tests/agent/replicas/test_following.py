@@ -9,11 +9,12 @@ from bootstrap.agent.commands import workload
 from bootstrap.agent.protocol.autoscale import IDLE, MAX, MIN
 from bootstrap.agent.replica_loop import ReplicaLoop
 from bootstrap.agent.reports.inbox import Inbox
+from bootstrap.agent.stacks import record
 from bootstrap.agent.stacks.moved import replicas_of
 from bootstrap.agent.stacks.report import BY_HAND, find_rollbacks
 from bootstrap.agent.store import StoreUnavailable
 from tests.agent.fake_tasks import spec
-from tests.agent.moving import VOLUME, A, B, Moving, scale, set_image
+from tests.agent.moving import VOLUME, A, B, C, Moving, scale, set_image
 
 TARGET = 0.07  # CPUs of a task
 MEASURES = {"used": 0, "total": 0}
@@ -94,15 +95,15 @@ def test_it_grows_quickly_and_shrinks_after_the_idle_time_with_a_reason_for_each
 def test_it_stays_within_its_limits_also_after_a_person_has_left_them(world):
     assert world.after(120, demand=100) == 20
     world.write("web", scale(30))
-    assert world.after(10) == 20
+    assert world.after(30, demand=0) == 20
     world.write("web", scale(1))
-    assert world.after(5, demand=0) == 2
+    assert world.after(10) == 2
 
 
 def test_the_number_of_a_person_stays_for_the_idle_time_and_0_stays(world):
     world.after(200)
     world.write("web", scale(8))
-    assert (world.after(115), world.after(20)) == (8, 2)
+    assert (world.after(115), world.after(60)) == (8, 2)
     world.write("web", scale(0))
     assert world.after(200) == 0
 
@@ -196,7 +197,7 @@ def test_it_waits_for_a_drain_and_neither_undoes_the_other(tmp_path):
     world.after(20, demand=2.9)
     world.demand = 5.9
     world.drain(A)
-    world.run(60)
+    world.run(90)
 
     assert (world.replicas, A in world.swarm.shares("web"), world.numbers) == (6, False, sorted(world.numbers))
     assert (min(world.swarm.seen["web"]), world.moves(["failed"])) == (3, [])
@@ -219,3 +220,58 @@ def test_a_service_with_wrong_labels_is_left_alone_and_says_why(tmp_path, settin
     assert world.after(60, demand=10) == 2
     (summary,) = workload.Workload().read(world.context)["services"]
     assert (summary["autoscale"], why in summary["autoscale_error"]) == (None, True)
+
+
+def test_new_tasks_that_are_busy_with_their_start_do_not_make_it_overshoot(world):
+    began = world.cluster.clock.now()
+    world.extra = lambda task: 5 * (task["Since"] > began and world.cluster.clock.now() - task["Since"] < 25)
+    assert world.after(200, demand=5.9) == max(world.numbers) == 6
+
+
+def test_it_grows_if_the_store_has_failed_before_its_first_change(world, monkeypatch):
+    def fail():
+        raise StoreUnavailable("no answer")
+
+    monkeypatch.setattr(world.context.store, "read", fail)
+    assert world.after(60, demand=7.9) > 2
+
+
+def test_spreading_does_not_keep_it_from_growing(tmp_path):
+    world = Loaded(tmp_path, (A,) * 12, labels={MAX: "60"})
+    world.after(40, demand=11.9)
+    world.spread_pool()
+    assert any(world.run(1) or world.is_moving("web") for _ in range(200))
+    world.demand = 30
+    world.run(20)
+    assert world.replicas > 12
+    world.run(200)
+    assert (world.replicas >= 28, min(world.swarm.seen["web"]), world.is_moving("web")) == (True, 12, False)
+
+
+def test_it_waits_while_its_stack_is_deployed_but_not_for_ever_after_a_failure(tmp_path):
+    world = Loaded(tmp_path, labels={record.NAMESPACE: "shop"})
+    record.create(world.context.engine, "shop")
+    assert (world.after(100, demand=5.9), world.after(60)) == (2, 6)
+
+
+def test_a_rollback_to_a_version_without_the_labels_has_its_own_number(tmp_path):
+    world = Loaded(tmp_path, (A, B) * 4)
+    labels = dict(world.spec("web")["Labels"])
+    world.write("web", lambda spec: spec["Labels"].clear())
+    world.write("web", lambda spec: spec["Labels"].update(labels))
+    assert world.after(200, demand=0.5) == 2
+    world.write("web", rollback="previous")
+    world.run(60)
+    assert (world.replicas, world.spec("web")["Labels"]) == (8, {})
+
+
+def test_tasks_that_wait_through_several_changes_start_when_there_is_room(tmp_path):
+    world = Loaded(tmp_path, (A, A), memory=300)
+    for instance in (B, C):
+        world.swarm.swarm.nodes[world.swarm.node(instance)]["Spec"]["Availability"] = "pause"
+    world.after(90, demand=7.9)
+    assert (len(world.numbers) > 2, len(world.swarm.running("web"))) == (True, 3)
+    for instance in (B, C):
+        world.swarm.swarm.nodes[world.swarm.node(instance)]["Spec"]["Availability"] = "active"
+    world.after(15)
+    assert (len(world.swarm.running("web")), min(world.swarm.seen["web"])) == (8, 2)
