@@ -65,7 +65,7 @@ def world(tmp_path, monkeypatch):
     world.cluster.store.control["reconcile"] = False  # or the leader would remove the nodes of stopped machines
     monkeypatch.setattr(webhook, "call", world.call)
     monkeypatch.setattr(FakeMetadata, "is_busy", lambda _: world.busy, raising=False)
-    monkeypatch.setattr("bootstrap.agent.commands.workload.Workload.read", lambda *_: {"services": []})
+    monkeypatch.setattr("bootstrap.agent.commands.workload.Workload.read", lambda *_: {"services": [], "nodes": {}})
     monkeypatch.setattr("bootstrap.agent.commands.status._describe_health", lambda *_: {})  # it measures this machine
     monkeypatch.setattr("bootstrap.agent.commands.status.room", lambda _: (50 << 30, 100 << 30))
     engines = world.cluster.world.engines
