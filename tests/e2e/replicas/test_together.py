@@ -20,7 +20,7 @@ class Following(Cluster):
 
     def describe(self):
         document = super().describe()
-        document["pools"]["app"] = {"count": 2, "spread": True, "os": document["managers"]["os"]}
+        document["pools"]["app"] = {"count": 2, "spread": True}  # not rolled, since it has the certificate authority
         return document | ({"alerts": {**document["alerts"], "after": "20s"}} if self.services else {})
 
     def _write(self):
