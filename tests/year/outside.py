@@ -16,6 +16,7 @@ from pathlib import Path
 from bootstrap.errors import BootstrapError
 from tests.chaos import results
 from tests.e2e import overlay
+from tests.e2e.background import repeating
 from tests.e2e.https import rig
 from tests.e2e.image_folder import RegistryHandler
 from tests.year.images import Images
@@ -92,22 +93,12 @@ class Client:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        ended = threading.Event()
-
         def send() -> None:
-            for _ in range(int(MAX_SECONDS / REQUEST_INTERVAL)):
-                if ended.wait(REQUEST_INTERVAL):
-                    return
-                for site in SITES:
-                    pool.submit(self._visit, site, time.time_ns() // 1000)
+            for site in SITES:
+                pool.submit(self._visit, site, time.time_ns() // 1000)
 
-        with ThreadPoolExecutor(64) as pool:
-            sending = pool.submit(send)
-            try:
-                yield
-            finally:
-                ended.set()
-                sending.result()
+        with ThreadPoolExecutor(64) as pool, repeating(send, REQUEST_INTERVAL, MAX_SECONDS):
+            yield
 
     def list_entries(self) -> list[str]:
         """The addresses of the entry nodes, the oldest first."""

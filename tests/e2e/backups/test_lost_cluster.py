@@ -52,14 +52,8 @@ def lose_the_cluster(face, outside):
     return acknowledged, {line for line in files if line.split()[0] in {".", *acknowledged}}
 
 
-def test_all_acknowledged_data_returns_before_a_service_starts(outside, bare, tmp_path):
-    face = Face(tmp_path / "cluster.yml", env=outside.env)
-    acknowledged, files = lose_the_cluster(face, outside)
-    old = face.json("backups")["backups"]  # with this machine's restic
-    assert {one["name"] for one in old} == set(DATA)
-    assert "CREATE TABLE public.rows" in outside.restic("lost", "dump", old[0]["id"], "/shop_db.dump")
-
-    rig.write_shop(tmp_path, "node.hostname == w1", password="another-password")
+def move_to_hosts(face, outside, bare):
+    rig.write_shop(face.file.parent, "node.hostname == w1", password="another-password")
     hosts = {name: [f"@{name}"] for name in bare.by_name}
     write(face, outside, provider="ssh", ssh={"key": str(bare.key)}, docker={"packages": "image", "daemon": outside.daemon},
           managers={"hosts": hosts["m1"]}, pools={"db": {"hosts": hosts["w1"]}})  # fmt: skip
@@ -67,7 +61,9 @@ def test_all_acknowledged_data_returns_before_a_service_starts(outside, bare, tm
         face.file.write_text(
             face.file.read_text().replace(f'"@{name}"', bare.entry(name, host_key=bare.host_key(name)))
         )
-    worker = bare.by_name["w1"]
+
+
+def restore_after_refusals_and_an_interruption(face, worker):
     assert face.json("up", "--yes", code=1)["error"]["code"] == "foreign_repository"
 
     output_of(worker, "touch $(docker volume inspect -f '{{.Mountpoint}}' $(docker volume create shop_rows))/newer")
@@ -79,14 +75,17 @@ def test_all_acknowledged_data_returns_before_a_service_starts(outside, bare, tm
     assert face.json("up", "--yes", "--lock-timeout", "2m", code=1)["error"]["code"] == "restore_unfinished"
     assert face.up("--restore")["healthy"]
 
+
+def check_data(worker, acknowledged, files):
     found = eventually("the writer's first line", lambda: rig.read_writer(worker).split())
     assert min(int(found[1]), int(found[4])) >= len(acknowledged)
     assert acknowledged <= set(rig.sql(worker, "select id from rows"))
     assert rig.sql(worker, "select has_table_privilege('reader', 'other', 'select')") == ["t"]
     assert rig.maria(worker, "select hex(name) from items") == ["746561", "00FF"]
     assert files <= set(output_of(worker, FILES).splitlines())
-    assert face.plan()["changes"] == []
 
+
+def restore_damaged_databases(face, worker):
     face.json("backup", "--data")  # or the first scheduled one could come after the damage
     rig.sql(worker, "drop table other")
     rig.sql(
@@ -98,6 +97,8 @@ def test_all_acknowledged_data_returns_before_a_service_starts(outside, bare, tm
     assert rig.sql(worker, "select count(*) from other") == ["0"]
     assert rig.maria(worker, "select length(data) from large") == [str(9 << 20)]
 
+
+def check_expiry(face, old):
     def list_own():
         listed = face.json("backups", "shop_uploads")["backups"]
         return [one["id"] for one in listed if one["cluster_id"] != old[0]["cluster_id"]]
@@ -106,4 +107,20 @@ def test_all_acknowledged_data_returns_before_a_service_starts(outside, bare, tm
     last = face.json("backup", "--data", "shop_uploads")["backups"][0]["backup"]["id"]
     eventually("only its own backups expire", lambda: list_own() == [last])
     assert [one for one in old if one not in face.json("backups")["backups"]] == []
+
+
+def test_all_acknowledged_data_returns_before_a_service_starts(outside, bare, tmp_path):
+    face, worker = Face(tmp_path / "cluster.yml", env=outside.env), bare.by_name["w1"]
+    acknowledged, files = lose_the_cluster(face, outside)
+    old = face.json("backups")["backups"]  # with this machine's restic
+    assert {one["name"] for one in old} == set(DATA)
+    assert "CREATE TABLE public.rows" in outside.restic("lost", "dump", old[0]["id"], "/shop_db.dump")
+
+    move_to_hosts(face, outside, bare)
+    restore_after_refusals_and_an_interruption(face, worker)
+    check_data(worker, acknowledged, files)
+    assert face.plan()["changes"] == []
+
+    restore_damaged_databases(face, worker)
+    check_expiry(face, old)
     assert not [text for text in face.printed for secret in rig.SECRETS.values() if secret in text]

@@ -1,24 +1,22 @@
 """Backups in the cluster of the year: a database, sites, logs and alerts, under traffic, through a roll and failures."""
 
-import threading
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from collections import Counter
 
 import pytest
 
+from tests.e2e.background import repeating
 from tests.e2e.face import eventually
-from tests.year.cluster import Cluster
-from tests.year.outside import BLOG, Journal
-from tests.year.schedule import FULL, Step
+from tests.e2e.together import Together
+from tests.year.outside import BLOG
 
 pytestmark = [pytest.mark.lab, pytest.mark.sweep]
 
 DATA = {"shop_db": {"database": "postgres", "keep": 3}, "logs_data": {"keep": 3}, "shop_rows": {"every": "off"}}
 
 
-class BackedUp(Cluster):
+class BackedUp(Together):
     def __init__(self, folder, outside):
-        super().__init__("bk-all", folder, FULL, Journal(folder))
+        super().__init__("bk-all", folder)
         self.outside = outside
         self.env |= outside.env
 
@@ -29,43 +27,17 @@ class BackedUp(Cluster):
         backup = self.outside.describe(self.name, DATA, image=f"{mirror}/restic:0.18.1")
         return document | ({"backup": backup} if self.services else {})
 
-    def begin(self, kind):
-        self.journal.step = kind
-        return Step(kind, 1, 1)
-
-    @contextmanager
-    def backing_up(self):
-        """Ask for a dump again and again. Yields the growing list of answers."""
-        answers, ended = [], threading.Event()
-
-        def repeat():
-            while len(answers) < 100 and not ended.wait(10):
-                answers.append(self.face.json("backup", "--data", "shop_db", code=None))
-
-        with ThreadPoolExecutor(1) as pool:
-            repeating = pool.submit(repeat)
-            try:
-                yield answers
-            finally:
-                ended.set()
-                repeating.result()
-
 
 @pytest.fixture
 def cluster(outside, tmp_path):
-    created = BackedUp(tmp_path, outside)
-    created.journal.add("runs")
-    try:
-        with created.running():
-            yield created
-    finally:
-        created.delete()
+    with BackedUp(tmp_path, outside).existing() as created:
+        yield created
 
 
 def test_rows_come_back_after_a_roll_and_failures(cluster, outside):
-    face = cluster.face
+    face, answers = cluster.face, []
     eventually("some rows", lambda: len(cluster.list_acknowledged()) > 10, 300)
-    with cluster.backing_up() as answers:
+    with repeating(lambda: answers.append(face.json("backup", "--data", "shop_db", code=None)), 10, 1000):
         cluster.deploy(cluster.begin("deploy"))
         cluster.elect(cluster.begin("elect"))
         cluster.roll(cluster.begin("roll"))
@@ -97,5 +69,6 @@ def test_rows_come_back_after_a_roll_and_failures(cluster, outside):
     assert face.plan()["changes"] == []
     assert cluster.run("docker", "--", "config", "ls", "-qf", "label=bootstrap.backup-job") == ""
 
-    failed = {(one["during"], one["site"]) for one in cluster.journal.read("requests") if one["error"]}
+    failed = cluster.list_failed_requests()
+    print(len(answers), Counter(failed))  # noqa: T201 - shown if the test fails
     assert [key for key in failed if key[0] in {"deploy", "backup"} or key == ("restore", BLOG)] == []

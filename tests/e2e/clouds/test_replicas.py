@@ -19,7 +19,7 @@ def test_replicas_and_machines_follow_the_requests_and_none_fails(cloud, tmp_pat
     with importing(cloud.lab.cluster, build_image(tmp_path)):
         face.up()
         site = rig.await_site(face)
-        with traffic(*site) as visits, rig.recording(cloud.lab.cluster, lambda: len(visits) + len(peak)) as samples:
+        with traffic(*site) as visits, rig.recording(cloud.lab.cluster, lambda: len(visits) + len(peak), 2) as samples:
             time.sleep(35)
             with traffic(*site, rate=50) as peak:
                 time.sleep(300)

@@ -15,12 +15,14 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
+from ipaddress import ip_address
 from pathlib import Path
 from typing import NamedTuple
 
 from bootstrap.errors import BootstrapError
 from bootstrap.lab import state
 from tests.e2e import overlay
+from tests.e2e.background import repeating
 from tests.e2e.face import Face, eventually
 from tests.self_signed import self_signed
 
@@ -189,6 +191,7 @@ class Answer(NamedTuple):
 
 def connect(address, name, trust, timeout=10):
     """A verified TLS connection to an entry node."""
+    assert not ip_address(address).is_global, f"{address} is not a host of this test"
     with socket.create_connection((address, 443), timeout) as plain:
         return trust.wrap_socket(plain, server_hostname=name)
 
@@ -221,7 +224,7 @@ class Visit(NamedTuple):
 @contextmanager
 def traffic(address, name, trust, rate=10, timeout=10):
     """Send requests at a steady rate, each on a new connection, for at most an hour. Yields the growing list of visits."""
-    visits, ended = [], threading.Event()
+    visits = []
 
     def visit():
         began = time.monotonic()
@@ -231,20 +234,11 @@ def traffic(address, name, trust, rate=10, timeout=10):
         except (OSError, http.client.HTTPException) as error:
             visits.append(Visit(type(error).__name__, "", time.monotonic() - began))
 
-    def send():
-        began = time.monotonic()
-        for number in range(3600 * rate):
-            if ended.wait(max(0, began + number / rate - time.monotonic())):
-                return
-            pool.submit(visit)
-
-    with ThreadPoolExecutor(rate * timeout + 1) as pool:
-        sending = pool.submit(send)
-        try:
-            yield visits
-        finally:
-            ended.set()
-            sending.result()
+    with (
+        ThreadPoolExecutor(rate * timeout) as pool,
+        repeating(lambda: pool.submit(visit), 1 / rate, 3600, catch_up=True),
+    ):
+        yield visits
 
 
 def browse(folder, root, name, address, *flags):

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import re
 import ssl
-import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from itertools import pairwise
 from typing import NamedTuple
 
 from bootstrap.errors import BootstrapError
 from tests.e2e import overlay
+from tests.e2e.background import repeating
 from tests.e2e.face import eventually
 from tests.e2e.https.rig import AWAIT_IMAGE, ask, connect
 from tests.e2e.manual import quick_start
@@ -43,31 +42,24 @@ class Sample(NamedTuple):
 
 
 @contextmanager
-def recording(cluster, count_requests):
-    """Yields the growing list of samples. There are none before the service exists, or while the first manager is off."""
-    samples, ended = [], threading.Event()
+def recording(cluster, count_requests, others):
+    """Yields the growing list of samples; there are none before the service exists. `others` machines are not for it."""
+    samples, answering = [], set()
 
-    def look():
-        hosts = sorted(overlay.hosts(cluster), key=lambda host: host.hostname)
-        manager = next(host for host in hosts if host.role == "manager")
-        shown = overlay.on(manager, "docker", "service", "ls", "-f", "name=shop_web", "--format", "{{.Replicas}}")
+    def look(host):
+        shown = overlay.on(host, "docker", "service", "ls", "-f", "name=shop_web", "--format", "{{.Replicas}}")
         running, replicas = map(int, shown.split("/"))
-        return Sample(time.time(), count_requests(), replicas, running, sum(host.pool == "web" for host in hosts))
+        return Sample(time.time(), count_requests(), replicas, running, len(overlay.hosts(cluster)) - others)
 
-    def watch():
-        for _ in range(MAX_SECONDS // 2):
-            if ended.wait(2):
+    def record():
+        for host in sorted(overlay.hosts(cluster), key=lambda host: host.hostname not in answering):
+            with suppress(AssertionError, BootstrapError, OSError, ValueError):  # as on a worker
+                samples.append(look(host))
+                answering.add(host.hostname)
                 return
-            with suppress(AssertionError, BootstrapError, OSError, StopIteration, ValueError):
-                samples.append(look())
 
-    with ThreadPoolExecutor(1) as pool:
-        watching = pool.submit(watch)
-        try:
-            yield samples
-        finally:
-            ended.set()
-            watching.result()
+    with repeating(record, 2, MAX_SECONDS):
+        yield samples
 
 
 def list_rates(samples):
@@ -88,9 +80,13 @@ def check_wave(samples, base_rate):
 
 
 def await_site(face):
-    """The arguments of `traffic` for the site, once it is served."""
-    https = face.healthy(300)["https"]
-    site = https["addresses"][0], SITE, ssl.create_default_context(cadata=https["root_certificate"])
+    """The arguments of `traffic` for the site, once it is served.
+
+    Requests go to the node's own address: the public one that a simulated cloud makes up is not on this machine.
+    """
+    status = face.healthy(300)
+    (address,) = (node["address"] for node in status["nodes"] if node["pool"] == "edge")
+    site = address, SITE, ssl.create_default_context(cadata=status["https"]["root_certificate"])
 
     def serves():
         with suppress(OSError):

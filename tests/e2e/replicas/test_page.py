@@ -29,7 +29,7 @@ def test_replicas_and_machines_follow_the_requests_and_none_fails(tmp_path, requ
     try:
         with (
             importing("scaling", build_image(tmp_path)),
-            rig.recording("scaling", lambda: answers.read_text().count("\n")) as samples,
+            rig.recording("scaling", lambda: answers.read_text().count("\n"), 1) as samples,
         ):
             path = f"{tmp_path}:{Path(sys.executable).parent}:{os.environ['PATH']}"
             printed = typed(f"cd {tmp_path}\n{block}", {"PATH": path})

@@ -6,14 +6,12 @@ import pytest
 
 from tests.e2e.face import eventually
 from tests.e2e.replicas import rig
-from tests.year.cluster import Cluster
-from tests.year.outside import Journal
-from tests.year.schedule import FULL, Step
+from tests.e2e.together import Together
 
 pytestmark = [pytest.mark.lab, pytest.mark.sweep]
 
 
-class Following(Cluster):
+class Following(Together):
     """The reservation is so small that the client of the year needs more than the maximum."""
 
     most, cpus = 3, "0.002"
@@ -31,10 +29,6 @@ class Following(Cluster):
             stack["services"]["web"]["deploy"] |= {"labels": labels, "resources": {"reservations": {"cpus": self.cpus}}}
             (self.folder / "shop.yml").write_text(json.dumps(stack))
 
-    def begin(self, kind):
-        self.journal.step = kind
-        return Step(kind, 1, 1)
-
     def shop(self):
         return next(one for one in self.face.json("status", "--services")["services"] if one["name"] == "shop_web")
 
@@ -45,13 +39,8 @@ class Following(Cluster):
 
 @pytest.fixture
 def cluster(tmp_path):
-    created = Following("follow", tmp_path, FULL, Journal(tmp_path))
-    created.journal.add("runs")
-    try:
-        with created.running():
-            yield created
-    finally:
-        created.delete()
+    with Following("follow", tmp_path).existing() as created:
+        yield created
 
 
 def test_the_number_survives_a_deployment_a_rollback_a_roll_and_a_failure(cluster):
@@ -78,6 +67,6 @@ def test_the_number_survives_a_deployment_a_rollback_a_roll_and_a_failure(cluste
     eventually("one replica", lambda: cluster.shop()["running"] == 1, 300)
     eventually("the all-clear", lambda: cluster.list_alerts()[-1] == "resolved")
     assert cluster.list_acknowledged() <= cluster.list_stored()
-    failed = [(one["during"], one["site"]) for one in cluster.journal.read("requests") if one["error"]]
+    failed = cluster.list_failed_requests()
     print(len(cluster.journal.read("requests")), failed, cluster.list_alerts(), rig.list_changes(face))  # noqa: T201
     assert [during for during, _ in failed if during in {"deploy", "elect"}] == []
