@@ -299,6 +299,12 @@ def complete_words(metavar: str) -> Complete | None:
     return complete
 
 
+def complete_backed_up(context: click.Context, _: click.Parameter, begun: str) -> list[CompletionItem]:
+    """The completion for a NAME that follows a separate argument FILE."""
+    names = _names(context, context.params.get("file") or default_file(), _backed_up)
+    return [CompletionItem(name) for name in names if name.startswith(begun)]
+
+
 def _names(context: click.Context, file: Path, names: Callable[[Session], list[str]]) -> list[str]:
     """The names, or none if the inventory or the provider raises an error."""
     run = context.find_object(Run) or Run()

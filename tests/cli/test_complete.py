@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -33,6 +34,14 @@ def test_pools_are_suggested(running: World, file: Path) -> None:
     """`scale` suggests pools, followed by `=`."""
     assert completions(running, ["scale", str(file)], "") == ["managers=", "web=", "dmz="]
     assert completions(running, ["scale", str(file), "web"], "") == [], "bash splits `web=` into two words"
+
+
+@pytest.mark.parametrize("verb", ["backup", "backups", "restore"])
+def test_the_names_of_backed_up_data_are_suggested(world: World, file: Path, verb: str, monkeypatch) -> None:
+    cluster = SimpleNamespace(data_backups=SimpleNamespace(items={"shop_db": {}, "logs_data": {}}))
+    monkeypatch.setattr(world, "open", lambda path, say: SimpleNamespace(cluster=cluster) if path == file else None)
+
+    assert completions(world, [verb, str(file)], "sh") == ["shop_db"]
 
 
 def test_completion_works_without_a_file_argument(running: World, file: Path, monkeypatch: pytest.MonkeyPatch) -> None:

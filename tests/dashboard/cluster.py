@@ -17,6 +17,7 @@ from bootstrap.agent.commands.verbs import parse
 from bootstrap.agent.context import Clock
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.files import Paths
+from bootstrap.agent.stacks.moved import DONE, SCALED, Move, replicas_of, with_move
 from bootstrap.cli.dashboard.board import Board
 from bootstrap.cli.dashboard.server import Server
 from bootstrap.core.session import Session
@@ -122,6 +123,17 @@ def deploy_shop(session: Session) -> Session:
     engine.deploy("shop_api", "ghcr.io/acme/api:2.13.1", every[::2], memory=2.5 * GIB, cpus=0.25, ago=7200)
     engine.deploy("shop_db", "postgres:17.2", every[:1], memory=3 * GIB, ago=1800)
     engine.deploy("metrics", "prom/node-exporter:v1.9.1", list(engine.hosts), mode="Global", ago=7200)
+    return session
+
+
+def autoscale(session: Session, why: str) -> Session:
+    """Let shop_web follow its load. The leader has just doubled its replicas."""
+    engine = session.provider.engine
+    service = engine.services["shop_web"]
+    spec, replicas = service["Spec"], replicas_of(service["Spec"])
+    spec["Labels"] |= {"bootstrap.autoscale.min": "2", "bootstrap.autoscale.max": "40"}
+    change = {"time": engine.stamp(120)[:19] + "Z", "from": replicas // 2, "to": replicas, "why": why}
+    service["PreviousSpec"] = with_move(spec, Move(DONE, {SCALED: change}))
     return session
 
 

@@ -14,7 +14,7 @@ from bootstrap.cli.dashboard.board import render_once
 from bootstrap.errors import BootstrapError
 from tests.core.formed import change
 from tests.dashboard.browser import SCREENS, open_chromium
-from tests.dashboard.cluster import break_image, create, deploy_shop, serve, set_node, with_reports
+from tests.dashboard.cluster import autoscale, break_image, create, deploy_shop, serve, set_node, with_reports
 from tests.dashboard.engine import CANARY, GIB
 
 pytestmark = [pytest.mark.sweep, pytest.mark.process]
@@ -124,6 +124,17 @@ def test_the_overview_has_sites_disks_usage_and_a_drained_leader(browser, nodes)
             browser.wait_for(name, "#detail h2")
             browser.wait_for(shown, "#detail")
         assert {call[1] for call in session.provider.world.calls if call[0] == "usage"} == {"prod-web-1"}
+
+
+def test_the_details_of_a_service_have_its_limits_and_its_last_change(browser):
+    with serve(autoscale(deploy_shop(create(6)), "its tasks use <b>140%</b>")) as server:
+        browser.get(server.url)
+        browser.wait_for("shop_web", "#services")
+        browser.one("[data-service=shop_web]").click()
+        browser.wait_for("2 to 40, for 70% of the reserved CPUs; the use is unknown")
+        browser.wait_for("ago: 3 → 6: its tasks use <b>140%</b>")
+        keep(browser, "autoscaled")
+        assert browser.execute_script(OVERFLOWING) == []
 
 
 def test_a_wall_screen_shows_100_nodes_without_scrolling(browser):

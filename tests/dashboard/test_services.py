@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
 from bootstrap.errors import BootstrapError
-from tests.dashboard.cluster import Runner, WallClock, break_image, create, deploy_shop
+from tests.dashboard.cluster import Runner, WallClock, autoscale, break_image, create, deploy_shop
 from tests.dashboard.engine import CANARY, GIB
 
 
@@ -61,6 +61,15 @@ def test_the_table_of_services(session, golden):
     wait_for_room(session, 7 * GIB, only=["node.labels.bootstrap.pool == web"])
 
     golden("status/services.txt", run(session, "status", "--services"))
+
+
+def test_a_service_that_follows_its_load_has_a_row_with_its_last_change(session):
+    assert "AUTOSCALED" not in run(session, "status", "--services")
+
+    text = run(autoscale(session, "its tasks use 140%"), "status", "--services")
+
+    table = r"^AUTOSCALED +REPLICAS +LIMITS +CPU +TARGET\nshop_web +6 +2 to 40 +unknown +70%\n"
+    assert re.search(table + r"  [\d-]{10} \d\d:\d\d: 3 -> 6: its tasks use 140%\n\n", text, re.MULTILINE), text
 
 
 def test_an_older_agent_is_named_with_the_command_that_updates_it(session):

@@ -20,6 +20,7 @@ from bootstrap.agent.protocol.backups import FILE_VARIABLES, PASSWORD, Snapshot
 from bootstrap.agent.protocol.text import printable
 from bootstrap.agent.stacks import registries
 from bootstrap.agent.stacks.tasks import ENDED, Task, error_of, is_unplaced, list_tasks, state_of
+from bootstrap.agent.swarm import nodes
 
 from . import scripts
 from .places import Spec, list_mounts
@@ -250,7 +251,7 @@ def _find_task(engine: Engine, service: str) -> Task:
 
 def read_hostnames(engine: Engine) -> dict[str, str]:
     """A node whose join has timed out has none."""
-    return {node["ID"]: (node.get("Description") or {}).get("Hostname") or node["ID"] for node in engine.nodes()}
+    return {node.id: node.hostname or node.id for node in nodes.read(engine)}
 
 
 def is_lost(engine: Engine, node_id: str) -> bool:

@@ -52,7 +52,7 @@ def carry_out(steps: Steps) -> None:
 
 def _back_up(steps: Steps) -> Snapshot | None:
     if steps.record["failures"]:
-        _mark_failed(steps)
+        _expire_failed(steps, _mark_failed(steps))
     if steps.item["kind"] == VOLUME:
         _prepare_volume(steps)
     good, uid = steps.record["good"], steps.settings["uid"]
@@ -82,10 +82,10 @@ def _list_related(steps: Steps) -> set[str]:
     return {steps.name, *users, *(mount["Source"] for mount in mounts)}
 
 
-def _mark_failed(steps: Steps) -> None:
+def _mark_failed(steps: Steps) -> list[Snapshot]:
     """restic may have saved a snapshot although its run has failed, as when a stopped service was started meanwhile.
 
-    Of those that are already marked, only the newest is kept.
+    Returns the item's snapshots of earlier runs.
     """
     listed = steps.jobs.list_snapshots(steps.choose_node, step="failed")
     own = [snapshot for snapshot in listed if snapshot["name"] == steps.name and snapshot["run"] != steps.run["id"]]
@@ -95,7 +95,12 @@ def _mark_failed(steps: Steps) -> None:
         template = jobs.describe_restic(steps.settings, scripts.MARK_INCOMPLETE, [], {"TAGS": tags}, [])
         steps.jobs.run(f"mark{snapshot['run']}", partial(_place_anywhere, steps, template), jobs.START_TIMEOUT)
     steps.record = {**steps.record, "unmarked": []}
-    ours = [snapshot for snapshot in own if snapshot["uid"] == steps.settings["uid"]]
+    return own
+
+
+def _expire_failed(steps: Steps, earlier: list[Snapshot]) -> None:
+    """Of the snapshots of failed runs, only the newest is kept."""
+    ours = [snapshot for snapshot in earlier if snapshot["uid"] == steps.settings["uid"]]
     newest = [
         snapshot["run"] for snapshot in ours if snapshot["state"] == INCOMPLETE and snapshot["kind"] != repository.MARK
     ][-1:]

@@ -105,7 +105,7 @@ def require_stopped(engine: Engine, names: Collection[str]) -> None:
 
 def start_released(context: Context, names: Collection[str]) -> None:
     """Start those of these services that neither the present run nor an unfinished restore keeps stopped."""
-    engine = context.engine
+    engine, started = context.engine, []
     for service in _read(engine, names):
         name = service["Spec"]["Name"]
         stopped = list_released(CONFIGS.read_existing(engine).ledger).get(name)
@@ -114,7 +114,8 @@ def start_released(context: Context, names: Collection[str]) -> None:
             spec = without_stop(service["Spec"])
             _write(engine, service, with_replicas(spec, replicas_of(spec) or stopped["replicas"]))
             log(f"service {name} is started again")
-            _replace_previous(context, name)
+            started.append(name)
+    _replace_previous(context, started)
 
     def forget(ledger: Ledger) -> Ledger:
         ended = list_released(ledger).keys() & set(names)
@@ -123,19 +124,23 @@ def start_released(context: Context, names: Collection[str]) -> None:
     CONFIGS.change(engine, forget)
 
 
-def _replace_previous(context: Context, name: str) -> None:
-    """Write a started service again, or `docker service rollback` would stop it.
+def _replace_previous(context: Context, names: Collection[str]) -> None:
+    """Write started services again, or `docker service rollback` would stop them.
 
-    Its tasks must be placed first: after a write, swarm forgets those that wait for a node (moby/moby#53722).
+    Their tasks must be placed first: after a write, swarm forgets those that wait for a node (moby/moby#53722).
     """
-    engine, end = context.engine, context.clock.now() + _PLACING_TIMEOUT
-    while (services := _read(engine, [name])) and context.clock.now() < end:
-        tasks = [task for task in list_tasks(engine, name) if task["DesiredState"] in WANTED]
-        is_placed = all(task.get("NodeID") and state_of(task) not in ("new", "pending") for task in tasks)
-        if tasks and is_placed:
-            return _write(engine, services[0], services[0]["Spec"])
-        context.clock.sleep(0.2)
-    return None
+    engine, waiting, end = context.engine, set(names), context.clock.now() + _PLACING_TIMEOUT
+    while waiting and context.clock.now() < end:
+        for service in _read(engine, waiting):
+            if _is_placed(engine, service):
+                _write(engine, service, service["Spec"])
+                waiting.remove(service["Spec"]["Name"])
+        context.clock.sleep(0.2 if waiting else 0)
+
+
+def _is_placed(engine: Engine, service: Service) -> bool:
+    tasks = [task for task in list_tasks(engine, service["ID"]) if task["DesiredState"] in WANTED]
+    return bool(tasks) and all(task.get("NodeID") and state_of(task) not in ("new", "pending") for task in tasks)
 
 
 def list_released(ledger: Ledger) -> dict[str, Stopped]:

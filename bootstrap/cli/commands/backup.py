@@ -12,7 +12,7 @@ from click.core import ParameterSource
 from bootstrap.agent.guard import survives_stop
 from bootstrap.agent.protocol.backups import Result
 from bootstrap.cli.new_file import new_file
-from bootstrap.cli.options import default_file, file_argument, is_file, option, verb
+from bootstrap.cli.options import complete_backed_up, file_and_optional, file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import backups as show
 from bootstrap.cli.show.progress import Progress
@@ -27,7 +27,7 @@ from bootstrap.swarm.moves import Absence
 @verb(examples=["bootstrap backup prod.yml", "bootstrap backup prod.yml --to /backups/",
                 "bootstrap backup prod.yml --data", "bootstrap backup prod.yml --data shop_db"])  # fmt: skip
 @file_argument()
-@click.argument("name", required=False)
+@click.argument("name", required=False, shell_complete=complete_backed_up)
 @option("--to", metavar="PATH", type=click.Path(readable=False),
         help="Also write the backup to this file, or to a new file in this directory.")  # fmt: skip
 @option("--data", "is_data", is_flag=True, help="Back up NAME, or all scheduled data, instead of the swarm's state.")
@@ -47,8 +47,8 @@ def command(run: Run, file: Path, name: str | None, to: str | None, *, is_data: 
         if to:
             raise click.UsageError("--to is only for the swarm's state; data is stored in `backup.to`")
         is_typed = click.get_current_context().get_parameter_source("file") is ParameterSource.COMMANDLINE
-        if name is None and is_typed and not is_file(str(file)):
-            file, name = default_file(), str(file)
+        if name is None and is_typed:
+            file, name = file_and_optional([str(file)], "NAME")
         return _back_up_data(run, file, name, accept=accept_size)
     if accept_size or name is not None:
         raise click.UsageError("--accept-size needs --data" if accept_size else f"unexpected argument '{name}'")

@@ -66,12 +66,10 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
     with session.locked(f"restore {name}", run.lock_timeout):
         agent, report = data.ask_manager(session, [name])
         begun = _find_begun(report, request)
-        item = data.select_items(session.cluster, name)[name]
-        listing = data.list_in_cluster(agent)
         continues = begun is not None and begun is report["restoration"]
-        is_listed = begun is not None and any(one["id"] == begun["snapshot"] for one in listing["snapshots"])
-        earlier = begun["snapshot"] if begun and (continues or (is_listed and not begun["at"])) else None
-        snapshot = data.choose(listing, name, item, request["at"] or earlier)
+        listing = data.list_in_cluster(agent)
+        at = request["at"] or _find_earlier_choice(begun, listing["snapshots"], continues=continues)
+        snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], at)
         is_done = begun is not None and not continues and begun["snapshot"] == snapshot["id"]
         request = {
             **request,
@@ -105,6 +103,14 @@ def _find_begun(report: BackupsReport, request: Request) -> Restoration | None:
         raise BootstrapError(what, where=request["name"], fix=fix, code="restore_unfinished")
     earlier = report["restoration"] or report["unreported"]
     return earlier if earlier and (earlier["name"], earlier["into"]) == (request["name"], request["into"]) else None
+
+
+def _find_earlier_choice(begun: Restoration | None, listed: Sequence[Snapshot], *, continues: bool) -> str | None:
+    """The snapshot of an interrupted command, if this one must use it instead of the newest."""
+    if begun is None:
+        return None
+    is_listed = any(snapshot["id"] == begun["snapshot"] for snapshot in listed)
+    return begun["snapshot"] if continues or (is_listed and not begun["at"]) else None
 
 
 def _await_services(run: Run, session: Session) -> None:
