@@ -8,7 +8,7 @@ from functools import partial
 from typing import Callable
 
 from .backups import schedule
-from .backups.stored import CONFIGS, Run, Stored
+from .backups.stored import CONFIGS, Run, Stored, with_epoch
 from .context import Context, open_context
 from .errors import Attempts, explain
 
@@ -58,6 +58,6 @@ def _begin(context: Context, stored: Stored) -> bool:
     due = queue[0] if queue else schedule.find_next(stored, now)
     if due is None or (not queue and context.metadata.is_busy()):
         return False
-    active: Run = {**due, "id": due.get("id") or os.urandom(4).hex(), "started": now}
+    active: Run = {**with_epoch(context, due), "id": due.get("id") or os.urandom(4).hex(), "started": now}
     CONFIGS.write(context.engine, stored, {**stored.ledger, "active": active, "queue": queue[1:]})
     return True

@@ -25,13 +25,24 @@ from . import jobs, places, restore, scripts
 from .places import Spec
 from .schedule import CHECK_INTERVAL
 from .steps import Steps
-from .stored import Ledger, Record, find_overwritten, list_expired, list_failed, with_result, with_trust
+from .stored import (
+    Ledger,
+    Record,
+    find_overwritten,
+    list_aborted,
+    list_expired,
+    list_failed,
+    read_epoch,
+    with_result,
+    with_trust,
+)
 
 _UPKEEP_TIMEOUT = 12 * 3600  # seconds
 _PRUNE_INTERVAL = 86400  # seconds
 _CHECKED_PARTS = 20  # each check reads another one
 _MAX_EXPIRED = 50  # of one item at a time, since the ledger is a label
 _MAX_UNMARKED = 5  # a run saves only after it has marked the earlier ones, so the first are enough
+_RECOVERED = "recovered"  # the run is from a backup of the swarm, and may have succeeded after that was made
 _TRANSIENT = ("down", "no_quorum", "unreachable", "out_of_sequence", "not_manager", "locked")  # kinds of EngineError
 
 
@@ -51,6 +62,8 @@ def carry_out(steps: Steps) -> None:
 
 
 def _back_up(steps: Steps) -> Snapshot | None:
+    if "epoch" in steps.run and read_epoch(steps.context) not in (None, steps.run["epoch"]):
+        raise AgentError("the swarm was recovered meanwhile", code=_RECOVERED)
     if steps.record["failures"]:
         _expire_failed(steps, _mark_failed(steps))
     if steps.item["kind"] == VOLUME:
@@ -58,7 +71,7 @@ def _back_up(steps: Steps) -> Snapshot | None:
     good, uid = steps.record["good"], steps.settings["uid"]
     tags = {
         repository.ACCEPTED: steps.run.get("accept"), repository.LATER: good and good["uid"] == uid,
-        SUSPECT: _list_related(steps).intersection(steps.stored.ledger["aborted"]) and not steps.run.get("accept"),
+        SUSPECT: _is_suspect(steps) and not steps.run.get("accept"),
     }  # fmt: skip
     made, listed = steps.save(*(tag for tag, applies in tags.items() if applies))
     newest_first = [snapshot for snapshot in reversed(listed) if snapshot["kind"] == made["kind"]]
@@ -72,14 +85,15 @@ def _back_up(steps: Steps) -> Snapshot | None:
     return made
 
 
-def _list_related(steps: Steps) -> set[str]:
-    """The item and, after an aborted restore, those with the same data: a database's dump and its volumes."""
-    specs = places.read_specs(steps.engine) if steps.stored.ledger["aborted"] else []
-    mounts = (
-        mount for spec in specs if spec["Name"] == steps.name for mount in places.list_mounts(spec["TaskTemplate"])
-    )
-    users = (spec["Name"] for spec in places.find_users(specs, steps.name))
-    return {steps.name, *users, *(mount["Source"] for mount in mounts)}
+def _is_suspect(steps: Steps) -> bool:
+    """Whether an aborted restore has written to the item's data. A database's dump and its volumes have the same."""
+    aborted, items = list_aborted(steps.stored), steps.settings["items"]
+    if not aborted or steps.name in aborted:
+        return bool(aborted)
+    specs = places.read_specs(steps.engine)
+    others = (name for name in aborted if items[name]["kind"] != steps.item["kind"])
+    pairs = ((steps.name, name) if steps.item["kind"] == VOLUME else (name, steps.name) for name in others)
+    return any(spec["Name"] == database for volume, database in pairs for spec in places.find_users(specs, volume))
 
 
 def _mark_failed(steps: Steps) -> list[Snapshot]:
@@ -158,7 +172,7 @@ def _run_restic(steps: Steps, *arguments: str) -> None:
 def _end(steps: Steps, result: Result, code: str) -> None:
     kind, error = steps.run["kind"], result["error"]
     is_trusted = not error and (steps.run.get("accept") or (kind == RESTORE and not steps.run.get("into")))
-    trusted = _list_related(steps) if is_trusted else set()
+    trusted = {steps.name} if is_trusted else set()
 
     def edit(ledger: Ledger) -> Ledger:
         ended = (
@@ -179,11 +193,12 @@ def _end(steps: Steps, result: Result, code: str) -> None:
 def _with_record(steps: Steps, error: str, code: str, ledger: Ledger) -> Ledger:
     """The records of items that the inventory does not have any more are dropped."""
     before, started = steps.record, steps.run["started"]
+    failed = [] if code == _RECOVERED else [steps.run["id"]]
     record: Record = {
         **before, "tried": steps.context.clock.wall(), "done": before["done"] if error else started,
         "error": error, "code": code, "failures": before["failures"] + 1 if error else 0,
         "failing_since": (before["failing_since"] or started) if error else 0.0,
-        "unmarked": [*before["unmarked"], steps.run["id"]][:_MAX_UNMARKED] if error else [],
+        "unmarked": [*before["unmarked"], *failed][:_MAX_UNMARKED] if error else [],
         "interrupted": bool(error) and any(stopped["by"] == steps.name for stopped in ledger["stopped"].values()),
     }  # fmt: skip
     kept = {key: own for key, own in ledger["records"].items() if key in steps.settings["items"] or key[0] == "/"}

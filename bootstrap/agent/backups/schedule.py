@@ -13,6 +13,7 @@ from .stored import (
     find_overwritten,
     find_record,
     find_unreported,
+    list_aborted,
     list_expired,
     list_missing,
     upkeep_key,
@@ -99,6 +100,7 @@ def describe(stored: Stored, now: float) -> BackupsReport:
         "unreported": unreported[1] if (unreported := find_unreported(ledger, now)) else None,
         "at": settings["at"],
         "missing": None if settings["restoring"] is None else list_missing(stored),
+        "aborted": list_aborted(stored),
     }
 
 

@@ -136,6 +136,8 @@ def _replace_previous(context: Context, names: Collection[str]) -> None:
                 _write(engine, service, service["Spec"])
                 waiting.remove(service["Spec"]["Name"])
         context.clock.sleep(0.2 if waiting else 0)
+    for name in sorted(waiting):
+        log(f"the tasks of service {name} wait for a node; until its next update, a rollback would stop it")
 
 
 def _is_placed(engine: Engine, service: Service) -> bool:

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
 from typing import Any, TypedDict, cast
 
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import Unavailable
 from bootstrap.agent.protocol.backups import (
     DOUBTFUL,
     GOOD,
@@ -127,6 +130,23 @@ def find_record(settings: Settings, records: dict[str, Record], key: str) -> Rec
 def list_failed(record: Record, snapshots: list[Snapshot]) -> list[Snapshot]:
     """The snapshots that look complete, but whose runs have failed. Times would mislead after `recover`."""
     return [one for one in snapshots if one["run"] in record["unmarked"] and one["state"] in (GOOD, *DOUBTFUL)]
+
+
+def list_aborted(stored: Stored) -> list[str]:
+    """Without items that the inventory does not have any more, since no command could restore or accept them."""
+    return [name for name in stored.ledger["aborted"] if name in stored.settings["items"]]
+
+
+def read_epoch(context: Context) -> int | None:
+    """None while the store does not answer, since backups do not need it."""
+    with suppress(Unavailable):
+        return context.store.read()[0]["epoch"]
+    return None
+
+
+def with_epoch(context: Context, run: Run) -> Run:
+    """A run keeps its first epoch."""
+    return run if "epoch" in run or (epoch := read_epoch(context)) is None else {**run, "epoch": epoch}
 
 
 def list_missing(stored: Stored) -> list[str]:

@@ -19,6 +19,7 @@ from bootstrap.agent.backups.stored import (
     find_unreported,
     list_failed,
     list_missing,
+    with_epoch,
     with_result,
 )
 from bootstrap.agent.context import Context, read_document
@@ -105,7 +106,7 @@ def request(context: Context, wanted: Request) -> str:
             raise AgentError(
                 "the data is not restored yet", fix="run `bootstrap up FILE --restore` again", code="restore_unfinished"
             )
-        CONFIGS.change(context.engine, partial(_with_backup, run))
+        CONFIGS.change(context.engine, partial(_with_backup, with_epoch(context, run)))
         return run["id"]
     unreported = find_unreported(stored.ledger, context.clock.wall())
     if unreported and _identify(unreported[1]) == _identify(run):

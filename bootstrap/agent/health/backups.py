@@ -33,6 +33,8 @@ def find_problems(facts: Facts, report: BackupsReport) -> Iterator[Problem]:
     for name, item in report["items"].items():
         if not (restoration and restoration["name"] == name and not restoration["into"]):
             yield from _judge_item(facts, name, item, now, is_busy=report["running"] is not None)
+            if item["doubtful"]:
+                yield _describe_doubt(facts, item["doubtful"], report)
     yield from _judge_upkeep(facts, report, now)
 
 
@@ -60,17 +62,18 @@ def _judge_item(facts: Facts, name: str, item: ItemReport, now: float, *, is_bus
         )
         fix = "delete that cluster, or set `backup.access: read` in its inventory; this ends with the next backups"
         yield Problem("foreign_repository", None, message, fix)
-    if item["doubtful"]:
-        yield _describe_doubt(facts, item["doubtful"], good)
 
 
-def _describe_doubt(facts: Facts, last: Snapshot, good: Snapshot | None) -> Problem:
-    name, subject = last["name"], f"size {last['name']}"
-    restore = facts.command("restore", name, "--at", good["id"] if good else "ID")
-    accept = facts.command("backup", "--data", name, "--accept-size")
+def _describe_doubt(facts: Facts, last: Snapshot, report: BackupsReport) -> Problem:
+    """If an item is suspect because of another one with the same data, the commands are for that one."""
+    name, subject, aborted = last["name"], f"size {last['name']}", report["aborted"] or [last["name"]]
+    cause = aborted[0] if last["state"] == SUSPECT and name not in aborted else name
+    good = report["items"][cause]["good"]
+    restore = facts.command("restore", cause, "--at", good["id"] if good else "ID")
+    accept = facts.command("backup", "--data", cause, "--accept-size")
     fix = f"if data is lost, run `{restore}`; if it is as it should be, run `{accept}`"
     if last["state"] == SUSPECT:
-        message = f"the backups of {name} may be incomplete, because its restore was aborted"
+        message = f"the backups of {name} may be incomplete, because the restore of {cause} was aborted"
         return Problem("data_backup_suspect", None, message, fix, subject=subject)
     other = f", but the one of {format_stamp(good['time'])} has {format_size(good['size'] or 0)}" if good else ""
     message = f"the last backup of {name} has only {format_size(last['size'] or 0)}{other}"

@@ -148,3 +148,4 @@ class BackupsReport(TypedDict):
     unreported: Restoration | None  # it has succeeded after its command was interrupted
     at: str | None  # the `--at` of an unfinished `up --restore`
     missing: list[str] | None  # the items that `up --restore` has yet to restore; None unless it is unfinished
+    aborted: list[str]  # the items that an aborted restore has written to

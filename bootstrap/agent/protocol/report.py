@@ -240,10 +240,10 @@ def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
     return {
         "changed_at": None,
         "alerts": None,
-        "backups": None,
         **defaults,
         **swarm,
         "nodes": nodes,
+        "backups": swarm.get("backups") and {"aborted": [], **swarm["backups"]},
         "stacks": stacks,
         "machines": machines,
     }

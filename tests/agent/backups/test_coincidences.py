@@ -7,6 +7,7 @@ import pytest
 
 from bootstrap.agent import backup_loop
 from bootstrap.agent.backups import scripts, setup
+from bootstrap.agent.backups.stored import CONFIGS
 from bootstrap.agent.commands import data
 from bootstrap.agent.stacks.stopped import is_stopped, without_stop
 from tests.agent.backups.swarm import DAY, DB, FILES, HALF, HOUR, ITEMS, Swarm, item, node, service
@@ -230,3 +231,61 @@ def test_a_started_service_is_only_written_again_if_its_tasks_are_placed(state, 
     swarm._store = store
     swarm.settle()
     assert len(written) == writes
+
+
+def with_two_volumes(name, first, second):
+    spec = service(name, first)
+    spec["TaskTemplate"]["ContainerSpec"]["Mounts"].append({"Type": "volume", "Source": second, "Target": "/more"})
+    return spec
+
+
+@pytest.mark.parametrize("decision", ["restore", "accept"])
+@pytest.mark.parametrize(("aborted", "other"), [(DB, FILES), (FILES, DB)])
+def test_only_a_decision_about_the_aborted_item_ends_the_suspicion(aborted, other, decision):
+    swarm = Swarm((with_two_volumes(DB, "shop_rows", FILES),)).configure({DB: ITEMS[DB], FILES: item()}).settle()
+    first = swarm.first_id(aborted)
+    abort(swarm, aborted, scripts.RESTORE_DUMP if aborted == DB else scripts.RESTORE_FILES)
+
+    def decide(name):
+        restore = {"snapshot": swarm.first_id(name), "save": True}
+        asked = (
+            swarm.ask("restore", name, **restore) if decision == "restore" else swarm.ask("backup", name, accept=True)
+        )
+        assert not swarm.finish(asked)["error"]
+
+    decide(other)
+    for _ in range(3):
+        swarm.settle(DAY)
+    assert (swarm.report()["items"][aborted]["good"]["id"], swarm.report()["aborted"]) == (first, [aborted])
+    assert states(swarm, other)[-1] == "suspect"
+    decide(aborted)
+    swarm.settle(DAY)
+    assert [one["doubtful"] for one in swarm.report()["items"].values()] == [None, None]
+
+
+def test_a_volume_is_not_mistaken_for_the_service_with_its_name():
+    swarm = Swarm((with_two_volumes("shop_app", "shop_app", FILES),))
+    swarm.data["shop_app"] = "app"
+    swarm.configure({FILES: item(), "shop_app": item()}).settle()
+    abort(swarm, FILES, scripts.RESTORE_FILES)
+    swarm.settle(DAY)
+    assert (states(swarm, FILES)[-1], set(states(swarm, "shop_app"))) == ("suspect", {"good"})
+
+
+@pytest.mark.parametrize("is_queued", [False, True])
+def test_a_run_that_a_recovery_brings_back_does_not_condemn_its_own_backup(is_queued):
+    swarm = Swarm().configure({FILES: item(keep=1)}).settle()
+    swarm.data[FILES] = "newest"
+    if is_queued:
+        swarm.ask("backup", FILES)
+    else:
+        swarm.context.clock.sleep(DAY)
+        assert backup_loop._begin(swarm.context, CONFIGS.read(swarm))
+    configs = copy.deepcopy(swarm.objects["configs"])
+    swarm.settle(HOUR)
+
+    swarm.objects["configs"] = configs
+    swarm.context.store.control["epoch"] += 1
+    swarm.failing[scripts.BACK_UP_VOLUME] = 1
+    swarm.settle(HOUR).settle(300)
+    assert states(swarm, FILES) == ["good"]
