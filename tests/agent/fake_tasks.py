@@ -85,7 +85,8 @@ class Orchestrator:
                 self._run(service, task)
             self._restart(service)
             running, replicas = len(self.running(service["ID"])), service["Spec"]["Mode"]["Replicated"]["Replicas"]
-            service["ServiceStatus"] = {"RunningTasks": running, "DesiredTasks": replicas}
+            counted = sum(state(task) == "running" for task in self.tasks(service["ID"]))  # also on nodes that are down
+            service["ServiceStatus"] = {"RunningTasks": counted, "DesiredTasks": replicas}
             self.seen[service["ID"]].add(running)
 
     def _note_revision(self, service):

@@ -84,7 +84,7 @@ class Scene:
 
     def serve(self, **summary):
         self.services = [{
-            "name": "app_db", "mode": "replicated", "image": "db:1", "running": 1, "desired": 1, "waiting": 0, "late": None,
+            "name": "app_db", "stack": "app", "mode": "replicated", "image": "db:1", "running": 1, "desired": 1, "waiting": 0, "late": None,
             "waiting_for": NO_NODE, "reserved": {"cpus": 0, "memory_bytes": 0}, "constraints": [], "update": None,
             "failures": [], "placed": [], "holds": {}, "looping": False, "suited": [], **summary,
         }]  # fmt: skip

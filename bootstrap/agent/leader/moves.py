@@ -190,15 +190,16 @@ def scale(
 ) -> bool:
     """Set the replicas for good. False if the service has changed meanwhile.
 
-    It is written as the end of a move, which keeps the previous version and the state of the last update. The first
-    write removes the `nodeless` tasks, and only the last one adds tasks: see stranded.py.
+    It is written as the end of a move, which keeps the previous version and the results of the last update and move.
+    The first write removes the `nodeless` tasks, and only the last one adds tasks: see stranded.py.
     """
-    last, deployed = read_move(service["Spec"]) or read_move(service.get("PreviousSpec")), moved.as_deployed(service)
+    last = read_move(service["Spec"]) or read_move(service.get("PreviousSpec")) or Move(DONE, {})
+    deployed = moved.as_deployed(service)
     first = min(replicas, moved.replicas_of(service["Spec"]) - nodeless)
     kept = {**_keep(deployed), **({moved.SCALED: change} if change else {})}
     move = Move(
-        DONE, kept, extra=first - replicas, applied=True, replicas=replicas, login=last.login if last else 0.0,
-        template=moved.hash_template(deployed["Spec"]), step=last.step + 1 if last else 1,
+        DONE, kept, extra=first - replicas, applied=True, replicas=replicas, template=moved.hash_template(deployed["Spec"]),
+        login=last.login, outcome=last.outcome, error=last.error, working=last.working, step=last.step + 1,
     )  # fmt: skip
     if not _update(context.engine, service, moved.with_move(moved.with_replicas(deployed["Spec"], replicas), move)):
         return False
@@ -306,7 +307,7 @@ def _finish(context: Context, service: Service, move: Move) -> None:
         _write(context.engine, service, move._replace(kept=_keep(moved.as_deployed(service))))
         return
     reach("move.end")
-    _update(context.engine, service, moved.without_move(service["Spec"]))
+    _update(context.engine, service, moved.as_deployed(service)["Spec"])
     reach("move.ended")
 
 

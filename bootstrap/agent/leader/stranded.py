@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from functools import partial
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.errors import log
+from bootstrap.agent.errors import Attempts, log
 from bootstrap.agent.health import parse_time
 from bootstrap.agent.stacks import record
 from bootstrap.agent.stacks.moved import DONE, UNFINISHED, read_move, replicas_of, update_state
@@ -20,9 +21,11 @@ from bootstrap.agent.stacks.tasks import WANTED, Task, state_of
 from bootstrap.agent.swarm.nodes import Node
 
 from . import moves
+from .layout import uses_slots
 
 _INTERVAL = 30.0  # seconds between two checks, unless the nodes change
 _QUIET_TIME = 10.0  # seconds for which the service must not have changed
+_ROUND_TIMEOUT = 3.0  # seconds after which the other services wait for the next round
 
 
 def list_nodeless(tasks: Iterable[Task]) -> list[Task]:
@@ -39,42 +42,62 @@ def _is_stranded(task: Task, changed: float, now: float) -> bool:
     return state_of(task) == "pending" and (created < changed or is_silent)
 
 
+def _would_change_slots(service: Service, tasks: list[Task], nodeless: list[Task]) -> bool:
+    """A new task gets the lowest free slot, which can be part of the name of its volume."""
+    taken = {task["Slot"] for task in tasks if task.get("DesiredState") in WANTED}
+    highest = max((task["Slot"] for task in nodeless), default=0)
+    return uses_slots(service["Spec"]) and not taken >= set(range(1, highest))
+
+
 class Stranded:
     """Runs on the leader, once a round."""
 
     def __init__(self, context: Context) -> None:
         self._context, self._due, self._nodes = context, 0.0, set[str]()
+        self._attempts = Attempts(context.clock.now)
 
     def run(self, all_nodes: list[Node]) -> None:
-        now, active = (
-            self._context.clock.now(),
-            {node.id for node in all_nodes if node.availability == "active" and node.state == "ready"},
-        )
+        """Call it before nodes are activated: if swarm places a task just before its removal, a running one is removed."""
+        now = self._context.clock.now()
+        active = {node.id for node in all_nodes if node.availability == "active" and node.state == "ready"}
         if now < self._due and active == self._nodes:
             return
         self._due, self._nodes = now + _INTERVAL, active
+        is_counted = all(node.state != "down" for node in all_nodes)  # swarm counts the tasks of such a node as running
         for service in self._context.engine.request("GET", "/services", status="true") or ():
-            if (
-                replicas_of(service["Spec"])
-                and not read_move(service["Spec"])
-                and update_state(service) not in UNFINISHED
-            ):
-                self._check(service)
+            if self._may_have_stranded(service, is_counted=is_counted):
+                self._attempts.run(partial(self._check, service))
+            if self._context.clock.now() >= now + _ROUND_TIMEOUT:
+                self._due = now
+                return
+
+    def _may_have_stranded(self, service: Service, *, is_counted: bool) -> bool:
+        replicas = replicas_of(service["Spec"])
+        if not replicas or read_move(service["Spec"]) or update_state(service) in UNFINISHED:
+            return False
+        is_short = not is_counted or int((service.get("ServiceStatus") or {}).get("RunningTasks") or 0) < replicas
+        is_quiet = self._context.clock.wall() - _read_change_time(service) >= _QUIET_TIME
+        return is_quiet and (is_short or _read_step(service) is not None)
 
     def _check(self, service: Service) -> None:
-        """Once all tasks run, the smaller number is also removed from the version to which a rollback first returns."""
-        context, replicas, now = self._context, replicas_of(service["Spec"]), self._context.clock.wall()
-        last, changed = (
-            read_move(service.get("PreviousSpec")),
-            parse_time(service["UpdatedAt"]) if service.get("UpdatedAt") else 0.0,
-        )
-        is_short = int((service.get("ServiceStatus") or {}).get("RunningTasks") or 0) < replicas
-        has_stepped = last is not None and last.kind == DONE and last.number is not None
-        if not (is_short or has_stepped) or now - changed < _QUIET_TIME:
+        """A rollback first returns to the smaller number of the last write. So it is raised when more tasks have a node."""
+        context, replicas, step = self._context, replicas_of(service["Spec"]), _read_step(service)
+        tasks, changed = moves.read_tasks(context.engine, service), _read_change_time(service)
+        nodeless = list_nodeless(tasks)
+        has_stranded = any(_is_stranded(task, changed, context.clock.wall()) for task in nodeless)
+        if not (has_stranded or (step is not None and replicas - len(nodeless) > step)):
             return
-        nodeless = list_nodeless(moves.read_tasks(context.engine, service))
-        is_due = any(_is_stranded(task, changed, now) for task in nodeless) if is_short else not nodeless
-        if not is_due or record.is_deploying(context, record.stack_of(service)):
+        if _would_change_slots(service, tasks, nodeless) or record.is_deploying(context, record.stack_of(service)):
             return
-        if moves.scale(context, service, replicas, len(nodeless)) and nodeless:
+        if moves.scale(context, service, replicas, len(nodeless)) and has_stranded:
             log(f"swarm has given up the waiting tasks of service {service['Spec']['Name']}, so they are replaced")
+
+
+def _read_change_time(service: Service) -> float:
+    return parse_time(service["UpdatedAt"]) if service.get("UpdatedAt") else 0.0
+
+
+def _read_step(service: Service) -> int | None:
+    """The smaller number that `moves.scale` has left in the previous version."""
+    last = read_move(service.get("PreviousSpec"))
+    return last.number if last and last.kind == DONE else None

@@ -173,10 +173,10 @@ class Upkeep:
         for machine in duties.arrived(all_nodes, machines):
             yield partial(self._context.metadata.welcome, machine)
         yield partial(self._removed_nodes.publish, control, all_nodes, own_id)
+        yield partial(self._stranded.run, all_nodes)
         yield partial(self._label_all, control, all_nodes, machines)
         yield partial(watch.delete_old_reports, machines)
         yield self._renew_logins
-        yield partial(self._stranded.run, all_nodes)
         yield self._copy_certificates
         settled = watch.history.leader_age(self._context.clock.now()) >= timer(control, "settle")
         if settled:  # after a change of the leader, nodes look worse than they are

@@ -59,7 +59,6 @@ def read_stack(
     inherited = {key: environ[key] for key in sorted(named) if key in environ and key not in env}
     roots = [root.with_entry(("version",), root.changed(f"3.{findings.version}")) for root in roots]
     replicas = _read_replicas(merged)
-    databases = {service.name for service in merged.services if f"{name}_{service.name}" in dumped}
     stack = Stack(
         name,
         tuple(files),
@@ -79,10 +78,16 @@ def read_stack(
         networks=read_networks(name, merged),
         volumes=read_volumes(name, merged),
         mounts=name_mounts(name, merged),
-        databases=tuple(write(_with_services(root, databases)) for root in roots) if databases else (),
+        databases=_write_databases(name, merged, roots, dumped),
         needed=frozenset(findings.needed),
     )
     return StackReading(stack, merged, findings)
+
+
+def _write_databases(name: str, merged: Merged, roots: Sequence[Node], dumped: Collection[str]) -> tuple[str, ...]:
+    """The files with only the services whose dumps are backed up; none if there is no such service."""
+    databases = {service.name for service in merged.services if f"{name}_{service.name}" in dumped}
+    return tuple(write(_with_services(root, databases)) for root in roots) if databases else ()
 
 
 def _published_ports(service: Service) -> tuple[tuple[int, str, bool], ...]:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.agent.fake_tasks import spec
+from tests.agent.fake_tasks import is_wanted, spec
 from tests.agent.moving import A, B, C, Moving, scale
 
 
@@ -43,3 +43,86 @@ def test_a_later_rollback_does_not_pass_through_the_smaller_number(world):
     world.write("web", rollback="previous")
     world.run(60)
     assert (world.swarm.seen["web"], world.spec("web")) == ({2, 3}, spec("web", 2, memory=600))
+
+
+def touch(world, name="web"):
+    world.write(name, lambda written: written["Labels"].update(touched="yes"))
+
+
+@pytest.fixture
+def full(tmp_path):
+    """No worker has room."""
+    moving = Moving(tmp_path)
+    moving.swarm.create(spec("other", 3, memory=600), A, B, C)
+    return moving
+
+
+def test_a_rollback_stops_no_task_while_another_one_still_waits(full):
+    full.swarm.create(spec("web", 4, memory=600, order="start-first"))
+    full.run(20)
+    touch(full)
+    full.run(60)
+    full.write("other", scale(0))
+    full.run(120)
+    started = full.swarm.started["web"]
+    full.run(300)
+    assert full.swarm.started["web"] == started
+
+    full.swarm.seen.clear()
+    full.write("web", rollback="previous")
+    full.run(60)
+    assert full.swarm.seen["web"] == {3}
+
+
+def test_the_successor_of_a_task_on_a_dead_node_is_replaced(tmp_path):
+    world = Moving(tmp_path)
+    world.swarm.create(spec("other", 2, memory=600), B, C)
+    world.swarm.create(spec("web", 1, memory=600), A)
+    world.run(20)
+    world.cluster.hosts[A].engine.up = False
+    world.run(40)
+    touch(world)
+    world.run(20)
+    world.write("other", scale(0))
+    world.run(90)
+    assert len(world.swarm.running("web")) == 1
+
+
+def test_a_number_that_a_person_sets_between_the_two_writes_stays(full):
+    full.swarm.create(spec("web", 1, memory=600))
+    full.run(20)
+    touch(full)
+    full.once(lambda: full.is_moving("web"), lambda: full.write("web", scale(0)))
+    full.run(90)
+    assert full.spec("web")["Mode"]["Replicated"]["Replicas"] == 0
+
+
+@pytest.mark.parametrize(("hostname", "slots"), [("web-{{.Task.Slot}}", {1, 3}), ("web", {1, 2})])
+def test_a_task_that_uses_its_slot_keeps_it(tmp_path, hostname, slots):
+    world, wanted = Moving(tmp_path), spec("web", 3, memory=600)
+    wanted["TaskTemplate"]["ContainerSpec"]["Hostname"] = hostname
+    world.swarm.create(wanted, A, B, C)
+    world.swarm.swarm.tasks[:] = [task for task in world.swarm.swarm.tasks if task["Slot"] != 2]
+    world.spec("web")["Mode"]["Replicated"]["Replicas"] = 2
+    world.swarm.create(spec("other", 1, memory=600), B)
+    world.swarm.swarm.nodes[world.swarm.node(C)]["Spec"]["Availability"] = "drain"
+    world.run(20)
+    touch(world)
+    world.run(60)
+    assert {task["Slot"] for task in world.swarm.tasks("web") if is_wanted(task)} == slots
+
+
+def test_many_services_do_not_hold_up_a_round(full):
+    names, clock, longest = [f"web{number}" for number in range(12)], full.cluster.clock, 0
+    for name in names:
+        full.swarm.create(spec(name, 1, memory=600))
+    full.run(3)
+    for name in names:
+        touch(full, name)
+    for _ in range(120):
+        began = clock.now()
+        full.cluster.leader.agent.tick()
+        longest = max(longest, clock.now() - began)
+        clock.sleep(1)
+    assert longest <= 4
+    assert all(task["Revision"] > 1 for name in names for task in full.swarm.tasks(name) if is_wanted(task))

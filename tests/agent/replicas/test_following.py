@@ -6,6 +6,7 @@ from collections import defaultdict
 import pytest
 
 from bootstrap.agent.commands import workload
+from bootstrap.agent.errors import AgentError
 from bootstrap.agent.protocol.autoscale import IDLE, MAX, MIN
 from bootstrap.agent.replica_loop import ReplicaLoop
 from bootstrap.agent.reports.inbox import Inbox
@@ -275,3 +276,17 @@ def test_tasks_that_wait_through_several_changes_start_when_there_is_room(tmp_pa
         world.swarm.swarm.nodes[world.swarm.node(instance)]["Spec"]["Availability"] = "active"
     world.after(15)
     assert (len(world.swarm.running("web")), min(world.swarm.seen["web"])) == (8, 2)
+
+
+def test_growth_does_not_hide_that_the_last_move_has_failed(tmp_path):
+    world = Loaded(tmp_path, (A, A, A))
+    world.spec("web")["UpdateConfig"]["Order"] = "stop-first"
+    world.demand = 2.9
+    world.after(35)
+    world.swarm.fails = lambda task: "failed"
+    for _ in range(3):
+        with pytest.raises(AgentError):
+            world.drain(A)
+        world.demand = 5.9
+        world.run(15)
+    assert (world.replicas > 3, len(world.swarm.running("web"))) == (True, 2)
