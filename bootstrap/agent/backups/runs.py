@@ -29,7 +29,6 @@ from .stored import (
     Ledger,
     Record,
     find_overwritten,
-    list_aborted,
     list_expired,
     list_failed,
     read_epoch,
@@ -71,7 +70,7 @@ def _back_up(steps: Steps) -> Snapshot | None:
     good, uid = steps.record["good"], steps.settings["uid"]
     tags = {
         repository.ACCEPTED: steps.run.get("accept"), repository.LATER: good and good["uid"] == uid,
-        SUSPECT: _is_suspect(steps) and not steps.run.get("accept"),
+        SUSPECT: _list_causes(steps) and not steps.run.get("accept"),
     }  # fmt: skip
     made, listed = steps.save(*(tag for tag, applies in tags.items() if applies))
     newest_first = [snapshot for snapshot in reversed(listed) if snapshot["kind"] == made["kind"]]
@@ -85,15 +84,18 @@ def _back_up(steps: Steps) -> Snapshot | None:
     return made
 
 
-def _is_suspect(steps: Steps) -> bool:
-    """Whether an aborted restore has written to the item's data. A database's dump and its volumes have the same."""
-    aborted, items = list_aborted(steps.stored), steps.settings["items"]
-    if not aborted or steps.name in aborted:
-        return bool(aborted)
-    specs = places.read_specs(steps.engine)
-    others = (name for name in aborted if items[name]["kind"] != steps.item["kind"])
-    pairs = ((steps.name, name) if steps.item["kind"] == VOLUME else (name, steps.name) for name in others)
-    return any(spec["Name"] == database for volume, database in pairs for spec in places.find_users(specs, volume))
+def _list_causes(steps: Steps) -> set[str]:
+    """The aborted items with this item's data. A database's dump and its volumes have the same."""
+    aborted, items = steps.stored.ledger["aborted"], steps.settings["items"]
+    specs = places.read_specs(steps.engine) if aborted else []
+    kind = items[steps.name]["kind"] if steps.name in items else None
+
+    def shares_data(name: str) -> bool:
+        volume, database = (steps.name, name) if kind == VOLUME else (name, steps.name)
+        is_other = name not in items or items[name]["kind"] != kind
+        return is_other and any(spec["Name"] == database for spec in places.find_users(specs, volume))
+
+    return {name for name in aborted if name == steps.name or shares_data(name)}
 
 
 def _mark_failed(steps: Steps) -> list[Snapshot]:
@@ -172,7 +174,7 @@ def _run_restic(steps: Steps, *arguments: str) -> None:
 def _end(steps: Steps, result: Result, code: str) -> None:
     kind, error = steps.run["kind"], result["error"]
     is_trusted = not error and (steps.run.get("accept") or (kind == RESTORE and not steps.run.get("into")))
-    trusted = {steps.name} if is_trusted else set()
+    trusted = {steps.name, *(_list_causes(steps) - steps.settings["items"].keys())} if is_trusted else set()
 
     def edit(ledger: Ledger) -> Ledger:
         ended = (

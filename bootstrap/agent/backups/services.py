@@ -106,16 +106,18 @@ def require_stopped(engine: Engine, names: Collection[str]) -> None:
 def start_released(context: Context, names: Collection[str]) -> None:
     """Start those of these services that neither the present run nor an unfinished restore keeps stopped."""
     engine, started = context.engine, []
-    for service in _read(engine, names):
-        name = service["Spec"]["Name"]
-        stopped = list_released(CONFIGS.read_existing(engine).ledger).get(name)
-        # A deployment during the stop removes the mark, and keeps the 0.
-        if stopped and (is_stopped(service["Spec"]) or (stopped["replicas"] and not replicas_of(service["Spec"]))):
-            spec = without_stop(service["Spec"])
-            _write(engine, service, with_replicas(spec, replicas_of(spec) or stopped["replicas"]))
-            log(f"service {name} is started again")
-            started.append(name)
-    _replace_previous(context, started)
+    try:
+        for service in _read(engine, names):
+            name = service["Spec"]["Name"]
+            stopped = list_released(CONFIGS.read_existing(engine).ledger).get(name)
+            # A deployment during the stop removes the mark, and keeps the 0.
+            if stopped and (is_stopped(service["Spec"]) or (stopped["replicas"] and not replicas_of(service["Spec"]))):
+                spec = without_stop(service["Spec"])
+                _write(engine, service, with_replicas(spec, replicas_of(spec) or stopped["replicas"]))
+                log(f"service {name} is started again")
+                started.append(name)
+    finally:  # the next try would not find these stopped
+        _replace_previous(context, started)
 
     def forget(ledger: Ledger) -> Ledger:
         ended = list_released(ledger).keys() & set(names)

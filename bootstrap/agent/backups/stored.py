@@ -11,6 +11,7 @@ from bootstrap.agent.errors import Unavailable
 from bootstrap.agent.protocol.backups import (
     DOUBTFUL,
     GOOD,
+    SUSPECT,
     Attempts,
     Item,
     Request,
@@ -178,10 +179,11 @@ def find_unreported(present: Ledger, now: float) -> tuple[str, Restoration] | No
 
 def with_trust(present: Ledger, names: Collection[str]) -> Ledger:
     """The ledger after the data of these items was restored, or a person has accepted it."""
-    records: dict[str, Record] = {
-        name: {**record, "doubtful": None} if name in names else record for name, record in present["records"].items()
-    }
-    return {**present, "records": records, "aborted": [name for name in present["aborted"] if name not in names]}
+    aborted, records = [name for name in present["aborted"] if name not in names], dict(present["records"])
+    for name, record in present["records"].items():
+        if name in names or (not aborted and record["doubtful"] and record["doubtful"]["state"] == SUSPECT):
+            records[name] = {**record, "doubtful": None}
+    return {**present, "records": records, "aborted": aborted}
 
 
 def with_result(present: Ledger, run: Run, result: Result) -> Ledger:

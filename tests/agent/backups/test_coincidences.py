@@ -9,6 +9,7 @@ from bootstrap.agent import backup_loop
 from bootstrap.agent.backups import scripts, setup
 from bootstrap.agent.backups.stored import CONFIGS
 from bootstrap.agent.commands import data
+from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.stacks.stopped import is_stopped, without_stop
 from tests.agent.backups.swarm import DAY, DB, FILES, HALF, HOUR, ITEMS, Swarm, item, node, service
 
@@ -289,3 +290,47 @@ def test_a_run_that_a_recovery_brings_back_does_not_condemn_its_own_backup(is_qu
     swarm.failing[scripts.BACK_UP_VOLUME] = 1
     swarm.settle(HOUR).settle(300)
     assert states(swarm, FILES) == ["good"]
+
+
+def abort_the_dump_of_a_volume():
+    swarm = Swarm()
+    swarm.data["shop_rows"] = "pages"
+    swarm.configure({DB: ITEMS[DB], "shop_rows": item()}).settle()
+    abort(swarm, DB, scripts.RESTORE_DUMP)
+    return swarm
+
+
+def test_a_restored_database_ends_the_report_about_its_volume():
+    swarm = abort_the_dump_of_a_volume().settle(DAY)
+    assert swarm.report()["items"]["shop_rows"]["doubtful"]
+    assert not swarm.finish(swarm.ask("restore", DB, snapshot=swarm.first_id(DB), save=True))["error"]
+    assert swarm.report()["items"]["shop_rows"]["doubtful"] is None
+
+
+def test_a_volume_stays_suspect_if_the_aborted_entry_leaves_the_inventory():
+    swarm = abort_the_dump_of_a_volume()
+    swarm.data["shop_rows"] = HALF
+    swarm.configure({"shop_rows": item()})
+    for _ in range(4):
+        swarm.settle(DAY)
+    assert "pages" in [one["content"] for one in swarm.listed("shop_rows")]
+    assert not swarm.finish(swarm.ask("backup", "shop_rows", accept=True))["error"]
+    assert states(swarm.settle(DAY), "shop_rows")[-1] == "good"
+
+
+def test_a_conflict_with_one_service_does_not_skip_the_second_write_of_another():
+    swarm, stops, conflicts = Swarm().configure({FILES: item(stop=True)}), [], ["shop_scan"]
+    usual = swarm._write
+
+    def write(method, path, body, query):
+        if body and body["Name"] in conflicts and not is_stopped(body):
+            conflicts.clear()
+            raise EngineError("update out of sequence", status=500)
+        stops.extend([is_stopped(body)] if body and body["Name"] == "shop_web" else [])
+        return usual(method, path, body, query)
+
+    swarm._write = write
+    with pytest.raises(EngineError):
+        swarm.settle()
+    swarm.settle()
+    assert stops == [True, False, False]
