@@ -304,10 +304,11 @@ def _finish(context: Context, service: Service, move: Move) -> None:
     if moved.is_overtaken(service) and update_state(service) in UNFINISHED:
         return
     if moved.is_redeployed(service, move) and not moved.is_rolled_into(service):
-        _write(context.engine, service, move._replace(kept=_keep(moved.as_deployed(service))))
+        _write(context.engine, service, move._replace(kept=_keep(moved.as_deployed(service)), extra=0))
         return
     reach("move.end")
-    _update(context.engine, service, moved.as_deployed(service)["Spec"])
+    # A write that keeps the temporary number looks like a person's choice of it. In doubt, the service keeps its tasks.
+    _update(context.engine, service, moved.without_move(service["Spec"]))
     reach("move.ended")
 
 

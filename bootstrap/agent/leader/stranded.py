@@ -55,20 +55,26 @@ class Stranded:
     def __init__(self, context: Context) -> None:
         self._context, self._due, self._nodes = context, 0.0, set[str]()
         self._attempts = Attempts(context.clock.now)
+        self._after, self._has_steps = "", False  # the ID at which the last round stopped; see `_read_step`
 
     def run(self, all_nodes: list[Node]) -> None:
         """Call it before nodes are activated: if swarm places a task just before its removal, a running one is removed."""
         now = self._context.clock.now()
         active = {node.id for node in all_nodes if node.availability == "active" and node.state == "ready"}
-        if now < self._due and active == self._nodes:
+        is_due = now >= self._due or active != self._nodes
+        if not (is_due or self._has_steps):
             return
-        self._due, self._nodes = now + _INTERVAL, active
+        self._due, self._nodes = now + _INTERVAL if is_due else self._due, active
         is_counted = all(node.state != "down" for node in all_nodes)  # swarm counts the tasks of such a node as running
-        for service in self._context.engine.request("GET", "/services", status="true") or ():
+        services = self._context.engine.request("GET", "/services", status="true") or ()
+        stepped = [service for service in services if _read_step(service) is not None]
+        after, self._after, self._has_steps = self._after, "", bool(stepped)
+        left = (service for service in (services if is_due else stepped) if service["ID"] > after)
+        for service in sorted(left, key=lambda service: str(service["ID"])):
             if self._may_have_stranded(service, is_counted=is_counted):
                 self._attempts.run(partial(self._check, service))
             if self._context.clock.now() >= now + _ROUND_TIMEOUT:
-                self._due = now
+                self._due, self._after = now, service["ID"]
                 return
 
     def _may_have_stranded(self, service: Service, *, is_counted: bool) -> bool:
@@ -89,6 +95,7 @@ class Stranded:
             return
         if _would_change_slots(service, tasks, nodeless) or record.is_deploying(context, record.stack_of(service)):
             return
+        self._has_steps = True
         if moves.scale(context, service, replicas, len(nodeless)) and has_stranded:
             log(f"swarm has given up the waiting tasks of service {service['Spec']['Name']}, so they are replaced")
 

@@ -1,9 +1,12 @@
 """The leader replaces waiting tasks that swarm has forgotten after a write to their service."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from bootstrap.agent.leader.stranded import Stranded
 from tests.agent.fake_tasks import is_wanted, spec
-from tests.agent.moving import A, B, C, Moving, scale
+from tests.agent.moving import A, B, C, Moving, scale, set_image
 
 
 @pytest.fixture
@@ -88,13 +91,20 @@ def test_the_successor_of_a_task_on_a_dead_node_is_replaced(tmp_path):
     assert len(world.swarm.running("web")) == 1
 
 
-def test_a_number_that_a_person_sets_between_the_two_writes_stays(full):
-    full.swarm.create(spec("web", 1, memory=600))
+@pytest.mark.parametrize(("edits", "replicas"), [
+    ([], 2), ([set_image("app:2")], 2), ([scale(1)], 1), ([scale(1), set_image("app:2")], 1),
+])  # fmt: skip
+def test_a_write_between_the_two_steps_keeps_the_number_that_was_meant(full, edits, replicas):
+    full.swarm.create(spec("web", 2, memory=600))
     full.run(20)
     touch(full)
-    full.once(lambda: full.is_moving("web"), lambda: full.write("web", scale(0)))
+    full.once(
+        lambda: full.is_moving("web"), lambda: full.write("web", lambda written: [edit(written) for edit in edits])
+    )
     full.run(90)
-    assert full.spec("web")["Mode"]["Replicated"]["Replicas"] == 0
+    full.write("other", scale(0))
+    full.run(120)
+    assert full.spec("web")["Mode"]["Replicated"]["Replicas"] == replicas
 
 
 @pytest.mark.parametrize(("hostname", "slots"), [("web-{{.Task.Slot}}", {1, 3}), ("web", {1, 2})])
@@ -126,3 +136,31 @@ def test_many_services_do_not_hold_up_a_round(full):
         clock.sleep(1)
     assert longest <= 4
     assert all(task["Revision"] > 1 for name in names for task in full.swarm.tasks(name) if is_wanted(task))
+
+
+@pytest.mark.parametrize("waited", [25, 35, 45, 55])
+def test_a_rollback_soon_after_tasks_have_found_a_node_stops_none(full, waited):
+    full.swarm.create(spec("web", 3, memory=600, order="start-first"))
+    full.run(20)
+    touch(full)
+    full.run(waited)
+    full.write("other", scale(0))
+    full.run(20)
+    running = len(full.swarm.running("web"))
+    full.swarm.seen.clear()
+    full.write("web", rollback="previous")
+    full.run(60)
+    assert min(full.swarm.seen["web"]) >= running
+
+
+def test_slow_rounds_reach_all_services_while_a_node_is_down():
+    services = [{"ID": f"s{number}", "Spec": spec(f"s{number}", 10)} for number in range(500)]
+    read, clock = [], SimpleNamespace(now=lambda: len(read) * 0.007, wall=lambda: 2e9)
+
+    def request(method, path, **query):
+        return services if path == "/services" else read.append(query["filters"])
+
+    stranded = Stranded(SimpleNamespace(clock=clock, engine=SimpleNamespace(request=request)))
+    for _ in range(2):
+        stranded.run([SimpleNamespace(id="n", availability="active", state="down")])
+    assert len(set(read)) == len(read) == 500

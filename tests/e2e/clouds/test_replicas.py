@@ -23,7 +23,7 @@ def test_replicas_and_machines_follow_the_requests_and_none_fails(cloud, tmp_pat
             time.sleep(35)
             with traffic(*site, rate=50) as peak:
                 time.sleep(300)
-            eventually("one machine", lambda: samples[-1].machines == 1, 400)
+            eventually("the minimum", lambda: (samples[-1].replicas, samples[-1].machines) == (rig.LEAST, 1), 400)
 
     print(samples[::3], rig.check_wave(samples, 10), rig.list_changes(face))  # noqa: T201 - shown if the test fails
     assert {visit.outcome for visit in (*visits, *peak)} == {200}

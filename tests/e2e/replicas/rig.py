@@ -75,7 +75,7 @@ def check_wave(samples, base_rate):
     assert grown.time - before.time <= 30
     assert max(sample.running for sample in samples) >= 2 * LEAST
     assert max(sample.machines for sample in samples) > before.machines == 1
-    assert (samples[-1].replicas <= before.replicas, samples[-1].machines) == (True, 1)
+    assert (samples[-1].replicas, samples[-1].machines) == (LEAST, 1)
     return grown.time - before.time
 
 

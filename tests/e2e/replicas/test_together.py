@@ -19,7 +19,7 @@ class Following(Together):
     def describe(self):
         document = super().describe()
         document["pools"]["app"] = {"count": 2, "spread": True}  # not rolled, since it has the certificate authority
-        return document | ({"alerts": {**document["alerts"], "after": "20s"}} if self.services else {})
+        return document | ({"alerts": {**document["alerts"], "after": "10s"}} if self.services else {})
 
     def _write(self):
         super()._write()
@@ -65,7 +65,8 @@ def test_the_number_survives_a_deployment_a_rollback_a_roll_and_a_failure(cluste
     cluster.cpus = "0.4"
     cluster.deploy(cluster.begin("deploy"))
     eventually("one replica", lambda: cluster.shop()["running"] == 1, 300)
-    eventually("the all-clear", lambda: cluster.list_alerts()[-1] == "resolved")
+    # The problem has returned, so it must be absent for 30 times `after`.
+    eventually("the all-clear", lambda: cluster.list_alerts()[-1] == "resolved", 480)
     assert cluster.list_acknowledged() <= cluster.list_stored()
     failed = cluster.list_failed_requests()
     print(len(cluster.journal.read("requests")), failed, cluster.list_alerts(), rig.list_changes(face))  # noqa: T201
