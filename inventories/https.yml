@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=./bootstrap.schema.json
-# Two sites on three entry nodes. docs/https.md shows how to open them in a browser.
+# Two sites on three entry nodes. docs/guides/https.md shows how to open them in a browser.
 #   sudo bootstrap up inventories/https.yml
 version: 1
 cluster: https

@@ -28,14 +28,14 @@ from tests.fakes.provider import FakeProvider
 from tests.inventory.problems import check
 from tests.test_readme import DOCS, ROOT, blocks
 
-REFERENCE = ROOT / "docs" / "inventory.md"
-MANUAL = ROOT / "docs" / "cli.md"
+REFERENCE = ROOT / "docs/reference/inventory.md"
+MANUAL = ROOT / "docs/reference/cli.md"
 HELP = "<!-- generated from the help texts: pytest tests/test_docs.py --update-golden -->\n"
 HELP_END = "<!-- end of the generated part -->\n"
 MARK = "<!-- generated from the schema: pytest tests/test_docs.py --update-golden -->\n"
 EVERYWHERE = ("managers", "pools.NAME", "managers.hosts[]", "pools.NAME.hosts[]")
 Schema = dict[str, Any]
-TEXT = (ROOT / "docs" / "cli.md").read_text(encoding="utf-8")
+TEXT = (ROOT / "docs/reference/cli.md").read_text(encoding="utf-8")
 CHANGING = (
     ("drain", "prod-web-1"), ("undrain", "prod-web-1"), ("remove", "prod-web-1", "--yes"),
     ("replace", "prod-web-2", "--yes"), ("reconcile", "off"), ("force-unlock", "--id", "abcd1234"),
@@ -237,7 +237,7 @@ def test_all_checks_of_doctor_are_documented() -> None:
 
 def test_messages_in_the_troubleshooting_page_exist() -> None:
     """Readers search for them. Words in code without a space are names, not messages."""
-    page = (ROOT / "docs" / "troubleshooting.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/guides/troubleshooting.md").read_text(encoding="utf-8")
     cells = re.findall(r"^\| (.*?) \|", page, re.MULTILINE)
     messages = {text for cell in cells for text in re.findall(r"`([^`]+)`", cell) if " " in text}
     source = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "bootstrap").rglob("*.py"))

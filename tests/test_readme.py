@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parent.parent
-DOCS = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")), ROOT / "CONTRIBUTING.md"]
-LOCAL = [ROOT / "README.md", ROOT / "docs" / "operate.md", ROOT / "docs" / "local.md"]  # in this order, on one cluster
+DOCS = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), ROOT / "CONTRIBUTING.md"]
+LOCAL = [ROOT / "README.md", ROOT / "docs/guides/operate.md", ROOT / "docs/providers/local.md"]  # in this order, on one cluster
 CLAIMED = {
     "test: lab",
     "test: aws",

@@ -53,7 +53,7 @@ def typed(text: str, env: Mapping[str, str]) -> str:
 
 def type_emergency(mark: str, file: Path, cluster: str) -> str:
     """Type the block `test: MARK` of the runbook for the cluster of this inventory. Returns the output."""
-    (block,) = (one.text for one in blocks(ROOT / "docs" / "operate.md", "sh") if one.mark == f"test: {mark}")
+    (block,) = (one.text for one in blocks(_page("emergencies"), "sh") if one.mark == f"test: {mark}")
     commands = patient(block.replace("--confirm local", f"--confirm {cluster}"))
     return typed(f"alias bootstrap='{sys.executable} -m bootstrap'\n{commands}", {"BOOTSTRAP_FILE": str(file)})
 
@@ -69,5 +69,6 @@ def missing(provider: str, printed: str, spell: Callable[[str], str] = str) -> l
     return [line for line in shown.splitlines() if shape(line) not in lines and LEFT_OUT not in line]
 
 
-def _page(provider: str) -> Path:
-    return ROOT / "docs" / f"{provider}.md"
+def _page(name: str) -> Path:
+    (page,) = (ROOT / "docs").rglob(f"{name}.md")
+    return page

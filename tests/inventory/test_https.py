@@ -12,7 +12,7 @@ from bootstrap import inventory
 from bootstrap.swarm.stack import stack_hash
 from tests.self_signed import self_signed
 
-PAGE = Path(__file__).parents[2] / "docs/https.md"
+PAGE = Path(__file__).parents[2] / "docs/guides/https.md"
 LOCAL = "provider: local\nmanagers: {count: 3}\npools: {edge: {count: 2}}\n"
 SSH = "provider: ssh\nmanagers: {hosts: [{address: 10.0.0.1}]}\npools: {edge: {hosts: [{address: 10.0.0.2}]}}\n"
 SHOP = "services: {web: {image: a}, api: {image: a}}\n"

@@ -33,7 +33,7 @@ def main(argv: list[str] | None = None) -> int:
         click.echo("set GOOGLE_CLOUD_PROJECT to the ID of your project", err=True)
         return 2
     name = f"trial-{secrets.token_hex(3)}"  # a cluster `prod` may exist
-    commands = read_commands(given.page or ROOT / "docs" / f"{given.provider}.md", given.provider, name, given.project)
+    commands = read_commands(given.page or ROOT / "docs/providers" / f"{given.provider}.md", given.provider, name, given.project)
     if not _confirmed(given.provider, given.project, commands):
         click.echo("nothing was created", err=True)
         return 2
@@ -50,7 +50,7 @@ def _arguments(argv: list[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="make real", description=__doc__)
     parser.add_argument("provider", choices=sorted(COST))
     parser.add_argument("--project", default=os.environ.get("GOOGLE_CLOUD_PROJECT", ""), help="project ID, for gcp")
-    parser.add_argument("--page", type=Path, help="another page than docs/PROVIDER.md")
+    parser.add_argument("--page", type=Path, help="another page than docs/providers/PROVIDER.md")
     parser.add_argument("--reports", type=Path, default=ROOT / "real.results", help="folder for the report")
     return parser.parse_args(argv)
 

@@ -1,4 +1,4 @@
-"""`make real` with the commands of docs/gcp.md, in the fake Google Cloud without hosts."""
+"""`make real` with the commands of docs/providers/gcp.md, in the fake Google Cloud without hosts."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.simulators.gcp.project import FakeGcp
 from tests.test_readme import LEFT_OUT, blocks
 
 LONGEST = 500  # seconds
-PAGE = ROOT / "docs" / "gcp.md"
+PAGE = ROOT / "docs/providers/gcp.md"
 SHOWN_LATER = "[…each step"  # what follows on the page needs real hosts
 
 
@@ -121,7 +121,7 @@ def test_everything_is_deleted_after_an_interruption(gcp: FakeGcp, tmp_path: Pat
 @pytest.mark.parametrize("provider", sorted(COST))
 def test_the_manual_has_commands_for_every_provider(provider: str) -> None:
     """From `init` to `down`, for a cluster with a name of its own."""
-    commands = read_commands(ROOT / "docs" / f"{provider}.md", provider, "trial-1", "mine-1")
+    commands = read_commands(ROOT / "docs/providers" / f"{provider}.md", provider, "trial-1", "mine-1")
 
     verbs = [one.split()[1] for one in commands if one.startswith("bootstrap ")]
     assert (verbs[0], verbs[-1]) == ("init", "down")

@@ -1,4 +1,4 @@
-"""The quick start of docs/aws.md, exactly as written, in a typical new account.
+"""The quick start of docs/providers/aws.md, exactly as written, in a typical new account.
 
 The user has only the permissions that `bootstrap iam` prints, the region has no zone b, and Auto Scaling's service-linked
 role does not exist yet. The region has the address range that `init` writes into the file.

@@ -1,4 +1,4 @@
-"""The quick start of docs/gcp.md, exactly as written, in a new project with the address range that `init` writes."""
+"""The quick start of docs/providers/gcp.md, exactly as written, in a new project with the address range that `init` writes."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ def test_replicas_and_machines_follow_the_requests_and_none_fails(tmp_path, requ
         Face(tmp_path / "scaling.yml").run("down", str(tmp_path / "scaling.yml"), "--yes", code=None)
 
     if request.config.getoption("--update-golden"):
-        (ROOT / "docs" / "autoscaling.svg").write_text(picture.draw(samples))
+        (ROOT / "docs/images/autoscaling.svg").write_text(picture.draw(samples))
     print(samples[::3], rig.check_wave(samples, 10))  # noqa: T201 - likewise
     assert answers.read_text().splitlines() == ["Hello"] * 20_000
     assert re.search(r"^shop_web +\d+ +2 to 15 +\d+% +70%\n +[\d: -]+\d+ -> \d+: its tasks use", printed, re.MULTILINE)

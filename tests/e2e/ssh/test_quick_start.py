@@ -1,4 +1,4 @@
-"""The quick start of docs/ssh.md as written, with the addresses of the lab, and `bootstrap` installed from a wheel."""
+"""The quick start of docs/providers/ssh.md as written, with the addresses of the lab, and `bootstrap` installed from a wheel."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.test_readme import ROOT, blocks
 from tests.wheel import build, install
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
-PAGE = ROOT / "docs" / "ssh.md"
+PAGE = ROOT / "docs/providers/ssh.md"
 NAMES = ("m1", "m2", "m3")
 WITHOUT_PYTHON = "apt-get -qq -y purge 'python3*' 'libpython3*'"
 WITHOUT_DOCKER = "apt-get -qq -y purge docker.io docker-cli containerd runc && rm -rf /var/lib/docker /etc/docker"

@@ -233,7 +233,7 @@ def test_a_pool_gets_the_balancing_mode_of_its_load_balancer(prod: Project, scop
 
 
 def test_the_manual_names_all_sources_of_health_checks() -> None:
-    manual = (Path(__file__).parents[3] / "docs/gcp.md").read_text(encoding="utf-8")
+    manual = (Path(__file__).parents[3] / "docs/providers/gcp.md").read_text(encoding="utf-8")
     sources = dict(re.findall(r"^\| ([\w ]+) passthrough \| (.*?) \|", manual, re.MULTILINE))
 
     assert sources == {
