@@ -17,50 +17,66 @@ from bootstrap.cli.signals import Signals
 from bootstrap.errors import EXIT_FAILED
 
 # Listed here so that `--help` imports no command; in the order in which a user needs them.
-COMMANDS = {
-    "init": "Write a starter inventory.",
-    "validate": "Check inventories and list every problem with its line.",
-    "schema": "Print the inventory's JSON schema.",
-    "render": "Print the user-data that machines boot with.",
-    "doctor": "Check this machine and every node; change nothing.",
-    "iam": "Print the least privileges for a cluster on AWS or GCP.",
-    "plan": "Show what `up` would change.",
-    "up": "Create or update the cluster.",
-    "status": "Show nodes, quorum and problems.",
-    "alerts": "Send a test alert, or pause the alerts.",
-    "dashboard": "Show clusters live in a browser.",
-    "graph": "Draw zones, managers and pools.",
-    "scale": "Change the size of a pool.",
-    "drain": "Move all tasks off a node and keep it drained.",
-    "undrain": "Return a drained node to service.",
-    "spread": "Spread the tasks of services evenly over the nodes.",
-    "remove": "Remove a node and delete its machine.",
-    "replace": "Replace a node with a new machine.",
-    "roll": "Replace or upgrade outdated machines, so that the quorum and the services are kept.",
-    "backup": "Save the swarm's state, or volumes and databases, outside the cluster.",
-    "backups": "List the backups of volumes and databases.",
-    "restore": "Restore a volume or a database from a backup.",
-    "recover": "Restore a lost quorum, or a backup after all managers were lost.",
-    "rotate-tokens": "Rotate the join tokens.",
-    "rotate-unlock-key": "Rotate the unlock key of an autolocked swarm.",
-    "rotate-ca": "Rotate the root CA of the swarm.",
-    "unlock": "Unlock the managers of an autolocked swarm.",
-    "reconcile": "Pause or resume the cluster's automatic upkeep.",
-    "context": "Create a docker context that connects over SSH.",
-    "docker": "Run Docker's client on the leader.",
-    "ssh": "Open a shell or run a command on a node, or in a service's container.",
-    "exec": "Run a command on many nodes in parallel.",
-    "logs": "Show the logs of a service, or why a machine did not join.",
-    "events": "Show the audit trail.",
-    "dump": "Write a redacted archive for a bug report.",
-    "force-unlock": "Release the lock of a run that has ended.",
-    "local": "Inject faults into a local cluster.",
-    "eject": "Remove bootstrap's agent and labels, and keep the swarm.",
-    "down": "Delete the cluster.",
-    "completion": "Print the completion script for a shell.",
-    "version": "Print the version.",
+GROUPS = {
+    "Create and delete": {
+        "init": "Write a starter inventory.",
+        "plan": "Show what `up` would change.",
+        "up": "Create or update the cluster.",
+        "down": "Delete the cluster.",
+    },
+    "Prepare": {
+        "validate": "Check inventories and list every problem with its line.",
+        "doctor": "Check this machine and every node; change nothing.",
+        "iam": "Print the least privileges for a cluster on AWS or GCP.",
+        "schema": "Print the inventory's JSON schema.",
+        "render": "Print the user-data that machines boot with.",
+    },
+    "Inspect": {
+        "status": "Show nodes, quorum and problems.",
+        "dashboard": "Show clusters live in a browser.",
+        "graph": "Draw zones, managers and pools.",
+        "logs": "Show the logs of a service, or why a machine did not join.",
+        "events": "Show the audit trail.",
+        "alerts": "Send a test alert, or pause the alerts.",
+        "dump": "Write a redacted archive for a bug report.",
+    },
+    "Change": {
+        "scale": "Change the size of a pool.",
+        "drain": "Move all tasks off a node and keep it drained.",
+        "undrain": "Return a drained node to service.",
+        "spread": "Spread the tasks of services evenly over the nodes.",
+        "replace": "Replace a node with a new machine.",
+        "remove": "Remove a node and delete its machine.",
+        "roll": "Replace or upgrade outdated machines, so that the quorum and the services are kept.",
+        "reconcile": "Pause or resume the cluster's automatic upkeep.",
+    },
+    "Connect": {
+        "ssh": "Open a shell or run a command on a node, or in a service's container.",
+        "exec": "Run a command on many nodes in parallel.",
+        "docker": "Run Docker's client on the leader.",
+        "context": "Create a docker context that connects over SSH.",
+    },
+    "Secure": {
+        "rotate-tokens": "Rotate the join tokens.",
+        "rotate-unlock-key": "Rotate the unlock key of an autolocked swarm.",
+        "rotate-ca": "Rotate the root CA of the swarm.",
+        "unlock": "Unlock the managers of an autolocked swarm.",
+    },
+    "Back up and recover": {
+        "backup": "Save the swarm's state, or volumes and databases, outside the cluster.",
+        "backups": "List the backups of volumes and databases.",
+        "restore": "Restore a volume or a database from a backup.",
+        "recover": "Restore a lost quorum, or a backup after all managers were lost.",
+        "force-unlock": "Release the lock of a run that has ended.",
+    },
+    "Other": {
+        "local": "Inject faults into a local cluster.",
+        "eject": "Remove bootstrap's agent and labels, and keep the swarm.",
+        "completion": "Print the completion script for a shell.",
+        "version": "Print the version.",
+    },
 }
-
+COMMANDS = {name: summary for group in GROUPS.values() for name, summary in group.items()}
 
 # Names that other tools use, for "did you mean".
 SYNONYMS = {
@@ -101,10 +117,17 @@ class LazyGroup(click.Group):
                 ctx.fail(f"No such command '{args[0]}'. Did you mean '{similar}'?")
         return super().resolve_command(ctx, args)
 
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the commands before the options; click's groups write them afterwards."""
+        self.format_commands(ctx, formatter)
+        click.Command.format_options(self, ctx, formatter)
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
-        """Write the list of commands without importing them."""
-        with formatter.section("Commands"):
-            formatter.write_dl(list(COMMANDS.items()))
+        """Write the groups of commands without importing them. All summaries begin in the same column."""
+        width = max(map(len, COMMANDS))
+        for heading, group in GROUPS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), summary) for name, summary in group.items()])
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command. `--version` runs the command `version`."""

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import io
 import json
+import re
 import shlex
 import subprocess
 import sys
@@ -12,7 +13,7 @@ import click
 import pytest
 
 from bootstrap.cli.options import Global, Option
-from bootstrap.cli.root import COMMANDS, execute, root
+from bootstrap.cli.root import COMMANDS, GROUPS, execute, root
 from bootstrap.cli.run import Run
 from tests.cli.conftest import Invoke, document
 from tests.cli.fake_session import World
@@ -124,6 +125,17 @@ def test_help_lists_every_command_and_global_option(invoke: Invoke) -> None:
     assert result.stderr == ""
     for word in (*COMMANDS, "--output", "--yes", "--no-input", "--parallel", "--lock-timeout", "--log-format"):
         assert word in result.stdout
+
+
+def test_help_begins_with_the_commands_in_groups(invoke: Invoke) -> None:
+    """`init`, `plan` and `up` come first, each command appears once, and the options follow."""
+    commands, _, options = invoke("--help").stdout.partition("\nOptions:\n")
+    names = re.findall(r"(?m)^  ([a-z-]+)  ", commands)
+
+    assert names[:3] == ["init", "plan", "up"]
+    assert names == list(COMMANDS)
+    assert re.findall(r"(?m)^(\w.*):$", commands) == list(GROUPS)
+    assert "--output" in options
 
 
 def test_the_help_is_printed_without_a_command(invoke: Invoke) -> None:
