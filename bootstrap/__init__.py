@@ -13,4 +13,4 @@ agent       runs on the nodes; uses only the standard library
 model       Cluster, Resource, Plan, Secret
 """
 
-__version__ = "0.2.0.dev0"
+__version__ = "0.3.0"
