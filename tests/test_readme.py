@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import subprocess
@@ -15,7 +14,9 @@ import pytest
 
 ROOT = Path(__file__).parent.parent
 DOCS = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), ROOT / "CONTRIBUTING.md"]
-LOCAL = [ROOT / "README.md", ROOT / "docs/guides/operate.md", ROOT / "docs/providers/local.md"]  # in this order, on one cluster
+# Their blocks run in this order, on one cluster.
+LOCAL = [ROOT / "README.md", ROOT / "docs/guides/operate.md", ROOT / "docs/providers/local.md"]
+INSTALL = ROOT / "docs/install.md"
 CLAIMED = {
     "test: lab",
     "test: aws",
@@ -30,8 +31,12 @@ CLAIMED = {
     "test: data",
     "test: logs",
     "test: https",
+    "test: tutorial",
+    "test: checkout",
+    "test: alias",
     "test: suite",
 }
+BASH = ["bash", "-eu", "-O", "expand_aliases", "-c"]
 SUITE = {"make test", ".ci/run", "make lint"}  # they run this test, so they are not run here
 BLOCK = re.compile(
     r"(?:<!-- (?P<mark>[^>]+) -->\n)?^```(?P<language>\w*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL
@@ -41,6 +46,7 @@ LOOKS = re.compile(
     r"^.*bootstrap (?:status\b.* --(?:check|wait)\b|doctor\b|ssh\b.* -- docker |rotate-|unlock\b).*$", re.MULTILINE
 )
 LEFT_OUT = "[…"  # a line in brackets that says what is not shown
+SUDO = 'sudo() { case $1 in --*) shift ;; esac; "$@"; }\n'  # for root on a machine without sudo
 NAME = "reader"  # of the example cluster, while it is tested
 LINK = re.compile(r"\]\((?!https?://|#)(?P<path>[^)#]+)")
 ANCHOR = re.compile(r"\]\((?!https?://)(?P<path>[^)#]*)#(?P<anchor>[^)]+)\)")
@@ -74,6 +80,13 @@ def blocks(path: Path, language: str) -> Iterator[Block]:
             yield Block(language, found["text"], found["mark"] or "")
 
 
+def set_up_shell(*, local: bool = False) -> str:
+    """The lines of "Set up your shell", which come before the blocks of every page. Only `local` gets the alias."""
+    lines = {block.mark: block.text for block in blocks(INSTALL, "sh")}
+    alias = ("" if shutil.which("sudo") else SUDO) + lines["test: alias"]
+    return lines["test: checkout"] + (alias if local else "")
+
+
 def shape(line: str) -> str:
     """A line without what differs between runs: IDs, numbers, times, the leader, the width of columns."""
     line = re.sub(r"(-managers-[a-z]|-pool-[a-z0-9]+)-[a-z0-9]{4}(?= )", r"\1-#", line)  # machines on GCP
@@ -99,6 +112,16 @@ def test_command_blocks_are_found() -> None:
     assert commands[0] == "make up"
     assert "make test" in commands
     assert "bootstrap plan" in commands
+    assert {page for page in DOCS for block in blocks(page, "sh") if block.mark == "test: lab"} == set(LOCAL)
+
+
+def test_the_alias_passes_every_variable_that_a_page_exports() -> None:
+    """sudo drops all others, which a test without sudo would not notice."""
+    (passed,) = re.findall(r"--preserve-env=(\S+)", set_up_shell(local=True))
+    commands = [command for page in DOCS for block in blocks(page, "sh") for command in block.commands]
+    exported = {name for line in commands if line.startswith("export ") for name in re.findall(r" (\w+)=", line)}
+
+    assert exported == set(passed.split(","))
 
 
 @pytest.mark.parametrize("path", DOCS, ids=lambda path: path.name)
@@ -141,28 +164,19 @@ def checkout(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(command, cwd=tmp_path, capture_output=True, check=False, timeout=300)
 
 
-@pytest.fixture
-def shell(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
-    """The command that starts a shell. If there is no sudo, the shell finds a replacement."""
-    folder = tmp_path_factory.mktemp("bin")
-    if not shutil.which("sudo"):
-        (folder / "sudo").write_text('#!/bin/sh\ncase $1 in --*) shift ;; esac\nexec "$@"\n', encoding="utf-8")
-        (folder / "sudo").chmod(0o755)
-    path = f"{os.environ['PATH']}:{folder}"
-    return ["env", f"PATH={path}", "COLUMNS=120", "bash", "-eu", "-O", "expand_aliases"]
-
-
 @pytest.mark.lab
 @pytest.mark.long
 @pytest.mark.timeout(1800)  # on a fresh machine the first command installs what lacks and makes the hosts' image
-def test_the_pages_about_local_work_as_written(shell: list[str], checkout: Path) -> None:
+def test_the_pages_about_local_work_as_written(checkout: Path) -> None:
     """Every block, in its order, typed into a shell at the top of a checkout; the output is the one that is shown."""
+    exports = ""  # a reader's shell keeps them from block to block
     for block in (one for page in LOCAL for one in blocks(page, "sh")):
         if block.mark == "test: lab":
             text = block.text.replace(" local-", f" {NAME}-")
-            script = f"exec 2>&1\n{patient(text)}"
+            script = f"exec 2>&1\nexport COLUMNS=120\n{set_up_shell(local=True)}{exports}{patient(text)}"
+            exports += "".join(f"{line}\n" for line in block.commands if line.startswith("export "))
             run = subprocess.run(
-                [*shell, "-c", script], cwd=checkout, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                [*BASH, script], cwd=checkout, stdin=subprocess.DEVNULL, capture_output=True, text=True,
                 check=False, timeout=1200,
             )  # fmt: skip
             assert run.returncode == 0, f"{block.text}\n{run.stdout}"

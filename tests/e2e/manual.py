@@ -5,13 +5,12 @@ from __future__ import annotations
 import fcntl
 import os
 import subprocess
-import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
 from bootstrap.lab import paths
-from tests.test_readme import LEFT_OUT, ROOT, blocks, patient, shape
+from tests.test_readme import BASH, LEFT_OUT, ROOT, blocks, patient, set_up_shell, shape
 
 
 @contextmanager
@@ -41,11 +40,11 @@ def quick_start(provider: str) -> list[str]:
     return [block.text for block in blocks(_page(provider), "sh") if block.mark == f"test: {provider}"]
 
 
-def typed(text: str, env: Mapping[str, str]) -> str:
-    """The output of a shell with these commands."""
+def typed(text: str, env: Mapping[str, str], *, local: bool = False, cwd: Path = ROOT, timeout: float = 900) -> str:
+    """The output of these commands, in a shell that was set up in `cwd` as the manual says. `local` adds the alias."""
     run = subprocess.run(
-        ["bash", "-eu", "-O", "expand_aliases", "-c", f"exec 2>&1\n{text}"], cwd=ROOT, stdin=subprocess.DEVNULL,
-        env={**os.environ, **env, "COLUMNS": "120"}, capture_output=True, text=True, check=False, timeout=900,
+        [*BASH, f"exec 2>&1\n{set_up_shell(local=local)}{text}"], cwd=cwd, stdin=subprocess.DEVNULL,
+        env={**os.environ, **env, "COLUMNS": "120"}, capture_output=True, text=True, check=False, timeout=timeout,
     )  # fmt: skip
     assert run.returncode == 0, f"{text}\n{run.stdout}"
     return run.stdout
@@ -55,7 +54,7 @@ def type_emergency(mark: str, file: Path, cluster: str) -> str:
     """Type the block `test: MARK` of the runbook for the cluster of this inventory. Returns the output."""
     (block,) = (one.text for one in blocks(_page("emergencies"), "sh") if one.mark == f"test: {mark}")
     commands = patient(block.replace("--confirm local", f"--confirm {cluster}"))
-    return typed(f"alias bootstrap='{sys.executable} -m bootstrap'\n{commands}", {"BOOTSTRAP_FILE": str(file)})
+    return typed(commands, {"BOOTSTRAP_FILE": str(file)}, local=True)
 
 
 def missing(provider: str, printed: str, spell: Callable[[str], str] = str) -> list[str]:

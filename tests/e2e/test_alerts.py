@@ -1,12 +1,8 @@
 """On real engines, each fault gives one message and one all-clear, and planned work gives none."""
 
 import json
-import os
-import shutil
-import sys
 import time
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
@@ -209,13 +205,8 @@ def test_planned_work_sends_nothing(tmp_path):
 @pytest.mark.sweep
 def test_the_page_runs_as_written(tmp_path):
     (block,) = quick_start("alerts")
-    if not shutil.which("sudo"):
-        (tmp_path / "sudo").write_text('#!/bin/sh\ncase $1 in --*) shift ;; esac\nexec "$@"\n')
-        (tmp_path / "sudo").chmod(0o755)
     try:
-        printed = typed(
-            f"cd {tmp_path}\n{block}", {"PATH": f"{tmp_path}:{Path(sys.executable).parent}:{os.environ['PATH']}"}
-        )
+        printed = typed(f"cd {tmp_path}\n{block}", {}, local=True)
     finally:
         Face(tmp_path / "watch.yml").run("down", str(tmp_path / "watch.yml"), "--yes", code=None)
 

@@ -1,8 +1,5 @@
 """The page about data, typed as it is written: a database keeps its rows although its machine is deleted."""
 
-import os
-import shutil
-
 import pytest
 
 from bootstrap.lab import paths
@@ -28,17 +25,12 @@ tar --hard-dereference -chf - "$@" $libraries $lib/dict_snowball.so $lib/plpgsql
 SETTINGS = f"os: {{packages: [postgresql-17]}}, hooks: {{pre_join: [{HOOK}]}}"
 
 
-def test_a_database_keeps_its_rows(tmp_path):
+def test_a_database_keeps_its_rows():
     (block,) = quick_start("data")
-    if not shutil.which("sudo"):
-        (tmp_path / "sudo").write_text('#!/bin/sh\ncase $1 in --*) shift ;; esac\nexec "$@"\n')
-        (tmp_path / "sudo").chmod(0o755)
     with inventory("shop.yml"), inventory("shop-stack.yml"), inventory(HOOK):
         (ROOT / HOOK).write_text(IMAGE)
         try:
-            printed = typed(
-                block.replace("10GiB}", f"10GiB, {SETTINGS}}}"), {"PATH": f"{os.environ['PATH']}:{tmp_path}"}
-            )
+            printed = typed(block.replace("10GiB}", f"10GiB, {SETTINGS}}}"), {}, local=True)
             assert not paths.disks_dir("shop").exists()
         finally:
             Face(ROOT / "shop.yml").run("down", str(ROOT / "shop.yml"), "--yes", "--purge", code=None)

@@ -1,8 +1,6 @@
 """`logs` on `local`, with the server of inventories/logs.yml: the manual's page, and no line lost while things fail."""
 
-import os
 import re
-import shutil
 
 import pytest
 
@@ -18,16 +16,13 @@ WRITER = (
 )
 
 
-def test_the_page_shows_a_line_of_a_deleted_machine(tmp_path):
+def test_the_page_shows_a_line_of_a_deleted_machine():
     (block,) = quick_start("logs")
-    if not shutil.which("sudo"):
-        (tmp_path / "sudo").write_text('#!/bin/sh\ncase $1 in --*) shift ;; esac\nexec "$@"\n')
-        (tmp_path / "sudo").chmod(0o755)
     block = block.replace("10GiB}", f"10GiB, {RSYSLOG}}}").replace("provider: local", f"provider: local\n{HOOKS}")
     with inventory("notes.yml"), inventory("notes-stack.yml"), inventory(HOOK):
         (ROOT / HOOK).write_text(IMAGES)
         try:
-            printed = typed(block, {"PATH": f"{os.environ['PATH']}:{tmp_path}"})
+            printed = typed(block, {}, local=True)
         finally:
             Face(ROOT / "notes.yml").run("down", str(ROOT / "notes.yml"), "--yes", "--purge", code=None)
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import click
 
-from tests.test_readme import ROOT, blocks
+from tests.test_readme import ROOT, blocks, set_up_shell
 
 ATTEMPTS = 4  # to delete everything
 GONE = "there is nothing to delete"
@@ -88,9 +88,8 @@ class Trial:
         """Run one command and show its output. Ctrl-C does not reach it directly, since it has its own session."""
         show(f"\n$ {command}\n")
         began, lines = time.monotonic(), []
-        environment = {**os.environ, "PATH": f"{ROOT / '.venv/bin'}{os.pathsep}{os.environ['PATH']}"}
         with subprocess.Popen(
-            ["bash", "-eu", "-c", f"exec 2>&1\n{command}"], cwd=ROOT, env=environment, stdin=subprocess.DEVNULL,
+            ["bash", "-eu", "-c", f"exec 2>&1\n{set_up_shell()}{command}"], cwd=ROOT, stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE, text=True, start_new_session=True,
         ) as self._process:  # fmt: skip
             for line in self._process.stdout or ():
@@ -112,11 +111,7 @@ def read_commands(page: Path, provider: str, name: str, project: str) -> list[st
     commands = [
         command for block in blocks(page, "sh") if block.mark == f"test: {provider}" for command in block.commands
     ]
-    return [
-        command.replace("prod.yml", f"{name}.yml").replace("YOUR-PROJECT", project)
-        for command in commands
-        if not command.startswith(("alias ", "PATH="))  # `_step` sets the PATH instead
-    ]
+    return [command.replace("prod.yml", f"{name}.yml").replace("YOUR-PROJECT", project) for command in commands]
 
 
 def _with_checks(commands: Sequence[str], file: str) -> Iterator[str]:

@@ -1,7 +1,6 @@
 """The page about backups, typed as it is written. Only the address and a mirror for the images are the test's own."""
 
 import json
-import shutil
 
 import pytest
 
@@ -15,7 +14,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.sweep]
 def test_a_table_and_a_cluster_come_back(outside, tmp_path):
     (block,) = quick_start("backups")
     programs = {"hostname": f"echo {outside.address}", "rclone": f'exec {outside.rclone} "$@"'}
-    programs |= {} if shutil.which("sudo") else {"sudo": 'case $1 in --*) shift ;; esac\nexec "$@"'}
     for name, text in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
@@ -23,7 +21,7 @@ def test_a_table_and_a_cluster_come_back(outside, tmp_path):
     block = "trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n" + block.replace("/tmp/store", f"{tmp_path}/store")
     with inventory("safe.yml"), inventory("safe-stack.yml"):
         try:
-            printed = typed(block, {"PATH": f"{tmp_path}:{outside.env['PATH']}"})
+            printed = typed(block, {"PATH": f"{tmp_path}:{outside.env['PATH']}"}, local=True)
         finally:
             Face(ROOT / "safe.yml").run("down", str(ROOT / "safe.yml"), "--yes", "--purge", code=None)
 

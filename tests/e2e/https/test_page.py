@@ -4,8 +4,6 @@ import os
 import re
 import shlex
 import shutil
-import sys
-from pathlib import Path
 
 import pytest
 
@@ -24,16 +22,14 @@ def test_the_site_opens_in_the_browser(tmp_path):
     scripts = {
         "chromium": f'printf "\\nbrowser: "; exec {shutil.which("chromium")} {shlex.join(HEADLESS)} "$@" 2>/dev/null'
     }
-    if not shutil.which("sudo"):
-        scripts["sudo"] = 'case $1 in --*) shift ;; esac\nexec "$@"'
     for name, text in scripts.items():
         (tools / name).write_text(f"#!/bin/sh\n{text}\n")
         (tools / name).chmod(0o755)
-    path = f"{tools}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+    path = f"{tools}:{os.environ['PATH']}"
 
     try:
         with importing("hello", build_image(tmp_path)):
-            printed = typed(f"cd {empty}\n{block}", {"PATH": path})
+            printed = typed(f"cd {empty}\n{block}", {"PATH": path}, local=True)
     finally:
         Face(empty / "sites.yml").run("down", str(empty / "sites.yml"), "--yes", code=None)
 

@@ -1,10 +1,6 @@
 """The page about autoscaling, typed as it is written. With --update-golden, this run becomes its picture."""
 
-import os
 import re
-import shutil
-import sys
-from pathlib import Path
 
 import pytest
 
@@ -20,9 +16,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.sweep]
 def test_replicas_and_machines_follow_the_requests_and_none_fails(tmp_path, request):
     (block,) = quick_start("autoscaling")
     (tmp_path / "image.sh").write_text(AWAIT_IMAGE)
-    if not shutil.which("sudo"):
-        (tmp_path / "sudo").write_text('#!/bin/sh\ncase $1 in --*) shift ;; esac\nexec "$@"\n')
-        (tmp_path / "sudo").chmod(0o755)
     block = block.replace("provider: local", "provider: local\nhooks: {pre_join: [image.sh]}")
     block, answers = block.removesuffix("bootstrap down --yes\n"), tmp_path / "answers"
     answers.touch()
@@ -31,8 +24,7 @@ def test_replicas_and_machines_follow_the_requests_and_none_fails(tmp_path, requ
             importing("scaling", build_image(tmp_path)),
             rig.recording("scaling", lambda: answers.read_text().count("\n"), 1) as samples,
         ):
-            path = f"{tmp_path}:{Path(sys.executable).parent}:{os.environ['PATH']}"
-            printed = typed(f"cd {tmp_path}\n{block}", {"PATH": path})
+            printed = typed(f"cd {tmp_path}\n{block}", {}, local=True)
             print(printed)  # noqa: T201 - shown if the test fails
     finally:
         Face(tmp_path / "scaling.yml").run("down", str(tmp_path / "scaling.yml"), "--yes", code=None)

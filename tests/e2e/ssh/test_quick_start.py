@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.manual import missing
+from tests.e2e.manual import missing, typed
 from tests.e2e.ssh.bare import Bare, Login
 from tests.lab.live import output_of
 from tests.test_readme import ROOT, blocks
@@ -32,7 +31,7 @@ def test_the_quick_start_works_as_written(tmp_path: Path) -> None:
         folder = tmp_path / "empty"
         folder.mkdir()
         (folder / "racks.yml").write_text(there(file.text, hosts))
-        printed = [typed(block.text, hosts.key, folder, program) for block in chapter]
+        printed = [type_as_user(block.text, hosts.key, folder, program) for block in chapter]
     finally:
         hosts.down()
 
@@ -47,17 +46,11 @@ def there(text: str, hosts: Bare) -> str:
     return text
 
 
-def typed(text: str, key: Path, folder: Path, program: Path) -> str:
+def type_as_user(text: str, key: Path, folder: Path, program: Path) -> str:
     """Return the output of commands in a folder, for a user with the key in ~/.ssh and the program on the PATH."""
     home = folder.with_name("home")
     (home / ".ssh").mkdir(parents=True, exist_ok=True)
     (home / ".ssh" / "id_ed25519").write_bytes(key.read_bytes())
     (home / ".ssh" / "id_ed25519").chmod(0o600)
     path = f"{program.parent}{os.pathsep}{os.environ['PATH']}"
-    run = subprocess.run(
-        ["bash", "-eu", "-c", f"exec 2>&1\n{text}"], cwd=folder, stdin=subprocess.DEVNULL,
-        env={**os.environ, "HOME": str(home), "PATH": path, "COLUMNS": "120"}, capture_output=True, text=True,
-        check=False, timeout=900,
-    )  # fmt: skip
-    assert run.returncode == 0, f"{text}\n{run.stdout}"
-    return run.stdout
+    return typed(text, {"HOME": str(home), "PATH": path}, cwd=folder)

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import hashlib
-import os
 import random
 import shutil
 import subprocess
-import sys
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -22,6 +20,7 @@ from bootstrap.remote.agent import UPGRADE_SCRIPT
 from tests.chaos.replace import Quorum
 from tests.e2e.face import DEADLINE, Face
 from tests.e2e.machine import Watcher
+from tests.e2e.manual import typed
 from tests.e2e.ssh.bare import ROOT as LOGIN
 from tests.e2e.ssh.bare import Bare
 from tests.e2e.test_roll import IMAGE, Probe, serve, turns
@@ -126,16 +125,10 @@ class Engines(Watcher):
         self.least = min(self.least, sum(file.exists() for file in files))
 
 
-def typed(text: str, inventory: Path) -> str:
+def type_for_racks(text: str, inventory: Path) -> str:
     """Return the output of commands of the manual, which use the file `racks.yml`."""
     shutil.copy(inventory, inventory.with_name("racks.yml"))
-    env = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "BOOTSTRAP_LOCK_TIMEOUT": "5m"}
-    run = subprocess.run(
-        ["bash", "-eu", "-c", f"exec 2>&1\n{text}"], cwd=inventory.parent, stdin=subprocess.DEVNULL, env=env,
-        capture_output=True, text=True, check=False, timeout=DEADLINE,
-    )  # fmt: skip
-    assert run.returncode == 0, run.stdout
-    return run.stdout
+    return typed(f"cd {inventory.parent}\n{text}", {"BOOTSTRAP_LOCK_TIMEOUT": "5m"}, timeout=DEADLINE)
 
 
 def judge_service(
@@ -190,10 +183,12 @@ def test_running_hosts_get_the_next_engine(tmp_path: Path, record_property: Call
     try:
         before = racks.form()
         killed = {"BOOTSTRAP_CHECKPOINT": f"{random.Random(SEED).choice(STEPS)}:2=kill"}
-        (manual,) = (block.text for block in blocks(ROOT / "docs/guides/operate.md", "sh") if block.mark == "test: roll")
+        (manual,) = (
+            block.text for block in blocks(ROOT / "docs/guides/operate.md", "sh") if block.mark == "test: roll"
+        )
         with Probe("inplace") as probe, Quorum(face, MANAGERS) as quorum, Engines(racks) as engines:
             first = face.run("roll", str(face.file), "--in-place", "--yes", code=-9, env=killed).stderr
-            second = typed(manual, face.file)
+            second = type_for_racks(manual, face.file)
         after = face.healthy()
     finally:
         racks.bare.down()
