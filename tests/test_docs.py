@@ -11,6 +11,7 @@ from typing import Any
 import click
 import pytest
 from click.testing import CliRunner
+from ruamel.yaml import YAML
 
 from bootstrap import inventory
 from bootstrap.cli.options import Global, global_options
@@ -124,6 +125,30 @@ def test_inventories_in_the_documentation_are_valid(path: Path, tmp_path: Path) 
     for text in examples:
         file.write_text(text, encoding="utf-8")
         assert [one.code for one in check(file, strict=True)] == re.findall(r"# .*\b(W\d{3})", text), text
+
+
+def test_the_inventory_in_the_readme_is_part_of_the_example() -> None:
+    (shown,) = blocks(ROOT / "README.md", "yaml")
+    short, whole = read_yaml(shown.text), read_yaml((ROOT / "inventories/local.yml").read_text(encoding="utf-8"))
+    whole["pools"]["web"] = {key: whole["pools"]["web"][key] for key in short["pools"]["web"]}
+
+    assert short.items() <= whole.items()
+
+
+@pytest.mark.parametrize("provider", ["ssh", "aws", "gcp"])
+def test_the_tutorial_is_valid_with_the_keys_of_another_provider(provider: str, tmp_path: Path) -> None:
+    page, file = ROOT / "docs/tutorial.md", tmp_path / "cluster.yml"
+    for name, text in re.findall(r"(?ms)^cat >+(\S+) <<'END'\n(.*?)^END$", page.read_text(encoding="utf-8")):
+        with (tmp_path / name).open("a", encoding="utf-8") as written:
+            written.write(text)
+    (keys,) = (block.text for block in blocks(page, "yml") if block.mark == f"keys: {provider}")
+    YAML(typ="safe").dump(read_yaml(file.read_text(encoding="utf-8")) | read_yaml(keys), file)
+
+    assert list(check(file, strict=True)) == []
+
+
+def read_yaml(text: str) -> Any:
+    return YAML(typ="safe").load(text)
 
 
 def test_the_manual_matches_the_help_texts(request: pytest.FixtureRequest) -> None:

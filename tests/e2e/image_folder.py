@@ -21,12 +21,13 @@ class ImageFolder:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
+        self.tagged: dict[str, tuple[list, dict]] = {}  # the layers and settings of each image
         for name in ("blobs", "tags"):
             (folder / name).mkdir(parents=True, exist_ok=True)
 
     def find(self, path: str) -> Path | None:
         """The file for a path of the registry's API."""
-        match = re.fullmatch(r"/v2/(?:\w+/)?(\w+)/(?:manifests|blobs)/([\w.:]+)", path.partition("?")[0])
+        match = re.fullmatch(r"/v2/(?:\w+/)?(\w+)/(?:manifests|blobs)/([\w.:-]+)", path.partition("?")[0])
         if not match:
             return None
         tag = self.folder / "tags" / f"{match[1]}:{match[2]}"
@@ -42,6 +43,7 @@ class ImageFolder:
         return self._add_blob(packed, "application/vnd.docker.image.rootfs.diff.tar.gzip"), _digest(tar)
 
     def tag(self, name: str, layers: list, **settings) -> None:
+        self.tagged[name] = layers, settings
         config = {
             "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()], "os": "linux",
             "config": {"Env": ["PATH=/bin:/usr/sbin"], **settings},

@@ -131,8 +131,8 @@ def build_images(root, images):
 class Outside:
     """`env` has the secrets for the command line, and a PATH with restic."""
 
-    def __init__(self, folder, address, server, rclone):
-        self.rclone = rclone
+    def __init__(self, folder, address, server, rclone, images):
+        self.rclone, self.images = rclone, images
         self.address, self._files = address, Path(f"/proc/{server.pid}/root{folder}/store")
         self.env = {**SECRETS, "PATH": f"{folder / 'bin'}:{os.environ['PATH']}"}
         mirror = f"{address}:{MIRROR_PORT}"
@@ -220,7 +220,7 @@ def outside(folder, size="512m"):
         threading.Thread(target=mirror.serve_forever, daemon=True).start()
         stack.callback(mirror.shutdown)
         eventually("the store", lambda: f":{STORE_PORT}" in (folder / "store.log").read_text(), 30)
-        yield Outside(folder, address, server, rclone)
+        yield Outside(folder, address, server, rclone, images)
 
 
 def pinned(constraint, **keys):
