@@ -33,7 +33,9 @@ def main(argv: list[str] | None = None) -> int:
         click.echo("set GOOGLE_CLOUD_PROJECT to the ID of your project", err=True)
         return 2
     name = f"trial-{secrets.token_hex(3)}"  # a cluster `prod` may exist
-    commands = read_commands(given.page or ROOT / "docs/providers" / f"{given.provider}.md", given.provider, name, given.project)
+    commands = read_commands(
+        given.page or ROOT / "docs/providers" / f"{given.provider}.md", given.provider, name, given.project
+    )
     if not _confirmed(given.provider, given.project, commands):
         click.echo("nothing was created", err=True)
         return 2
