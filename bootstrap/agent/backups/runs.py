@@ -70,7 +70,7 @@ def _back_up(steps: Steps) -> Snapshot | None:
     good, uid = steps.record["good"], steps.settings["uid"]
     tags = {
         repository.ACCEPTED: steps.run.get("accept"), repository.LATER: good and good["uid"] == uid,
-        SUSPECT: _list_causes(steps) and not steps.run.get("accept"),
+        SUSPECT: _list_causes(steps, steps.name) and not steps.run.get("accept"),
     }  # fmt: skip
     made, listed = steps.save(*(tag for tag, applies in tags.items() if applies))
     newest_first = [snapshot for snapshot in reversed(listed) if snapshot["kind"] == made["kind"]]
@@ -84,18 +84,28 @@ def _back_up(steps: Steps) -> Snapshot | None:
     return made
 
 
-def _list_causes(steps: Steps) -> set[str]:
-    """The aborted items with this item's data. A database's dump and its volumes have the same."""
+def _list_causes(steps: Steps, name: str) -> set[str]:
+    """The aborted items with the data of this one. A database's dump and its volumes have the same."""
     aborted, items = steps.stored.ledger["aborted"], steps.settings["items"]
     specs = places.read_specs(steps.engine) if aborted else []
-    kind = items[steps.name]["kind"] if steps.name in items else None
+    kind = items[name]["kind"] if name in items else None
 
-    def shares_data(name: str) -> bool:
-        volume, database = (steps.name, name) if kind == VOLUME else (name, steps.name)
-        is_other = name not in items or items[name]["kind"] != kind
-        return is_other and any(spec["Name"] == database for spec in places.find_users(specs, volume))
+    def shares_data(other: str) -> bool:
+        volume, database = (name, other) if kind == VOLUME else (other, name)
+        is_other_kind = other not in items or items[other]["kind"] != kind
+        return is_other_kind and any(spec["Name"] == database for spec in places.find_users(specs, volume))
 
-    return {name for name in aborted if name == steps.name or shares_data(name)}
+    return {other for other in aborted if other == name or shares_data(other)}
+
+
+def _find_trusted(steps: Steps) -> tuple[set[str], set[str]]:
+    """The items that a restore or an acceptance clears, and those that count as aborted in their place.
+
+    No command can name an item that has left the inventory. So it is cleared too, and passes its mark on.
+    """
+    items = steps.settings["items"]
+    removed = _list_causes(steps, steps.name) - items.keys()
+    return {steps.name, *removed}, {name for name in items if removed and removed & _list_causes(steps, name)}
 
 
 def _mark_failed(steps: Steps) -> list[Snapshot]:
@@ -174,7 +184,7 @@ def _run_restic(steps: Steps, *arguments: str) -> None:
 def _end(steps: Steps, result: Result, code: str) -> None:
     kind, error = steps.run["kind"], result["error"]
     is_trusted = not error and (steps.run.get("accept") or (kind == RESTORE and not steps.run.get("into")))
-    trusted = {steps.name, *(_list_causes(steps) - steps.settings["items"].keys())} if is_trusted else set()
+    trusted, heirs = _find_trusted(steps) if is_trusted else (set(), set())
 
     def edit(ledger: Ledger) -> Ledger:
         ended = (
@@ -182,6 +192,7 @@ def _end(steps: Steps, result: Result, code: str) -> None:
             if kind == RESTORE
             else _with_record(steps, error, code, ledger)
         )
+        ended = {**ended, "aborted": sorted({*ended["aborted"], *heirs})}
         return with_result(with_trust(ended, trusted), steps.run, result)
 
     steps.change(edit)

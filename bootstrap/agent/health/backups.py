@@ -73,7 +73,7 @@ def _describe_doubt(facts: Facts, last: Snapshot, report: BackupsReport) -> Prob
     accept = facts.command("backup", "--data", cause, "--accept-size")
     fix = f"if data is lost, run `{restore}`; if it is as it should be, run `{accept}`"
     if last["state"] == SUSPECT:
-        message = f"the backups of {name} may be incomplete, because the restore of {cause} was aborted"
+        message = f"the backups of {name} may be incomplete, because a restore of its data was aborted"
         return Problem("data_backup_suspect", None, message, fix, subject=subject)
     other = f", but the one of {format_stamp(good['time'])} has {format_size(good['size'] or 0)}" if good else ""
     message = f"the last backup of {name} has only {format_size(last['size'] or 0)}{other}"

@@ -304,7 +304,9 @@ def _finish(context: Context, service: Service, move: Move) -> None:
     if moved.is_overtaken(service) and update_state(service) in UNFINISHED:
         return
     if moved.is_redeployed(service, move) and not moved.is_rolled_into(service):
-        _write(context.engine, service, move._replace(kept=_keep(moved.as_deployed(service)), extra=0))
+        spec, kept = moved.without_move(service["Spec"]), _keep(moved.as_deployed(service))
+        step = move._replace(kept=kept, extra=0, step=move.step + 1, template=moved.hash_template(spec))
+        _update(context.engine, service, moved.with_move(spec, step))
         return
     reach("move.end")
     # A write that keeps the temporary number looks like a person's choice of it. In doubt, the service keeps its tasks.

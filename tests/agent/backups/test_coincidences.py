@@ -334,3 +334,17 @@ def test_a_conflict_with_one_service_does_not_skip_the_second_write_of_another()
         swarm.settle()
     swarm.settle()
     assert stops == [True, False, False]
+
+
+def test_each_volume_of_a_removed_database_needs_its_own_decision():
+    swarm, volumes = Swarm((with_two_volumes(DB, "shop_rows", FILES),)), {"shop_rows": item(), FILES: item()}
+    swarm.data["shop_rows"] = "pages"
+    swarm.configure({DB: ITEMS[DB], **volumes}).settle()
+    abort(swarm, DB, scripts.RESTORE_DUMP)
+    swarm.data["shop_rows"] = HALF
+    swarm.configure(volumes)
+    assert not swarm.finish(swarm.ask("backup", FILES, accept=True))["error"]
+    for _ in range(4):
+        swarm.settle(DAY)
+    assert "pages" in [one["content"] for one in swarm.listed("shop_rows")]
+    assert (swarm.report()["aborted"], states(swarm, FILES)[-1]) == (["shop_rows"], "good")

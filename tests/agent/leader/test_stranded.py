@@ -164,3 +164,20 @@ def test_slow_rounds_reach_all_services_while_a_node_is_down():
     for _ in range(2):
         stranded.run([SimpleNamespace(id="n", availability="active", state="down")])
     assert len(set(read)) == len(read) == 500
+
+
+def test_a_rollback_of_an_update_between_the_two_steps_returns_to_the_whole_number(full):
+    full.swarm.create(spec("web", 3, memory=600))
+    full.run(20)
+    touch(full)
+    full.swarm.fails = lambda task: "failed" if task["Spec"]["ContainerSpec"]["Image"] == "app:2" else ""
+
+    def update():
+        full.write("web", lambda written: (scale(3)(written), set_image("app:2")(written)))
+        full.write("other", scale(0))
+
+    full.once(lambda: full.is_moving("web"), update)
+    full.run(60)
+    full.write("web", rollback="previous")
+    full.run(120)
+    assert (len(full.swarm.running("web")), full.is_moving("web")) == (3, False)
