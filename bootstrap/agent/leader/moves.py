@@ -304,8 +304,9 @@ def _finish(context: Context, service: Service, move: Move) -> None:
     if moved.is_overtaken(service) and update_state(service) in UNFINISHED:
         return
     if moved.is_redeployed(service, move) and not moved.is_rolled_into(service):
-        spec, kept = moved.without_move(service["Spec"]), _keep(moved.as_deployed(service))
-        step = move._replace(kept=kept, extra=0, step=move.step + 1, template=moved.hash_template(spec))
+        deployed, is_rollback = moved.as_deployed(service), update_state(service).startswith("rollback")
+        spec = moved.without_move(service["Spec"]) if is_rollback else deployed["Spec"]  # no person chose that number
+        step = move._replace(kept=_keep(deployed), extra=0, step=move.step + 1, template=moved.hash_template(spec))
         _update(context.engine, service, moved.with_move(spec, step))
         return
     reach("move.end")

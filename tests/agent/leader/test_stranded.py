@@ -166,18 +166,26 @@ def test_slow_rounds_reach_all_services_while_a_node_is_down():
     assert len(set(read)) == len(read) == 500
 
 
-def test_a_rollback_of_an_update_between_the_two_steps_returns_to_the_whole_number(full):
-    full.swarm.create(spec("web", 3, memory=600))
-    full.run(20)
-    touch(full)
-    full.swarm.fails = lambda task: "failed" if task["Spec"]["ContainerSpec"]["Image"] == "app:2" else ""
+@pytest.mark.parametrize(("is_rollback", "replicas"), [(True, 3), (False, 2)])
+def test_after_an_update_between_the_two_steps_only_a_person_chooses_the_smaller_number(
+    tmp_path, is_rollback, replicas
+):
+    world = Moving(tmp_path)
+    world.swarm.create(spec("other", 1, memory=600), C)
+    world.swarm.create(spec("web", 3, memory=600), A, B)
+    world.run(20)
+    touch(world)
+    world.swarm.fails = lambda task: "failed" * (is_rollback and task["Spec"]["ContainerSpec"]["Image"] == "app:2")
 
-    def update():
-        full.write("web", lambda written: (scale(3)(written), set_image("app:2")(written)))
-        full.write("other", scale(0))
+    def update(written):
+        scale(3)(written)
+        set_image("app:2")(written)
 
-    full.once(lambda: full.is_moving("web"), update)
-    full.run(60)
-    full.write("web", rollback="previous")
-    full.run(120)
-    assert (len(full.swarm.running("web")), full.is_moving("web")) == (3, False)
+    world.once(lambda: world.is_moving("web"), lambda: world.write("web", update))
+    world.run(60)
+    if is_rollback:
+        world.write("web", rollback="previous")
+    else:
+        world.write("web", scale(2))
+    world.run(120)
+    assert (world.spec("web")["Mode"]["Replicated"]["Replicas"], world.is_moving("web")) == (replicas, False)
