@@ -1,4 +1,4 @@
-"""Repeat an action in a thread while a test goes on."""
+"""Repeat an action in a thread while a test continues."""
 
 import threading
 import time

@@ -18,7 +18,7 @@ def measure_use(service: ServiceSummary, usage: Usage) -> float | None:
 
 
 def note_limits(facts: Facts, services: Sequence[ServiceSummary], usage: Usage) -> Iterator[Note]:
-    """A service at its maximum needs nobody while its tasks are well below their target."""
+    """A service at its maximum is no problem while its tasks are well below their target."""
     for service in services:
         name, rule, use = service["name"], service["autoscale"], measure_use(service, usage)
         deploy = f"then run `{facts.up}`" if service["stack"] else "with `docker service update`"

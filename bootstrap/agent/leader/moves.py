@@ -304,10 +304,7 @@ def _finish(context: Context, service: Service, move: Move) -> None:
     if moved.is_overtaken(service) and update_state(service) in UNFINISHED:
         return
     if moved.is_redeployed(service, move) and not moved.is_rolled_into(service):
-        deployed, is_rollback = moved.as_deployed(service), update_state(service).startswith("rollback")
-        spec = moved.without_move(service["Spec"]) if is_rollback else deployed["Spec"]  # no person chose that number
-        step = move._replace(kept=_keep(deployed), extra=0, step=move.step + 1, template=moved.hash_template(spec))
-        _update(context.engine, service, moved.with_move(spec, step))
+        _write(context.engine, service, move._replace(kept=_keep(moved.as_deployed(service)), extra=0))
         return
     reach("move.end")
     # A write that keeps the temporary number looks like a person's choice of it. In doubt, the service keeps its tasks.

@@ -169,11 +169,17 @@ def is_rolled_into(service: Mapping[str, Any]) -> bool:
     return update_state(service).startswith("rollback") and without_move(before or {}) == without_move(service["Spec"])
 
 
-def _is_scaled(service: Mapping[str, Any]) -> bool:
-    """Whether another program has set the replicas during the move, even if to the number that the move had set."""
+def _is_scaled(service: Mapping[str, Any], move: Move) -> bool:
+    """Whether another program has set the replicas during the move, even if to the number that the move had set.
+
+    A rollback chooses no number. A write that changes nothing may set the same number, or repeat an update. After an
+    update or in the last step, that doubt never costs the service a task.
+    """
     spec, before = service["Spec"], service.get("PreviousSpec")
-    same_move = before is not None and read_move(before) == read_move(spec)
-    return same_move and (before == spec or replicas_of(before or {}) != replicas_of(spec))
+    if not before or read_move(before) != move or update_state(service).startswith("rollback"):
+        return False
+    may_be_repeated = move.extra < 0 and (move.kind == DONE or is_redeployed(service, move))
+    return replicas_of(before) != replicas_of(spec) or (before == spec and not may_be_repeated)
 
 
 def as_deployed(service: dict[str, Any]) -> dict[str, Any]:
@@ -181,7 +187,7 @@ def as_deployed(service: dict[str, Any]) -> dict[str, Any]:
     move, last = read_move(service["Spec"]), read_move(service.get("PreviousSpec"))
     if move is None:
         return service if last is None else _after_move(service, last)
-    spec = without_move(service["Spec"], keep_replicas=_is_scaled(service))
+    spec = without_move(service["Spec"], keep_replicas=_is_scaled(service, move))
     shown = {**service, "Spec": spec, "Moving": True}
     if service.get("ServiceStatus"):
         shown["ServiceStatus"] = {**service["ServiceStatus"], "DesiredTasks": replicas_of(spec)}

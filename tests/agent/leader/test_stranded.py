@@ -166,6 +166,30 @@ def test_slow_rounds_reach_all_services_while_a_node_is_down():
     assert len(set(read)) == len(read) == 500
 
 
+@pytest.mark.parametrize("placed", [0, 2])
+@pytest.mark.parametrize("is_rollback", [False, True])
+def test_an_update_between_the_two_steps_that_is_repeated_or_undone_keeps_the_replicas(tmp_path, is_rollback, placed):
+    world, workers = Moving(tmp_path), [A, B, C]
+    world.swarm.create(spec("other", 3 - placed, memory=600), *workers[placed:])
+    world.swarm.create(spec("web", 3, memory=600), *workers[:placed])
+    world.run(20)
+    touch(world)
+    found = []
+
+    def write_twice():
+        found.append(world.spec("web")["Mode"]["Replicated"]["Replicas"])
+        if is_rollback:
+            world.write("web", scale(3))
+            world.write("web", rollback="previous")
+        else:
+            world.write("web", set_image("app:2"))
+            world.write("web", set_image("app:2"))
+
+    world.once(lambda: world.is_moving("web"), write_twice)
+    world.run(180)
+    assert (found, world.spec("web")["Mode"]["Replicated"]["Replicas"]) == ([placed], 3)
+
+
 @pytest.mark.parametrize(("is_rollback", "replicas"), [(True, 3), (False, 2)])
 def test_after_an_update_between_the_two_steps_only_a_person_chooses_the_smaller_number(
     tmp_path, is_rollback, replicas
@@ -183,6 +207,7 @@ def test_after_an_update_between_the_two_steps_only_a_person_chooses_the_smaller
 
     world.once(lambda: world.is_moving("web"), lambda: world.write("web", update))
     world.run(60)
+    assert world.is_moving("web")
     if is_rollback:
         world.write("web", rollback="previous")
     else:
