@@ -70,7 +70,7 @@ def _back_up(steps: Steps) -> Snapshot | None:
     good, uid = steps.record["good"], steps.settings["uid"]
     tags = {
         repository.ACCEPTED: steps.run.get("accept"), repository.LATER: good and good["uid"] == uid,
-        SUSPECT: _list_causes(steps, steps.name) and not steps.run.get("accept"),
+        SUSPECT: _list_causes(steps)[steps.name] and not steps.run.get("accept"),
     }  # fmt: skip
     made, listed = steps.save(*(tag for tag, applies in tags.items() if applies))
     newest_first = [snapshot for snapshot in reversed(listed) if snapshot["kind"] == made["kind"]]
@@ -84,18 +84,19 @@ def _back_up(steps: Steps) -> Snapshot | None:
     return made
 
 
-def _list_causes(steps: Steps, name: str) -> set[str]:
-    """The aborted items with the data of this one. A database's dump and its volumes have the same."""
+def _list_causes(steps: Steps) -> dict[str, set[str]]:
+    """By item, the aborted ones with its data. A database's dump and its volumes have the same."""
     aborted, items = steps.stored.ledger["aborted"], steps.settings["items"]
     specs = places.read_specs(steps.engine) if aborted else []
-    kind = items[name]["kind"] if name in items else None
 
-    def shares_data(other: str) -> bool:
+    def shares_data(name: str, other: str) -> bool:
+        kind = items[name]["kind"] if name in items else None
         volume, database = (name, other) if kind == VOLUME else (other, name)
         is_other_kind = other not in items or items[other]["kind"] != kind
         return is_other_kind and any(spec["Name"] == database for spec in places.find_users(specs, volume))
 
-    return {other for other in aborted if other == name or shares_data(other)}
+    names = {*items, steps.name}
+    return {name: {other for other in aborted if other == name or shares_data(name, other)} for name in names}
 
 
 def _find_trusted(steps: Steps) -> tuple[set[str], set[str]]:
@@ -103,9 +104,9 @@ def _find_trusted(steps: Steps) -> tuple[set[str], set[str]]:
 
     No command can name an item that has left the inventory. So it is cleared too, and passes its mark on.
     """
-    items = steps.settings["items"]
-    removed = _list_causes(steps, steps.name) - items.keys()
-    return {steps.name, *removed}, {name for name in items if removed and removed & _list_causes(steps, name)}
+    items, causes = steps.settings["items"], _list_causes(steps)
+    removed = causes[steps.name] - items.keys()
+    return {steps.name, *removed}, {name for name in items if removed & causes[name]}
 
 
 def _mark_failed(steps: Steps) -> list[Snapshot]:

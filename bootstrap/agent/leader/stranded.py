@@ -60,22 +60,26 @@ class Stranded:
     def run(self, all_nodes: list[Node]) -> None:
         """Call it before nodes are activated: if swarm places a task just before its removal, a running one is removed."""
         now = self._context.clock.now()
-        active = {node.id for node in all_nodes if node.availability == "active" and node.state == "ready"}
-        is_due = now >= self._due or active != self._nodes
-        if not (is_due or self._has_steps):
-            return
-        self._due, self._nodes = now + _INTERVAL if is_due else self._due, active
         is_counted = all(node.state != "down" for node in all_nodes)  # swarm counts the tasks of such a node as running
-        services = self._context.engine.request("GET", "/services", status="true") or ()
-        stepped = [service for service in services if _read_step(service) is not None]
-        after, self._after, self._has_steps = self._after, "", bool(stepped)
-        left = (service for service in (services if is_due else stepped) if service["ID"] > after)
-        for service in sorted(left, key=lambda service: str(service["ID"])):
+        for service in self._list_due(all_nodes, now):
             if self._may_have_stranded(service, is_counted=is_counted):
                 self._attempts.run(partial(self._check, service))
             if self._context.clock.now() >= now + _ROUND_TIMEOUT:
                 self._due, self._after = now, service["ID"]
                 return
+
+    def _list_due(self, all_nodes: list[Node], now: float) -> list[Service]:
+        """The services of this round, by ID: all of them if a check is due, else those with a step."""
+        active = {node.id for node in all_nodes if node.availability == "active" and node.state == "ready"}
+        is_due = now >= self._due or active != self._nodes
+        if not (is_due or self._has_steps):
+            return []
+        self._due, self._nodes = now + _INTERVAL if is_due else self._due, active
+        services = self._context.engine.request("GET", "/services", status="true") or ()
+        stepped = [service for service in services if _read_step(service) is not None]
+        after, self._after, self._has_steps = self._after, "", bool(stepped)
+        left = (service for service in (services if is_due else stepped) if service["ID"] > after)
+        return sorted(left, key=lambda service: str(service["ID"]))
 
     def _may_have_stranded(self, service: Service, *, is_counted: bool) -> bool:
         replicas = replicas_of(service["Spec"])

@@ -10,9 +10,14 @@ from bootstrap.agent.protocol.autoscale import Limits, read_limits
 from .mounts import writes_data
 
 
+def read_reservation(template: Mapping[str, Any] | None) -> tuple[int, int]:
+    """The billionths of a CPU and the bytes of memory that a task reserves."""
+    reserved = ((template or {}).get("Resources") or {}).get("Reservations") or {}
+    return int(reserved.get("NanoCPUs") or 0), int(reserved.get("MemoryBytes") or 0)
+
+
 def read_reserved_cpus(spec: Mapping[str, Any]) -> float:
-    resources = (spec.get("TaskTemplate") or {}).get("Resources") or {}
-    return int((resources.get("Reservations") or {}).get("NanoCPUs") or 0) / 1e9
+    return read_reservation(spec.get("TaskTemplate"))[0] / 1e9
 
 
 def judge_labels(spec: Mapping[str, Any]) -> tuple[Limits | None, str]:

@@ -15,7 +15,7 @@ from bootstrap.agent.protocol.answers import Autoscale, FailureSeries, ServiceSu
 from bootstrap.agent.protocol.autoscale import Limits
 from bootstrap.agent.protocol.report import LateService
 
-from .autoscaled import judge_labels
+from .autoscaled import judge_labels, read_reservation
 from .causes import explain_failure, failed_by_itself
 from .moved import SCALED, update_state
 from .record import Service, stack_of
@@ -54,7 +54,7 @@ def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str
     counted = {**service, "ServiceStatus": {**counts, "RunningTasks": running}}
     late = None if mode == "job" else describe_late(engine, counted, tasks)
     waiting = [task for task in alive if is_unplaced(task)]
-    (cpus, memory), (limits, ignored) = _reservation(template), judge_labels(spec)
+    (cpus, memory), (limits, ignored) = read_reservation(template), judge_labels(spec)
     return {
         "name": spec["Name"], "stack": stack_of(service) or None, "mode": mode, "image": _image(template),
         "running": running, "desired": _count_desired(service, mode, alive, late),
@@ -111,11 +111,6 @@ def _image(template: Mapping[str, Any] | None, *, exact: bool = False) -> str:
     return f"{name}@{digest[:19]}" if digest and (exact or ":" not in name.rpartition("/")[2]) else name
 
 
-def _reservation(template: Mapping[str, Any] | None) -> tuple[int, int]:
-    reserved = ((template or {}).get("Resources") or {}).get("Reservations") or {}
-    return int(reserved.get("NanoCPUs") or 0), int(reserved.get("MemoryBytes") or 0)
-
-
 def _describe_ports(service: Service) -> list[dict[str, Any]]:
     endpoint = service.get("Endpoint") or {}
     ports = endpoint.get("Ports") or (service["Spec"].get("EndpointSpec") or {}).get("Ports") or ()
@@ -158,7 +153,7 @@ def _sum_reservations(alive: list[Task]) -> dict[str, list[int]]:
     """A pending task of a global service has its node already, but reserves nothing there."""
     sums: dict[str, list[int]] = {}
     for task in alive:
-        cpus, memory = _reservation(task.get("Spec"))
+        cpus, memory = read_reservation(task.get("Spec"))
         if task.get("NodeID") and (cpus or memory) and state_of(task) not in ("new", "pending"):
             before = sums.get(task["NodeID"], [0, 0])
             sums[task["NodeID"]] = [before[0] + cpus, before[1] + memory]
