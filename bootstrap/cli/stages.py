@@ -265,7 +265,13 @@ class ScaledPool:
 
 
 def wait_until_healthy(
-    run: Run, session: Session, progress: Progress, *, wait: bool, scaled: ScaledPool | None = None
+    run: Run,
+    session: Session,
+    progress: Progress,
+    *,
+    wait: bool,
+    scaled: ScaledPool | None = None,
+    new_services: bool = False,
 ) -> Status:
     """Wait until the cluster is healthy, or until the `scaled` pool is in service, and return the last status.
 
@@ -274,11 +280,12 @@ def wait_until_healthy(
     looks = [session.status()]
     reach("up.looked")
     progress.add_nodes(looks[0]["nodes"])
-    if wait and not is_settled(looks[0]):
+    if wait and (new_services or not is_settled(looks[0])):
         try:
             with progress:
                 if scaled is None:
-                    progress.follow(session.wait_healthy(healthy_timeout(session.cluster, looks[0]), looks.append))
+                    timeout = healthy_timeout(session.cluster, looks[0])
+                    progress.follow(session.wait_healthy(timeout, looks.append, new_services=new_services))
                 else:
                     _wait_for_pool(run, session, progress, looks, scaled)
         except BootstrapError as error:

@@ -141,7 +141,12 @@ class Session:
         return wait_formed(self.provider, wait_settings, self.machine_repair, refusals)
 
     def wait_healthy(
-        self, timeout: float, seen: Callable[[Status], None] = lambda _: None, *, start_stopped: bool = True
+        self,
+        timeout: float,
+        seen: Callable[[Status], None] = lambda _: None,
+        *,
+        start_stopped: bool = True,
+        new_services: bool = False,
     ) -> Iterator[Event]:
         """Wait until the status is healthy; `seen` gets each document. At the timeout, the last problems are raised.
 
@@ -155,7 +160,9 @@ class Session:
             seen(document)
             refusals.check_health(document)
 
-        return wait_healthy(self.status, self.provider.instances, wait_settings, machine_repair, on_status)
+        return wait_healthy(
+            self.status, self.provider.instances, wait_settings, machine_repair, on_status, new_services=new_services
+        )
 
     def status(self) -> Status:
         """The status document for waits. It lacks failed snapshots and scaling, which must not block `up` or `roll`."""

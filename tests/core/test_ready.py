@@ -352,3 +352,21 @@ def test_a_task_that_runs_for_a_moment_between_failures_does_not_end_the_wait() 
     list(wait_healthy(lambda: answers.pop(0), one.instances, one.wait_settings(60), None, lambda _: None))
 
     assert one.clock.now() == 2 + RECOVERY_TIME
+
+
+@pytest.mark.parametrize(
+    ("new_services", "late", "seconds"),
+    [(False, [], 0), (True, [], RECOVERY_TIME), (True, [0, 3], 3 + RECOVERY_TIME), (False, [0, 3], 1)],
+)
+def test_the_tasks_of_new_services_must_keep_running(new_services, late, seconds):
+    one, _ = formed()
+    healthy = one.status()
+    problem = {"code": "stack_starting", "node": None, "message": "runs 0 of 1 tasks", "fix": ""}
+    answers = [
+        {**healthy, "healthy": False, "problems": [problem]} if second in late else healthy for second in range(20)
+    ]
+    settings = one.wait_settings(60)
+
+    list(wait_healthy(lambda: answers.pop(0), one.instances, settings, None, lambda _: None, new_services=new_services))
+
+    assert one.clock.now() == seconds

@@ -225,3 +225,13 @@ def test_a_task_is_entered_and_a_failed_update_prints_its_log(face):
 
     assert json.loads(failed.stdout)["error"]["code"] == "unhealthy"
     assert "  | cannot log in with ${PASSWORD}\n" in failed.stderr
+
+
+def test_a_new_service_that_fails_after_two_seconds_is_not_healthy(face):
+    write(face, shop={"api": service(), "new": service("sleep 2; echo no database; exit 3")})
+    face.file.write_text(face.file.read_text().replace("healthy: 5m", "healthy: 40s"))
+
+    failed = face.run("up", str(face.file), "--yes", "-o", "json", code=1)
+
+    assert "shop_new" in json.loads(failed.stdout)["error"]["message"]
+    assert "  | no database\n" in failed.stderr

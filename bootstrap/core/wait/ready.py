@@ -112,19 +112,23 @@ def wait_healthy(
     wait_settings: WaitSettings,
     machine_repair: MachineRepair | None,
     seen: Callable[[Status], None],
+    *,
+    new_services: bool = False,
 ) -> Iterator[Event]:
     """Wait until the status is healthy. Until the timeout, also wait for updates and targets, which can still fail.
 
+    Swarm monitors the tasks of updates, but not those of `new_services`, so these must first run for RECOVERY_TIME.
     BootstrapError with its problems at the timeout, or as soon as only a person can solve them.
     """
-    progress, failed_at = wait_settings.start(), -math.inf
+    progress, failed_at = wait_settings.start(), 0.0 if new_services else -math.inf
+    unsteady = {"stack_failing", "stack_starting"} if new_services else {"stack_failing"}
     while True:
         reach("wait.health")
         machines = instances()
         document = status()
         seen(document)
         yield from progress.advance(steps(machines, document["nodes"]))
-        if any(problem["code"] == "stack_failing" for problem in document["problems"]):
+        if any(problem["code"] in unsteady for problem in document["problems"]):
             failed_at = progress.waited
         if (is_settled(document) and progress.waited - failed_at >= RECOVERY_TIME) or (
             document["healthy"] and wait_settings.is_over(progress)

@@ -242,9 +242,9 @@ def test_up_succeeds_if_the_cluster_is_healthy_right_after_its_wait(cluster, mon
     cluster.world.nodes["prod-web-1"]["state"] = "down"
     real = type(cluster.session).wait_healthy
 
-    def wait(*arguments):
+    def wait(*arguments, **options):
         try:
-            yield from real(*arguments)
+            yield from real(*arguments, **options)
         finally:
             cluster.world.nodes["prod-web-1"]["state"] = "ready"
 
