@@ -1,4 +1,8 @@
-"""A sample: the figures that could grow. Their names begin with a pool, or with what else they belong to."""
+"""A sample: the figures that could grow. Their names begin with a pool, or with what else they belong to.
+
+A new machine would hide growth. So a pool's figure is the highest among its machines, a quarter's last sample precedes
+its roll, one manager runs from roll to roll, and the pool `app` runs all year.
+"""
 
 from __future__ import annotations
 

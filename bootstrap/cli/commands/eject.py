@@ -24,6 +24,8 @@ def command(run: Run, file: Path) -> None:
 
     Services keep running and engines are not restarted. Afterwards nothing repairs the swarm automatically;
     `bootstrap up --adopt` manages it again.
+
+    The stored URLs of the alerts are deleted too.
     """
     session = run.open(file)
     run.need_consent()

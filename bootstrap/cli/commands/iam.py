@@ -33,6 +33,13 @@ def command(run: Run, file: Path) -> None:
 
     The output has three IAM policies (aws) or lists of bindings (gcp): for you, for the managers and for the workers. AWS is
     not contacted if the inventory sets `aws.account`, and GCP is never contacted.
+
+    On AWS, a managed policy can have 6,144 characters. `up` writes the managers' policy inline, where it can be longer;
+    for your own profiles, a longer one is also printed in two halves. Your policy lets AWS create the role that Auto
+    Scaling needs in a new account. Print it again after an upgrade: shells need `ssmmessages:OpenDataChannel`, and
+    those in containers the document `AWS-StartInteractiveCommand`.
+
+    On GCP, your roles can read the join tokens, because Google has no role that only creates secrets.
     """
     session = run.open(file)
     cluster = session.cluster

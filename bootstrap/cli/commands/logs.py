@@ -69,6 +69,9 @@ def command(
 
     With --service in place of NODE, it prints the lines of all tasks in the order of time. If the inventory has `logs`, they
     include those of machines that are gone.
+
+    With --service, Docker's parts of a long line are joined if they arrive within 10 seconds. --grep prints the whole
+    message, such as a stack trace. --follow asks a cloud's store every 5 seconds.
     """
     if service is None:
         _refuse_service_options()

@@ -33,7 +33,7 @@ from bootstrap.remote.agent import Agent
 @option("--from", "backup", metavar="BACKUP",
         help="Restore this backup, because all managers are lost. A file, a name, or `newest`.")  # fmt: skip
 @option("--older", is_flag=True, help="Allow a backup that is not the newest.")
-@option("--survivor", metavar="NODE", help="Continue from this manager's data. Default: the newest data.")
+@option("--survivor", metavar="NODE", help="Continue from this manager's data. Default: a prompt, or the newest data.")
 @option("--lost", metavar="NODE", multiple=True,
         help="Give up a manager that does not respond. Its machine is deleted; on ssh, it must stay off.")  # fmt: skip
 @option("--confirm", metavar="NAME", help="The cluster's name, to confirm in advance. --yes is not enough.")

@@ -39,6 +39,8 @@ def command(
     Stops the services that use the data, saves the present state, restores, and starts them again. The leader does this,
     and continues if the command is interrupted. After a failure, the services stay stopped until the same command has
     succeeded.
+
+    A restore cancels running backups, and the schedule makes up for them.
     """
     if abort and (at or into or no_save):
         raise click.UsageError("--abort cannot be combined with --at, --into or --no-save")

@@ -94,14 +94,17 @@ class AwsNetwork(Block):
     cidr: Cidr | None = field(default=None, description=f"Address range of the new VPC. Default: {DEFAULT_CIDR}.")
     zones: SomeOf[Line] | None = field(
         default=None,
-        description="Letters of the availability zones. Default: three zones that offer the machine types.",
+        description="Letters of the availability zones. Each must exist in your account and offer the managers' machine type. "
+        "Default: up to three zones that offer the machine types; the cluster then keeps them.",
     )
     egress: Literal["nat", "public", "none"] | None = field(
         default=None,
         description="Internet access. nat (default): a NAT gateway per zone. public: public addresses. "
         "none: AWS services only.",
     )
-    vpc: VpcId | None = field(default=None, description="ID of an existing VPC.")
+    vpc: VpcId | None = field(
+        default=None, description="ID of an existing VPC, whose subnets and routes are not changed."
+    )
     subnets: Annotated[dict[Line, SubnetId], Within(1)] | None = field(
         default=None, description="Private subnets of the existing VPC, by zone."
     )

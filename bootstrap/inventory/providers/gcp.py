@@ -72,10 +72,13 @@ class GcpNetwork(Block):
         default=None, description=f"Address range of the new subnetwork. Default: {DEFAULT_CIDR}."
     )
     zones: SomeOf[Line] | None = field(
-        default=None, description="Letters of the zones. Default: the region's first three."
+        default=None,
+        description="Letters of the zones. Default: a, b and c, but b, c and d in europe-west1 and us-east1.",
     )
     project: Project | None = field(default=None, description="Host project of a shared VPC. Default: gcp.project.")
-    name: ResourceName | None = field(default=None, description="Name of an existing network.")
+    name: ResourceName | None = field(
+        default=None, description="Name of an existing network, whose subnetworks and routes are not changed."
+    )
     subnetwork: ResourceName | None = field(
         default=None, description="Name of the existing network's subnetwork in the region."
     )
@@ -101,7 +104,9 @@ class GcpSettings(Block):
     project: Project = field(description="Project ID.")
     region: Region = field(description="Region, such as europe-west3.")
     access: Literal["iap", "ssh"] = field(
-        default="iap", description="How bootstrap connects to nodes: iap (ssh through Identity-Aware Proxy) or ssh."
+        default="iap",
+        description="How bootstrap connects to nodes: iap (ssh through Identity-Aware Proxy) or ssh. The login user is "
+        "`bootstrap`.",
     )
     tags: dict[Line, LabelValue] | None = field(
         default=None, description="Labels for all GCP resources of the cluster."

@@ -23,9 +23,16 @@ HostKeys = Annotated[str, TextPattern("E055", "strict|accept-new", "host key pol
 class SshBecome(Block):
     """Root privileges on the hosts."""
 
-    method: Literal["sudo", "none"] = field(default="sudo", description="sudo, or none if the login user is root.")
+    method: Literal["sudo", "none"] = field(
+        default="sudo",
+        description="sudo, or none if the login user is root. sudo logs a command, also one of `exec`, unless it has input or "
+        "its arguments exceed 200 characters; then it is sent on stdin. Commands of `bootstrap ssh`, scripts that "
+        "keep running, and calls of the agent that start before their input is ready are logged at any length.",
+    )
     password: SecretReference | None = field(
-        default=None, description="Source of the password for sudo. Default: sudo without a password, or a prompt."
+        default=None,
+        description="Source of the password for sudo. It is passed on stdin, and appears in no command line. Default: sudo "
+        "without a password, or a prompt.",
     )
 
 

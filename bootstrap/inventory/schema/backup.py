@@ -54,7 +54,11 @@ ShellCommand = Annotated[
 class BackupItemBlock(Block):
     """The backups of a volume, or with `database` or `dump`, of a database's service."""
 
-    every: BackupEvery = field(default=86400, description="Interval, 15m to 30d, or off. Default: 24h.")
+    every: BackupEvery = field(
+        default=86400,
+        description="Interval, 15m to 30d, or off. A failed backup is retried after a minute, then at doubling intervals. "
+        "Default: 24h.",
+    )
     at: TimeOfDay | None = field(default=None, description="Time of a backup in UTC, from which the intervals count.")
     keep: Annotated[int, Within(1, 1000)] = field(default=Backup.keep, description="Number of backups to keep.")
     timeout: Annotated[int, Duration("10s", "2d")] | None = field(
@@ -62,12 +66,15 @@ class BackupItemBlock(Block):
     )
     stop: bool = field(default=False, description="Stop the volume's services during the copy.")
     database: Literal["postgres", "mysql", "mariadb"] | None = field(
-        default=None, description="Kind of the database. Its service must have the variables of the official image."
+        default=None,
+        description="Kind of the database. Its service must have the variables of the official image. postgres uses "
+        "`pg_dumpall`. Dumps of mysql and mariadb include routines and events, but no users: the image creates "
+        "those of its variables.",
     )
     dump: ShellCommand | None = field(
         default=None, description="For other databases: a shell command in the service's image that prints a dump."
     )
-    load: ShellCommand | None = field(default=None, description="A command that reads this dump from stdin.")
+    load: ShellCommand | None = field(default=None, description="A shell command that reads this dump from stdin.")
     clients: ListOf[DataName] | None = field(
         default=None, description="Services to stop while a dump is restored. Default: the others of its stack."
     )
@@ -102,7 +109,11 @@ class BackupBlock(Block):
     env: Annotated[dict[VariableName, SecretReference], Within(most=20)] | None = field(
         default=None, description="Sources of restic's variables, such as AWS_ACCESS_KEY_ID."
     )
-    image: Image = field(default=IMAGE, description="Image with restic 0.17.1 or newer, and a shell.")
+    image: Image = field(
+        default=IMAGE,
+        description="Image with restic 0.17.1 or newer, and a shell. The login for its registry is kept in a swarm config, "
+        "which only managers can read.",
+    )
     access: Literal["full", "append", "read"] = field(
         default="full",
         description="With append, no backup is removed. With read, none is made, as for a copy for tests.",

@@ -32,7 +32,10 @@ from bootstrap.model.cluster import Alerts, Cluster, SwarmSettings
 class UnlockKeyBlock(Block):
     """Commands that store and load the swarm's unlock key (ssh only). They run on managers as root, without a shell."""
 
-    save: Command = field(description="Command that reads the key from stdin and stores it. It runs on the leader.")
+    save: Command = field(
+        description="Command that reads the key from stdin and stores it. It runs on the leader. The first line is the "
+        "current key, and the others are earlier ones."
+    )
     load: Command = field(
         description="Command that prints what `save` has stored. It runs on each manager after a start of its engine."
     )
@@ -115,13 +118,18 @@ class AlertsBlock(Block):
     to: (
         Annotated[tuple[SecretReference, ...], Within(1, 10), ShortForms({"$ref": "#/$defs/SecretReference"})] | None
     ) = field(
-        default=None, description="Source of the URL of a chat's webhook or of another server, or a list of them."
+        default=None,
+        description="Source of the URL of a chat's webhook or of another server, or a list of them. Text from the cluster is "
+        "never markup, and mentions no one. A long message is cut, and says how many problems are left out. "
+        "Failed deliveries are retried at intervals that grow to five minutes.",
     )
     heartbeat: SecretReference | None = field(
         default=None, description="Source of a URL that the leader calls every minute, as for healthchecks.io."
     )
     after: Annotated[int, Duration("10s", "1d")] = field(
-        default=Alerts.after, description="Time for which a problem must need a person before it is sent. Default: 2m."
+        default=Alerts.after,
+        description="Time for which a problem must need a person before it is sent. The leader checks every 30 seconds, or "
+        "more often with a shorter time. Default: 2m.",
     )
 
     @classmethod

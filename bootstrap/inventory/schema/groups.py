@@ -95,7 +95,11 @@ class DiskBlock(Block):
     """The root disk."""
 
     size: DiskSize | None = field(default=None, description="Size, such as 50GiB.")
-    type: Line | None = field(default=None, description="The provider's disk type, such as gp3 or pd-balanced.")
+    type: Line | None = field(
+        default=None,
+        description="The provider's disk type, such as gp3 or pd-balanced. On gcp, series such as C4 and N4 cannot use `pd-` "
+        "types, E2, N2 and T2D cannot use hyperdisk-balanced, and C3 and C3D cannot use pd-standard.",
+    )
 
 
 class HooksBlock(Block):
@@ -127,7 +131,9 @@ class TimeoutsBlock(Block):
         description="Time for the cluster to become healthy after `up` and the boot of new machines. Default: 10m.",
     )
     drain: Deadline | None = field(
-        default=None, description="Time for the tasks of a drained node to move and stop. Default: 15m."
+        default=None,
+        description="Time for the tasks of a drained node to move and stop. On gcp, Google deletes a leaving machine at most "
+        "a minute after this time. Default: 15m.",
     )
     command: Deadline | None = field(default=None, description="Time for one command on a node. Default: 10m.")
 
@@ -268,9 +274,15 @@ class DataBlock(Block):
     """A disk for each machine that outlives it, and has Docker's named volumes. Short forms: a size, and `true` on ssh."""
 
     size: DataSize | None = field(default=None, description="Size, such as 50GiB. It can grow, but not shrink.")
-    type: Line | None = field(default=None, description="The cloud's disk type. Default: gp3 or pd-balanced.")
+    type: Line | None = field(
+        default=None,
+        description="The cloud's disk type. On gcp, it must suit the machine type, like `disk.type`. Default: gp3 or "
+        "pd-balanced; a restored disk has the type of the old one.",
+    )
     snapshots: SnapshotsBlock | None = field(
-        default=None, description="Let the cloud make snapshots (aws and gcp). Default: none."
+        default=None,
+        description="Let the cloud make snapshots (aws and gcp). AWS chooses their time of day. GCP stores them in the "
+        "cluster's region. Default: none.",
     )
     from_: dict[Line, Line] | None = field(
         default=None,
@@ -370,7 +382,10 @@ class PoolBlock(Layer):
         default=None, description="Ports that are reachable from outside the cluster."
     )
     target_groups: ListOf[Line] | None = field(
-        default=None, description="Load balancer targets: ARNs of target groups (aws), names of backend services (gcp)."
+        default=None,
+        description="Load balancer targets: ARNs of target groups (aws), names of backend services (gcp). On gcp, these must "
+        "exist before the pool; its balancing mode is CONNECTION for passthrough load balancers, and UTILIZATION "
+        "for proxies.",
     )
     max_unavailable: MaxUnavailable | None = field(
         default=None,

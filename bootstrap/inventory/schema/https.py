@@ -74,7 +74,11 @@ class HttpsBlock(Block):
 
     pool: PoolName = field(description="Pool of the entry nodes, or `managers`.")
     sites: Annotated[dict[SiteName, Annotated[SiteBlock, ShortForms({"type": "string"})]], Within(1, MAX_SITES)] = (
-        field(description="Sites by DNS name.")
+        field(
+            description="Sites by DNS name, one for each key. Capitals, a final dot, `https://` and Unicode are converted: "
+            "`Bücher.example` becomes `xn--bcher-kva.example`. Names with ß or ς have two encodings, so write their "
+            "`xn--` form. A wildcard needs quotes."
+        )
     )
     email: Email | None = field(default=None, description="Contact address of your account at the authority.")
     tls: Issuer | None = field(
@@ -84,5 +88,7 @@ class HttpsBlock(Block):
     image: Image = field(default="caddy:2.11", description="Image of Caddy, with its version.")
     config: FilePath | None = field(default=None, description="Caddyfile that is added to the entry nodes' own.")
     load_balancer: bool = field(
-        default=False, description="Create a network load balancer in front of the entry nodes (aws and gcp)."
+        default=False,
+        description="Create a network load balancer in front of the entry nodes (aws and gcp). It changes no machine. On aws, "
+        "it balances across zones; on gcp, its address is in the Premium Tier.",
     )

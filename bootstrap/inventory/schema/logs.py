@@ -51,7 +51,10 @@ class LogsBlock(Block):
         default=Logs.buffer, description="Disk space on each node for lines that are not sent yet. Default: 256MiB."
     )
     multiline: bool = field(
-        default=Logs.multiline, description="Keep the lines of a stack trace in one message. Default: true."
+        default=Logs.multiline,
+        description="Keep the lines of a stack trace in one message. A line continues the previous one if it follows within "
+        "0.1 s on the same stream, and is indented, begins with `Caused by:` or ends a Python traceback. Default: "
+        "true.",
     )
 
     @classmethod
