@@ -22,7 +22,7 @@ from bootstrap.cli.stages import (
 )
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations import data
-from bootstrap.core.operations.tasks import creates_services, spread_new_stacks, wait_for_pools
+from bootstrap.core.operations.tasks import spread_new_stacks, wait_for_pools
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.model.backups import ID
@@ -59,7 +59,7 @@ def up_with_data(run: Run, session: Session, at: str | None) -> None:
             progress.follow(_restore_all(session, at))
         inside = wait_for_swarm(session, progress, wait=True)
         apply_inside_swarm(run, session, inside, progress, confirmed=True, failure=None)
-        status = wait_until_healthy(run, session, progress, wait=True, new_services=creates_services(inside))
+        status = wait_until_healthy(run, session, progress, wait=True)
         data.end_restoring(session)
         with progress:
             progress.follow(spread_new_stacks(session, inside))

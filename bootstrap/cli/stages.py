@@ -29,6 +29,7 @@ from bootstrap.core.wait.ready import (
     WantedHosts,
     grouped,
     healthy_timeout,
+    is_proven,
     is_settled,
     resume_upkeep,
     wait_in_service,
@@ -265,13 +266,7 @@ class ScaledPool:
 
 
 def wait_until_healthy(
-    run: Run,
-    session: Session,
-    progress: Progress,
-    *,
-    wait: bool,
-    scaled: ScaledPool | None = None,
-    new_services: bool = False,
+    run: Run, session: Session, progress: Progress, *, wait: bool, scaled: ScaledPool | None = None
 ) -> Status:
     """Wait until the cluster is healthy, or until the `scaled` pool is in service, and return the last status.
 
@@ -280,12 +275,11 @@ def wait_until_healthy(
     looks = [session.status()]
     reach("up.looked")
     progress.add_nodes(looks[0]["nodes"])
-    if wait and (new_services or not is_settled(looks[0])):
+    if wait and not is_settled(looks[0]):
         try:
             with progress:
                 if scaled is None:
-                    timeout = healthy_timeout(session.cluster, looks[0])
-                    progress.follow(session.wait_healthy(timeout, looks.append, new_services=new_services))
+                    progress.follow(session.wait_healthy(healthy_timeout(session.cluster, looks[0]), looks.append))
                 else:
                     _wait_for_pool(run, session, progress, looks, scaled)
         except BootstrapError as error:
@@ -299,7 +293,7 @@ def _recheck(run: Run, session: Session, error: BootstrapError) -> Status:
     """After a wait has failed, return the status if it is healthy by now. Otherwise print it, and raise the error."""
     with suppress(BootstrapError):
         document = session.status()
-        if document["healthy"] and error.code == "unhealthy":  # such as after a paused manager has resumed
+        if is_proven(document) and error.code == "unhealthy":  # such as after a paused manager has resumed
             return document
         if not run.json and not document["healthy"]:
             report_status(run, document)

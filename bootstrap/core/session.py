@@ -141,12 +141,7 @@ class Session:
         return wait_formed(self.provider, wait_settings, self.machine_repair, refusals)
 
     def wait_healthy(
-        self,
-        timeout: float,
-        seen: Callable[[Status], None] = lambda _: None,
-        *,
-        start_stopped: bool = True,
-        new_services: bool = False,
+        self, timeout: float, seen: Callable[[Status], None] = lambda _: None, *, start_stopped: bool = True
     ) -> Iterator[Event]:
         """Wait until the status is healthy; `seen` gets each document. At the timeout, the last problems are raised.
 
@@ -160,9 +155,7 @@ class Session:
             seen(document)
             refusals.check_health(document)
 
-        return wait_healthy(
-            self.status, self.provider.instances, wait_settings, machine_repair, on_status, new_services=new_services
-        )
+        return wait_healthy(self.status, self.provider.instances, wait_settings, machine_repair, on_status)
 
     def status(self) -> Status:
         """The status document for waits. It lacks failed snapshots and scaling, which must not block `up` or `roll`."""

@@ -354,19 +354,13 @@ def test_a_task_that_runs_for_a_moment_between_failures_does_not_end_the_wait() 
     assert one.clock.now() == 2 + RECOVERY_TIME
 
 
-@pytest.mark.parametrize(
-    ("new_services", "late", "seconds"),
-    [(False, [], 0), (True, [], RECOVERY_TIME), (True, [0, 3], 3 + RECOVERY_TIME), (False, [0, 3], 1)],
-)
-def test_the_tasks_of_new_services_must_keep_running(new_services, late, seconds):
+@pytest.mark.parametrize("phase", range(7))
+def test_a_new_task_that_runs_for_two_seconds_is_never_healthy_even_at_the_timeout(phase):
     one, _ = formed()
-    healthy = one.status()
-    problem = {"code": "stack_starting", "node": None, "message": "runs 0 of 1 tasks", "fix": ""}
-    answers = [
-        {**healthy, "healthy": False, "problems": [problem]} if second in late else healthy for second in range(20)
-    ]
-    settings = one.wait_settings(60)
+    healthy, entry = one.status(), {"node": None, "message": "exit 3", "fix": ""}
+    started = {**healthy, "notes": [{**entry, "code": "service_started"}]}
+    failed = {**healthy, "healthy": False, "problems": [{**entry, "code": "stack_starting"}]}
+    answers = (([started] * 2 + [failed] * 5) * 10)[phase:]
 
-    list(wait_healthy(lambda: answers.pop(0), one.instances, settings, None, lambda _: None, new_services=new_services))
-
-    assert one.clock.now() == seconds
+    with pytest.raises(BootstrapError, match="exit 3"):
+        list(wait_healthy(lambda: answers.pop(0), one.instances, one.wait_settings(40), None, lambda _: None))

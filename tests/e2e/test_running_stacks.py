@@ -235,3 +235,4 @@ def test_a_new_service_that_fails_after_two_seconds_is_not_healthy(face):
 
     assert "shop_new" in json.loads(failed.stdout)["error"]["message"]
     assert "  | no database\n" in failed.stderr
+    face.run("up", str(face.file), "--yes", code=1)

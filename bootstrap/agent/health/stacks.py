@@ -15,6 +15,7 @@ SERVICE_CODES = frozenset(
     {*STUCK_CODES, "stack_starting", "stack_failing", "https_starting", "entry_down", "site_down"}
 )
 UPDATING = "service_updating"
+UNPROVEN = "service_started"
 
 
 def _list_tasks(facts: Facts, service: str) -> str:
@@ -83,7 +84,7 @@ def _explain_late(facts: Facts, service: LateService) -> Problem:
 
 
 def stack_notes(facts: Facts) -> Iterator[Note]:
-    """Services that others have scaled, that are being updated, or whose tasks have ended."""
+    """Services that others have scaled, that are new or being updated, or whose tasks have ended."""
     for stack in facts.stacks:
         scaled = stack["scaled"]
         for name, (written, present) in scaled.items():
@@ -93,6 +94,10 @@ def stack_notes(facts: Facts) -> Iterator[Note]:
             )
         for name in stack["updating"]:
             yield Note("service_updating", None, f"swarm is updating service {name}", _list_tasks(facts, name))
+        for name in stack["unproven"]:
+            yield Note(
+                "service_started", None, f"the tasks of service {name} have only just started", _list_tasks(facts, name)
+            )
         # An end is right for a migration, and for a job that a scheduler has started, but not for a server.
         for service in (service for service in stack["waiting"] if service["ended"] and service["name"] not in scaled):
             fix = f"if it should run all the time, set `condition: any` in its `restart_policy`, then run `{facts.up}`"

@@ -169,6 +169,7 @@ class StackReport(TypedDict):
     live: bool
     waiting: list[LateService]
     updating: list[str]  # the services whose tasks swarm is replacing
+    unproven: list[str]  # the new services whose tasks have only just started
     changed_at: str | None  # when one of its services was last changed, or an update of it ended
     rolled_back: dict[str, str]  # by service: the error of its task, or empty if a person has asked for it
     scaled: dict[str, list[int]]  # by service: the replicas in the files, and the present ones
@@ -262,5 +263,12 @@ def parse_late(late: Mapping[str, Any]) -> dict[str, Any]:
 
 def _parse_stack(stack: Mapping[str, Any]) -> dict[str, Any]:
     waiting = [parse_late(late) for late in stack["waiting"]]
-    defaults: dict[str, Any] = {"inherited": [], "updating": [], "rolled_back": {}, "scaled": {}, "registries": {}}
+    defaults: dict[str, Any] = {
+        "inherited": [],
+        "updating": [],
+        "unproven": [],
+        "rolled_back": {},
+        "scaled": {},
+        "registries": {},
+    }
     return {"base": None, "changed_at": None, **defaults, **stack, "waiting": waiting}

@@ -10,7 +10,7 @@ from . import registries
 from .autoscaled import judge_labels
 from .moved import replicas_of, update_state
 from .record import Record, Service
-from .tasks import error_of, find_newest_failure, read_tasks, waiting
+from .tasks import error_of, find_newest_failure, is_unproven, read_tasks, waiting
 
 BY_HAND = ""  # in place of the error of a service that a person has rolled back
 
@@ -38,6 +38,7 @@ def _describe_stack(engine: Engine, name: str, record: Record, services: list[Se
         "name": name, "ours": bool(record), "hash": record.get(records.HASH) or None,
         "live": unchanged and not stale_login, "waiting": late,
         "updating": sorted(service["Spec"]["Name"] for service in services if update_state(service) == "updating"),
+        "unproven": sorted(service["Spec"]["Name"] for service in services if record and is_unproven(engine, service)),
         "changed_at": max((service.get("UpdatedAt") or "" for service in services), default="") or None,
         "rolled_back": {**rollbacks, **records.decode(record, records.ROLLED_BACK)},
         "scaled": {key: [deployed[key], count] for key, count in counts.items() if deployed.get(key, count) != count},

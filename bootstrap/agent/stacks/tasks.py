@@ -28,12 +28,13 @@ _MAX_CHARS = 200  # characters of an error
 _HEAD_CHARS = 60  # those of them that are from its start
 _ALLOCATION_SECONDS = 10.0  # after which a new task should have its addresses
 _REPEAT_WINDOW = 600  # seconds within which a second failure in the same place shows that the service is the cause
+_PROOF_SECONDS = 5.0  # for which swarm also monitors the tasks of an update by default
+_NEW_SECONDS = 3600.0  # for which a changed service may still wait for its first task
 
 
 def waiting(engine: Engine, services: list[Service]) -> list[LateService]:
     """Those of the results of `record.read_deployed` that are late."""
-    lasting = (raw for raw in services if not any(mode.endswith("Job") for mode in raw["Spec"].get("Mode") or {}))
-    return [late for service in lasting if (late := describe_late(engine, service))]
+    return [late for service in services if not _is_job(service) and (late := describe_late(engine, service))]
 
 
 def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = None) -> LateService | None:
@@ -79,6 +80,25 @@ def _lacks_address(tasks: list[Task]) -> bool:
     """A task that gets no address stays `new`, without an error."""
     late = format_time(time.time() - _ALLOCATION_SECONDS)
     return any(state_of(task) == "new" and task.get("DesiredState") in WANTED and _time(task) < late for task in tasks)
+
+
+def is_unproven(engine: Engine, service: Service) -> bool:
+    """Whether tasks of a new service run, but none has yet run for long enough to show that it does not fail at its start.
+
+    A health check shows this too, and so does an earlier task that swarm has stopped.
+    """
+    check = ((service["Spec"].get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Healthcheck") or {}
+    is_checked, now = (check.get("Test") or ["NONE"]) != ["NONE"], time.time()
+    if is_checked or _is_job(service) or (service.get("UpdatedAt") or "") < format_time(now - _NEW_SECONDS):
+        return False
+    tasks = read_tasks(engine, service["Spec"]["Name"])
+    starts = [task.get("UpdatedAt") or _time(task) for task in tasks if state_of(task) == "running"]
+    is_young = format_time(now - _PROOF_SECONDS) <= min(starts, default="") < format_time(now + _PROOF_SECONDS)
+    return is_young and "shutdown" not in map(state_of, tasks)
+
+
+def _is_job(service: Service) -> bool:
+    return any(mode.endswith("Job") for mode in service["Spec"].get("Mode") or {})
 
 
 def format_time(seconds: float) -> str:

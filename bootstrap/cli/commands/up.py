@@ -18,7 +18,7 @@ from bootstrap.cli.stages import (
     warn_of_unapplied,
 )
 from bootstrap.core.operations.data import end_restoring
-from bootstrap.core.operations.tasks import creates_services, list_new_stacks, spread_new_stacks
+from bootstrap.core.operations.tasks import list_new_stacks, spread_new_stacks
 from bootstrap.core.session import Session
 from bootstrap.errors import UsageError
 
@@ -78,7 +78,7 @@ def up(run: Run, session: Session, *, wait: bool, roll: bool = False) -> None:
         applied = apply_stages(run, session, plan, progress, wait=wait)
         if roll:
             rolling.renew_outdated(run, session, progress, None, renewer)
-        status = wait_until_healthy(run, session, progress, wait=wait, new_services=creates_services(applied))
+        status = wait_until_healthy(run, session, progress, wait=wait)
         if session.cluster.data_backups and status["nodes"]:
             end_restoring(session)
         if wait and list_new_stacks(applied):

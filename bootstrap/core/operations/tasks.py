@@ -105,8 +105,3 @@ def spread_after_plan(session: Session, plan: Plan) -> Iterator[Event]:
 def list_new_stacks(plan: Plan) -> list[str]:
     created = (change.resource for change in plan.changes if change.action is Action.CREATE)
     return [resource.name for resource in created if resource.kind == "stack"]
-
-
-def creates_services(plan: Plan) -> bool:
-    added = (service.action is Action.CREATE for change in plan.changes for service in change.services or ())
-    return bool(list_new_stacks(plan)) or any(added)

@@ -14,7 +14,7 @@ from bootstrap.agent.guard import majority
 from bootstrap.agent.health import Problem, shorten_list
 from bootstrap.agent.health.disks import UNUSABLE
 from bootstrap.agent.health.observed import known_managers
-from bootstrap.agent.health.stacks import SERVICE_CODES, STUCK_CODES, UPDATING
+from bootstrap.agent.health.stacks import SERVICE_CODES, STUCK_CODES, UNPROVEN, UPDATING
 from bootstrap.agent.health.swarm import PHASES, describe_refusals
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control
 from bootstrap.agent.protocol.names import LABEL_POOL
@@ -112,26 +112,22 @@ def wait_healthy(
     wait_settings: WaitSettings,
     machine_repair: MachineRepair | None,
     seen: Callable[[Status], None],
-    *,
-    new_services: bool = False,
 ) -> Iterator[Event]:
     """Wait until the status is healthy. Until the timeout, also wait for updates and targets, which can still fail.
 
-    Swarm monitors the tasks of updates, but not those of `new_services`, so these must first run for RECOVERY_TIME.
     BootstrapError with its problems at the timeout, or as soon as only a person can solve them.
     """
-    progress, failed_at = wait_settings.start(), 0.0 if new_services else -math.inf
-    unsteady = {"stack_failing", "stack_starting"} if new_services else {"stack_failing"}
+    progress, failed_at = wait_settings.start(), -math.inf
     while True:
         reach("wait.health")
         machines = instances()
         document = status()
         seen(document)
         yield from progress.advance(steps(machines, document["nodes"]))
-        if any(problem["code"] in unsteady for problem in document["problems"]):
+        if any(problem["code"] == "stack_failing" for problem in document["problems"]):
             failed_at = progress.waited
         if (is_settled(document) and progress.waited - failed_at >= RECOVERY_TIME) or (
-            document["healthy"] and wait_settings.is_over(progress)
+            is_proven(document) and wait_settings.is_over(progress)
         ):
             return
         _require_disks(document, [machine.hostname for machine in machines])
@@ -144,18 +140,24 @@ def wait_healthy(
                 machines, [node["hostname"] for node in document["nodes"] if node["state"] != "ready"]
             )
         yield from progress.explain(document["problems"] or _updates(document), machines)
-        if wait_settings.is_over(progress):
+        overtime = 2 * RECOVERY_TIME if document["healthy"] else 0  # until new tasks have failed or proven themselves
+        if progress.waited >= wait_settings.timeout + overtime:
             raise _unhealthy_error(document, wait_settings)
         yield from wait_settings.pause()
 
 
 def is_settled(document: Status) -> bool:
-    """Whether the cluster is healthy, swarm updates no service of the inventory, and no target is starting."""
+    """Whether the cluster is healthy, no service of the inventory is new or being updated, and no target is starting."""
     return bool(document["healthy"]) and not _updates(document)
 
 
+def is_proven(document: Status) -> bool:
+    """Whether the cluster is healthy, and not only because tasks that fail at their start run at this moment."""
+    return bool(document["healthy"]) and all(note["code"] != UNPROVEN for note in _updates(document))
+
+
 def _updates(document: Status) -> list[ProblemEntry]:
-    return [note for note in document["notes"] or () if note["code"] in {UPDATING, STARTING}]
+    return [note for note in document["notes"] or () if note["code"] in {UPDATING, UNPROVEN, STARTING}]
 
 
 def _stuck_error(document: Status) -> BootstrapError | None:
@@ -228,8 +230,8 @@ def _not_formed_error(what: str, machines: Sequence[Instance], wait_settings: Wa
 
 
 def _unhealthy_error(document: Status, wait_settings: WaitSettings) -> BootstrapError:
-    texts = (": ".join(filter(None, (problem["node"], problem["message"]))) for problem in document["problems"])
-    problems = "; ".join(texts)
+    entries = document["problems"] or _updates(document)
+    problems = "; ".join(": ".join(filter(None, (entry["node"], entry["message"]))) for entry in entries)
     stuck = any(problem["code"] in STUCK_CODES for problem in document["problems"])
     again = "" if stuck else f", then `{wait_settings.again}` to continue"  # another run would repeat a stuck update
     return BootstrapError(

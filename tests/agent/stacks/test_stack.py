@@ -23,6 +23,7 @@ PLAIN = {
     "inherited": [],
     "registries": {"docker.io": ""},
     "updating": [],
+    "unproven": [],
     "rolled_back": {},
     "scaled": {},
 }

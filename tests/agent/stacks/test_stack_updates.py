@@ -324,6 +324,26 @@ def test_only_errors_that_a_restart_does_not_end_are_reported(docker, found, err
     assert (late["error"], late["rejected"]) == (error, error == DENIED)
 
 
+@pytest.mark.parametrize(("found", "changed", "check", "unproven"), [
+    ([("running", 2)], 10, None, True),
+    ([("failed", 9), ("running", 2), ("running", 1)], 900, ["NONE"], True),
+    ([("running", 2), ("running", 8)], 10, None, False),
+    ([("shutdown", 3), ("running", 2)], 10, None, False),
+    ([("running", 2)], 10, ["CMD", "true"], False),
+    ([("running", 2)], 7200, None, False),
+    ([("running", -60)], 10, None, False),
+    ([("failed", 2)], 10, None, False),
+])  # fmt: skip
+def test_a_new_service_without_a_health_check_is_unproven_for_five_seconds(docker, found, changed, check, unproven):
+    def ago(seconds):
+        return tasks.format_time(tasks.time.time() - seconds) + ".5Z"
+
+    docker.swarm.tasks += [task(state, 1, UpdatedAt=ago(seconds)) for state, seconds in found]
+    spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Healthcheck": {"Test": check}}}}
+
+    assert tasks.is_unproven(docker.host.engine, {"Spec": spec, "UpdatedAt": ago(changed)}) == unproven
+
+
 def test_volumes_and_data_folders_of_a_node_are_found(docker):
     def volume(name, **driver):
         return {"Type": "volume", "Source": name, "VolumeOptions": {"DriverConfig": driver}}

@@ -242,9 +242,9 @@ def test_up_succeeds_if_the_cluster_is_healthy_right_after_its_wait(cluster, mon
     cluster.world.nodes["prod-web-1"]["state"] = "down"
     real = type(cluster.session).wait_healthy
 
-    def wait(*arguments, **options):
+    def wait(*arguments):
         try:
-            yield from real(*arguments, **options)
+            yield from real(*arguments)
         finally:
             cluster.world.nodes["prod-web-1"]["state"] = "ready"
 
