@@ -34,6 +34,7 @@ def command(run: Run, file: Path, confirm: str | None, purge: bool) -> None:
 
     Lists everything that will be deleted, then asks. Only resources with exactly this cluster's name and ID are deleted.
     Backups, data disks and logs are kept, and on ssh also the engines and their data, unless you add --purge.
+    The command sends no deletions to the repository in `backup.to`.
     """
     down(run, file, confirm=confirm, purge=purge)
 

@@ -31,8 +31,9 @@ POLICY_PURPOSES = {
 def command(run: Run, file: Path) -> None:
     """Print the least privileges for a cluster on AWS or GCP.
 
-    The output has three IAM policies (aws) or lists of bindings (gcp): for you, for the managers and for the workers. AWS is
-    not contacted if the inventory sets `aws.account`, and GCP is never contacted.
+    The output has IAM policies (aws) or lists of bindings (gcp) for you, for the managers and for the workers. On AWS, data
+    disks, snapshots, logs and load balancers each add a policy. AWS is not contacted if the inventory sets `aws.account`, and
+    GCP is never contacted.
 
     On AWS, a managed policy can have 6,144 characters. `up` writes the managers' policy inline, where it can be longer;
     for your own profiles, a longer one is also printed in two halves. Your policy lets AWS create the role that Auto
