@@ -31,7 +31,7 @@ RUN      := .venv/.run-$(WANTED)
 DEV      := .venv/.dev-$(WANTED)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up down test long sweep unit quick lint e2e real bench fuzz chaos year packages browser
+.PHONY: help setup up down test long sweep alone unit quick lint e2e real bench fuzz chaos year packages browser
 
 help: ## list all targets
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 10
@@ -75,7 +75,10 @@ long: $(DEV) ## run the longer tests on real hosts, of which CI adds a third
 
 # With ARGS='--minutes 5', tests start only for this time, and each commit begins with other ones.
 sweep: $(DEV) browser ## run the long random tests, all variants, and rare faults on real hosts; CI runs a part
-	$(PYTEST) -m sweep --numprocesses 3 --dist loadgroup --no-loadscope-reorder --durations 30 $(ARGS)
+	$(PYTEST) -m 'sweep and not alone' --numprocesses 3 --dist loadgroup --no-loadscope-reorder --durations 30 $(ARGS)
+
+alone: $(DEV) ## run the tests that depend on the free CPU time, without others; CI does so for every eighth commit
+	$(PYTEST) -m alone $(ARGS)
 
 unit: $(DEV) ## run the tests that need no processes and no simulated clouds
 	$(PARALLEL) $(UNIT) $(ARGS)
@@ -152,7 +155,7 @@ packages browser:
 
 # Only the tests of `https` need these: a certificate authority, a tool for the browser's certificates, and a load generator.
 .PHONY: https-tools
-sweep e2e bench year: https-tools
+sweep alone e2e bench year: https-tools
 https-tools:
 	@$(MAKE) --no-print-directory packages PACKAGES='jq libnss3-tools pebble wrk'
 

@@ -10,7 +10,7 @@ from tests.e2e.face import Face, eventually
 from tests.e2e.https.rig import build_image, importing, traffic
 from tests.e2e.replicas import rig
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.sweep, pytest.mark.alone]
 
 MACHINES = """\
 version: 1
@@ -20,7 +20,7 @@ local: {memory: 8GiB}
 managers: {count: 3}
 pools: {edge: {count: 1}, web: {count: 1}}
 """
-# Each request takes 30 ms of CPU time. A fixed amount of work would take longer while other tests run.
+# Each request takes 30 ms of CPU time.
 PAGE = """\
 #!/bin/sh
 while read -r used _ </proc/self/schedstat && [ $$used -lt 30000000 ]; do :; done
