@@ -67,7 +67,7 @@ def kind(node: Schema, root: Schema) -> str:
         if "enum" in form:
             words += [f"`{value}`" for value in form["enum"]]
         elif "const" in form:
-            words.append(f"`{form['const']}`")
+            words.append(f"`{'true' if form['const'] is True else form['const']}`")
         elif form.get("type") == "array":
             words.append("list")
         else:

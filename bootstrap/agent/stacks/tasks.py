@@ -85,7 +85,7 @@ def _lacks_address(tasks: list[Task]) -> bool:
 def is_unproven(engine: Engine, service: Service) -> bool:
     """Whether tasks of a new service run, but none has yet run for long enough to show that it does not fail at its start.
 
-    A health check shows this too, and so does an earlier task that swarm has stopped.
+    A health check shows this too, and so does a last task that ran until swarm stopped it.
     """
     check = ((service["Spec"].get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Healthcheck") or {}
     is_checked, now = (check.get("Test") or ["NONE"]) != ["NONE"], time.time()
@@ -93,8 +93,11 @@ def is_unproven(engine: Engine, service: Service) -> bool:
         return False
     tasks = read_tasks(engine, service["Spec"]["Name"])
     starts = [task.get("UpdatedAt") or _time(task) for task in tasks if state_of(task) == "running"]
-    is_young = format_time(now - _PROOF_SECONDS) <= min(starts, default="") < format_time(now + _PROOF_SECONDS)
-    return is_young and "shutdown" not in map(state_of, tasks)
+    if not starts:  # the last one may have ended after the service was read
+        return bool((service.get("ServiceStatus") or {}).get("RunningTasks"))
+    ends = [state for state in map(state_of, _oldest_first(tasks)) if state in ENDED]
+    is_young = format_time(now - _PROOF_SECONDS) <= min(starts) < format_time(now + _PROOF_SECONDS)
+    return is_young and ends[-1:] != ["shutdown"]
 
 
 def _is_job(service: Service) -> bool:

@@ -332,7 +332,8 @@ def test_only_errors_that_a_restart_does_not_end_are_reported(docker, found, err
     ([("running", 2)], 10, ["CMD", "true"], False),
     ([("running", 2)], 7200, None, False),
     ([("running", -60)], 10, None, False),
-    ([("failed", 2)], 10, None, False),
+    ([("failed", 0)], 10, None, True),
+    ([("shutdown", 21), ("failed", 7), ("running", 1)], 30, None, True),
 ])  # fmt: skip
 def test_a_new_service_without_a_health_check_is_unproven_for_five_seconds(docker, found, changed, check, unproven):
     def ago(seconds):
@@ -340,8 +341,9 @@ def test_a_new_service_without_a_health_check_is_unproven_for_five_seconds(docke
 
     docker.swarm.tasks += [task(state, 1, UpdatedAt=ago(seconds)) for state, seconds in found]
     spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Healthcheck": {"Test": check}}}}
+    service = {"Spec": spec, "UpdatedAt": ago(changed), "ServiceStatus": {"RunningTasks": 1}}
 
-    assert tasks.is_unproven(docker.host.engine, {"Spec": spec, "UpdatedAt": ago(changed)}) == unproven
+    assert tasks.is_unproven(docker.host.engine, service) == unproven
 
 
 def test_volumes_and_data_folders_of_a_node_are_found(docker):
