@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -9,7 +10,7 @@ import click
 
 from bootstrap.agent.protocol.names import LABEL_INSTANCE
 from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status, StatusProblem
-from bootstrap.agent.protocol.text import format_size
+from bootstrap.agent.protocol.text import format_size, format_stamp
 from bootstrap.cli.show.plan import ROLL_HINT
 from bootstrap.cli.show.tables import Column, table
 
@@ -110,7 +111,8 @@ def _disk_row(disk: Mapping[str, Any]) -> list[str]:
 def _backup_row(backup: Mapping[str, Any]) -> list[str]:
     size = "" if backup["size_bytes"] is None else format_size(backup["size_bytes"])
     age = "none yet" if backup["age_s"] is None else _format_age(backup["age_s"])
-    return [backup["name"], backup["kind"], age, size, "running" if backup["running"] else backup["due"] or "none"]
+    due = "now" if backup["due"] and backup["due"] <= format_stamp(time.time()) else backup["due"] or "none"
+    return [backup["name"], backup["kind"], age, size, "running" if backup["running"] else due]
 
 
 def _format_age(seconds: int) -> str:

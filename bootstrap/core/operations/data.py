@@ -181,11 +181,11 @@ def choose(listing: Listing, name: str, item: Item, at: str | None) -> Snapshot:
 
 
 def describe(snapshot: Snapshot, listing: Listing) -> str:
-    """Such as `12 MiB of 2026-12-24T03:00:02Z`, with its cluster if that is another one."""
+    """Such as `12 MiB, made at 2026-12-24T03:00:02Z`, with its cluster if that is another one."""
     source = (
         "" if snapshot["uid"] == listing["uid"] else f" from the cluster {snapshot['cluster']} ({snapshot['uid'][:6]})"
     )
-    return f"{format_size(snapshot['size'] or 0)} of {format_stamp(snapshot['time'])}{source}"
+    return f"{format_size(snapshot['size'] or 0)}, made at {format_stamp(snapshot['time'])}{source}"
 
 
 def end_restoring(session: Session) -> None:

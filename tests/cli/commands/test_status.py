@@ -227,3 +227,18 @@ def test_wait_does_not_repeat_a_refused_login(invoke: Invoke, running: World, fi
     running.on["look"] = refused
     result = invoke("status", file, "--wait", "2m", clock=clock.now, sleep=clock.sleep)
     assert (result.exit_code, clock.now()) == (1, 0.0)
+
+
+@pytest.mark.parametrize(
+    ("due", "running", "shown"),
+    [
+        ("2020-01-01T03:00:00Z", False, "now"),
+        ("2020-01-01T03:00:00Z", True, "running"),
+        ("2999-01-01T03:00:00Z", False, "2999-01-01T03:00:00Z"),
+        (None, False, "none"),
+    ],
+)
+def test_a_backup_whose_time_has_passed_is_due_now(due: str | None, running: bool, shown: str) -> None:
+    backup = {"name": "shop_db", "kind": "dump", "age_s": None, "size_bytes": None, "due": due, "running": running}
+
+    assert status._backup_row(backup)[-1] == shown
