@@ -53,7 +53,7 @@ def typed(text: str, env: Mapping[str, str], *, local: bool = False, cwd: Path =
 def type_emergency(mark: str, file: Path, cluster: str) -> str:
     """Type the block `test: MARK` of the runbook for the cluster of this inventory. Returns the output."""
     (block,) = (one.text for one in blocks(_page("emergencies"), "sh") if one.mark == f"test: {mark}")
-    commands = patient(block.replace("--confirm local", f"--confirm {cluster}"))
+    commands = patient(block.replace("--confirm prod", f"--confirm {cluster}"))
     return typed(commands, {"BOOTSTRAP_FILE": str(file)}, local=True)
 
 

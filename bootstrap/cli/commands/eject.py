@@ -22,10 +22,14 @@ from bootstrap.errors import BootstrapError
 def command(run: Run, file: Path) -> None:
     """Remove bootstrap's agent and labels, and keep the swarm.
 
-    Services keep running and engines are not restarted. Afterwards nothing repairs the swarm automatically;
-    `bootstrap up --adopt` manages it again.
+    Only the provider ssh supports this. Services keep running and engines are not restarted. The control object
+    and the stored URLs of the alerts are deleted, and daemon.json is restored.
 
-    The stored URLs of the alerts are deleted too.
+    Everything that the agent does ends: repairs, renewals of the sites' certificates, scheduled backups, alerts,
+    sending logs, disk cleanup, scaling of replicas, rotation of join tokens, and automatic unlocking. With
+    autolock, save the unlock key first: `bootstrap docker FILE -- swarm unlock-key` prints it.
+
+    `bootstrap up --adopt` manages the swarm again.
     """
     session = run.open(file)
     run.need_consent()

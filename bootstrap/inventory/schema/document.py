@@ -192,5 +192,6 @@ class Inventory(Layer):
     alerts: AlertsBlock | None = field(default=None, description="Messages to a chat when the cluster needs a person.")
     registries: dict[RegistryName, RegistryBlock] | None = field(
         default=None,
-        description="Logins to image registries by host. On aws and gcp, `{}` is enough for the cloud's own registry.",
+        description="Logins to image registries by host; Docker Hub is docker.io. "
+        "On aws and gcp, `{}` is enough for the cloud's own registry.",
     )
