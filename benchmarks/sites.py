@@ -203,7 +203,7 @@ def measure_changes(folder: Path, minutes: float) -> dict[str, Any]:
 def run_wrk(folder: Path, host: Any, service: str, port: int, *options: str) -> tuple[float, float]:
     """Requests per second, and per CPU second of the proxy. A mount namespace gives wrk the site's address."""
     (folder / "hosts").write_text(f"{host.address} {SHOP}\n")
-    pid = overlay.on(host, "sh", "-c", f"docker inspect -f '{{{{.State.Pid}}}}' $(docker ps -qf name={service})")
+    pid = find_pid(host, service)
 
     def cpu() -> float:
         return sum(map(int, overlay.on(host, "cat", f"/proc/{pid}/stat").split()[13:15])) / os.sysconf("SC_CLK_TCK")
@@ -215,6 +215,18 @@ def run_wrk(folder: Path, host: Any, service: str, port: int, *options: str) -> 
     assert "Non-2xx" not in text, text
     count, rate = re.findall(r"(\d+) requests in", text)[0], re.findall(r"Requests/sec: *([\d.]+)", text)[0]
     return float(rate), int(count) / (cpu() - before)
+
+
+def find_pid(host: Any, service: str) -> str:
+    """The main process of a service's container."""
+    return overlay.on(host, "sh", "-c", f"docker inspect -f '{{{{.State.Pid}}}}' $(docker ps -qf name={service})")
+
+
+def measure_memory(folder: Path, host: Any, service: str, port: int) -> float:
+    """The most MiB that a proxy has needed, after it has served 1,000 busy connections."""
+    run_wrk(folder, host, service, port, "-c", "1000", "-d", "10", "--timeout", "10")
+    status = overlay.on(host, "cat", f"/proc/{find_pid(host, service)}/status")
+    return int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) / 1024
 
 
 def measure_throughput(folder: Path, rounds: int) -> dict[str, Any]:
@@ -233,12 +245,15 @@ def measure_throughput(folder: Path, rounds: int) -> dict[str, Any]:
             pairs += [(taken[PROXY], taken["plain"])] if number else []
         ports = ((PROXY, 443), ("plain", 8443))
         connections = [[run_wrk(folder, host, *port, "-H", "Connection: close")[1] for port in ports] for _ in range(5)]
+        memory = [measure_memory(folder, host, *port) for port in ports]
     return {
         "requests per second": statistics.median(ours[0] for ours, _ in pairs),
         "those of plain Caddy": statistics.median(plain[0] for _, plain in pairs),
         "ratio": statistics.median(ours[0] / plain[0] for ours, plain in pairs),
         "ratio per CPU second": statistics.median(ours[1] / plain[1] for ours, plain in pairs),
         "ratio per CPU second with new connections": statistics.median(ours / plain for ours, plain in connections),
+        "MiB with 1,000 connections": memory[0],
+        "MiB of plain Caddy": memory[1],
         "load average": os.getloadavg()[0],
     }
 
