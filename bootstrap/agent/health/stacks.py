@@ -23,7 +23,7 @@ def _list_tasks(facts: Facts, service: str) -> str:
 
 
 def describe_rollback(facts: Facts, stack: str, service: str, error: str) -> Problem:
-    fix = f"correct the service in the files of stack {stack}, or restore the version that runs now"
+    fix = f"correct or revert the files of stack {stack}, then deploy it again"
     message = f"swarm has rolled back the update of service {service}: {error}"
     if not error:
         message = f"service {service} was rolled back by hand, so it does not run the version in the inventory"
