@@ -40,6 +40,8 @@ def command(run: Run, file: Path, remove: bool) -> None:
 
     The context has the cluster's name and connects to the leader, or to another manager that responds. Run the command again
     when another manager leads. It adds one `Include` line to your ~/.ssh/config, for a file that lists the managers.
+
+    The login user must be able to run `docker`. On AWS, the inventory needs `aws.access: ssh`.
     """
     session = run.open(file)
     document = remove_context(session.cluster.name) if remove else _make(session)

@@ -32,6 +32,12 @@ def command(run: Run, files: Sequence[Path], port: int, no_open: bool) -> None:
 
     A request gets 403 without the key in that address, with a `Host` other than 127.0.0.1 or localhost, or from another
     site, even through a link.
+
+    On the page, Tab and the arrow keys move the focus, Enter selects, `/` searches, and Escape clears the selection and
+    the search.
+
+    Without sudo, $BROWSER selects the browser. On a machine without a desktop, add `--port 8470`, run
+    `ssh -L 8470:127.0.0.1:8470 MACHINE` on your own, and open the printed address.
     """
     sessions = [run.open(file) for file in dict.fromkeys(files or [default_file()])]
     board = Board(sessions, partial(_reopen, run), name_program())

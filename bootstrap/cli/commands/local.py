@@ -23,10 +23,10 @@ FAULTS = {
     "start": "Start a stopped host with its existing disk.",
     "pause": "Freeze all processes of a host until `resume`.",
     "resume": "Resume a paused host.",
-    "cut": "Disconnect a host from all networks until `heal`.",
+    "cut": "Disconnect a host from all networks until `heal`.\n\nThe host still reaches the cluster's store. `status`, `logs` and `exec` work, but `ssh` does not.",
     "kill": "Cut the power of a host.\n\nIts disk is kept. `bootstrap local start` or `bootstrap up` starts it again.",
     "wipe": "Replace a host with an empty one.\n\nIt boots with an empty disk and a new instance ID, and keeps its hostname and address.",
-    "fill": "Fill the disk of a host until `heal`.\n\nEvery write on the host fails with ENOSPC.",
+    "fill": "Fill the disk of a host until `heal`.\n\nEvery write on the host fails with ENOSPC. This uses no space on this machine, because each host has a sparse disk (`disk.size`, 20 GiB by default). It needs `mkfs.ext4` and loop devices.",
 }
 
 
@@ -125,7 +125,8 @@ def _remaining(session: Session, hostname: str | None) -> Iterator[str]:
 def partition(run: Run, words: tuple[str, ...]) -> None:
     """Separate groups of nodes by a network partition until `heal`.
 
-    A node that is in no group reaches all others. Every node still reaches the metadata service.
+    A node that is in no group reaches all others. Every node still reaches the metadata service and the internet. A new
+    partition replaces the previous one.
     """
     file, spec = file_and(words, "GROUPS")
     session = _opened(run, file)

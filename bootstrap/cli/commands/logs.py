@@ -47,10 +47,24 @@ EXAMPLES = [
 @words_argument("NODE")
 @option("--boot", is_flag=True, help="Show the first boot: cloud-init and user-data.")
 @option("--service", metavar="NAME", help="Show the logs of this service instead of a machine.")
-@option("--since", type=Duration(), metavar="DURATION", help="With --service: only lines of this last period.")
-@option("--grep", metavar="PATTERN", help="With --service: only messages that match this regular expression.")
+@option(
+    "--since",
+    type=Duration(),
+    metavar="DURATION",
+    help="With --service: only lines of this last period. Default: all that are kept, or 10 minutes with --follow.",
+)
+@option(
+    "--grep",
+    metavar="PATTERN",
+    help="With --service: only messages that match this Python regular expression. On a cloud, it is much faster if it has no parentheses and each alternative contains plain text.",
+)
 @option("--tail", type=click.IntRange(0), metavar="N", help="With --service: only the last N messages.")
-@option("-f", "--follow", is_flag=True, help="With --service: print recent and new lines until Ctrl-C.")
+@option(
+    "-f",
+    "--follow",
+    is_flag=True,
+    help="With --service: print recent and new lines until Ctrl-C. On a cloud, it misses lines that arrive over a minute late.",
+)
 @click.pass_obj
 def command(
     run: Run,
@@ -71,7 +85,8 @@ def command(
     include those of machines that are gone.
 
     With --service, Docker's parts of a long line are joined if they arrive within 10 seconds. --grep prints the whole
-    message, such as a stack trace. --follow asks a cloud's store every 5 seconds.
+    message, such as a stack trace. --follow asks a cloud's store every 5 seconds. Control sequences other than colours are
+    removed; `-o json` has the exact text.
     """
     if service is None:
         _refuse_service_options()

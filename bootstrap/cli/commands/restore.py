@@ -41,6 +41,9 @@ def command(
     succeeded.
 
     A restore cancels running backups, and the schedule makes up for them.
+
+    If restic cannot replace a folder with a link, remove the folder that the error names. After a failure with --into,
+    remove that volume.
     """
     if abort and (at or into or no_save):
         raise click.UsageError("--abort cannot be combined with --at, --into or --no-save")

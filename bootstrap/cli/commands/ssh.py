@@ -45,6 +45,8 @@ def command(run: Run, words: tuple[str, ...], service: str | None) -> int:
     characters.
 
     With --service, NODE is optional, and selects the task on that node. The shell is bash if the image has it, else sh.
+
+    With the provider ssh, a command has no time limit. If a stream is redirected, Ctrl-C ends only the connection.
     """
     typed = click.get_current_context().get_parameter_source("service") is ParameterSource.COMMANDLINE
     _refuse_command(words, service if typed else None)

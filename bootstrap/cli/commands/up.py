@@ -28,7 +28,11 @@ from bootstrap.errors import UsageError
 @foreign_options
 @disk_options
 @option("--roll", is_flag=True, help="Then replace or upgrade the outdated machines, like `bootstrap roll`.")
-@option("--no-wait", is_flag=True, help="Do not wait until the cluster is healthy.")
+@option(
+    "--no-wait",
+    is_flag=True,
+    help="Do not wait until the cluster is healthy. A new cluster on a cloud then needs another `up` to create its networks and stacks.",
+)
 @option("--restore", is_flag=True, help="Create a new cluster with the data of its backups.")
 @option("--at", type=Moment(), help="With --restore: use the last backups up to this time in UTC.")
 @option("--inherit-backups", is_flag=True, help="Write to a repository that has the backups of an earlier cluster.")

@@ -107,7 +107,8 @@ class BackupBlock(Block):
     )
     password: SecretReference | None = field(default=None, description="Source of the repository's password.")
     env: Annotated[dict[VariableName, SecretReference], Within(most=20)] | None = field(
-        default=None, description="Sources of restic's variables, such as AWS_ACCESS_KEY_ID."
+        default=None,
+        description="Sources of restic's variables, such as AWS_ACCESS_KEY_ID. GOOGLE_APPLICATION_CREDENTIALS and RESTIC_CACERT take a file's content, such as `{file: key.json}`.",
     )
     image: Image = field(
         default=IMAGE,

@@ -287,7 +287,7 @@ class DataBlock(Block):
     from_: dict[Line, Line] | None = field(
         default=None,
         alias="from",
-        description="Snapshots by disk name, to restore as new disks. The old disks are kept.",
+        description="Snapshots by disk name, to restore as new disks. The old disks are kept. On aws, a restored disk is slow until each block has been read once. `dd if=DEVICE of=/dev/null bs=1M` does that while services run; `findmnt /var/lib/bootstrap-data` shows the device.",
     )
 
     @classmethod
