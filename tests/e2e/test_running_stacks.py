@@ -233,6 +233,6 @@ def test_a_new_service_that_fails_after_two_seconds_is_not_healthy(face):
 
     failed = face.run("up", str(face.file), "--yes", "-o", "json", code=1)
 
-    assert "shop_new" in json.loads(failed.stdout)["error"]["message"]
+    assert "shop_new" in json.loads(failed.stdout)["error"]["what"]
     assert "  | no database\n" in failed.stderr
     face.run("up", str(face.file), "--yes", code=1)
