@@ -42,29 +42,33 @@ EXAMPLES = [
     "bootstrap logs prod.yml prod-web-1 --boot",
 ]
 
-
-@verb(examples=EXAMPLES)
-@words_argument("NODE")
-@option("--boot", is_flag=True, help="Show the first boot: cloud-init and user-data.")
-@option("--service", metavar="NAME", help="Show the logs of this service instead of a machine.")
-@option(
+_since_option = option(
     "--since",
     type=Duration(),
     metavar="DURATION",
     help="With --service: only lines of this last period. Default: all that are kept, or 10 minutes with --follow.",
 )
-@option(
+_grep_option = option(
     "--grep",
     metavar="PATTERN",
     help="With --service: only messages that match this Python regular expression. On a cloud, it is much faster if it has no parentheses and each alternative contains plain text.",
 )
-@option("--tail", type=click.IntRange(0), metavar="N", help="With --service: only the last N messages.")
-@option(
+_follow_option = option(
     "-f",
     "--follow",
     is_flag=True,
     help="With --service: print recent and new lines until Ctrl-C. On a cloud, it misses lines that arrive over a minute late.",
 )
+
+
+@verb(examples=EXAMPLES)
+@words_argument("NODE")
+@option("--boot", is_flag=True, help="Show the first boot: cloud-init and user-data.")
+@option("--service", metavar="NAME", help="Show the logs of this service instead of a machine.")
+@_since_option
+@_grep_option
+@option("--tail", type=click.IntRange(0), metavar="N", help="With --service: only the last N messages.")
+@_follow_option
 @click.pass_obj
 def command(
     run: Run,

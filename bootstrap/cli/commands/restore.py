@@ -20,10 +20,14 @@ from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 
 _VOLUME_NAME = re.compile("[a-zA-Z0-9][a-zA-Z0-9_.-]{1,199}")
+EXAMPLES = [
+    "bootstrap restore prod.yml shop_db",
+    "bootstrap restore prod.yml shop_db --at 2026-12-24T03:00 --confirm prod",
+    "bootstrap restore prod.yml shop_uploads --into old_uploads",
+]
 
 
-@verb(examples=["bootstrap restore prod.yml shop_db", "bootstrap restore prod.yml shop_db --at 2026-12-24T03:00 --confirm prod",
-                "bootstrap restore prod.yml shop_uploads --into old_uploads"])  # fmt: skip
+@verb(examples=EXAMPLES)
 @words_argument("NAME")
 @option("--at", type=Moment(), help="Use the last backup up to this time in UTC, or the one with this ID.")
 @option("--into", metavar="VOLUME", help="Restore into a new volume, and leave the present data alone.")
@@ -38,9 +42,7 @@ def command(
 
     Stops the services that use the data, saves the present state, restores, and starts them again. The leader does this,
     and continues if the command is interrupted. After a failure, the services stay stopped until the same command has
-    succeeded.
-
-    A restore cancels running backups, and the schedule makes up for them.
+    succeeded. A restore cancels running backups, and the schedule makes up for them.
 
     If restic cannot replace a folder with a link, remove the folder that the error names. After a failure with --into,
     remove that volume.

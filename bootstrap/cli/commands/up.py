@@ -22,17 +22,19 @@ from bootstrap.core.operations.tasks import list_new_stacks, spread_new_stacks
 from bootstrap.core.session import Session
 from bootstrap.errors import UsageError
 
+_no_wait_option = option(
+    "--no-wait",
+    is_flag=True,
+    help="Do not wait until the cluster is healthy. A new cluster on a cloud then needs another `up` to create its networks and stacks.",
+)
+
 
 @verb(examples=["bootstrap up prod.yml", "bootstrap up prod.yml --yes --no-wait", "bootstrap up prod.yml --restore"])
 @file_argument()
 @foreign_options
 @disk_options
 @option("--roll", is_flag=True, help="Then replace or upgrade the outdated machines, like `bootstrap roll`.")
-@option(
-    "--no-wait",
-    is_flag=True,
-    help="Do not wait until the cluster is healthy. A new cluster on a cloud then needs another `up` to create its networks and stacks.",
-)
+@_no_wait_option
 @option("--restore", is_flag=True, help="Create a new cluster with the data of its backups.")
 @option("--at", type=Moment(), help="With --restore: use the last backups up to this time in UTC.")
 @option("--inherit-backups", is_flag=True, help="Write to a repository that has the backups of an earlier cluster.")
