@@ -38,7 +38,7 @@ def read_failed_tasks(cluster: Cluster, ask: Callable[[], View]) -> list[FailedT
 
 def _read(cluster: Cluster, ask: Callable[[], View]) -> list[FailedTask]:
     view = ask()
-    services = dict(sorted(_find_services(cluster, view), key=lambda pair: not pair[1])[:MAX_SERVICES])
+    services = dict(_find_services(cluster, view)[:MAX_SERVICES])
     if not services:
         return []
     request: FailedServices = {"services": services, "secrets": sorted(set(_list_secrets(cluster)))}
@@ -51,13 +51,17 @@ def _read(cluster: Cluster, ask: Callable[[], View]) -> list[FailedTask]:
 
 
 def _find_services(cluster: Cluster, view: View) -> list[tuple[str, bool]]:
-    """The services of the inventory that do not run as it says, each with whether a task has failed."""
-    ours, services = {stack.name for stack in cluster.stacks}, dict[str, bool]()
+    """The services of the inventory that do not run as it says, each with whether a task has failed.
+
+    Those with failures come first. New ones come last: they may be healthy, or run between two failures.
+    """
+    ours, services, new = {stack.name for stack in cluster.stacks}, dict[str, bool](), list[str]()
     for stack in (stack for stack in view.stacks if stack["name"] in ours):
         services |= {late["name"]: bool(late["error"]) for late in stack["waiting"] if not late["ended"]}
         services |= {name: True for name, error in stack["rolled_back"].items() if error}
-        services |= dict.fromkeys(stack["unproven"], True)  # it may run between two failures
-    return list(services.items())
+        new += stack["unproven"]
+    ordered = dict(sorted(services.items(), key=lambda pair: not pair[1]))
+    return list((ordered | dict.fromkeys(new, True)).items())
 
 
 def _list_secrets(cluster: Cluster) -> Iterator[str]:

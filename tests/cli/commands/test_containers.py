@@ -148,11 +148,12 @@ def show(session, monkeypatch, capsys):
     stack = Stack("shop", env={"TOKEN": "from-the-shell"}, inherited=frozenset({"TOKEN"}), objects=(key,))
     session = replace(session, cluster=replace(session.cluster, stacks=(stack,)))
 
-    def call(*, error="exit 3", rolled_back=False, restarted=False, **options):
+    def call(*, error="exit 3", rolled_back=False, restarted=False, new=(), **options):
         state = (
             {"rolled_back": {"shop_web": error}} if rolled_back else {"waiting": [{"name": "shop_web", "error": error}]}
         )
         status = {"problems": [{"code": "stack_failing"}], "notes": []}
+        state["unproven"] = list(new)
         if restarted:
             state, status = {"unproven": ["shop_web"]}, {"problems": [], "notes": [{"code": "service_started"}]}
         swarm = {"nodes": [{"id": "n-prod-web-1", "hostname": "prod-web-1"}], "stacks": [{"name": "shop", **state}]}
@@ -202,11 +203,12 @@ def test_lines_are_safe_for_a_terminal_and_for_ci(session, show, logged, shown):
     assert show()[1:] == [f"  | {shown}"]
 
 
-def test_a_task_that_never_becomes_healthy_is_shown_instead_of_an_old_failure(session, show):
+@pytest.mark.parametrize("new", [(), ("shop_a", "shop_b", "shop_c")])
+def test_a_task_that_never_becomes_healthy_is_shown_instead_of_an_old_failure_or_new_services(session, show, new):
     fail(session, ["last week"], ago=600_000)
     fail(session, ["waiting for the database"], "starting")
 
-    assert show(error="")[1:] == ["  | waiting for the database"]
+    assert show(error="", new=new)[1:] == ["  | waiting for the database"]
 
 
 @pytest.mark.parametrize(
