@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from bootstrap.agent.health import Facts, Note
+from bootstrap.agent.health import Facts, Note, service_command
 from bootstrap.agent.protocol.answers import ServiceSummary
 from bootstrap.agent.protocol.autoscale import MAX, TOLERANCE
 
@@ -27,9 +27,11 @@ def note_limits(facts: Facts, services: Sequence[ServiceSummary], usage: Usage) 
             yield Note("autoscale_invalid", None, message, f"correct the service, {deploy}", subject=f"labels {name}")
         if not rule or use is None or service["desired"] < rule["max"]:
             continue
-        if use * service["running"] > rule["cpu"] * rule["max"] * (
-            1 - TOLERANCE if rule["min"] < rule["max"] else 1 + TOLERANCE
-        ):
+        is_needed = use * service["running"] > rule["cpu"] * rule["max"] * (1 - TOLERANCE)
+        if use > rule["cpu"] * (1 + TOLERANCE) or (is_needed and rule["min"] < rule["max"]):
             message = f"service {name} is at its maximum of {rule['max']} replicas, which use {use:.0f}% of their reserved CPUs; the target is {rule['cpu']}%"
             fix = f"increase its label {MAX} or its reservation, {deploy}"
+            if service["running"] < rule["max"]:
+                restart = service_command(facts.outline, "update", "--force", name)
+                fix = f"only {service['running']} of them run, so add machines if tasks wait for room; if they have ended, correct the cause and run `{restart}`"
             yield Note("replicas_at_max", None, message, fix, subject=f"replicas {name}")

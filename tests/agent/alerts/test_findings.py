@@ -1,12 +1,14 @@
 """The subjects by which alerts tell the problems of `status` apart."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from bootstrap.agent.alerts.findings import find_all
 from bootstrap.agent.health import Facts
 from bootstrap.agent.health.observed import SwarmView
+from bootstrap.agent.health.replicas import note_limits
 from bootstrap.agent.health.status import describe_cluster
 from bootstrap.agent.protocol.control import parse_control
 from bootstrap.agent.protocol.outline import HttpsOutline, SiteOutline
@@ -85,6 +87,7 @@ def test_a_backup_of_the_swarm_that_was_not_made_is_found():
 
 @pytest.mark.parametrize(("least", "desired", "running", "cpus", "found"), [
     (2, 5, 5, 0.9, True), (2, 5, 5, 0.68, True), (2, 5, 2, 2.0, True), (2, 5, 5, 0.2, False), (2, 4, 4, 0.9, False), (5, 5, 5, 0.68, False),
+    (2, 5, 2, 0.9, True), (2, 5, 2, 0.7, False),
 ])  # fmt: skip
 def test_a_service_that_needs_its_maximum_is_found(least, desired, running, cpus, found):
     service = {
@@ -93,3 +96,5 @@ def test_a_service_that_needs_its_maximum_is_found(least, desired, running, cpus
     }  # fmt: skip
     usage = {"site_web": {"cpus": cpus * running, "tasks": running}}
     assert ("replicas site_web" in causes(services=[service], usage=usage)) == found
+    advice = [note.fix for note in note_limits(SimpleNamespace(up="up", outline=OUTLINE), [service], usage)]
+    assert ["add machines" in fix for fix in advice] == [running < desired] * found
