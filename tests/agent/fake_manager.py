@@ -171,6 +171,8 @@ class FakeManager(Engine):
 
     def _service_update(self, key: str, body: dict[str, Any], query: dict[str, Any]) -> Any:
         """As swarmkit's UpdateService: each write replaces the previous version and the state of the update."""
+        if ((body.get("Mode") or {}).get("Replicated") or {}).get("Replicas", 0) < 0:
+            raise EngineError("invalid JSON: cannot unmarshal a negative number into a uint64", status=400)
         service = self._service(key)
         if int(query["version"]) != service["Version"]["Index"]:
             raise EngineError("rpc error: code = Unknown desc = update out of sequence")

@@ -13,7 +13,7 @@ from bootstrap.agent.store.control import stamp
 from tests.agent.fake_swarm import copy_of
 
 START, STOP, RESTART, MONITOR = 6.0, 3.0, 5.0, 5.0  # seconds
-ENDED = ("shutdown", "failed", "rejected")
+ENDED = ("complete", "shutdown", "failed", "rejected")
 
 
 def spec(name, replicas, *, order="stop-first", action="pause", parallelism=1, memory=0, labels=None, **template):
@@ -34,6 +34,12 @@ def state(task):
 
 def is_wanted(task):
     return task["DesiredState"] in ("ready", "running")
+
+
+def is_restarted(task):
+    policy = task["Spec"].get("RestartPolicy") or {}
+    condition, is_last = policy.get("Condition"), 0 < policy.get("MaxAttempts", 0) <= task.get("Restarts", 0)
+    return not is_last and condition != "none" and (condition, state(task)) != ("on-failure", "complete")
 
 
 class Orchestrator:
@@ -134,12 +140,18 @@ class Orchestrator:
             lost = node and (not self._is_up(node) or self.swarm.nodes[node]["Spec"]["Availability"] == "drain")
             if lost or state(task) in ENDED:
                 self._stop(task)
-                self._add(service, task["Slot"], "ready", After=self.clock.now() + (0 if lost else RESTART))
+                if is_restarted(task):
+                    after = self.clock.now() + (0 if lost else RESTART)
+                    self._add(service, task["Slot"], "ready", After=after, Restarts=task.get("Restarts", 0) + 1)
 
     def _slots(self, service):
+        """A task that is not restarted keeps its slot."""
         slots = defaultdict(list)
         for task in filter(is_wanted, self.tasks(service["ID"])):
             slots[task["Slot"]].append(task)
+        for slot, newest in {task["Slot"]: task for task in self.tasks(service["ID"])}.items():
+            if newest["DesiredState"] == "shutdown" and not is_restarted(newest):
+                slots.setdefault(slot, [newest])
         return dict(sorted(slots.items()))
 
     def _reconcile(self, service):

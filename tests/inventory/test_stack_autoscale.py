@@ -37,6 +37,8 @@ def found(reading):
     ({"labels": {"min": 0}}, "E160", "from 1 to"), ({"labels": {"cpu": 0.7}}, "E160", "whole percentage"),
     ({"labels": {"idle": 300}}, "E160", "such as 90s"), ({"deploy": {"resources": {}}}, "E161", "reserves no CPUs"),
     ({"deploy": {"mode": "global"}}, "E161", "in this mode"), ({"volumes": ["files:/files"]}, "E161", "data on its node"),
+    ({"deploy": {"resources": {"reservations": {"cpus": ""}}}}, "E161", "reserves no CPUs"),
+    ({"deploy": {"restart_policy": {"condition": "none"}}}, "E161", "never restarted"),
     ({"volumes": ["/srv:/srv"]}, "E161", "data on its node"),
     ({"deploy": {"resources": {**RESERVED, "limits": {"cpus": "0.5"}}}, "labels": {"cpu": "95%"}}, "W160", "target of 95%"),
     ({"machines": AWS % "machine: t3.small"}, "W160", "at most 12 of these 20"),
@@ -62,6 +64,11 @@ def test_the_limits_of_a_valid_service_reach_the_agent(tmp_path, arguments):
     assert found(reading) == []
     sent = deployment(reading.cluster.stacks[0])["replicas"]["shop_web"]
     assert (sent["min"], sent["max"]) == (2, 20)
+
+
+def test_a_reservation_needs_its_variable(tmp_path):
+    reading = read(tmp_path, deploy={"resources": {"reservations": {"cpus": "${CPUS}"}}})
+    assert [one.code for one in reading.problems if "reserves no CPUs" in one.what] == ["E067"]
 
 
 def test_labels_of_the_containers_are_pointed_to_the_right_place(tmp_path):

@@ -24,7 +24,7 @@ from bootstrap.agent.stacks.moved import (
     update_state,
 )
 from bootstrap.agent.stacks.record import Service
-from bootstrap.agent.stacks.tasks import WANTED, Task, state_of
+from bootstrap.agent.stacks.tasks import WANTED, Task, restart_condition, state_of
 
 from . import workload
 from .workload import Need, Room
@@ -60,7 +60,7 @@ def refuse_spreading(spec: Mapping[str, Any]) -> str:
         return f'it has the label {SPREAD}: "false"'
     if keeps_data(spec["TaskTemplate"]):
         return "it has data on its nodes"
-    once = (spec["TaskTemplate"].get("RestartPolicy") or {}).get("Condition") == "none"
+    once = restart_condition(spec["TaskTemplate"]) == "none"
     return "its tasks run only once (`restart_policy`)" if once else ""
 
 

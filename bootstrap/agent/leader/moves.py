@@ -195,7 +195,8 @@ def scale(
     """
     last = read_move(service["Spec"]) or read_move(service.get("PreviousSpec")) or Move(DONE, {})
     deployed = moved.as_deployed(service)
-    first = min(replicas, moved.replicas_of(service["Spec"]) - nodeless)
+    # `nodeless` can include tasks that were added after the service was read.
+    first = min(replicas, max(0, moved.replicas_of(service["Spec"]) - nodeless))
     kept = {**_keep(deployed), **({moved.SCALED: change} if change else {})}
     move = Move(
         DONE, kept, extra=first - replicas, applied=True, replicas=replicas, template=moved.hash_template(deployed["Spec"]),

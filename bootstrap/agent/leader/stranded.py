@@ -15,6 +15,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Attempts, log
 from bootstrap.agent.health import parse_time
 from bootstrap.agent.stacks import record
+from bootstrap.agent.stacks.autoscaled import judge_labels
 from bootstrap.agent.stacks.moved import DONE, UNFINISHED, read_move, replicas_of, update_state
 from bootstrap.agent.stacks.record import Service
 from bootstrap.agent.stacks.tasks import WANTED, Task, state_of
@@ -43,10 +44,15 @@ def _is_stranded(task: Task, changed: float, now: float) -> bool:
 
 
 def _would_change_slots(service: Service, tasks: list[Task], nodeless: list[Task]) -> bool:
-    """A new task gets the lowest free slot, which can be part of the name of its volume."""
+    """A new task gets the lowest free slot, which can be part of the name of its volume.
+
+    A service that follows its load has no lasting slots, since swarm removes any of them when it shrinks.
+    """
+    if not uses_slots(service["Spec"]) or judge_labels(service["Spec"])[0]:
+        return False
     taken = {task["Slot"] for task in tasks if task.get("DesiredState") in WANTED}
     highest = max((task["Slot"] for task in nodeless), default=0)
-    return uses_slots(service["Spec"]) and not taken >= set(range(1, highest))
+    return not taken >= set(range(1, highest))
 
 
 class Stranded:

@@ -32,6 +32,7 @@ from .rule import Decision, Rule
 
 _BATCH_SIZE = 10  # services whose tasks are read in one call, which limits the memory
 _REREAD_INTERVAL = 120.0  # seconds until tasks are read again without a sign of a change
+_ROUND_TIMEOUT = 10.0  # seconds after which other changes wait for the next round; well below the rule's MAX_GAP
 _UPDATE_DELAY = 3.0  # seconds after the change of a service in which swarm may not have begun its update
 
 
@@ -42,6 +43,7 @@ class Followed:
         self.rule, self.tasks = Rule(), list[Task]()
         self.seen: object = None
         self.due = 0.0
+        self.tried = 0.0  # the time of the last attempt to change it
 
 
 class Following:
@@ -56,8 +58,7 @@ class Following:
         """`services` are those with the labels, as the engine describes them."""
         decisions = self.decide(services)
         if (decisions or self._reconciles is None) and self._may_change():
-            for service, decision in decisions:
-                self._attempts.run(partial(self._change, service, decision))
+            self._change_in_turn(decisions)
 
     def decide(self, services: Sequence[Service]) -> list[tuple[Service, Decision]]:
         """The load is also followed while a service must not be changed."""
@@ -71,7 +72,10 @@ class Following:
         for service in services:
             key, spec = service["ID"], specs[service["ID"]]
             followed, replicas = self._followed[key], replicas_of(spec)
-            present = load.measure(followed.tasks, replicas, readings, moments)
+            slots = min(replicas, replicas_of(service["Spec"]))  # a move may have removed one
+            present = load.measure(followed.tasks, slots, readings, moments)
+            if present.ended:  # swarm may not have created the new tasks yet
+                followed.due = now
             decision = followed.rule.decide(limits[key], read_reserved_cpus(spec), replicas, present, now)
             if decision and _is_free(service, settled, grows=decision.replicas > replicas):
                 decisions.append((service, decision))
@@ -106,6 +110,16 @@ class Following:
         with suppress(Unavailable):
             self._reconciles = self._context.store.read()[0]["reconcile"]
         return bool(self._reconciles)
+
+    def _change_in_turn(self, decisions: list[tuple[Service, Decision]]) -> None:
+        """A change can take a second or more. Services that have waited longest come first."""
+        clock = self._context.clock
+        deadline = clock.now() + _ROUND_TIMEOUT
+        for service, decision in sorted(decisions, key=lambda pair: self._followed[pair[0]["ID"]].tried):
+            if clock.now() >= deadline:
+                return
+            self._followed[service["ID"]].tried = clock.now()
+            self._attempts.run(partial(self._change, service, decision))
 
     def _change(self, service: Service, decision: Decision) -> None:
         name, before = service["Spec"]["Name"], replicas_of(as_deployed(service)["Spec"])

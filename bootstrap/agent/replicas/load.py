@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from bootstrap.agent.stacks.tasks import WANTED, Task, format_time, is_unplaced, state_of
@@ -15,11 +15,15 @@ Readings = Mapping[tuple[str, str], float]  # the CPUs in use, by the IDs of the
 
 
 class Load(NamedTuple):
-    """`cpus` is what the `measured` tasks use together. Nothing is known about the `unknown` replicas."""
+    """`cpus` is what the `measured` tasks use together. Nothing is known about the `unknown` replicas.
+
+    The `ended` ones have no task, since their restart policy forbids another one. Swarm still counts them.
+    """
 
     cpus: float
     measured: int
     unknown: int
+    ended: int
 
 
 class Moments(NamedTuple):
@@ -37,15 +41,22 @@ def find_moments(now: float) -> Moments:
 def measure(tasks: Sequence[Task], replicas: int, readings: Readings, moments: Moments) -> Load:
     """A starting task is unknown, since it may be busy with its own start. One that waits for a node uses nothing."""
     failed = (task for task in tasks if state_of(task) in ("failed", "rejected") and _time(task) > moments.forgotten)
-    looping = {slot for slot, count in Counter(task.get("Slot") for task in failed).items() if count >= _LOOP_FAILURES}
-    used, waiting = [], 0
+    failures = Counter(task.get("Slot") for task in failed)
+    looping = {slot for slot, count in failures.items() if count >= _LOOP_FAILURES}
+    used, waiting, ended = [], 0, _count_ended(tasks, replicas, failures)
     for task in (task for task in tasks if task.get("DesiredState") in WANTED):
         cpus = readings.get((task.get("NodeID", ""), task["ID"]))
         if cpus is None or state_of(task) != "running":
             waiting += is_unplaced(task)
         elif _time(task) < (moments.recovered if task.get("Slot") in looping else moments.started):
             used.append(cpus)
-    return Load(sum(used), len(used), max(0, replicas - waiting - len(used)))
+    return Load(sum(used), len(used), max(0, replicas - ended - waiting - len(used)), ended)
+
+
+def _count_ended(tasks: Sequence[Task], replicas: int, failed_slots: Iterable[object]) -> int:
+    """A replica that has failed recently is left out, because one that is added for it may fail too."""
+    slots = {*failed_slots, *(task.get("Slot") for task in tasks if task.get("DesiredState") in WANTED)}
+    return max(0, replicas - len(slots))
 
 
 def _time(task: Task) -> str:

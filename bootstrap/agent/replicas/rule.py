@@ -32,7 +32,7 @@ class Rule:
     def __init__(self) -> None:
         self._replicas, self._last = 0, -math.inf
         self._loads: list[Load] = []
-        self._needed: dict[int, float] = {}  # when each number of replicas was last needed
+        self._needed: dict[int, float] = {}  # when each number of tasks was last needed
         self._steps: list[tuple[float, int]] = []  # when it has grown, and from which number
 
     def decide(self, limits: Limits, reserved: float, replicas: int, load: Load, now: float) -> Decision | None:
@@ -51,12 +51,13 @@ class Rule:
             return None
         use = f"its tasks use {100 * cpus / (reserved * load.measured):.0f}% of their reserved CPUs"
         self._steps = [(time, before) for time, before in self._steps if now - time < _STEP_TIME]
-        if demand > replicas * (
-            1 if self._steps else 1 + TOLERANCE
-        ):  # the average may not have caught up at the last step
-            wanted, why = min(math.ceil(demand), self._find_largest_step()), f"{use}, and the target is {limits.cpu}%"
-        else:
-            wanted = replicas if load.unknown else min(max(self._needed), replicas)
+        ended = min(past.ended for past in self._loads)
+        tolerance = 0 if self._steps else TOLERANCE  # the average may not have caught up at the last step
+        if demand > (replicas - ended) * (1 + tolerance):
+            wanted = min(math.ceil(demand) + ended, self._find_largest_step())
+            why = f"{use}, and the target is {limits.cpu}%"
+        else:  # swarm may remove running tasks before ended ones
+            wanted = replicas if load.unknown else min(max(limits.min, *self._needed) + load.ended, replicas)
             why = f"{use}, and it has needed no more replicas for {limits.idle} s"
         return Decision(limits.clamp(wanted), why) if limits.clamp(wanted) != replicas else None
 
@@ -70,8 +71,9 @@ class Rule:
     def _note_need(self, limits: Limits, demand: float) -> None:
         """An unknown task is part of `demand` with its whole reservation."""
         self._needed = {number: time for number, time in self._needed.items() if self._last - time < limits.idle}
-        is_near = demand >= self._replicas * (1 - TOLERANCE)
-        self._needed[self._replicas if is_near else math.ceil(demand * _HEADROOM)] = self._last
+        tasks = self._replicas - self._loads[-1].ended
+        is_near = demand >= tasks * (1 - TOLERANCE)
+        self._needed[tasks if is_near else math.ceil(demand * _HEADROOM)] = self._last
 
     def _find_largest_step(self) -> int:
         before = self._steps[0][1] if self._steps else self._replicas

@@ -8,6 +8,7 @@ from typing import Any
 from bootstrap.agent.protocol.autoscale import Limits, read_limits
 
 from .mounts import writes_data
+from .tasks import restart_condition
 
 
 def read_reservation(template: Mapping[str, Any] | None) -> tuple[int, int]:
@@ -32,4 +33,6 @@ def judge_labels(spec: Mapping[str, Any]) -> tuple[Limits | None, str]:
         return None, "its mode is not `replicated`"
     if not read_reserved_cpus(spec):
         return None, "it reserves no CPUs"
+    if restart_condition(spec["TaskTemplate"]) == "none":  # then swarm counts the old tasks of removed replicas
+        return None, "its restart condition is `none`"
     return (None, "it writes data on its node") if writes_data(spec["TaskTemplate"]) else (limits, "")

@@ -17,7 +17,7 @@ from bootstrap.agent.protocol.report import LateService
 
 from .autoscaled import judge_labels, read_reservation
 from .causes import explain_failure, failed_by_itself
-from .moved import SCALED, update_state
+from .moved import SCALED, replicas_of, update_state, with_replicas
 from .record import Service, stack_of
 from .tasks import (
     ENDED,
@@ -132,6 +132,8 @@ def _describe_change(service: Service) -> str:
         return f"rolled back to {_image(new.get('TaskTemplate'))}"
     if not old:
         return "created"
+    if service.get(SCALED):  # the number has followed the load since that change
+        old = with_replicas(old, replicas_of(new))
     if old == new:  # each deployment of a stack updates all its services
         return "unchanged"
     same_tag = _image(old.get("TaskTemplate")) == _image(new.get("TaskTemplate"))

@@ -62,7 +62,7 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
         "name": name, "running": running, "desired": desired, "ended": ended, "cause": cause,
         "error": _NOT_RESTARTED if ended else describe_failure(failed, cause) or stopped,
         "rejected": not ended and state_of(failed) == "rejected",
-        "paused": paused and _restart_condition(service["Spec"].get("TaskTemplate")) == "any",  # else it may yet end
+        "paused": paused and restart_condition(service["Spec"].get("TaskTemplate")) == "any",  # else it may yet end
         "changed_at": _find_last_progress(listed) or service.get("UpdatedAt"), "failed_on": failed.get("NodeID"),
         "unplaced": describe_unplaced(service, listed) if state_of(failed) == "pending" else None,
     }  # fmt: skip
@@ -173,7 +173,7 @@ def _time(task: Task) -> str:
     return str((task.get("Status") or {}).get("Timestamp") or "")
 
 
-def _restart_condition(template: dict[str, Any] | None) -> str:
+def restart_condition(template: dict[str, Any] | None) -> str:
     return str(((template or {}).get("RestartPolicy") or {}).get("Condition") or "any")
 
 
@@ -198,7 +198,7 @@ def _fails_again(ended: list[Task]) -> bool:
     last = ended[-1]
     if state_of(last) != "failed":
         return state_of(last) == "rejected"
-    if _restart_condition(last.get("Spec")) == "none":
+    if restart_condition(last.get("Spec")) == "none":
         return True
     return len(ended) > 1 and state_of(ended[-2]) in _BAD and _seconds_between(ended[-2], last) < _REPEAT_WINDOW
 

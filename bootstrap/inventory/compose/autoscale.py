@@ -88,10 +88,14 @@ def _check_service(service: Service, stack: Merged, label: Node) -> None:
     what = f"the replicas of service {quoted(service.name)} cannot follow its load"
     if (mode := service.get("deploy.mode")) and mode.text not in {"", "replicated"}:
         mode.refuse("E161", f"{what} in this mode", "remove `mode` or the labels", other=label)
+    if (condition := service.get("deploy.restart_policy.condition")) and condition.text == "none":
+        condition.refuse("E161", f"{what}, because its tasks are never restarted", "write `any`", other=label)
     reservation = service.get(f"{_RESERVED}.cpus")
     if reservation is None or (_read_cpus(service, _RESERVED) == 0 and not reservation.missing):
         hint = "add `deploy.resources.reservations.cpus`, of which the target is a percentage"
         label.report("E161", f"{what}, because it reserves no CPUs", hint, at_key=True)
+    elif not reservation.text and not reservation.invalid:
+        reservation.refuse("E161", f"{what}, because it reserves no CPUs", "write a number such as 0.25")
     for mount in (mount for mount in service.mounts if _is_written_on_node(mount, stack)):
         hint = "mount it read-only, or use tmpfs, a volume without a name, or one on NFS or CIFS; `x-per-node` does not apply"
         mount.node.refuse("E161", f"{what}, because it writes data on its node", hint)

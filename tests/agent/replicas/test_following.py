@@ -2,13 +2,16 @@
 
 import json
 from collections import defaultdict
+from types import SimpleNamespace
 
 import pytest
 
 from bootstrap.agent.commands import workload
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.leader import moves
 from bootstrap.agent.protocol.autoscale import IDLE, MAX, MIN
 from bootstrap.agent.replica_loop import ReplicaLoop
+from bootstrap.agent.replicas.rule import MAX_GAP
 from bootstrap.agent.reports.inbox import Inbox
 from bootstrap.agent.stacks import record
 from bootstrap.agent.stacks.moved import replicas_of
@@ -27,7 +30,7 @@ REPORT = {
 
 
 class Loaded(Moving):
-    """The running tasks of `web` share `demand`, which is in tasks at their target. `extra(task)` adds to one of them."""
+    """The running tasks of a service share `demand`, which is in tasks at their target. `extra(task)` adds to one of them."""
 
     def __init__(self, folder, places=(A, B), memory=0, labels=None, **more):
         super().__init__(folder)
@@ -53,12 +56,23 @@ class Loaded(Moving):
                 self.numbers.append(self.replicas)
 
     def _report(self):
-        running, tasks = self.swarm.running("web"), defaultdict(dict)
-        for task in running:
-            cpus = TARGET * (self.demand / len(running) + self.extra(task))
-            tasks[task["NodeID"]][task["ID"]] = {"service": "web", "cpus": cpus, "memory_bytes": 0}
+        tasks = defaultdict(dict)
+        for name in (service["ID"] for service in self.swarm.swarm.services):
+            for task in (running := self.swarm.running(name)):
+                cpus = TARGET * (self.demand / len(running) + self.extra(task))
+                tasks[task["NodeID"]][task["ID"]] = {"service": name, "cpus": cpus, "memory_bytes": 0}
         for node in self.swarm.swarm.nodes.keys() - set(map(self.swarm.node, self.silent)):
             self.inbox.put(node, json.dumps({**REPORT, "tasks": tasks[node]}).encode())
+
+    def end(self, instance):
+        """Let the tasks of `web` on this instance exit with 0."""
+        for task in self.swarm.running("web"):
+            if task["NodeID"] == self.swarm.node(instance):
+                self.swarm._set(task, "complete")
+
+    def set_availability(self, availability, *instances):
+        for instance in instances:
+            self.swarm.swarm.nodes[self.swarm.node(instance)]["Spec"]["Availability"] = availability
 
     @property
     def replicas(self):
@@ -215,6 +229,7 @@ def test_the_additional_task_of_spreading_is_not_taken_for_a_change(tmp_path):
 @pytest.mark.parametrize(("settings", "why"), [
     ({"labels": {MIN: "30"}}, "is larger than"), ({"labels": {IDLE: "soon"}}, "is not a duration"),
     ({"labels": {"bootstrap.autoscale.mni": "3"}}, "unknown label"), (VOLUME, "writes data on its node"),
+    ({"RestartPolicy": {"Condition": "none"}}, "restart condition"),
 ])  # fmt: skip
 def test_a_service_with_wrong_labels_is_left_alone_and_says_why(tmp_path, settings, why):
     world = Loaded(tmp_path, **settings)
@@ -268,12 +283,10 @@ def test_a_rollback_to_a_version_without_the_labels_has_its_own_number(tmp_path)
 
 def test_tasks_that_wait_through_several_changes_start_when_there_is_room(tmp_path):
     world = Loaded(tmp_path, (A, A), memory=300)
-    for instance in (B, C):
-        world.swarm.swarm.nodes[world.swarm.node(instance)]["Spec"]["Availability"] = "pause"
+    world.set_availability("pause", B, C)
     world.after(90, demand=7.9)
     assert (len(world.numbers) > 2, len(world.swarm.running("web"))) == (True, 3)
-    for instance in (B, C):
-        world.swarm.swarm.nodes[world.swarm.node(instance)]["Spec"]["Availability"] = "active"
+    world.set_availability("active", B, C)
     world.after(15)
     assert (len(world.swarm.running("web")), min(world.swarm.seen["web"])) == (8, 2)
 
@@ -290,3 +303,87 @@ def test_growth_does_not_hide_that_the_last_move_has_failed(tmp_path):
         world.demand = 5.9
         world.run(15)
     assert (world.replicas > 3, len(world.swarm.running("web"))) == (True, 2)
+
+
+@pytest.mark.parametrize("places", [(A,) * 7 + (C,), (A, B, C) * 3])
+def test_it_shrinks_beside_tasks_that_are_not_restarted_and_keeps_its_minimum(tmp_path, places):
+    world = Loaded(tmp_path, places, RestartPolicy={"Condition": "on-failure"})
+    world.end(C)
+    world.after(200, demand=0.1)
+    assert len(world.swarm.running("web")) == min(world.swarm.seen["web"]) == 2
+    assert world.numbers == sorted(world.numbers, reverse=True)
+
+
+def test_it_shrinks_if_swarm_has_also_deleted_the_task_that_it_did_not_restart(tmp_path):
+    world = Loaded(tmp_path, (A, A, B, B, C), RestartPolicy={"Condition": "on-failure"})
+    world.end(C)
+    world.after(10, demand=0.1)
+    world.swarm.swarm.tasks[:] = world.swarm.running("web")
+    assert (world.after(200), min(world.swarm.seen["web"])) == (2, 2)
+
+
+@pytest.mark.parametrize(("demand", "numbers"), [(2.9, [3, 5]), (0.5, [3])])
+def test_it_makes_up_for_tasks_that_are_not_restarted_only_if_the_load_needs_them(tmp_path, demand, numbers):
+    world = Loaded(tmp_path, (A, C, C), RestartPolicy={"Condition": "on-failure"})
+    world.after(20, demand)
+    world.end(C)
+    world.after(400)
+    assert world.numbers == numbers
+
+
+def test_new_tasks_that_use_up_their_attempts_do_not_drive_it_to_its_maximum(tmp_path):
+    world = Loaded(tmp_path, RestartPolicy={"MaxAttempts": 2})
+    world.swarm.fails = lambda task: "failed"
+    assert world.after(800, demand=2.9) == 3
+    world.swarm.fails = lambda task: ""
+    assert (world.after(300), len(world.swarm.running("web"))) == (4, 3)
+
+
+def test_the_task_that_spreading_stops_first_does_not_make_it_grow(tmp_path, monkeypatch):
+    monkeypatch.setattr("tests.agent.fake_tasks.STOP", 25.0)
+    world = Loaded(tmp_path, (A,) * 6)
+    world.spec("web")["UpdateConfig"]["Order"] = "stop-first"
+    world.demand, world.extra = 0, lambda task: 1.2 * (replicas_of(world.spec("web")) < 6) or 0.95
+    world.spread_pool()
+    world.run(300)
+    assert (world.numbers, set(world.swarm.shares("web").values())) == ([6], {2})
+
+
+def test_a_forgotten_task_is_replaced_even_if_it_gets_another_slot(tmp_path):
+    world = Loaded(tmp_path, (A, B, C), memory=600, ContainerSpec={"Image": "app:1", "Hostname": "web-{{.Task.Slot}}"})
+    world.swarm.swarm.tasks[:] = [task for task in world.swarm.swarm.tasks if task["Slot"] != 2]
+    world.spec("web")["Mode"]["Replicated"]["Replicas"] = 2
+    world.set_availability("drain", B, C)
+    world.run(20)
+    world.write("web", lambda written: written["Labels"].update(touched="yes"))
+    world.run(60)
+    world.set_availability("active", B)
+    world.run(20)
+    assert {task["Slot"] for task in world.swarm.running("web")} == {1, 2}
+
+
+def test_many_services_with_waiting_tasks_take_turns_in_short_rounds(tmp_path):
+    world, names = Loaded(tmp_path, labels={MAX: "6"}), [f"web{number}" for number in range(32)]
+    world.set_availability("pause", A, B, C)
+    for name in names:
+        world.swarm.create({**world.spec("web"), "Name": name, "Labels": {MAX: "100"}}, A)
+    loop, world.loop, clock = world.loop, SimpleNamespace(tick=lambda node: None), world.cluster.clock
+    for _ in range(6):
+        began = clock.now()
+        world.after(5, demand=100)
+        loop.tick(world.cluster.leader.engine.node_id)
+        assert clock.now() - began < MAX_GAP
+    assert min(replicas_of(world.spec(name)) for name in names) == 6
+
+
+def test_a_person_who_adds_waiting_tasks_between_two_reads_keeps_that_number(world):
+    read = world.context.engine.request("GET", "/services/web")
+    world.write("web", scale(9))
+    assert (moves.scale(world.context, read, 4, nodeless=7), world.replicas) == (False, 9)
+
+
+def test_its_changes_are_not_shown_as_part_of_the_last_deployment(world):
+    world.write("web", set_image("app:2"))
+    assert world.after(150, demand=5.9) == 6
+    (summary,) = workload.Workload().read(world.context)["services"]
+    assert summary["change"] == "image app:1 -> app:2"

@@ -48,7 +48,7 @@ class Ours:
 
     def decide(self, now, ready, samples):
         tasks = [
-            {"ID": slot, "NodeID": "n", "DesiredState": "running",
+            {"ID": slot, "Slot": slot, "NodeID": "n", "DesiredState": "running",
              "Status": {"State": "running" if since <= now else "starting", "Timestamp": stamp}}
             for slot, (since, stamp) in enumerate(ready)
         ]  # fmt: skip
