@@ -66,6 +66,10 @@ def test_the_limits_of_a_valid_service_reach_the_agent(tmp_path, arguments):
     assert (sent["min"], sent["max"]) == (2, 20)
 
 
+def test_the_hint_for_restart_does_not_lead_to_a_condition_that_is_refused(tmp_path):
+    assert [one.hint for one in read(tmp_path, restart="no").problems if one.code == "W064"] == ["remove `restart`"]
+
+
 def test_a_reservation_needs_its_variable(tmp_path):
     reading = read(tmp_path, deploy={"resources": {"reservations": {"cpus": "${CPUS}"}}})
     assert [one.code for one in reading.problems if "reserves no CPUs" in one.what] == ["E067"]

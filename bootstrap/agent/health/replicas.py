@@ -33,5 +33,5 @@ def note_limits(facts: Facts, services: Sequence[ServiceSummary], usage: Usage) 
             fix = f"increase its label {MAX} or its reservation, {deploy}"
             if service["running"] < rule["max"]:
                 restart = service_command(facts.outline, "update", "--force", name)
-                fix = f"only {service['running']} of them run, so add machines if tasks wait for room; if they have ended, correct the cause and run `{restart}`"
+                fix = f"not all replicas run: if tasks wait for room, add machines; if tasks have ended, correct the cause and run `{restart}`; otherwise {fix}"
             yield Note("replicas_at_max", None, message, fix, subject=f"replicas {name}")

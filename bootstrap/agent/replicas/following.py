@@ -30,6 +30,7 @@ from bootstrap.agent.stacks.tasks import WANTED, Task, format_time, state_of
 from . import load
 from .rule import Decision, Rule
 
+_TASK_KEYS = ("ID", "Slot", "NodeID", "CreatedAt", "DesiredState", "Status")
 _BATCH_SIZE = 10  # services whose tasks are read in one call, which limits the memory
 _REREAD_INTERVAL = 120.0  # seconds until tasks are read again without a sign of a change
 _ROUND_TIMEOUT = 10.0  # seconds after which other changes wait for the next round; well below the rule's MAX_GAP
@@ -101,7 +102,7 @@ class Following:
         """Without their specifications, which are large."""
         tasks: dict[str, list[Task]] = {key: [] for key in services}
         for task in self._context.engine.request("GET", "/tasks", filters=json.dumps({"service": services})) or ():
-            kept = {key: task[key] for key in ("ID", "Slot", "NodeID", "DesiredState", "Status") if key in task}
+            kept = {key: task[key] for key in _TASK_KEYS if key in task}
             tasks[task["ServiceID"]].append(kept)
         return tasks
 

@@ -6,11 +6,13 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from bootstrap.agent.health import parse_time
 from bootstrap.agent.stacks.tasks import WANTED, Task, format_time, is_unplaced, state_of
 
 START_TIME = 30.0  # seconds for which a running task counts as starting
 LOOP_START_TIME = 300.0  # the same after repeated failures of its replica
 _LOOP_FAILURES, _LOOP_WINDOW = 2, 900.0  # so many failures within so many seconds are a loop
+_MIN_LIFETIME = 60.0  # seconds from the creation of a task to an exit that is no failure
 Readings = Mapping[tuple[str, str], float]  # the CPUs in use, by the IDs of the node and the task
 
 
@@ -40,7 +42,7 @@ def find_moments(now: float) -> Moments:
 
 def measure(tasks: Sequence[Task], replicas: int, readings: Readings, moments: Moments) -> Load:
     """A starting task is unknown, since it may be busy with its own start. One that waits for a node uses nothing."""
-    failed = (task for task in tasks if state_of(task) in ("failed", "rejected") and _time(task) > moments.forgotten)
+    failed = (task for task in tasks if _has_failed(task) and _time(task) > moments.forgotten)
     failures = Counter(task.get("Slot") for task in failed)
     looping = {slot for slot, count in failures.items() if count >= _LOOP_FAILURES}
     used, waiting, ended = [], 0, _count_ended(tasks, replicas, failures)
@@ -51,6 +53,13 @@ def measure(tasks: Sequence[Task], replicas: int, readings: Readings, moments: M
         elif _time(task) < (moments.recovered if task.get("Slot") in looping else moments.started):
             used.append(cpus)
     return Load(sum(used), len(used), max(0, replicas - ended - waiting - len(used)), ended)
+
+
+def _has_failed(task: Task) -> bool:
+    """An early exit with 0 counts too, since a start script can hide an error."""
+    if (state := state_of(task)) == "complete":
+        return parse_time(_time(task)) - parse_time(task["CreatedAt"]) < _MIN_LIFETIME
+    return state in ("failed", "rejected")
 
 
 def _count_ended(tasks: Sequence[Task], replicas: int, failed_slots: Iterable[object]) -> int:

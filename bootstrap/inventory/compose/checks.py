@@ -8,7 +8,7 @@ from ipaddress import ip_network
 
 from bootstrap.inventory.compose import scalars
 from bootstrap.inventory.compose.attachments import MAX_SIZES, has_content
-from bootstrap.inventory.compose.autoscale import check_labels
+from bootstrap.inventory.compose.autoscale import check_labels, find_limits
 from bootstrap.inventory.compose.merged import Merged, Service, source_of
 from bootstrap.inventory.compose.mounts import check_mount
 from bootstrap.inventory.compose.nodes import Node
@@ -79,7 +79,8 @@ def _check_restart(service: Service) -> None:
     apply(scalars.restart, node)
     if node.text == "no" and not service.text("deploy.mode").endswith("-job"):
         what = f"service {quoted(service.name)} has `restart: no`, but swarm starts its tasks again whenever they end"
-        node.report("W064", what, "write `deploy: {restart_policy: {condition: none}}`")
+        hint = "remove `restart`" if find_limits(service) else "write `deploy: {restart_policy: {condition: none}}`"
+        node.report("W064", what, hint)
 
 
 def _check_conflicts(service: Service) -> None:

@@ -65,7 +65,8 @@ class Loaded(Moving):
             self.inbox.put(node, json.dumps({**REPORT, "tasks": tasks[node]}).encode())
 
     def end(self, instance):
-        """Let the tasks of `web` on this instance exit with 0."""
+        """Let the tasks of `web` on this instance exit with 0 after a minute."""
+        self.after(61)
         for task in self.swarm.running("web"):
             if task["NodeID"] == self.swarm.node(instance):
                 self.swarm._set(task, "complete")
@@ -331,9 +332,10 @@ def test_it_makes_up_for_tasks_that_are_not_restarted_only_if_the_load_needs_the
     assert world.numbers == numbers
 
 
-def test_new_tasks_that_use_up_their_attempts_do_not_drive_it_to_its_maximum(tmp_path):
-    world = Loaded(tmp_path, RestartPolicy={"MaxAttempts": 2})
-    world.swarm.fails = lambda task: "failed"
+@pytest.mark.parametrize("state", ["failed", "complete"])
+def test_new_tasks_that_end_for_good_do_not_drive_it_to_its_maximum(tmp_path, state):
+    world = Loaded(tmp_path, RestartPolicy={"Condition": "on-failure", "MaxAttempts": 2})
+    world.swarm.fails = lambda task: state
     assert world.after(800, demand=2.9) == 3
     world.swarm.fails = lambda task: ""
     assert (world.after(300), len(world.swarm.running("web"))) == (4, 3)
