@@ -5,6 +5,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from tests.e2e.manual import quick_start
+from tests.lab.live import name_region
 
 TESTS = Path(__file__).parent
 WORD = r"([a-z][a-z0-9-]*)"
@@ -15,6 +16,7 @@ NAMINGS = (
     rf'\b(?:Bare|Live|Racks)\(\s*"{WORD}"',
     rf'\b(?:local_sites|cluster|LabCloud|LabGcp)\(\s*tmp_path[^,]*, "{WORD}"',
 )
+REGIONS = {TESTS / "e2e/aws": ["aws"], TESTS / "e2e/clouds": ["aws", "gcp"]}  # of the fixtures `cloud`
 IN_SIMULATED_CLOUDS = "prod"  # their hosts have another name on this machine
 
 
@@ -29,8 +31,8 @@ def test_no_two_files_create_a_cluster_of_the_same_name():
     files = defaultdict(list)
     for path in TESTS.rglob("test_*.py"):
         if re.search(r"mark\.lab", source := path.read_text()):
-            for name in list_names(source):
+            for name in list_names(source) | {name_region(cloud, path) for cloud in REGIONS.get(path.parent, ())}:
                 files[name].append(str(path.relative_to(TESTS)))
 
-    assert {"faults", "planned", "tour", "rented"} <= files.keys()
+    assert {"faults", "planned", "tour", "rented", "aws-data-disks"} <= files.keys()
     assert {name: found for name, found in files.items() if len(found) > 1} == {}

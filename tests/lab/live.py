@@ -198,3 +198,9 @@ def _read(path: Path) -> str:
 
 def _output(*argv: str) -> list[str]:
     return subprocess.run(argv, capture_output=True, text=True, check=True).stdout.splitlines()
+
+
+def name_region(cloud: str, test_file: Path) -> str:
+    """The name that the hosts of a file's region have on this machine. Files in two folders can have the same name."""
+    prefix = f"{cloud}-only" if test_file.parent.name == cloud else cloud
+    return f"{prefix}-{test_file.stem.removeprefix('test_').replace('_', '-')}"

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.e2e.clouds.aws import Aws
 from tests.e2e.clouds.gcp import Gcp
 from tests.e2e.clouds.simulated import Simulated, remains
+from tests.lab.live import name_region
 from tests.simulators.aws.lab import LabCloud
 from tests.simulators.gcp.lab import LabGcp
 
@@ -17,7 +17,7 @@ from tests.simulators.gcp.lab import LabGcp
 @pytest.fixture(scope="module", params=["aws", "gcp"])
 def cloud(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Simulated]:
     """A cloud for this module. Everything is deleted at the end."""
-    name = f"{request.param}-{Path(request.path).stem.removeprefix('test_').replace('_', '-')}"
+    name = name_region(request.param, request.path)
     hosts, user = tmp_path_factory.mktemp(name), tmp_path_factory.mktemp(f"{name}-user")
     lab: LabCloud | LabGcp
     if request.param == "aws":
