@@ -63,6 +63,10 @@ def test_a_lapsed_domain_stops_no_other_renewal(sites):
 
     assert {visit.outcome for visit in visits} == {200}
 
+    # Stop the renewals. Each can change the certificate during a slow `status`, and it updates the certificate service,
+    # so that the lapsed certificate counts as one that may still come.
+    sites.authority.point([SHOP, EMPTY], [])
+
     def is_as_reported():
         with connect(sites.entry, SHOP, sites.trust) as secure:
             served = hashlib.sha256(secure.getpeercert(binary_form=True)).hexdigest()
@@ -74,7 +78,5 @@ def test_a_lapsed_domain_stops_no_other_renewal(sites):
         problems = sites.face.status()["problems"]
         return any(one["code"] == "certificate_expired" and LAPSED in one["message"] for one in problems)
 
-    # Each renewal updates the certificate service, and during an update the certificate may still come.
-    sites.authority.point([SHOP, EMPTY], [])
     eventually("its end", has_ended, 300)
     assert "certificate_expired" in {note["code"] for note in sites.up()["notes"] if LAPSED in note["message"]}
