@@ -10,7 +10,8 @@ from tests.e2e.manual import quick_start, typed
 from tests.e2e.replicas import picture, rig
 from tests.test_readme import ROOT
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+# On a busy machine, a request costs more CPU time, so that the base load can need a third replica.
+pytestmark = [pytest.mark.lab, pytest.mark.sweep, pytest.mark.alone]
 
 
 def test_replicas_and_machines_follow_the_requests_and_none_fails(tmp_path, request):
