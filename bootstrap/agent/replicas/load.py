@@ -42,10 +42,10 @@ def find_moments(now: float) -> Moments:
 
 def measure(tasks: Sequence[Task], replicas: int, readings: Readings, moments: Moments) -> Load:
     """A starting task is unknown, since it may be busy with its own start. One that waits for a node uses nothing."""
-    failed = (task for task in tasks if _has_failed(task) and _time(task) > moments.forgotten)
-    failures = Counter(task.get("Slot") for task in failed)
+    failed = [task for task in tasks if _has_failed(task) and _time(task) > moments.forgotten]
+    failures = Counter(task.get("Slot") for task in failed if state_of(task) != "complete")  # workers may exit often
     looping = {slot for slot, count in failures.items() if count >= _LOOP_FAILURES}
-    used, waiting, ended = [], 0, _count_ended(tasks, replicas, failures)
+    used, waiting, ended = [], 0, _count_ended(tasks, replicas, (task.get("Slot") for task in failed))
     for task in (task for task in tasks if task.get("DesiredState") in WANTED):
         cpus = readings.get((task.get("NodeID", ""), task["ID"]))
         if cpus is None or state_of(task) != "running":

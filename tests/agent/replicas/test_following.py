@@ -389,3 +389,11 @@ def test_its_changes_are_not_shown_as_part_of_the_last_deployment(world):
     assert world.after(150, demand=5.9) == 6
     (summary,) = workload.Workload().read(world.context)["services"]
     assert summary["change"] == "image app:1 -> app:2"
+
+
+def test_workers_that_often_exit_with_0_and_restart_still_make_it_grow(world):
+    for demand in (1, 1, 1, 9, 9):
+        for task in world.swarm.running("web"):
+            world.swarm._set(task, "complete")
+        world.after(58, demand)
+    assert world.replicas > 2
