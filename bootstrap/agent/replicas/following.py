@@ -30,7 +30,7 @@ from bootstrap.agent.stacks.tasks import WANTED, Task, format_time, state_of
 from . import load
 from .rule import Decision, Rule
 
-_TASK_KEYS = ("ID", "Slot", "NodeID", "CreatedAt", "DesiredState", "Status")
+_TASK_KEYS = ("ID", "Slot", "NodeID", "DesiredState", "Status")
 _BATCH_SIZE = 10  # services whose tasks are read in one call, which limits the memory
 _REREAD_INTERVAL = 120.0  # seconds until tasks are read again without a sign of a change
 _ROUND_TIMEOUT = 10.0  # seconds after which other changes wait for the next round; well below the rule's MAX_GAP

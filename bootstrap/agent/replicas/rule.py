@@ -51,10 +51,10 @@ class Rule:
             return None
         use = f"its tasks use {100 * cpus / (reserved * load.measured):.0f}% of their reserved CPUs"
         self._steps = [(time, before) for time, before in self._steps if now - time < _STEP_TIME]
-        ended = min(past.ended for past in self._loads)
+        replaceable = min(past.replaceable for past in self._loads)
         tolerance = 0 if self._steps else TOLERANCE  # the average may not have caught up at the last step
-        if demand > (replicas - ended) * (1 + tolerance):
-            wanted = min(math.ceil(demand) + ended, self._find_largest_step())
+        if demand > (replicas - replaceable) * (1 + tolerance):
+            wanted = min(math.ceil(demand) + replaceable, self._find_largest_step())
             why = f"{use}, and the target is {limits.cpu}%"
         else:  # swarm may remove running tasks before ended ones
             wanted = replicas if load.unknown else min(max(limits.min, *self._needed) + load.ended, replicas)

@@ -65,8 +65,7 @@ class Loaded(Moving):
             self.inbox.put(node, json.dumps({**REPORT, "tasks": tasks[node]}).encode())
 
     def end(self, instance):
-        """Let the tasks of `web` on this instance exit with 0 after a minute."""
-        self.after(61)
+        """Let the tasks of `web` on this instance exit with 0."""
         for task in self.swarm.running("web"):
             if task["NodeID"] == self.swarm.node(instance):
                 self.swarm._set(task, "complete")
@@ -328,8 +327,19 @@ def test_it_makes_up_for_tasks_that_are_not_restarted_only_if_the_load_needs_the
     world = Loaded(tmp_path, (A, C, C), RestartPolicy={"Condition": "on-failure"})
     world.after(20, demand)
     world.end(C)
-    world.after(400)
+    assert world.after(880) == 3
+    world.after(120)
     assert world.numbers == numbers
+
+
+def test_new_tasks_that_exit_with_0_after_minutes_do_not_drive_it_to_its_maximum(tmp_path):
+    world = Loaded(tmp_path, RestartPolicy={"Condition": "on-failure"})
+    first = {task["ID"] for task in world.swarm.running("web")}
+    for _ in range(6):
+        assert world.after(120, demand=2.9) == 3
+        for task in world.swarm.running("web"):
+            if task["ID"] not in first:
+                world.swarm._set(task, "complete")
 
 
 @pytest.mark.parametrize("state", ["failed", "complete"])

@@ -34,7 +34,6 @@ def test_an_idle_service_shrinks_to_its_minimum_of_running_tasks(hosts):
     options = ("--name=web", "--restart-condition=on-failure", "--replicas=9", "--reserve-cpu=0.1")
     command = ("--no-resolve-image", "hello:e2e", "/bin/busybox", "sh", "-c", SCRIPT)
     overlay.on(hosts[0], "docker", "service", "create", "--quiet", *options, *command)
-    time.sleep(60)  # an earlier exit counts as a failure
     overlay.on(hosts[2], "docker", "kill", "--signal=TERM", *list_running(hosts[2]))
     overlay.on(hosts[0], "docker", "service", "update", "--detach", *LABELS, "web")
     first = list_running(*hosts[:2])
