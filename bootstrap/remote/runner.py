@@ -56,6 +56,16 @@ class Runner(Protocol):
         """
 
 
+@dataclass(frozen=True)
+class Unreachable:
+    """A runner whose commands all fail with this error."""
+
+    error: BootstrapError
+
+    def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:  # noqa: ARG002
+        raise self.error
+
+
 @runtime_checkable
 class StartsBeforeInput(Protocol):
     """A runner that can start a command before its input is known."""

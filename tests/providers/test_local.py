@@ -21,6 +21,7 @@ from bootstrap.model.resource import Plan
 from bootstrap.providers.local import control, doctor
 from bootstrap.providers.local.host import LocalHost
 from bootstrap.providers.local.provider import LocalProvider
+from bootstrap.swarm.view import observe
 from tests.fakes.cluster import cluster, pool
 from tests.lab.test_preflight import GOOD
 from tests.providers.machine import Machine
@@ -441,6 +442,17 @@ def test_services_of_the_first_release_are_replaced_if_a_pool_follows_its_tasks(
 
     up(follows)
     assert not plan_of(follows)
+
+
+def test_managers_that_are_deleted_after_they_were_listed_count_as_not_responding(machine: Machine) -> None:
+    one = provider()
+    up(one)
+    listed = [replace(instance, state="running", fault=None) for instance in one.instances()]
+    down(one)
+
+    reasons = observe(one, None, listed).reasons
+
+    assert list(reasons.values()) == ["the host does not exist any more"] * 3
 
 
 def test_other_users_than_root_get_the_checks_of_this_machine_and_a_clear_error(

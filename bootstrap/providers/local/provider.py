@@ -39,7 +39,7 @@ from bootstrap.providers.local.group import (
 )
 from bootstrap.providers.local.host import STORE, WantedHost, describe, existing_hosts, worker_binds
 from bootstrap.providers.local.lan import Lan, existing_lan, run_shell, ssh_target
-from bootstrap.remote.runner import Runner, Terminal
+from bootstrap.remote.runner import Runner, Terminal, Unreachable
 from bootstrap.userdata import NodeTarget, render, settings_hash
 
 METADATA = "http://169.254.169.254"
@@ -199,7 +199,10 @@ class LocalProvider(LocalDisks):
 
     def runner(self, instance: Instance) -> Runner:
         """See Provider. Commands enter the host's namespaces, so they work before its sshd does."""
-        return HostRunner(self._record(instance))
+        try:
+            return HostRunner(self._record(instance))
+        except BootstrapError as error:  # another run may have deleted it, and callers can often ask another host
+            return Unreachable(error)
 
     def ssh_target(self, instance: Instance) -> SshTarget:
         return ssh_target(self._record(instance), self.runner(instance))
