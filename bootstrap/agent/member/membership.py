@@ -68,6 +68,7 @@ class Membership:
         self._refusal = (float("-inf"), False)  # when the managers' answers were read, and the result
         self._pending_since: float | None = None
         self._hooked = False
+        self._leave_hangs = False  # the last attempt to leave got no answer
         self._watchdog = Watchdog(context)
         self._waiting_since = context.clock.now()
         self._logged: tuple[str, ...] = ()  # the last texts: a failing step logs its name and its error alternately
@@ -111,6 +112,8 @@ class Membership:
         step = steps.next_step(*observed, claim_is_stale=self._claim_is_stale(observed))
         if step.action not in (steps.PENDING, steps.SEARCH):
             self._pending_since = None
+            if step.action != steps.WIPE:
+                self._end_silence()
         if observed.local.state != "active":  # it may have been removed from the swarm
             this_node.unset_joined(self._context)
         if step.action in (steps.DONE, steps.IDLE):
@@ -136,7 +139,8 @@ class Membership:
         return self._add_control(self._recent.observe() if self._recent else observe(self._context), me)
 
     def _add_control(self, local: Local, me: Machine) -> Observation:
-        self._watchdog.answered()
+        if not self._leave_hangs:
+            self._watchdog.answered()
         if local.state == "pending" and local.was_member and me.role == "worker":
             local = local._replace(refused=self._is_refused(local.joined_as))
         store = self._context.store
@@ -164,7 +168,7 @@ class Membership:
             steps.TAKE_SEAT: self._take_seat,
             steps.LOSE_SEAT: self._lose_seat,
             steps.JOIN: self._join,
-            steps.WIPE: lambda _: self._context.engine.leave(),
+            steps.WIPE: lambda _: self._leave(),
             steps.PENDING: lambda _: self._leave_after(enter.PENDING_TIMEOUT),
             steps.SEARCH: lambda _: self._leave_after(_SEARCH_TIMEOUT),
             steps.UNLOCK: self._unlock,
@@ -242,7 +246,20 @@ class Membership:
         now = self._context.clock.now()
         self._pending_since = now if self._pending_since is None else self._pending_since
         if now - self._pending_since >= seconds:
+            self._leave()
+
+    def _leave(self) -> None:
+        """A `swarm init` that hangs holds a lock that leaving needs. The engine still reports its state, but needs a restart."""
+        try:
             self._context.engine.leave()
+        except EngineError as error:
+            self._leave_hangs = error.kind == "down"
+            raise
+        self._end_silence()
+
+    def _end_silence(self) -> None:
+        self._leave_hangs = False
+        self._watchdog.answered()
 
     def _done(self, observed: Observation) -> None:
         control, local, me = observed

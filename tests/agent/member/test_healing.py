@@ -116,6 +116,27 @@ def test_a_node_in_a_foreign_swarm_comes_back(cluster: Cluster, role: str) -> No
     assert seats(cluster) == 3
 
 
+@pytest.mark.parametrize("state", ["pending", "active"])
+@pytest.mark.parametrize("role", ["worker", "manager"])
+def test_an_engine_that_responds_but_cannot_leave_is_restarted(cluster: Cluster, role: str, state: str) -> None:
+    host = cluster.hosts[WORKER] if role == "worker" else follower(cluster)
+    service, leave = with_service(host), host.engine.leave
+    leave()
+    body = {"Spec": {}, "DefaultAddrPool": ["10.0.0.0/8"], "SubnetSize": 24, "DataPathPort": 4789}
+    host.engine.request("POST", "/swarm/init", {**body, "Availability": "active"})
+
+    def leave_after_a_restart() -> None:
+        if not service.log:
+            raise EngineError("no answer from the engine within 25 s", kind="down", code="engine_slow")
+        leave()
+
+    host.engine.state, vars(host.engine)["leave"] = state, leave_after_a_restart
+    cluster.run(200)
+
+    assert (host.joined, len(service.log), seats(cluster)) == (True, 1, 3)
+    assert host.engine.home is cluster.world.swarms[cluster.control["swarm_id"]]
+
+
 def test_a_node_removed_by_hand_joins_again(cluster: Cluster) -> None:
     """Swarm does not inform it, so the leader publishes its ID."""
     host = cluster.hosts[WORKER]
