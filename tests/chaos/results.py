@@ -7,17 +7,18 @@ import os
 import subprocess
 import threading
 import time
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parents[2]
 _LOCK = threading.Lock()
-_STARTED = time.monotonic()
+_first_trial = cache(time.monotonic)  # the preparation can take longer than the whole limit
 
 
 def has_time() -> bool:
     """Whether another trial may start: with CHAOS_MINUTES in the environment, only for so long."""
-    return time.monotonic() - _STARTED < 60 * float(os.environ.get("CHAOS_MINUTES") or "inf")
+    return time.monotonic() - _first_trial() < 60 * float(os.environ.get("CHAOS_MINUTES") or "inf")
 
 
 def read(path: Path) -> list[dict[str, Any]]:
