@@ -28,6 +28,7 @@ from tests.chaos import oracle, results
 from tests.chaos.cluster import Chaos, chaos
 from tests.chaos.history import Sample, inits
 from tests.chaos.results import print_line
+from tests.e2e.face import eventually, leader
 
 LENGTH = 60.0  # seconds
 # The frequency of each fault, and its shortest and longest duration in seconds.
@@ -126,6 +127,21 @@ class Play:
                 command.kill()
                 command.wait()
                 self.failed.append(f"a command did not end within {COMMAND:g} s")
+
+    def complete_scaling(self) -> None:
+        """Repeat a `scale` that has failed after it reduced the size, as a user would. On `local`, the leader does not."""
+        scales = [command for command in self._commands if "scale" in command.args]
+        if not scales:
+            return
+        self.finish()
+        pool = eventually("a leader", self._read_pool, BOUND)
+        if len(workers(self.chaos)) > pool["size"] and any(command.returncode for command in scales):
+            self.chaos.recorder.note("scale again")
+            self.chaos.face.insist("scale", f"web={pool['size']}", "--yes", "--no-wait")
+
+    def _read_pool(self) -> Any:
+        status = self.chaos.status()
+        return leader(status) and status["pools"]["web"]
 
     def _at(self, began: float, action: Action) -> None:
         self._over.wait(max(0.0, action.at - (time.monotonic() - began)))
@@ -253,7 +269,8 @@ def disturb(chaos_cluster: Chaos, seed: int) -> dict[str, Any]:
     repaired = time.monotonic()
     failures: list[str] = []
     try:
-        chaos_cluster.healthy(BOUND)
+        play.complete_scaling()
+        chaos_cluster.healthy(max(1, BOUND - (time.monotonic() - repaired)))
         healthy_after = time.monotonic() - repaired
     except AssertionError as error:
         failures, healthy_after = [str(error)], BOUND
