@@ -23,6 +23,8 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
+import pytest
+
 from bootstrap.lab import state
 from tests.chaos import oracle, results
 from tests.chaos.cluster import Chaos, chaos
@@ -129,13 +131,13 @@ class Play:
                 self.failed.append(f"a command did not end within {COMMAND:g} s")
 
     def complete_scaling(self) -> None:
-        """Repeat a `scale` that has failed after it reduced the size, as a user would. On `local`, the leader does not."""
+        """Repeat a `scale` that has failed after it reduced the size, since the leader of `local` removes no surplus hosts."""
         scales = [command for command in self._commands if "scale" in command.args]
-        if not scales:
+        eventually("the end of `scale`", lambda: None not in [command.poll() for command in scales], BOUND)
+        if not any(command.returncode for command in scales):
             return
-        self.finish()
         pool = eventually("a leader", self._read_pool, BOUND)
-        if len(workers(self.chaos)) > pool["size"] and any(command.returncode for command in scales):
+        if len(workers(self.chaos)) > pool["size"]:
             self.chaos.recorder.note("scale again")
             self.chaos.face.insist("scale", f"web={pool['size']}", "--yes", "--no-wait")
 
@@ -270,9 +272,10 @@ def disturb(chaos_cluster: Chaos, seed: int) -> dict[str, Any]:
     failures: list[str] = []
     try:
         play.complete_scaling()
-        chaos_cluster.healthy(max(1, BOUND - (time.monotonic() - repaired)))
+        chaos_cluster.healthy(BOUND)
         healthy_after = time.monotonic() - repaired
-    except AssertionError as error:
+        assert healthy_after <= BOUND, f"healthy only after {healthy_after:.0f} s"
+    except (AssertionError, pytest.fail.Exception) as error:
         failures, healthy_after = [str(error)], BOUND
     play.finish()
     failures += judge(chaos_cluster, after=healthy_after)
