@@ -38,10 +38,12 @@ TAKEOVER = 8  # seconds, instead of the 30 of `local`
 REACH = 600.0  # seconds until all hosts reach a checkpoint; their image may have to be built first
 BOUND = 300.0  # seconds until all hosts are members
 LEAVE = 60.0  # seconds for an engine to leave its swarm
-# A usual start of the engine, also by a request to its socket, would start the agent, which joins the old swarm again.
-UNSWARM = """systemctl stop --no-block docker.socket docker; systemctl kill -s KILL docker; systemctl stop docker.socket docker
+# Any request to the engine's socket can start it. That would start enabled agents, which join the old swarm again.
+UNSWARM = f"""systemctl disable {" ".join(UNITS)}
+systemctl stop --no-block docker.socket docker; systemctl kill -s KILL docker; systemctl stop docker.socket docker
 rm -rf /var/lib/docker/swarm /var/lib/docker/network/files
-for unit in docker.socket docker; do systemctl start --job-mode=ignore-dependencies $unit; done"""
+systemctl start docker.socket docker
+systemctl enable {" ".join(UNITS)}"""
 SPEC = 60.0  # seconds until there is a leader
 EXPIRY, POOL = 100 * 3600 * 1_000_000_000, ["10.221.0.0/16"]  # as in the inventory
 COUNT = 5
