@@ -105,7 +105,8 @@ CHANGES = {
         Change("roll back", ("roll",), "tuned", "one"),
         Change("up with another file", ("up",), "one", "other"),
         Change("up with the first file", ("up",), "other", "one"),
-        Change("remove", ("remove", "NAME-web-2"), "two", "one", repeated_codes=(0, 2)),
+        # A repeated `remove` fails if the node is completely gone, as it does for any unknown node.
+        Change("remove", ("remove", "NAME-web-2"), "two", "one", repeated_codes=(0, 1)),
     )
 }
 
