@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from bootstrap.lab import cgroups, lan, paths, power, records
+from bootstrap.providers.local import lock
 from tests.chaos import local_state
 from tests.chaos.cli import CommandLine, Ended, succeeded
 from tests.chaos.crashes import INTERRUPT, Case, Differences, Target, settled
@@ -156,7 +157,11 @@ class ChangesTarget(Target):
 
     def run(self, command: str, **how: Any) -> Ended:
         verb, *words = (word.replace("NAME", self.cli.cluster) for word in CHANGES[command].words)
-        return self.cli.run(verb, str(self.cli.file), *words, "--yes", **how)
+        ended = self.cli.run(verb, str(self.cli.file), *words, "--yes", **how)
+        # A refused command does not take the lock, so the name of a killed run stays in its file.
+        if ended.code == 1 and "lock.taken" not in ended.reached:
+            clear_lock(self.cli.cluster)
+        return ended
 
     def repeated_codes(self, command: str) -> tuple[int, ...]:
         return CHANGES[command].repeated_codes
@@ -179,6 +184,12 @@ def changes_target(_folder: Path, name: str, changes: Iterable[str] = tuple(CHAN
     finally:
         cli.change("down")
         shutil.rmtree(cli.folder)
+
+
+def clear_lock(cluster: str) -> None:
+    """Do what `force-unlock` does. This fails if the holder still runs."""
+    if claim := lock.read(lock.lock_path(cluster)):
+        lock.force(cluster, claim.info.id)
 
 
 def write(cli: CommandLine, state: str) -> None:

@@ -16,7 +16,7 @@ from bootstrap.lab import cgroups, network, paths, records, sysctl
 from bootstrap.lab.host import HostRunner
 from bootstrap.lab.lan import table
 from bootstrap.lab.records import HostRecord
-from bootstrap.providers.local.lock import holder, lock_path
+from bootstrap.providers.local.lock import lock_path
 from tests.chaos.cli import CommandLine
 
 DAEMONS = ("systemd", "dockerd", "containerd", "sshd", "supervisor.sh", "agent.pyz")
@@ -165,8 +165,8 @@ def _files(cluster: str, folder: Path) -> Iterator[str]:
         if inside.parts[:2] in {("store", "audit"), ("store", "health")}:
             files.clear()  # these files change all the time
         yield from (WORD.sub("#", str(inside / name)) for name in files if name != "power.log")
-    if lock_path(cluster).exists():  # a killed run's name stays in it if the repeated command is refused
-        yield f"lock held by {holder(cluster)}"
+    if (lock := lock_path(cluster)).exists():
+        yield f"lock of {lock.stat().st_size} bytes"
 
 
 def _engine(host: HostRecord) -> tuple[str, str, str]:
