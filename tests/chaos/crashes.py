@@ -76,9 +76,9 @@ class Target(ABC):
         """Run the command with the interruption."""
         return self.run(case.command, at=f"{case.checkpoint}:{case.number}={case.mode}")
 
-    def repeated_codes(self, command: str) -> tuple[int, ...]:
-        """Return the exit codes that the repeated command may have."""
-        return (0,)
+    def ends_well(self, command: str, repeated: Ended) -> bool:
+        """Whether the repeated command has ended as it should."""
+        return repeated.code == 0
 
 
 def cases(command: str, reached: tuple[str, ...], modes: tuple[str, ...]) -> Iterator[Case]:
@@ -97,7 +97,7 @@ def judge(case: Case, target: Target) -> dict[str, Any]:
         second = target.run(case.command)
         codes = [first.code, second.code]
         wrong = {f"interrupted run: {what}": found for what, found in ending(case, first)}
-        if second.code in target.repeated_codes(case.command):
+        if target.ends_well(case.command, second):
             wrong |= target.differences(case.command)
         else:
             wrong["repeated run"] = [second.code, second.stderr[-2000:]]

@@ -16,7 +16,7 @@ from bootstrap.lab import cgroups, lan, paths, power, records
 from bootstrap.providers.local import lock
 from tests.chaos import local_state
 from tests.chaos.cli import CommandLine, Ended, succeeded
-from tests.chaos.crashes import INTERRUPT, Case, Differences, Target, settled
+from tests.chaos.crashes import BUGS, INTERRUPT, Case, Differences, Target, settled
 
 HEAD = """\
 version: 1
@@ -82,7 +82,7 @@ def kill_host_and_services(cluster: str) -> None:
 class Change:
     """A command that leads from one state to another. NAME in its arguments is replaced with the cluster's name.
 
-    `repeated_codes` are the exit codes of the repeated command if the first run has completed the change.
+    With `only_once`, the command is refused if an earlier run has completed the change.
     """
 
     name: str
@@ -90,7 +90,7 @@ class Change:
     begins: str
     ends: str
     fault: Callable[[str], None] = no_fault
-    repeated_codes: tuple[int, ...] = (0,)
+    only_once: bool = False
 
 
 # In this order, most changes start in the state in which the previous one ends.
@@ -106,8 +106,7 @@ CHANGES = {
         Change("roll back", ("roll",), "tuned", "one"),
         Change("up with another file", ("up",), "one", "other"),
         Change("up with the first file", ("up",), "other", "one"),
-        # A repeated `remove` fails if the node is completely gone, as it does for any unknown node.
-        Change("remove", ("remove", "NAME-web-2"), "two", "one", repeated_codes=(0, 1)),
+        Change("remove", ("remove", "NAME-web-2"), "two", "one", only_once=True),
     )
 }
 
@@ -158,13 +157,12 @@ class ChangesTarget(Target):
     def run(self, command: str, **how: Any) -> Ended:
         verb, *words = (word.replace("NAME", self.cli.cluster) for word in CHANGES[command].words)
         ended = self.cli.run(verb, str(self.cli.file), *words, "--yes", **how)
-        # A refused command does not take the lock, so the name of a killed run stays in its file.
-        if ended.code == 1 and "lock.taken" not in ended.reached:
+        if is_refused(ended):  # then the name of a killed run stays in the lock's file
             clear_lock(self.cli.cluster)
         return ended
 
-    def repeated_codes(self, command: str) -> tuple[int, ...]:
-        return CHANGES[command].repeated_codes
+    def ends_well(self, command: str, repeated: Ended) -> bool:
+        return repeated.code == 0 or (CHANGES[command].only_once and is_refused(repeated))
 
     def differences(self, command: str) -> Differences:
         found = settled(lambda: local_state.differences(self._wanted[command], local_state.of_cluster(self.cli)))
@@ -184,6 +182,11 @@ def changes_target(_folder: Path, name: str, changes: Iterable[str] = tuple(CHAN
     finally:
         cli.change("down")
         shutil.rmtree(cli.folder)
+
+
+def is_refused(ended: Ended) -> bool:
+    """Whether the command has ended with an ordinary error before it took the lock."""
+    return ended.code == 1 and "lock.taken" not in ended.reached and not any(word in ended.stderr for word in BUGS)
 
 
 def clear_lock(cluster: str) -> None:
