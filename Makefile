@@ -18,7 +18,7 @@ PIECES   ?= $(ALL_PIECES)
 PACKAGES := ca-certificates curl debian-archive-keyring e2fsprogs gnupg iproute2 mmdebstrap nftables openssh-client procps python3-venv util-linux
 
 # Commands that need root use sudo and keep these variables.
-KEEP     := BOOTSTRAP_CACHE_DIR,BOOTSTRAP_LOCAL_DIR,PYTHONDONTWRITEBYTECODE,http_proxy,https_proxy,no_proxy,HTTP_PROXY,HTTPS_PROXY,NO_PROXY
+KEEP     := BOOTSTRAP_CACHE_DIR,BOOTSTRAP_LOCAL_DIR,CHAOS_SEED,PYTHONDONTWRITEBYTECODE,http_proxy,https_proxy,no_proxy,HTTP_PROXY,HTTPS_PROXY,NO_PROXY
 ROOT     := $(if $(filter 0,$(shell id -u)),,sudo --preserve-env=$(KEEP))
 PYTEST    = $(ROOT) env PYTHONDONTWRITEBYTECODE=1 HYPOTHESIS_STORAGE_DIRECTORY=/tmp/bootstrap-hypothesis \
             .venv/bin/pytest -p no:cacheprovider
@@ -70,7 +70,7 @@ test: $(DEV) ## run the tests that every change must pass, with real hosts
 # The files that take longest come first, so that all processes end at about the same time.
 LONGEST = $(addprefix tests/,e2e/clouds/test_managers.py test_readme.py compatibility/test_upgrade_with_data.py \
             e2e/ssh/test_engine_settings.py e2e/test_roll.py e2e/aws/test_quick_start.py compatibility/test_upgrade.py e2e/ssh/test_quick_start.py)
-long: $(DEV) ## run the longer tests on real hosts, of which CI adds a third
+long: $(DEV) ## run the longer tests on real hosts; CI runs a part
 	$(PYTEST) -m 'long and not sweep' --numprocesses 3 --dist loadgroup --no-loadscope-reorder --durations 30 $(ARGS) $(LONGEST) $(LAB)
 
 # With ARGS='--minutes 5', tests start only for this time, and each commit begins with other ones.

@@ -20,7 +20,7 @@ from hypothesis import settings
 
 from tests.agent import shortcuts
 from tests.e2e.aws import terraform
-from tests.samples import shuffled, some
+from tests.samples import shuffled
 from tests.simulators import gate
 from tests.simulators.gcp import gcloud
 
@@ -49,9 +49,6 @@ class ForbiddenCallError(BaseException):
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--update-golden", action="store_true", help="update the golden files; then review the diff")
-    parser.addoption(
-        "--sample", type=int, default=1, metavar="N", help="run each Nth file; the commit selects the first one"
-    )
     parser.addoption(
         "--minutes", type=float, help="start tests only for this time, in an order that the commit selects"
     )
@@ -88,7 +85,7 @@ def pytest_report_header() -> list[str]:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, None, None]:
     """Mark the tests of clouds. Give those on real hosts a longer timeout, and one process for each file and cloud.
 
-    Before version 3.9, xdist reads the groups in its own hook, and the sample is taken from what the markers have selected.
+    Before version 3.9, xdist reads the groups in its own hook, so they are set before it.
     """
     for item in items:
         if item.nodeid.startswith(CLOUD_FOLDERS) or _parameter(item, "subject") in CLOUD_SUBJECTS:
@@ -98,16 +95,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             if not item.get_closest_marker("timeout"):
                 item.add_marker(pytest.mark.timeout(LAB_TIMEOUT))
     yield
-    _select_sample(config, items)
     if config.getoption("--minutes"):
         items[:] = shuffled(items, _cluster_of)
-
-
-def _select_sample(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out the files that `--sample` does not select."""
-    chosen = some((item.path for item in items), config.getoption("--sample"))
-    config.hook.pytest_deselected(items=[item for item in items if item.path not in chosen])
-    items[:] = [item for item in items if item.path in chosen]
 
 
 def _cluster_of(item: pytest.Item) -> str:
