@@ -16,6 +16,7 @@ pytestmark = pytest.mark.timeout(1200)
 
 EXAMPLES = {"election": 1000, "rotation": 1000, "guard": 1000, "departure": 500}
 SHARE = 200  # of them each change runs one in so many
+PARTS = dict.fromkeys(machines.MACHINES, 1) | {"guard": 4}  # so that no test needs more than a few minutes of CPU time
 EACH_MUTANT = pytest.mark.parametrize("mutant", CAUGHT)
 
 
@@ -25,10 +26,10 @@ def test_short_run_finds_nothing(name: str) -> None:
 
 
 @pytest.mark.sweep
-@pytest.mark.parametrize("name", machines.MACHINES)
-def test_long_run_finds_nothing(name: str) -> None:
+@pytest.mark.parametrize(("name", "seed"), [(name, seed + 1) for name in PARTS for seed in range(PARTS[name])])
+def test_long_run_finds_nothing(name: str, seed: int) -> None:
     """With as many examples as the mutants need."""
-    machines.run(name, EXAMPLES[name], 1)
+    machines.run(name, EXAMPLES[name] // PARTS[name], seed)
 
 
 @EACH_MUTANT
