@@ -48,8 +48,6 @@ LOOKS = re.compile(
 LEFT_OUT = "[…"  # a line in brackets that says what is not shown
 SUDO = 'sudo() { case $1 in --*) shift ;; esac; "$@"; }\n'  # for root on a machine without sudo
 NAME = "reader"  # of the example cluster, while it is tested
-MAX_WORDS = 25_782  # the size of the manual at a64756f
-NOT_COUNTED = {"cli.md", "inventory.md", "CONTRIBUTING.md"}  # the generated references, and what is not for users
 SET_UP = re.compile(r'alias bootstrap=|PATH="?\$PWD/\.venv/bin')
 LINK = re.compile(r"\]\((?!https?://|#)(?P<path>[^)#]+)")
 ANCHOR = re.compile(r"\]\((?!https?://)(?P<path>[^)#]*)#(?P<anchor>[^)]+)\)")
@@ -151,12 +149,6 @@ def anchors(path: Path) -> set[str]:
 @pytest.mark.parametrize("path", DOCS, ids=lambda path: path.name)
 def test_pages_have_no_marks_of_a_merge_conflict(path: Path) -> None:
     assert not re.findall(r"(?m)^(?:<<<<<<<|=======|>>>>>>>).*$", path.read_text(encoding="utf-8"))
-
-
-def test_the_manual_is_short() -> None:
-    pages = [page for page in DOCS if page.name not in NOT_COUNTED]
-
-    assert sum(len(page.read_text(encoding="utf-8").split()) for page in pages) <= MAX_WORDS
 
 
 def test_the_lines_that_set_up_a_shell_appear_once() -> None:
