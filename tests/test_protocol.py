@@ -94,7 +94,7 @@ def test_a_report_of_the_first_release_is_completed() -> None:
     assert report["swarm"]["nodes"][0]["agents"] == ["2-b", "1-a"]
     unknown = dict.fromkeys(("cause", "changed_at", "failed_on", "unplaced"))
     assert report["swarm"]["stacks"][0]["waiting"] == [
-        {**late, **unknown, "rejected": True, "paused": False, "ended": []}
+        {**late, **unknown, "rejected": True, "paused": False, "ended": [], "completed": 0, "gave_up": False}
     ]
 
 

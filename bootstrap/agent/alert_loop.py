@@ -1,4 +1,4 @@
-"""Run the alerts on a manager. The rules are only loaded if the cluster has alerts."""
+"""On a manager, follow the age of problems, and run the alerts. Their rules are only loaded if the cluster has alerts."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from .alerts import stored
 from .context import Context, open_context
 from .engine.api import EngineError
 from .errors import Attempts, explain
+from .trouble_watch import TroubleWatch
 
 if TYPE_CHECKING:
     from .alert_watch import AlertWatch
@@ -24,10 +25,11 @@ def run(shared: Context, own_id: Callable[[], str | None]) -> None:
     The thread has its own context, because the readers of the status change its timeouts.
     """
     context = open_context(shared.paths.root, agent=shared.agent)
-    loop, attempts = AlertLoop(context), Attempts(context.clock.now)
+    loop, troubles, attempts = AlertLoop(context), TroubleWatch(context), Attempts(context.clock.now)
     while (node_id := own_id()) is not None:
         try:
             attempts.run(partial(loop.tick, node_id))
+            attempts.run(troubles.tick)
         except (RuntimeError, MemoryError, ImportError, ArithmeticError) as error:
             attempts.log_once(f"cannot check for alerts: {explain(error)}")
         context.clock.sleep(TICK_INTERVAL if loop.copy.settings else _IDLE_INTERVAL)

@@ -27,6 +27,7 @@ from .protocol.https import STACK
 from .protocol.outline import parse_outline
 from .protocol.report import parse_report
 from .swarm import nodes
+from .troubles import TROUBLES
 
 HEARTBEAT_INTERVAL = 60.0  # seconds
 _MIN_ROUND_INTERVAL, _MAX_ROUND_INTERVAL = 4.0, 30.0  # seconds; between them, a quarter of `after`
@@ -123,6 +124,7 @@ class LeaderWatch:
         if not report["control"]:
             failure = next((failure for failure in report["problems"] if failure["code"] == "unavailable"), None)
             found = findings.without_control(facts, found, failure)
+        _remember(found, context.clock.now())
         present, now = stored.read_existing(context.engine), context.clock.wall()
         earlier = self._facts if context.clock.now() - self._worked <= _MAX_GAP else None  # a gap can hide a whole run
         lost, events = follow_machines(facts, present.ledger, now, earlier)
@@ -149,6 +151,12 @@ class LeaderWatch:
             if finding.code == "alerts_failing"
         }
         return found._replace(by_subject={**found.by_subject, **failing})
+
+
+def _remember(found: Findings, now: float) -> None:
+    """Give an age also to the problems that only these rules find. trouble_watch.py knows better when the others advance."""
+    own = (subject for subject in found.by_subject if not subject.startswith(("service ", "node ", "pool ")))
+    TROUBLES.note("alerts", dict.fromkeys(own, 0.0), now)
 
 
 class QuorumWatch:

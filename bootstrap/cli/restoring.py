@@ -16,6 +16,7 @@ from bootstrap.cli.stages import (
     confirm_plan,
     make_plan,
     report_status,
+    report_versions,
     require_possible,
     wait_for_swarm,
     wait_until_healthy,
@@ -23,6 +24,7 @@ from bootstrap.cli.stages import (
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations import data
 from bootstrap.core.operations.tasks import spread_new_stacks, wait_for_pools
+from bootstrap.core.plan.stacks import list_deployed
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.model.backups import ID
@@ -59,11 +61,14 @@ def up_with_data(run: Run, session: Session, at: str | None) -> None:
             progress.follow(_restore_all(session, at))
         inside = wait_for_swarm(session, progress, wait=True)
         apply_inside_swarm(run, session, inside, progress, confirmed=True, failure=None)
-        status = wait_until_healthy(run, session, progress, wait=True)
-        data.end_restoring(session)
+        wait_until_healthy(run, session, progress, wait=True)
+        data.end_restoring(session)  # also if a job fails: the data is restored, and needs its backups
         with progress:
             progress.follow(spread_new_stacks(session, inside))
+        release = session.follow_release(list_deployed(inside))
+        status = wait_until_healthy(run, session, progress, wait=True, release=release)
     report_status(run, status)
+    report_versions(run, release)
 
 
 def _require_new(session: Session, view: View) -> None:

@@ -34,6 +34,7 @@ from bootstrap.core.wait.ready import (
     resume_upkeep,
     wait_in_service,
 )
+from bootstrap.core.wait.release import Release
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.resource import Action, Plan
 from bootstrap.providers.base import Instance
@@ -266,38 +267,43 @@ class ScaledPool:
 
 
 def wait_until_healthy(
-    run: Run, session: Session, progress: Progress, *, wait: bool, scaled: ScaledPool | None = None
-) -> Status:
-    """Wait until the cluster is healthy, or until the `scaled` pool is in service, and return the last status.
+    run: Run, session: Session, progress: Progress, *, wait: bool, scaled: ScaledPool | None = None,
+    release: Release | None = None,
+) -> Status:  # fmt: skip
+    """Wait until the cluster is healthy and the `release` runs, or the `scaled` pool is in service. Returns the last status.
 
     If that fails, the status is printed before the error, except with `-o json`. Without `wait`, return it at once.
     """
-    looks = [session.status()]
+    looks = [release.look() if release else session.status()]
     reach("up.looked")
     progress.add_nodes(looks[0]["nodes"])
     if wait and not is_settled(looks[0]):
         try:
             with progress:
                 if scaled is None:
-                    progress.follow(session.wait_healthy(healthy_timeout(session.cluster, looks[0]), looks.append))
+                    timeout = healthy_timeout(session.cluster, looks[0])
+                    progress.follow(session.wait_healthy(timeout, looks.append, release))
                 else:
                     _wait_for_pool(run, session, progress, looks, scaled)
         except BootstrapError as error:
-            looks.append(_recheck(run, session, error))
+            looks.append(_recheck(run, session, error, release))
     reach("up.settled")
     progress.finish()
     return looks[-1]  # the status that ended the wait: a new one may already differ
 
 
-def _recheck(run: Run, session: Session, error: BootstrapError) -> Status:
+def _recheck(run: Run, session: Session, error: BootstrapError, release: Release | None) -> Status:
     """After a wait has failed, return the status if it is healthy by now. Otherwise print it, and raise the error."""
     with suppress(BootstrapError):
-        document = session.status()
-        if is_proven(document) and error.code == "unhealthy":  # such as after a paused manager has resumed
+        document = release.look() if release else session.status()
+        if (is_settled if release else is_proven)(
+            document
+        ) and error.code == "unhealthy":  # such as after a paused manager has resumed
             return document
         if not run.json and not document["healthy"]:
             report_status(run, document)
-        show_failed_tasks(run, session, document)
+        report_versions(run, release)
+        show_failed_tasks(run, session, document, release.list_suspects() if release else None)
     raise error
 
 
@@ -336,6 +342,11 @@ def _count(document: Status, pool: str) -> int:
 
 def report_status(run: Run, document: Status) -> None:
     run.emit(document, lambda: status.text(document, width()))
+
+
+def report_versions(run: Run, release: Release | None) -> None:
+    for name, line in release.describe_versions().items() if release else ():
+        run.say(line, service=name)
 
 
 def warn_of_unapplied(run: Run, *applied: Plan) -> None:

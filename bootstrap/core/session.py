@@ -29,6 +29,7 @@ from bootstrap.core.plan.planning import diff, drift_of, list_ejectable, plan_re
 from bootstrap.core.trail import OWN_RUNS, Step, begin, flush, noted, read_trail, recorded
 from bootstrap.core.wait.progress import Clock, SystemClock
 from bootstrap.core.wait.ready import ELECTION_TIMEOUT, POLL_INTERVAL, Refusals, WaitSettings, wait_formed, wait_healthy
+from bootstrap.core.wait.release import Release, wait_released
 from bootstrap.core.wait.repair import EngineRepair, MachineRepair, plan_start
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.model.cluster import Cluster, KeptDisks
@@ -141,11 +142,12 @@ class Session:
         return wait_formed(self.provider, wait_settings, self.machine_repair, refusals)
 
     def wait_healthy(
-        self, timeout: float, seen: Callable[[Status], None] = lambda _: None, *, start_stopped: bool = True
-    ) -> Iterator[Event]:
+        self, timeout: float, seen: Callable[[Status], None] = lambda _: None, release: Release | None = None, *,
+        start_stopped: bool = True,
+    ) -> Iterator[Event]:  # fmt: skip
         """Wait until the status is healthy; `seen` gets each document. At the timeout, the last problems are raised.
 
-        With `start_stopped`, machines that stop meanwhile are started.
+        With `release`, also wait until that runs. With `start_stopped`, machines that stop meanwhile are started.
         """
         begin()
         machine_repair, wait_settings = self.machine_repair if start_stopped else None, self.wait_settings(timeout)
@@ -155,12 +157,21 @@ class Session:
             seen(document)
             refusals.check_health(document)
 
+        if release is not None:
+            return wait_released(release, self.provider.instances, wait_settings, machine_repair, on_status)
         return wait_healthy(self.status, self.provider.instances, wait_settings, machine_repair, on_status)
 
     def status(self) -> Status:
         """The status document for waits. It lacks failed snapshots and scaling, which must not block `up` or `roll`."""
+        return self._survey_for_wait().document
+
+    def follow_release(self, deployed: Collection[str]) -> Release:
+        """The services of the inventory, after this run has `deployed` some of its stacks."""
+        return Release(self.cluster, self._survey_for_wait, self.ask, deployed)
+
+    def _survey_for_wait(self) -> Survey:
         with self._one_pass(), self._partial_lists() as unlisted:
-            return self._survey(unlisted, for_wait=True).document
+            return self._survey(unlisted, for_wait=True)
 
     def with_log_notes(self, survey: Survey) -> Survey:
         """The status with the notes about logs. They need a call to each node that does not report."""

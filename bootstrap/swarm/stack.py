@@ -83,6 +83,7 @@ class SwarmStack(Resource):
     served: tuple[str, ...] | None = field(default=None, compare=False, repr=False, kw_only=True)  # see `_served`
     lost: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)  # see `lost_variables`
     say: Callable[[str], None] = field(default=lambda _: None, compare=False, repr=False, kw_only=True)
+    detach: bool = field(default=False, compare=False, repr=False, kw_only=True)  # see Deployment
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -111,6 +112,8 @@ class SwarmStack(Resource):
         document = deployment(self.stack, self.logins)
         if self.served is not None:
             document["https"] = create_link()
+        if self.detach:
+            document["detach"] = True
         return document
 
     def _deploy(self, old: Self | None) -> None:

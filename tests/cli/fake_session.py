@@ -186,7 +186,12 @@ class FakeSession:
         self.world.things |= {one.key: one for one in self.world.hidden}
 
     def wait_healthy(
-        self, timeout: float, seen: Callable[[dict[str, Any]], None], *, start_stopped: bool = True
+        self,
+        timeout: float,
+        seen: Callable[[dict[str, Any]], None],
+        release: None = None,
+        *,
+        start_stopped: bool = True,
     ) -> Generator[Event, None, None]:
         self.world.touch(f"wait healthy {timeout:.0f}")
         if self.world.problem:

@@ -15,6 +15,7 @@ from bootstrap.agent.protocol.control import DESTROYED, parse_control
 from bootstrap.agent.protocol.https import CERTS, PROXY
 from bootstrap.cli.commands import status as status_command
 from bootstrap.cli.show import services as service_tables
+from bootstrap.core.health.features import When, add_features
 from bootstrap.core.health.services import with_services
 from bootstrap.core.health.status import Survey, status_document
 from bootstrap.errors import BootstrapError
@@ -53,6 +54,7 @@ class Scene:
     services: list = field(default_factory=list)
     running: dict | None = None
     silence: Silence | None = None
+    troubles: dict = field(default_factory=dict)
 
     def __post_init__(self):
         for machine in self.machines.values():
@@ -71,6 +73,9 @@ class Scene:
 
     def run(self, what, seconds=5):
         self.running = {"who": "ops@laptop", "what": what, "since": ago(seconds), "id": "1"}
+
+    def last(self, subject, seconds, count=1):
+        self.troubles[subject] = {"lasted_s": seconds, "count": count}
 
     def lack(self, seconds, error="", rules=None, *, makes_room=False, on=None, **summary):
         """The service app_db lacks its task. With `rules`, swarm finds no node for it."""
@@ -91,6 +96,7 @@ class Scene:
 
     def survey(self):
         swarm = {"nodes": list(self.nodes.values()), "stacks": [{"name": "app", "ours": True, "waiting": self.late}]}
+        swarm["troubles"] = self.troubles
         health = {f"i-{zone}": {} for zone in "abc"}
         view = self.silence or View(report(swarm, now=NOW, health=health), SimpleNamespace(where="prod-managers-a-1"))
         machines, control = list(self.machines.values()), self.control and parse_control(self.control)
@@ -250,15 +256,77 @@ def test_tasks_may_fail_while_their_node_returns(scene, error):
     assert scene.actions() == set()
 
     scene.change("i-db", 120)
-    assert len(scene.actions()) == 2
+    assert ["correct the cause" in fix for fix in scene.actions()] == [True]
 
 
-@pytest.mark.parametrize(("failed", "state"), [(105, "running"), (10, "failing")])
-def test_failures_that_ended_with_the_restart_of_their_node_do_not_count(scene, failed, state):
-    scene.change("i-db", 100)
-    scene.serve(looping=True, failures=[{"time": ago(failed), "node": "n-prod-db-1", "error": "exit (143)"}])
+@pytest.mark.parametrize(("seconds", "run", "acts"), [(100, "", False), (130, "", True), (130, "roll", False), (2500, "roll", True)])  # fmt: skip
+@pytest.mark.parametrize("runs_now", [False, True])
+def test_a_crash_loop_is_excused_only_for_some_time_however_often_its_node_changes(scene, seconds, run, acts, runs_now):
+    scene.change("i-db", 5)
+    scene.lack(3, "exit (1)", on="n-prod-db-1")
+    if runs_now:
+        scene.late = []
+        scene.serve(series=CRASHES)
+    if run:
+        scene.run(run)
+    scene.last("failing service app_db", seconds)
 
-    assert scene.status()["services"][0]["state"] == state
+    assert ["--service app_db" in fix for fix in scene.actions()] == [True] * acts
+
+
+def test_a_long_wait_for_a_machine_does_not_make_the_first_failure_a_crash_loop(scene):
+    scene.change("i-db", 5)
+    scene.lack(3, "node is missing network attachments", on="n-prod-db-1")
+    scene.last("service app_db", 600)
+
+    assert scene.actions() == set()
+
+
+def start_again_and_again(scene):
+    scene.lack(5)
+    return "service app_db"
+
+
+def replace_a_machine_that_never_joins(scene):
+    remove_database(scene)
+    scene.machines["i-db"] = replace(DB, age=20.0, step="boot")
+    return "pool db"
+
+
+def start_no_machine(scene):
+    scene.spec, scene.sizes["web"] = on_aws(SPEC), 2
+    return "pool web"
+
+
+def restart_a_node(scene):
+    scene.change("i-db", 5, state="down")
+    return "node n-prod-db-1"
+
+
+@pytest.mark.parametrize("fault", [start_again_and_again, replace_a_machine_that_never_joins, start_no_machine, restart_a_node])  # fmt: skip
+def test_no_advice_to_wait_outlasts_the_sum_of_the_timeouts(scene, fault):
+    subject = fault(scene)
+    scene.run("roll")
+    scene.last(subject, 2300)
+    assert scene.actions() == set()
+
+    scene.last(subject, 2400)
+    document = scene.status()
+    assert all(one["needs_action"] for one in (*document["problems"], *document["services"]))
+    assert document["problems"]
+
+
+@pytest.mark.parametrize(("seconds", "count", "found"), [(900, 4, True), (900, 3, False), (600, 9, False)])
+def test_a_node_that_flaps_is_a_problem_also_while_it_works(scene, seconds, count, found):
+    scene.last("node n-prod-db-1", seconds, count)
+    survey = scene.survey()
+
+    problems = add_features(survey.facts(SPEC), None, When.REPORT)["problems"]
+
+    assert [(one["code"], one["node"], one["needs_action"]) for one in problems] == [
+        ("node_flapping", "prod-db-1", True)
+    ] * found
+    assert survey.document["healthy"], "it does not keep `up` or `roll` waiting"
 
 
 def test_hosts_that_have_just_booted_get_time_however_old_they_are(scene):
@@ -301,7 +369,7 @@ def test_only_down_excuses_a_paused_update(scene):
     scene.lack(5, "exit (1)")
     scene.late[0]["paused"] = True
     scene.run("roll")
-    assert len(scene.actions()) == 2
+    assert ["continues the update" in fix for fix in scene.actions()] == [True]
 
     scene.run("down")
     scene.control["phase"] = DESTROYED

@@ -95,7 +95,7 @@ EXPIRED = "the swarm certificate of this node has expired"
 
 
 def facts_of(machine: Instance) -> Facts:
-    return Facts(MADE.outline, {"problems": [DOWN], "running": None}, {}, None, Silence(), [machine])
+    return Facts(MADE.outline, {"problems": [DOWN], "nodes": [], "running": None}, {}, None, Silence(), [machine])
 
 
 @dataclass

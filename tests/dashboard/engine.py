@@ -65,25 +65,42 @@ class SimulatedEngine:
             "RestartPolicy": {"Condition": "any", "Delay": 5 * 10**9}, "Networks": [{"Target": "x" * 25}],
         }  # fmt: skip
         count = {"Replicas": len(on) if replicas is None else replicas} if mode == "Replicated" else {}
+        count = {"TotalCompletions": 1 if replicas is None else replicas} if mode == "ReplicatedJob" else count
         spec = {"Name": name, "Labels": {"key": CANARY}, "Mode": {mode: count}, "TaskTemplate": template}
         with self.lock:
             old = self.services.get(name)
             self.services[name] = {
                 "ID": f"id-{name}", "Version": {"Index": old["Version"]["Index"] + 1 if old else 1}, "Spec": spec,
                 "UpdatedAt": self.stamp(ago), **({"PreviousSpec": old["Spec"]} if old else {}),
+                **({"JobStatus": {"JobIteration": {}, "LastExecution": self.stamp(ago)}} if "Job" in mode else {}),
             }  # fmt: skip
             self.tasks = [one for one in self.tasks if one["ServiceID"] != f"id-{name}"]
             for slot, node in enumerate(on, 1):
                 self.add_task(name, node, slot=slot)
 
+    def update(self, name, image, state="updating", *, ago=0.0, **config):
+        """Give a service another image, and leave its tasks. A job begins a new run instead of an update."""
+        service = self.services[name]
+        template = {**service["Spec"]["TaskTemplate"], "ContainerSpec": {"Image": image}}
+        service["Spec"] = {**service["Spec"], "TaskTemplate": template, "UpdateConfig": config}
+        service |= {"Version": {"Index": service["Version"]["Index"] + 1}, "UpdatedAt": self.stamp(ago)}
+        if "JobStatus" in service:
+            run = service["JobStatus"]["JobIteration"].get("Index", 0) + 1
+            service["JobStatus"] = {"JobIteration": {"Index": run}, "LastExecution": self.stamp(ago)}
+        elif state:
+            service["UpdateStatus"] = {"State": state, "StartedAt": self.stamp(ago)}
+
     def add_task(self, name, node, state="running", error="", *, slot=1, ago=0.0):
-        wanted = "shutdown" if state in {"failed", "rejected", "complete", "shutdown"} else "running"
+        """A task of a job is wanted `complete`, and stays so when it is."""
+        job = self.services[name].get("JobStatus")
+        ended = {"failed", "rejected", "shutdown", *(() if job else ("complete",))}
+        wanted = "shutdown" if state in ended else "complete" if job else "running"
         task = {
             "ID": f"task-{len(self.tasks)}", "ServiceID": f"id-{name}", "Slot": slot, "DesiredState": wanted,
             "CreatedAt": self.stamp(ago), "Spec": self.services[name]["Spec"]["TaskTemplate"],
             "Status": {"State": state, "Timestamp": self.stamp(ago), "Err": error, "ContainerStatus": {"ContainerID": "x" * 64}},
             "NetworksAttachments": [{"Network": {"ID": "x" * 25, "Spec": {"Name": "x" * 500}}, "Addresses": ["10.0.1.2/24"]}],
-            **({"NodeID": node} if node else {}),
+            **({"NodeID": node} if node else {}), **({"JobIteration": job["JobIteration"]} if job else {}),
         }  # fmt: skip
         self.tasks.append(task)
         return task

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import threading
 from base64 import b64encode
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Self
@@ -68,6 +68,8 @@ class World:
     reports: dict[str, Any] = field(default_factory=dict)  # of the nodes to the managers, by hostname
     # The versions of each node's agent by hostname, the present one first. Without any, the managers do not report them.
     agents: dict[str, list[str]] = field(default_factory=dict)
+    workload: Callable[[], Any] = lambda: {"version": "1", "health": "1", "services": [], "nodes": {}}
+    now: Callable[[], float | None] = lambda: None  # the managers' time
 
     def switch_on(self, slot: Slot) -> None:
         """Boot the machine, which then joins."""
@@ -154,6 +156,7 @@ class World:
             state="inactive" if self.blank else "pending",
             disk=disk,
             ipsec=self.ipsec,
+            now=self.now(),
             health={one["instance"]: {} for one in self.nodes.values() if one["role"] == "manager"},
             agent="".join(self.agents[hostname][:1]) if self.agents else agent_version(),
         )
@@ -202,7 +205,7 @@ class FakeRunner:
         if verb == "status":
             return world.status(self.hostname)
         if verb == "workload":
-            return {"version": "1", "health": "1", "services": [], "nodes": {}}
+            return world.workload()
         if verb == "configure-swarm":
             world.options = document
             return document

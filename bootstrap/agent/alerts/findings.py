@@ -11,7 +11,6 @@ from bootstrap.agent.health import (
     Facts,
     Problem,
     backups,
-    causes,
     disks,
     faults,
     logs,
@@ -24,7 +23,9 @@ from bootstrap.agent.health import (
 from bootstrap.agent.health.advice import advise
 from bootstrap.agent.health.alerts import find_failed_deliveries
 from bootstrap.agent.health.https import HttpsSurvey
+from bootstrap.agent.health.nodes import flapping
 from bootstrap.agent.health.observed import SwarmView
+from bootstrap.agent.health.services import find_service_problems
 from bootstrap.agent.health.status import find_problems
 from bootstrap.agent.health.swarm import missing_control
 from bootstrap.agent.protocol.answers import HttpsState, ServiceSummary
@@ -41,8 +42,8 @@ URGENT_NOTES = frozenset({
 })  # fmt: skip
 # Problems that a lost node can cause without a rule that says so.
 _CONSEQUENCE_CODES = frozenset({
-    "https_starting", "logs_stopped", "logs_waiting", "pool_short", "service_failing", "stack_failing", "stack_starting",
-    "tasks_wait", "unseen", "zone_unknown", "zones",
+    "https_starting", "job_failed", "logs_stopped", "logs_waiting", "pool_short", "service_failing", "stack_failing", "stack_starting",
+    "tasks_wait", "unseen", "update_stuck", "zone_unknown", "zones",
 })  # fmt: skip
 _GRAVE_CODES = frozenset({"certificate_expired", "site_down"})  # visitors notice them
 
@@ -86,7 +87,12 @@ def find_all(
 ) -> Findings:
     """What the leader finds. `snapshots` is None if their state is unknown."""
     of_nodes = [*faults.find_faults(facts), *_find_in_reports(facts)]
-    general = [*find_problems(facts), *causes.repeated_failures(facts, services), *_find_in_upkeep(facts)]
+    general = [
+        *find_problems(facts),
+        *find_service_problems(facts, services),
+        *flapping(facts),
+        *_find_in_upkeep(facts),
+    ]
     general += (note for note in replicas.note_limits(facts, services, usage or {}) if note.code in URGENT_NOTES)
     scoped = [
         *((problem.node or "", problem) for problem in of_nodes),

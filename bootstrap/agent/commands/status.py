@@ -40,6 +40,7 @@ from bootstrap.agent.swarm.heartbeat import is_full, room
 from bootstrap.agent.swarm.nodes import Machines, identify, is_foreign
 from bootstrap.agent.swarm.watch import load_recent, time_without_quorum
 from bootstrap.agent.this_node import Local, observe
+from bootstrap.agent.troubles import TROUBLES
 
 T = TypeVar("T")
 # Seconds per call to the engine, which may not answer for half a minute during an election. After the first answer, a
@@ -117,6 +118,7 @@ def _describe_swarm(
             "machines": {node.id: state for node in all_nodes if (state := INBOX.state(node.id))},
             "alerts": stored_alerts.describe(alerts, context.clock.wall()) if alerts else None,
             "backups": schedule.describe(backups, context.clock.wall()) if backups else None,
+            "troubles": TROUBLES.describe(context.clock.now()),
         }
     except EngineError as error:
         problems.append(_describe_problem(error))
@@ -166,6 +168,7 @@ def _describe_full_disk(hostname: str, free: int, total: int) -> Failure:
 
 def _describe_node(node: nodes.Node) -> NodeReport:
     facts = cast("NodeFacts", {key: getattr(node, key) for key in NodeFacts.__annotations__})
+    state, changed = TROUBLES.pinned.get(node.id, (None, ""))
     return {
         **facts,
         "daemon": node.daemon,
@@ -173,8 +176,14 @@ def _describe_node(node: nodes.Node) -> NodeReport:
         "described_as": node.claim if is_foreign(node) else None,
         "agents": nodes.agent_versions(node),
         "joined_at": f"{node.created[:19]}Z" if node.created else None,
-        "changed_at": node.changed or None,
+        "changed_at": (changed if state == describe_state(node) else node.changed) or None,
     }
+
+
+def describe_state(node: nodes.Node) -> object:
+    """What a real change of a node changes, unlike the networks that its tasks use: see trouble_watch.py."""
+    report = INBOX.get(node.id)
+    return node._replace(version=0, changed="", instance=None, sure=False), report and report["engine_started"]
 
 
 def _explain(problems: list[Failure], control: Control, local: Local, me: Machine) -> None:

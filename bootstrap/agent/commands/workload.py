@@ -144,9 +144,10 @@ class Workload:
         for task in context.engine.request("GET", "/tasks", filters=json.dumps({"service": list(tasks)})) or ():
             tasks[task["ServiceID"]].append(task)
         down = {key for key, node in self._nodes.items() if node["state"] == "down"}
+        paused = {key for key, node in self._nodes.items() if node["spec"].get("Availability") == "pause"}
         for service in services:
             own = tasks[service["ID"]]
-            summary = summarise(context.engine, service, own, down, context.clock.wall())
+            summary = summarise(context.engine, service, own, context.clock.wall(), down=down, paused=paused)
             summary["piled"] = self._describe_pile(service, summary)
             summary["suited"] = self._find_suited(summary["constraints"]) if _needs_nodes(summary) else []
             self._entries[service["ID"]] = self._schedule(service, summary, len(own), context.clock.now())
@@ -247,7 +248,7 @@ def _needs_nodes(summary: ServiceSummary) -> bool:
 
 def _judged(summary: ServiceSummary) -> Any:
     """What can make a service a problem, without what changes with each task or each turn of a crash loop."""
-    late, series = summary["late"], summary["series"]
+    late, series, job = summary["late"], summary["series"], summary["job"]
     fault = not summary["looping"] and late and (bool(late["error"]), late["paused"], bool(late["ended"]))
     return (
         summary["name"],
@@ -255,6 +256,7 @@ def _judged(summary: ServiceSummary) -> Any:
         summary["update"],
         fault,
         series and (min(series["count"], 3), series["cause"]),
+        job and (job["gave_up"], bool(job["failures"])),
     )
 
 

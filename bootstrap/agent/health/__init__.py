@@ -19,7 +19,7 @@ from bootstrap.agent.health.observed import Instance, Silence, SwarmView
 from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, Control
 from bootstrap.agent.protocol.machine import MachineState
 from bootstrap.agent.protocol.outline import Outline, Timeouts
-from bootstrap.agent.protocol.report import NodeReport, Report, StackReport
+from bootstrap.agent.protocol.report import NodeReport, Report, StackReport, Trouble
 from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status
 
 MAX_LISTED = 3  # items in one sentence
@@ -30,6 +30,7 @@ ABSENCE_CODES = frozenset(
 )
 RESTART_TIME = 180.0  # seconds in which a machine that was started again is back in service
 SETTLE_TIME = 60.0  # seconds in which the swarm, its networks and tasks adapt to a change of a node
+FLAP_MEMORY = 600.0  # seconds within which another outage of a node continues its problem
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 _FRACTION = re.compile(r"\.\d+")
 _STEP_PHRASES = {"boot": "boots", "engine": "starts its engine", "joining": "joins the swarm", "joined": "joined"}
@@ -55,6 +56,15 @@ def node_subject(hostname: str) -> str:
 
 def service_subject(name: str) -> str:
     return f"service {name}"
+
+
+def pool_subject(name: str) -> str:
+    return f"pool {name}"
+
+
+def failing_subject(subject: str) -> str:
+    """The failures of a service have an age of their own, since it may have waited for a node before."""
+    return f"failing {subject}"
 
 
 def may_respond(machine: Instance) -> bool:
@@ -117,6 +127,7 @@ class Problem:
     passing: Passing | None = None
     subject: str = field(default="", compare=False)  # see `key`
     cause: str = field(default="", compare=False)  # the key of the problem that explains this one
+    final: bool = field(default=False, compare=False)  # swarm does not end it, so `up` does not wait for that
 
     @property
     def key(self) -> str:
@@ -223,6 +234,17 @@ class Facts:
         except ValueError:
             return None
         return seconds if seconds > -SETTLE_TIME else None
+
+    @cached_property
+    def troubles(self) -> dict[str, Trouble]:
+        """The problems that the manager has been seeing, by their subject."""
+        known = self.view.swarm["troubles"] if isinstance(self.view, SwarmView) else {}
+        names = {node_subject(node["id"]): node_subject(node["hostname"]) for node in self.nodes if node["instance"]}
+        return {names.get(subject, subject): trouble for subject, trouble in known.items()}
+
+    def lasted(self, subject: str) -> float:
+        """The seconds for which a problem has lasted or kept returning; 0 if that is unknown."""
+        return self.troubles[subject]["lasted_s"] if subject in self.troubles else 0.0
 
     def report_of(self, node: NodeStatus) -> NodeReport | None:
         return self._raw_nodes.get(node["id"])

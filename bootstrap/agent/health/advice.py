@@ -1,13 +1,17 @@
 """Decide whether a problem needs a person, or whether the advice is to wait. Nothing else decides this.
 
-A check gives each problem its cure, and says with `passing` for how long it may still end by itself.
+A check gives each problem its cure, and says with `passing` for how long it may still end by itself. Such
+excuses can be renewed for ever, as by a node that changes all the time, so the problem's own age limits all of them.
 """
 
 from __future__ import annotations
 
-from bootstrap.agent.health import Facts, Note, Problem, time_left
+from bootstrap.agent.health import Facts, Note, Problem, failing_subject, time_left
 from bootstrap.agent.protocol.control import DESTROYED
 from bootstrap.agent.protocol.status import ProblemEntry, StatusProblem
+
+CRASH_LOOP_LIMIT = 120.0  # seconds for which tasks may keep failing, unless a run explains that
+_FAILING_CODES = frozenset({"job_failed", "service_failing", "stack_failing"})
 
 
 def advise(facts: Facts, problem: Problem) -> StatusProblem:
@@ -29,11 +33,25 @@ def _describe_wait(facts: Facts, problem: Problem) -> str:
         if facts.control is None or facts.control["phase"] == DESTROYED:
             return "wait until `down` has ended"
         run = ""
-    if passing is None:
+    if passing is None or _is_overdue(facts, problem, during_run=bool(run)):
         return ""
     if passing.left > 0:
         return passing.advice or facts.wait
     return f"wait until `{run}` has ended" if run else ""
+
+
+def _is_overdue(facts: Facts, problem: Problem, *, during_run: bool) -> bool:
+    """Whether the problem, or the one that explains it, has lasted for too long, whatever excuses it."""
+    failing = facts.lasted(failing_subject(problem.key)) if problem.code in _FAILING_CODES else 0.0
+    if failing >= CRASH_LOOP_LIMIT and not during_run:
+        return True
+    return max(failing, facts.lasted(problem.key), facts.lasted(problem.cause)) >= _longest_wait(facts)
+
+
+def _longest_wait(facts: Facts) -> float:
+    """The seconds in which a machine is emptied, another one boots, and its tasks start."""
+    limits = facts.timeouts()
+    return limits.drain + limits.boot + limits.healthy
 
 
 def _describe_cure(problem: Problem) -> str:
@@ -51,6 +69,5 @@ def _find_working_run(facts: Facts) -> str:
     run = facts.document["running"]
     if not run:
         return ""
-    limits = facts.timeouts()
-    left = time_left(limits.drain + limits.boot + limits.healthy, facts.age(run["since"]), facts.last_change)
+    left = time_left(_longest_wait(facts), facts.age(run["since"]), facts.last_change)
     return run["what"] if left > 0 else ""

@@ -79,15 +79,6 @@ def _is_problem(series: FailureSeries) -> bool:
     return series["count"] >= _MIN_FAILURES and series["interval_s"] <= _MAX_INTERVAL
 
 
-def repeated_failures(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[Problem]:
-    """The problems of all such services, except for those whose error is in the problem of their stack."""
-    waiting = (late for stack in facts.stacks for late in stack["waiting"])
-    named = {late["name"] for late in waiting if late["error"] and not late["ended"]}
-    for service in services:
-        if service["name"] not in named and (problem := describe_series(facts, service)):
-            yield problem
-
-
 def rare_failures(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[Note]:
     """Failures that are no problem yet: one with a cause that the swarm does not show, or several far apart."""
     for service in services:

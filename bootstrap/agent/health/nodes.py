@@ -8,6 +8,7 @@ from typing import Any
 
 from bootstrap.agent.health import (
     DURING_RUN,
+    FLAP_MEMORY,
     RESTART_TIME,
     SETTLE_TIME,
     Facts,
@@ -16,6 +17,7 @@ from bootstrap.agent.health import (
     doing,
     grace,
     longest,
+    node_subject,
     shorten_list,
     time_left,
     uptime,
@@ -31,6 +33,8 @@ _BOOT_STEPS = {"boot", "engine", "joining"}
 # The engine is in no swarm; the managers notice some seconds later that it has left.
 _STEPS_BEFORE_JOIN = {"boot", "engine"}
 UPKEEP_TIME = 300.0  # seconds in which the leader makes a small change, even if it is new
+_FLAP_OUTAGES = 4  # of a node, each soon after the last one, that are a problem
+_FLAP_TIME = 900.0  # seconds over which they must be spread
 _MIN_FREE_BYTES = 2 << 30  # bytes of free disk space, or a tenth of a small disk; the agent uses the same limit
 
 
@@ -88,6 +92,17 @@ def readiness(facts: Facts) -> Iterator[Problem]:
             )
     if unknown:
         yield describe_unknown(facts, unknown)
+
+
+def flapping(facts: Facts) -> Iterator[Problem]:
+    """Nodes that fail again and again, although each outage ends by itself. This blocks no command."""
+    for name in (node["hostname"] for node in facts.nodes if node["instance"]):
+        trouble = facts.troubles.get(node_subject(name))
+        if trouble and trouble["count"] >= _FLAP_OUTAGES and trouble["lasted_s"] >= _FLAP_TIME:
+            message = f"it was down or has restarted its engine {trouble['count']} times in {trouble['lasted_s'] // 60} minutes"
+            look = f"run `{facts.command('logs', name)}` to see the cause, and `{facts.command('doctor')}` to check its network"
+            fix = f"{look}; this ends after {FLAP_MEMORY / 60:.0f} minutes without an outage"
+            yield Problem("node_flapping", name, message, fix)
 
 
 def _restarting(facts: Facts, node: NodeStatus) -> Passing:

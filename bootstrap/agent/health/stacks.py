@@ -12,13 +12,24 @@ from bootstrap.agent.protocol.report import LateService
 
 STUCK_CODES = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired"})  # need a person
 SERVICE_CODES = frozenset(
-    {*STUCK_CODES, "stack_starting", "stack_failing", "https_starting", "entry_down", "site_down"}
+    {
+        *STUCK_CODES,
+        "stack_starting",
+        "stack_failing",
+        "service_failing",
+        "update_stuck",
+        "job_failed",
+        "https_starting",
+        "entry_down",
+        "site_down",
+    }
 )
 UPDATING = "service_updating"
 UNPROVEN = "service_started"
+JOB_RUNNING = "job_running"
 
 
-def _list_tasks(facts: Facts, service: str) -> str:
+def list_tasks(facts: Facts, service: str) -> str:
     return f"`{service_command(facts.outline, 'ps', '--no-trunc', service)}` lists its tasks"
 
 
@@ -28,7 +39,7 @@ def describe_rollback(facts: Facts, stack: str, service: str, error: str) -> Pro
     if not error:
         message = f"service {service} was rolled back by hand, so it does not run the version in the inventory"
     return Problem(
-        "stack_rolled_back", None, message, f"{fix}; {_list_tasks(facts, service)}", subject=f"rollback {service}"
+        "stack_rolled_back", None, message, f"{fix}; {list_tasks(facts, service)}", subject=f"rollback {service}"
     )
 
 
@@ -53,8 +64,8 @@ def judge_late(facts: Facts, service: LateService) -> Problem:
 
 
 def _explain_late(facts: Facts, service: LateService) -> Problem:
-    name, error, look = service["name"], service["error"], _list_tasks(facts, service["name"])
-    message = f"service {name} runs {service['running']} of {service['desired']} tasks"
+    name, error, look = service["name"], service["error"], list_tasks(facts, service["name"])
+    message = f"service {name} runs {service['running']} of {service['desired'] - service['completed']} tasks"
     if not error:
         fix = f"check that its image can be pulled, its command keeps running and its health check passes; {look}"
         return Problem("stack_starting", None, message, fix, starting(facts, service, f"{facts.wait}; {look}"))
@@ -72,6 +83,10 @@ def _explain_late(facts: Facts, service: LateService) -> Problem:
         fix = f"check its image and mounts; if the registry requires a login, add it to `registries` in the inventory, then run `{facts.up}`"
     if service["cause"]:
         fix = find_cure(facts.outline, name, service["cause"])
+    if service["gave_up"] and not service["paused"]:
+        restart = service_command(facts.outline, "update", "--force", "--detach", name)
+        fix = f"{fix}; if the cause was outside the stack, `{restart}` starts it again; {look}"
+        return Problem("stack_failing", None, f"{message}: {error}", fix, final=True)
     if not service["paused"]:
         recovery = limit_passing(service["cause"], placement.recovering(facts, service["failed_on"]))
         return Problem("stack_failing", None, f"{message}: {error}", f"{fix}; {look}", recovery)
@@ -80,7 +95,7 @@ def _explain_late(facts: Facts, service: LateService) -> Problem:
     )
     update = service_command(facts.outline, "update", name)
     resume = f"if the cause was outside the stack, `{update}` continues the update"
-    return Problem("stack_paused", None, f"{message}: {error}", f"{fix}; {resume}; {look}")
+    return Problem("stack_paused", None, f"{message}: {error}", f"{fix}; {resume}; {look}", final=True)
 
 
 def stack_notes(facts: Facts) -> Iterator[Note]:
@@ -93,15 +108,23 @@ def stack_notes(facts: Facts) -> Iterator[Note]:
                 "service_scaled", None, message, "`up` sets `replicas` only after the number in the file changes"
             )
         for name in stack["updating"]:
-            yield Note("service_updating", None, f"swarm is updating service {name}", _list_tasks(facts, name))
+            yield Note("service_updating", None, f"swarm is updating service {name}", list_tasks(facts, name))
         for name in stack["unproven"]:
             yield Note(
-                "service_started", None, f"the tasks of service {name} have only just started", _list_tasks(facts, name)
+                "service_started", None, f"the tasks of service {name} have only just started", list_tasks(facts, name)
             )
-        # An end is right for a migration, and for a job that a scheduler has started, but not for a server.
+        # A job that a scheduler has started has the first note.
         for service in (service for service in stack["waiting"] if service["ended"] and service["name"] not in scaled):
-            fix = f"if it should run all the time, set `condition: any` in its `restart_policy`, then run `{facts.up}`"
-            yield Note("service_ended", None, f"service {service['name']}: {service['error']}", fix)
+            message = f"service {service['name']}: {service['error']}"
+            yield Note("service_ended", None, message, _advise_ended(facts, service["name"]))
+
+
+def _advise_ended(facts: Facts, name: str) -> str:
+    """An end is right for a migration, which must not run again. Only a server publishes ports."""
+    published = facts.view.services if isinstance(facts.view, SwarmView) else ()
+    if any(service["name"] == name and service["ports"] for service in published):
+        return f"if it should run all the time, set `condition: any` in its `restart_policy`, then run `{facts.up}`"
+    return f"this is normal for a job, such as a migration; `{logs_command(facts.outline, name)}` shows its output"
 
 
 def missing_ipsec(facts: Facts) -> Iterator[Note]:

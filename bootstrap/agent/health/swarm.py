@@ -17,6 +17,7 @@ from bootstrap.agent.health import (
     grace,
     longest,
     once,
+    pool_subject,
     shorten_list,
     time_left,
     uptime,
@@ -183,7 +184,7 @@ def check_size(facts: Facts, pool: str) -> Problem | None:
     wanted = facts.sizes.get(pool, have)
     if have == wanted:
         return None
-    return replace((_short if have < wanted else _long)(facts, pool, have, wanted), subject=f"pool {pool}")
+    return replace((_short if have < wanted else _long)(facts, pool, have, wanted), subject=pool_subject(pool))
 
 
 def _long(facts: Facts, pool: str, have: int, wanted: int) -> Problem:

@@ -196,16 +196,48 @@ class ServiceSummary(Service):
     suited: list[str]  # if it is piled or tasks wait: the IDs of the nodes that meet its constraints
     unplaced: Unplaced | None  # if tasks wait
     series: FailureSeries | None  # None without recent failures
+    job: Job | None  # in a job mode
+    rollout: Rollout | None  # while swarm updates it, or tasks of another version run
     autoscale_error: str  # why its labels for autoscaling have no effect, or empty
 
 
 class FailureSeries(TypedDict):
-    """The recent failures of a service's tasks in its present version, on nodes that report."""
+    """The recent failures of a service's tasks in its present version."""
 
     count: int  # of the replica with the most; swarm remembers only the last four or five
     interval_s: float  # the median between two of them
     error: str  # of the last one, with its cause
     cause: Cause | None
+    unproven: bool  # a task has failed soon after its start, and its successor has not run for longer yet
+
+
+class Job(TypedDict):
+    """The present run of a service in a job mode."""
+
+    completed: int  # tasks
+    total: int
+    unfinished: bool  # swarm is still working on it
+    working: bool  # a task runs, and is not just the next of many attempts
+    advanced_at: str | None  # when a first attempt last reached a state, or else when the run has begun
+    failures: int  # of the tasks that have neither completed nor are working
+    gave_up: bool  # a task has not completed, and is not started again
+    error: str  # of the last failure, or why a task gets no node
+    cause: Cause | None
+    repeats: bool  # an earlier run with the same settings has completed a task
+
+
+class Rollout(TypedDict):
+    """The replacement of a service's tasks."""
+
+    updated: int  # running tasks of the present version
+    old: int  # tasks of other versions that swarm has not begun to stop
+    starting: list[str]  # the states of new tasks that do not run yet
+    advanced_at: str | None  # when a new task last reached a state, unless it is a further attempt
+    pause_s: float  # for how long `delay`, `monitor` and `stop_grace_period` may hold the next step up
+    error: str  # of the last new task that has failed or gets no node
+    cause: Cause | None
+    starts_first: bool
+    per_node: int | None  # how many tasks fit on a node, because of a port or `max_replicas_per_node`
 
 
 def parse_workload(answer: Mapping[str, Any]) -> Workload:
@@ -215,9 +247,11 @@ def parse_workload(answer: Mapping[str, Any]) -> Workload:
             "autoscale": None,
             "autoscale_error": "",
             "piled": None,
-            "series": None,
             "unplaced": None,
+            "job": None,
+            "rollout": None,
             **service,
+            "series": {"unproven": False, **service["series"]} if service.get("series") else None,
             "late": service["late"] and parse_late(service["late"]),
         }
         for service in answer.get("services", ())

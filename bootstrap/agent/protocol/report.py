@@ -87,6 +87,14 @@ class SwarmReport(TypedDict):
     machines: dict[str, MachineState]  # by node ID: what the nodes have reported to this manager in the last seconds
     alerts: AlertsReport | None  # also None if the cluster has no alerts
     backups: BackupsReport | None  # likewise
+    troubles: dict[str, Trouble]  # by the subject of a problem; that of a node has its ID
+
+
+class Trouble(TypedDict):
+    """A problem that this manager has been seeing."""
+
+    lasted_s: int  # from its first sample to its last one
+    count: int  # how often it has begun
 
 
 class SwarmOptions(TypedDict):
@@ -188,6 +196,8 @@ class LateService(TypedDict):
     # The nodes of tasks that have ended without an error and are not started again, if all missing tasks have. This is
     # intended for a migration, but not for a server that was stopped together with its engine.
     ended: list[str]
+    completed: int  # how many such tasks there are, also if others are missing
+    gave_up: bool  # a task has failed, and its restart policy does not start it again
     cause: Cause | None  # if one is known; `error` then ends with its text
     changed_at: str | None  # when its slowest task last advanced, or else when it was changed
     failed_on: str | None  # the ID of the node of the task with the error
@@ -241,6 +251,7 @@ def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
     return {
         "changed_at": None,
         "alerts": None,
+        "troubles": {},
         **defaults,
         **swarm,
         "nodes": nodes,
@@ -258,7 +269,7 @@ def parse_late(late: Mapping[str, Any]) -> dict[str, Any]:
     """Earlier releases do not report the state of the task, so only its error shows it."""
     unplaced = ANYWHERE if late["error"].startswith("no suitable node") else None
     state = {"rejected": "No such image" in late["error"], "paused": False, "ended": [], "unplaced": unplaced}
-    return {**state, "cause": None, "changed_at": None, "failed_on": None, **late}
+    return {**state, "completed": 0, "gave_up": False, "cause": None, "changed_at": None, "failed_on": None, **late}
 
 
 def _parse_stack(stack: Mapping[str, Any]) -> dict[str, Any]:

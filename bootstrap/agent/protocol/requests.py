@@ -62,6 +62,7 @@ class Deployment(TypedDict):
     scalable: NotRequired[list[str]]  # the texts of the files with these variables
     floating: NotRequired[list[str]]  # for a preview without a deployment: the services whose tags are looked up
     resolve: NotRequired[str]  # the value of `--resolve-image`
+    detach: NotRequired[bool]  # do not wait for the new tasks, because the caller follows them
     restoring: NotRequired[bool]  # it has only the databases, into which `up --restore` loads their dumps
     https: NotRequired[dict[str, str]]  # a `certificate` and `key` with which the services of `https` verify each other
 

@@ -38,6 +38,8 @@ from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.answers import Done, Recovered, Remains
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control, RaftMember
 from bootstrap.agent.protocol.requests import Recover
+from bootstrap.agent.stacks.record import read_deployed
+from bootstrap.agent.stacks.tasks import waiting
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.store.swarm import SwarmStore
 from bootstrap.agent.swarm import nodes
@@ -305,10 +307,9 @@ def release(context: Context, request: Recover) -> Done:
 
 def services(context: Context, _: Recover) -> dict[str, Any]:
     """The services with fewer running tasks than wanted: {"services": {name: [running, wanted]}}."""
-    listed = context.engine.request("GET", "/services", status="true") or []
-    tasks = {service["Spec"]["Name"]: service.get("ServiceStatus") or {} for service in listed}
-    counts = {name: [status.get("RunningTasks", 0), status.get("DesiredTasks", 0)] for name, status in tasks.items()}
-    return {"services": {name: pair for name, pair in counts.items() if pair[0] < pair[1]}}
+    late = waiting(context.engine, read_deployed(context.engine))
+    missing = (service for service in late if service["running"] + service["completed"] < service["desired"])
+    return {"services": {service["name"]: [service["running"], service["desired"]] for service in missing}}
 
 
 def end(context: Context, _: Recover) -> Done:

@@ -40,7 +40,8 @@ def deploy(context: Context, name: str, wanted: Deployment) -> Deployed:
         done = _done_record(before, wanted, former, services)
         _write_with_rollbacks(engine, name, done, services)
     objects.delete_unused(engine, name, placed)
-    _await_update(context, name, done)
+    if not wanted.get("detach"):
+        _await_update(context, name, done)
     return {"deployed": True, "remarks": [*remarks, *_unpinned_images(services)]}
 
 

@@ -14,16 +14,20 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.protocol.answers import Autoscale, FailureSeries, ServiceSummary
 from bootstrap.agent.protocol.autoscale import Limits
 from bootstrap.agent.protocol.report import LateService
+from bootstrap.agent.reports.inbox import INBOX
 
 from .autoscaled import judge_labels, read_reservation
 from .causes import explain_failure, failed_by_itself
+from .jobs import describe_job
 from .moved import SCALED, replicas_of, update_state, with_replicas
 from .record import Service, stack_of
+from .rollout import describe_rollout
 from .tasks import (
+    ACTIVE,
     ENDED,
+    FAILED,
     LOOP_ENDS,
     LOOP_SECONDS,
-    WANTED,
     Task,
     describe_failure,
     describe_late,
@@ -31,21 +35,27 @@ from .tasks import (
     error_of,
     format_time,
     group_by_place,
+    has_outlived,
+    has_settings,
     is_unplaced,
+    measure_life,
     state_of,
 )
 
 _MODES = {"Replicated": "replicated", "Global": "global", "ReplicatedJob": "job", "GlobalJob": "job"}
-_FAILED = ("failed", "rejected")
 _FAILURE_WINDOW = 3600.0
 _MIN_QUIET_SECONDS = 15.0  # a series of failures ends after this time without one, or after twice their interval
+_SHORT_LIFE = 120.0  # seconds: after a task has failed within this time, its successor must outlive it
 _MAX_FAILURES = 5  # the newest ones that are reported
 
 
-def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str], now: float) -> ServiceSummary:
+def summarise(
+    engine: Engine, service: Service, tasks: list[Task], now: float, *, down: set[str], paused: set[str]
+) -> ServiceSummary:
     """Return the summary without `piled` and `suited`, which need the nodes.
 
-    `down` has the IDs of nodes that are down: swarm keeps their tasks in the state `running`. `now` is seconds since 1970.
+    `down` has the IDs of nodes that are down: swarm keeps their tasks in the state `running`. On those that are
+    `paused`, it does not update a global service. `now` is seconds since 1970.
     """
     spec, counts = service["Spec"], service.get("ServiceStatus") or {}
     template, mode = spec.get("TaskTemplate") or {}, _MODES.get(next(iter(spec.get("Mode") or {}), ""), "replicated")
@@ -54,6 +64,7 @@ def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str
     counted = {**service, "ServiceStatus": {**counts, "RunningTasks": running}}
     late = None if mode == "job" else describe_late(engine, counted, tasks)
     waiting = [task for task in alive if is_unplaced(task)]
+    replaceable = [task for task in alive if mode != "global" or task.get("NodeID") not in paused]
     (cpus, memory), (limits, ignored) = read_reservation(template), judge_labels(spec)
     return {
         "name": spec["Name"], "stack": stack_of(service) or None, "mode": mode, "image": _image(template),
@@ -66,7 +77,9 @@ def summarise(engine: Engine, service: Service, tasks: list[Task], down: set[str
         "change": _describe_change(service), "failures": _list_failures(tasks, now),
         "placed": _place(alive, _image(template)), "holds": _sum_reservations(alive),
         "late": late, "looping": is_looping(tasks, now), "piled": None, "suited": [],
-        "series": None if mode == "job" else _find_series(tasks, now),
+        "series": None if mode == "job" else _find_series(service, tasks, now),
+        "job": describe_job(service, tasks, now) if mode == "job" else None,
+        "rollout": None if mode == "job" else describe_rollout(service, tasks, replaceable),
         "unplaced": describe_unplaced(service, alive),
         "autoscale": _describe_limits(limits, service) if limits else None, "autoscale_error": ignored,
     }  # fmt: skip
@@ -86,20 +99,20 @@ def is_settled(summary: ServiceSummary) -> bool:
     """Whether the tasks stay as they are until the service, its number of running tasks or a node changes."""
     moves = any(state != "running" for _, _, state, _ in summary["placed"]) and summary["mode"] != "job"
     short = summary["late"] is not None and not summary["late"]["ended"]
-    fails = summary["looping"] or summary["series"]
-    return not (moves or short or fails or summary["update"] in ("updating", "rollback_started"))
+    fails, job = summary["looping"] or summary["series"], summary["job"]
+    return not (moves or short or fails or summary["rollout"] or (job and job["unfinished"]))
 
 
 def _describe_state(task: Task) -> str:
-    """`starting`, `running` or `stopping`. Swarm wants the tasks of jobs to be `complete`."""
-    if task.get("DesiredState") not in (*WANTED, "complete"):
+    """`starting`, `running` or `stopping`."""
+    if task.get("DesiredState") not in ACTIVE:
         return "stopping"
     return "running" if state_of(task) == "running" else "starting"
 
 
 def _count_desired(service: Service, mode: str, alive: list[Task], late: LateService | None) -> int:
     if late is not None:
-        return int(late["desired"])
+        return max(0, late["desired"] - late["completed"])
     if mode == "replicated":
         return int((service.get("ServiceStatus") or {}).get("DesiredTasks") or 0)
     return sum(_describe_state(task) != "stopping" for task in alive)
@@ -164,7 +177,7 @@ def _sum_reservations(alive: list[Task]) -> dict[str, list[int]]:
 
 def _find_failed(tasks: list[Task], since: float) -> list[Task]:
     oldest = format_time(since)
-    return [task for task in tasks if state_of(task) in _FAILED and _ended_at(task) >= oldest]
+    return [task for task in tasks if state_of(task) in FAILED and _ended_at(task) >= oldest]
 
 
 def _list_failures(tasks: list[Task], now: float) -> list[dict[str, Any]]:
@@ -178,30 +191,39 @@ def is_looping(tasks: list[Task], now: float) -> bool:
     return max(places.values(), default=0) >= LOOP_ENDS
 
 
-def _find_series(tasks: list[Task], now: float) -> FailureSeries | None:
-    """The longest series of failures in one replica or node that is likely to go on."""
-    series = (_describe_series(history, now) for history in group_by_place(tasks))
-    return max(filter(None, series), key=lambda known: known["count"], default=None)
+def _find_series(service: Service, tasks: list[Task], now: float) -> FailureSeries | None:
+    """The longest series of failures in one replica or node that is likely to go on. Only the present version counts."""
+    present = [task for task in tasks if has_settings(task, service)]
+    found = [series for history in group_by_place(present) if (series := _describe_series(history, now))]
+    longest = max(found, key=lambda series: series["count"], default=None)
+    return {**longest, "unproven": any(series["unproven"] for series in found)} if longest else None
 
 
 def _describe_series(history: list[Task], now: float) -> FailureSeries | None:
-    """`history` has the tasks of one place, oldest first. Only those with the settings of the newest one count."""
-    since, settings = format_time(now - _FAILURE_WINDOW), _settings(history[-1])
-    failed = [task for task in history if _ended_at(task) >= since and failed_by_itself(task)]
-    if not (failed := [task for task in failed if _settings(task) == settings]):
+    """`history` has the tasks of one place, oldest first. Without a report of their node, only a quick loop counts."""
+    recent = [task for task in history if _ended_at(task) >= format_time(now - _FAILURE_WINDOW)]
+    unexplained = [task for task in recent if state_of(task) == "failed" and not INBOX.get(task.get("NodeID"))]
+    looping = unexplained if is_looping(unexplained, now) else []
+    if not (failed := [task for task in recent if failed_by_itself(task) or task in looping]):
         return None
     times = [datetime.fromisoformat(_ended_at(task)[:19]) for task in failed]
     gaps = sorted((later - earlier).total_seconds() for earlier, later in zip(times, times[1:]))
     interval = gaps[(len(gaps) - 1) // 2] if gaps else 0.0
-    if len(failed) > 1 and _ended_at(failed[-1]) < format_time(now - max(_MIN_QUIET_SECONDS, 2 * interval)):
+    unproven = _is_on_trial(history, now)
+    is_quiet = _ended_at(failed[-1]) < format_time(now - max(_MIN_QUIET_SECONDS, 2 * interval))
+    if len(failed) > 1 and is_quiet and not unproven:
         return None
     cause = next(filter(None, map(explain_failure, failed[:-3:-1])), None)  # the last end may not be reported yet
-    return {"count": len(failed), "interval_s": interval, "error": describe_failure(failed[-1], cause), "cause": cause}
+    error = describe_failure(failed[-1], cause)
+    return {"count": len(failed), "interval_s": interval, "error": error, "cause": cause, "unproven": unproven}
 
 
-def _settings(task: Task) -> dict[str, Any]:
-    """Swarm keeps a task if only the placement of its service changes."""
-    return {**(task.get("Spec") or {}), "Placement": None}
+def _is_on_trial(history: list[Task], now: float) -> bool:
+    """Whether the newest task runs in place of one that has failed soon after its start, and may still do the same."""
+    if len(history) < 2 or state_of(history[-1]) != "running" or not failed_by_itself(history[-2]):
+        return False
+    life = measure_life(history[-2])
+    return life <= _SHORT_LIFE and not has_outlived(history[-1], life, now)
 
 
 def _ended_at(task: Task) -> str:

@@ -9,6 +9,7 @@ from typing import Any
 
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import redact
+from bootstrap.agent.health import parse_time
 from bootstrap.agent.protocol.report import Cause, LateService, Unplaced
 
 from .causes import blames_image, explain_failure, find_full_network
@@ -17,6 +18,8 @@ from .record import Service
 
 Task = dict[str, Any]  # as the engine describes it
 WANTED = ("ready", "running")
+ACTIVE = (*WANTED, "complete")  # swarm wants the tasks of jobs to be `complete`
+FAILED = frozenset({"failed", "rejected"})
 ENDED = ("complete", "shutdown", "failed", "rejected", "remove", "orphaned")
 UPDATING = ("updating", "rollback_started")
 LOOP_ENDS = 3  # ends of tasks in one place that count as a crash loop
@@ -24,6 +27,7 @@ LOOP_SECONDS = 180.0  # within this time
 _PAUSED = ("paused", "rollback_paused")
 _BAD = ("failed", "rejected", "orphaned")
 _NOT_RESTARTED = "its task has ended without an error, and its restart policy does not start it again"
+_GIVEN_UP = "its restart policy does not start it again"
 _MAX_CHARS = 200  # characters of an error
 _HEAD_CHARS = 60  # those of them that are from its start
 _ALLOCATION_SECONDS = 10.0  # after which a new task should have its addresses
@@ -49,23 +53,64 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
     listed = list_tasks(engine, name) if tasks is None and needs_tasks else tasks or []
     if is_global:
         running, desired = _count_nodes(engine, service, listed)
+        ended = find_complete(listed) if paused and not desired else []
     elif running + len(complete := find_complete(listed)) >= desired and not (paused and running):
         ended = complete  # swarm also pauses an update if a new task ends soon
     if running >= desired and not paused and not (_lacks_address(listed) and find_full_network(engine, service)):
         return None  # with `start-first`, the old tasks still run while a new one waits for an address
-    failed = find_newest_failure(listed if paused else _find_lasting(listed))
+    given_up = _find_given_up(engine, service, listed)
+    failed = find_newest_failure(given_up or (listed if paused else _find_lasting(listed)))
     if service.get("Moving") and running and not failed and not paused:  # a move has stopped a task first
         return None
     stopped = str(service["UpdateStatus"].get("Message") or "its update failed") if paused else ""
     cause = None if ended else _find_cause(engine, service, listed, failed)
+    error = (describe_failure(failed, cause) or stopped) + f"; {_GIVEN_UP}" * bool(given_up)
     return {
         "name": name, "running": running, "desired": desired, "ended": ended, "cause": cause,
-        "error": _NOT_RESTARTED if ended else describe_failure(failed, cause) or stopped,
+        "error": _NOT_RESTARTED if ended else error, "gave_up": bool(given_up) and not ended,
+        "completed": 0 if is_global else len(find_complete(listed)),
         "rejected": not ended and state_of(failed) == "rejected",
         "paused": paused and restart_condition(service["Spec"].get("TaskTemplate")) == "any",  # else it may yet end
         "changed_at": _find_last_progress(listed) or service.get("UpdatedAt"), "failed_on": failed.get("NodeID"),
         "unplaced": describe_unplaced(service, listed) if state_of(failed) == "pending" else None,
     }  # fmt: skip
+
+
+def _find_given_up(engine: Engine, service: Service, tasks: list[Task]) -> list[Task]:
+    """The failed tasks of the present version that get no successor, because the restart policy allows no more."""
+    template = service["Spec"].get("TaskTemplate") or {}
+    if restart_condition(template) != "none" and not (template.get("RestartPolicy") or {}).get("MaxAttempts"):
+        return []
+    newest = (history[-1] for history in group_by_place(tasks))
+    dead = (task for task in newest if state_of(task) in FAILED and task.get("DesiredState") == "shutdown")
+    found = [task for task in dead if has_settings(task, service)]
+    if found and "Global" in (service["Spec"].get("Mode") or {}):
+        active = _find_active_nodes(engine)
+        return [task for task in found if task.get("NodeID") in active]
+    return found
+
+
+def has_settings(task: Task, service: Service, *ignored: str) -> bool:
+    """Whether the task is of the service's present version, apart from the `ignored` keys.
+
+    Only services name their runtime, and swarm keeps a task if only the placement of its service changes.
+    """
+    own, wanted = task.get("Spec") or {}, service["Spec"].get("TaskTemplate") or {}
+    return all(own.get(key) == wanted.get(key) for key in {*own, *wanted} - {"Runtime", "Placement", *ignored})
+
+
+def has_outlived(task: Task, seconds: float, now: float) -> bool:
+    """Whether a task has been running for clearly longer than this."""
+    return state_of(task) == "running" and now - _read_update_time(task) > seconds + _PROOF_SECONDS
+
+
+def measure_life(task: Task) -> float:
+    """The seconds from the creation of a task until its last state, by the leader's clock."""
+    return _read_update_time(task) - parse_time(task.get("CreatedAt") or _time(task))
+
+
+def _read_update_time(task: Task) -> float:
+    return parse_time(task.get("UpdatedAt") or _time(task))
 
 
 def _find_cause(engine: Engine, service: Service, tasks: list[Task], failed: Task) -> Cause | None:
@@ -125,9 +170,8 @@ def describe_unplaced(service: Service, tasks: list[Task]) -> Unplaced | None:
 
 
 def is_unplaced(task: Task) -> bool:
-    """Whether the scheduler has found no node for the task. Swarm wants the tasks of jobs to be `complete`."""
-    wanted = task.get("DesiredState") in (*WANTED, "complete")
-    return wanted and state_of(task) == "pending" and bool(task["Status"].get("Err"))
+    """Whether the scheduler has found no node for the task."""
+    return task.get("DesiredState") in ACTIVE and state_of(task) == "pending" and bool(task["Status"].get("Err"))
 
 
 def find_last_change(tasks: list[Task]) -> str | None:
@@ -232,16 +276,17 @@ def error_of(task: Task) -> str:
 
 
 def find_complete(tasks: list[Task]) -> list[str]:
-    """The nodes of a replicated service's tasks that have ended without an error, and have no successor.
+    """The nodes of a service's tasks that have ended without an error, and have no successor.
 
     Swarm creates the successor in the same step in which it wants the old task to be shut down.
     """
-    newest = {task.get("Slot"): task for task in _oldest_first(tasks)}
-    return [
-        str(task.get("NodeID"))
-        for task in newest.values()
-        if (state_of(task), task.get("DesiredState")) == ("complete", "shutdown")
-    ]
+    return [str(task.get("NodeID")) for task in list_complete(tasks)]
+
+
+def list_complete(tasks: list[Task]) -> list[Task]:
+    """The same as tasks."""
+    newest = (history[-1] for history in group_by_place(tasks))
+    return [task for task in newest if (state_of(task), task.get("DesiredState")) == ("complete", "shutdown")]
 
 
 def read_tasks(engine: Engine, service: str) -> list[dict[str, Any]]:

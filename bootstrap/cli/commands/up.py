@@ -14,11 +14,13 @@ from bootstrap.cli.stages import (
     confirm_plan,
     make_plan,
     report_status,
+    report_versions,
     wait_until_healthy,
     warn_of_unapplied,
 )
 from bootstrap.core.operations.data import end_restoring
 from bootstrap.core.operations.tasks import list_new_stacks, spread_new_stacks
+from bootstrap.core.plan.stacks import detach_stacks, list_deployed
 from bootstrap.core.session import Session
 from bootstrap.errors import UsageError
 
@@ -45,7 +47,7 @@ def command(
 ) -> None:  # fmt: skip
     """Create or update the cluster.
 
-    Shows the plan, asks for confirmation, applies it, and waits until the cluster is healthy. After a failure, run it again
+    Shows the plan, asks for confirmation, applies it, and waits until the cluster is healthy and its services run what the files say. After a failure, run it again
     to continue. It never replaces a running machine unless --roll is given.
     """
     if roll and no_wait:
@@ -81,14 +83,16 @@ def up(run: Run, session: Session, *, wait: bool, roll: bool = False) -> None:
                 rolling.complete_upgrades(run, session, progress, renewer)
         plan = make_plan(session)
         confirm_plan(run, plan)
-        applied = apply_stages(run, session, plan, progress, wait=wait)
+        applied = apply_stages(run, session, detach_stacks(plan) if wait and not roll else plan, progress, wait=wait)
         if roll:
             rolling.renew_outdated(run, session, progress, None, renewer)
-        status = wait_until_healthy(run, session, progress, wait=wait)
+        release = session.follow_release(list_deployed(applied)) if wait and session.cluster.stacks else None
+        status = wait_until_healthy(run, session, progress, wait=wait, release=release)
         if session.cluster.data_backups and status["nodes"]:
             end_restoring(session)
         if wait and list_new_stacks(applied):
             with progress:
                 progress.follow(spread_new_stacks(session, applied))
     report_status(run, status)
+    report_versions(run, release)
     warn_of_unapplied(run, plan, applied)

@@ -40,7 +40,16 @@ def without_repeats(document: Status) -> Status:
     """The status without the problems and notes that its services describe too, in more detail."""
     if document["services"] is None:
         return document
-    repeated = {"stack_starting", "stack_failing", "stack_paused", "service_failing", "service_updating", "tasks_wait"}
+    repeated = {
+        "stack_starting",
+        "stack_failing",
+        "stack_paused",
+        "service_failing",
+        "service_updating",
+        "tasks_wait",
+        "job_failed",
+        "update_stuck",
+    }
     problems = [problem for problem in document["problems"] if problem["code"] not in repeated]
     return {
         **document,

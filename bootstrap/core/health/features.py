@@ -6,7 +6,7 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Literal, NamedTuple
 
-from bootstrap.agent.health import faults
+from bootstrap.agent.health import faults, nodes
 from bootstrap.agent.health.advice import advise, advise_note
 from bootstrap.agent.protocol.status import Status
 from bootstrap.core.health import (
@@ -41,7 +41,8 @@ class Feature(NamedTuple):
 
 
 def _check_faults(facts: InventoryFacts, _: Provider) -> FeatureHealth:
-    return FeatureHealth(faults.find_faults(facts), [*faults.note_kills(facts), *faults.note_filling_disks(facts)])
+    problems = [*faults.find_faults(facts), *nodes.flapping(facts)]
+    return FeatureHealth(problems, [*faults.note_kills(facts), *faults.note_filling_disks(facts)])
 
 
 FEATURES = (

@@ -1,29 +1,20 @@
 """Add the services, their tasks and the reserved resources to the status document, and judge each service.
 
-They take another call to a manager, so only commands that show them ask for them. `up` does not.
+They take another call to a manager, so only `up` and the commands that show them ask for them.
 """
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, cast
 
-from bootstrap.agent.health import (
-    DURING_RUN,
-    SETTLE_TIME,
-    Note,
-    Passing,
-    Problem,
-    grace,
-    placement,
-    service_command,
-)
+from bootstrap.agent.health import DURING_RUN, Note, Problem, grace, placement, service_subject
 from bootstrap.agent.health.advice import advise, advise_note
-from bootstrap.agent.health.causes import describe_series, find_cure, limit_passing, rare_failures, repeated_failures
+from bootstrap.agent.health.causes import rare_failures
 from bootstrap.agent.health.replicas import measure_use, note_limits
-from bootstrap.agent.health.stacks import starting
+from bootstrap.agent.health.services import find_service_problems, judge_service, note_progress, updating
+from bootstrap.agent.health.stacks import list_tasks
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import Service, ServiceSummary, Workload, parse_workload
 from bootstrap.agent.protocol.control import NO_CONTROL
@@ -42,7 +33,7 @@ from bootstrap.swarm.view import View
 
 OLD_AGENT = "agent_old"  # code of the error if an agent lacks a command
 _SPREAD_TIME = 900.0  # seconds in which the leader spreads tasks over a node that has become available
-_Verdict = Problem  # about a service; its code is the service's state
+_STATES = {"stack_starting": "starting", "stack_paused": "paused", "update_stuck": "stuck"}  # by code; else `failing`
 _WAIT_FOR_SWARM = "wait until swarm has started its tasks"
 _INTERNAL = ServiceSummary.__annotations__.keys() - Service.__annotations__.keys()
 
@@ -97,8 +88,9 @@ def with_services(cluster: Cluster, survey: Survey, workload: Workload | Bootstr
         }
         for service in workload["services"]
     ]
-    failing = [advise(facts, problem) for problem in repeated_failures(facts, workload["services"])]
+    failing = [advise(facts, problem) for problem in find_service_problems(facts, workload["services"])]
     notes = (
+        *note_progress(facts, workload["services"]),
         *rare_failures(facts, workload["services"]),
         *_pile_notes(facts, workload["services"]),
         *note_limits(facts, workload["services"], workload["usage"]),
@@ -192,66 +184,32 @@ class _Judge:
 
     def describe(self, service: ServiceSummary) -> dict[str, Any]:
         """The keys that ServiceStatus adds."""
-        verdict = self._judge(service)
-        if isinstance(verdict, str):
-            return {"state": verdict, "message": None, "fix": None, "needs_action": False}
-        entry = advise(self._facts, verdict)
-        return {
-            "state": verdict.code,
-            "message": verdict.message,
-            "fix": entry["fix"],
-            "needs_action": entry["needs_action"],
-        }
+        state, problem = self._judge(service)
+        if problem is None:
+            return {"state": state, "message": None, "fix": None, "needs_action": False}
+        entry = advise(self._facts, replace(problem, subject=service_subject(service["name"])))
+        return {"state": state, "message": entry["message"], "fix": entry["fix"], "needs_action": entry["needs_action"]}
 
-    def _judge(self, service: ServiceSummary) -> _Verdict | str:
-        """Only the state if the service is as it should be."""
-        name, late = service["name"], service["late"]
-        runs = f"service {name} runs {service['running']} of {service['desired']} tasks"
-        if late and late["paused"]:
-            resume = f"correct the cause, then deploy it again, or run `{self._docker('update', '--detach', name)}`"
-            return _Verdict("paused", None, f"swarm has paused the update of service {name}: {late['error']}", resume)
-        if service["waiting"]:
-            return self._judge_waiting(service)
-        if (late and late["ended"]) or (service["mode"] == "job" and not service["desired"]):
-            return "ended"
-        if (late and late["error"]) or self._is_looping(service):
-            return self._judge_failing(service, runs)
-        if repeated := describe_series(self._facts, service):
-            return replace(repeated, code="failing")
-        fix = f"check that its image can be pulled, its command keeps running and its health check passes; `{self._docker('ps', '--no-trunc', name)}` lists its tasks"
-        passing = starting(self._facts, late, _WAIT_FOR_SWARM) if late else Passing(math.inf, _WAIT_FOR_SWARM)
-        if service["update"] in {"updating", "rollback_started"}:
-            does = "updating" if service["update"] == "updating" else "rolling back"
-            return _Verdict("updating", None, f"swarm is {does} service {name}", fix, passing)
-        return _Verdict("starting", None, runs, fix, passing) if late else "running"
+    def _judge(self, service: ServiceSummary) -> tuple[str, Problem | None]:
+        facts, name, late, job = self._facts, service["name"], service["late"], service["job"]
+        problem = judge_service(facts, service)
+        if service["waiting"] and not (problem and problem.code in {"stack_paused", "update_stuck"}):
+            waiting = self._explain_waiting(service)
+            return waiting.code, waiting
+        is_updating = service["rollout"] or service["update"] in {"updating", "rollback_started"}
+        if is_updating and (problem is None or problem.code == "stack_starting"):
+            message = (
+                f"swarm is {'rolling back' if service['update'] == 'rollback_started' else 'updating'} service {name}"
+            )
+            passing = updating(facts, service)._replace(advice=_WAIT_FOR_SWARM)
+            return "updating", Problem("service_updating", None, message, list_tasks(facts, name), passing)
+        if problem:
+            return _STATES.get(problem.code, "failing"), problem
+        is_idle_job = service["mode"] == "job" and not (service["desired"] or (job and job["unfinished"]))
+        return "ended" if is_idle_job or late else "running", None
 
-    def _is_looping(self, service: ServiceSummary) -> bool:
-        """Failures do not count once they have ended with the restart or removal of their node."""
-        if not service["looping"] or not service["desired"]:
-            return False
-        last = service["failures"][-1]
-        node = next((node for node in self._document["nodes"] if node["id"] == last["node"]), None)
-        if node is None:
-            return not last["node"]
-        changed, failed = self._facts.node_age(node), self._facts.age(last["time"])
-        return changed is None or failed is None or changed < SETTLE_TIME or changed - failed > SETTLE_TIME
-
-    def _judge_failing(self, service: ServiceSummary, runs: str) -> _Verdict:
-        name, late = service["name"], service["late"]
-        rejected, known = late and late["rejected"], late if late and late["error"] else service["series"]
-        cause = known["cause"] if known else None
-        if cause or not rejected:
-            fix = find_cure(self._cluster, name, cause)
-        else:
-            login = f"add it to `registries` in the inventory, then run `bootstrap up {self._cluster.file}`"
-            fix = f"check its image and mounts; if the registry requires a login, {login}"
-        error = (known and known["error"]) or service["failures"][-1]["error"]
-        node = late["failed_on"] if late and late["error"] else service["failures"][-1]["node"]
-        what = runs if rejected or not service["looping"] else f"tasks of service {name} fail repeatedly"
-        passing = limit_passing(cause, placement.recovering(self._facts, node))
-        return _Verdict("failing", None, f"{what}: {error}", fix, passing)
-
-    def _judge_waiting(self, service: ServiceSummary) -> _Verdict:
+    def _explain_waiting(self, service: ServiceSummary) -> Problem:
+        """In more detail than the problem of its stack, because the resources of the nodes are known here."""
         facts, name, count = self._facts, service["name"], service["waiting"]
         waits = f"1 task of service {name} waits" if count == 1 else f"{count} tasks of service {name} wait"
         unplaced = service["unplaced"] or {
@@ -260,7 +218,7 @@ class _Judge:
             "is_global": service["mode"] == "global",
         }
         if cause := placement.find_awaited(facts, name, unplaced):
-            return replace(cause, code="waiting", message=f"{waits} for {cause.message}")
+            return replace(cause, code="waiting", message=f"{waits} for {cause.message}", cause=cause.key)
         stuck = (facts.control or NO_CONTROL)["stuck"].get(name) if placement.list_following(facts) else None
         suited = [node for node in _list_suited(facts, service) if node["resources"]]
         message = f"{waits}: {stuck or _describe_shortage(service, suited) or service['waiting_for']}"
@@ -271,7 +229,7 @@ class _Judge:
             fix = f"{more}, or reduce the service's replicas or reservations"
         growing = placement.find_growing_pools(facts, name, unplaced)
         advice = f"wait: {self._describe_growth(growing)}" if growing else _WAIT_FOR_SWARM
-        return _Verdict("waiting" if passing.left > 0 else "stuck", None, message, fix, passing._replace(advice=advice))
+        return Problem("waiting" if passing.left > 0 else "stuck", None, message, fix, passing._replace(advice=advice))
 
     def _find_larger_pool(self, service: ServiceSummary, suited: list[NodeStatus]) -> str | None:
         """A pool that `scale` can enlarge, and whose machines are large enough for what the service reserves."""
@@ -294,9 +252,6 @@ class _Judge:
         return (
             f"1 machine of pool {names} is starting" if count == 1 else f"{count} machines of pool {names} are starting"
         )
-
-    def _docker(self, *words: str) -> str:
-        return service_command(self._cluster, *words)
 
 
 def _describe_shortage(service: ServiceSummary, suited: list[NodeStatus]) -> str:

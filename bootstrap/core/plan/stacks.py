@@ -67,3 +67,21 @@ def _refuse(
     old = _find_old(resource, plan)
     if resource.stack and (old is None or old.hash != resource.hash):  # the same files only restore what ran before
         yield from refuse_volumes(resource.stack, preview, agents)
+
+
+def list_deployed(plan: Plan) -> list[str]:
+    """The stacks that a plan deploys."""
+    changes = (change for change in plan.changes if change.action is not Action.DELETE)
+    return [change.resource.name for change in changes if change.resource.kind == "stack"]
+
+
+def detach_stacks(plan: Plan) -> Plan:
+    """For a run that follows the new tasks itself. The agent still waits for them if another change may need them."""
+    resources = [change.resource for change in plan.changes]
+    is_needed = {resource.key for resource in resources} & {key for resource in resources for key in resource.after}
+    if is_needed or len(list_deployed(plan)) < len(resources):
+        return plan
+    stacks = ((change, change.resource) for change in plan.changes if isinstance(change.resource, SwarmStack))
+    return replace(
+        plan, changes=tuple(replace(change, resource=replace(stack, detach=True)) for change, stack in stacks)
+    )

@@ -1,11 +1,12 @@
-"""After a wait has failed, read the last log lines of the tasks that caused it."""
+"""Read the last log lines of the tasks for which a wait waits, or because of which it has failed."""
 
 from __future__ import annotations
 
 import base64
 import logging
 import re
-from collections.abc import Callable, Iterator
+import shlex
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
 from bootstrap.agent.protocol import verbs
@@ -27,18 +28,35 @@ _ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07
 _CI_COMMAND = re.compile(r"#(?=#(?:vso|teamcity)?\[)", re.IGNORECASE)
 
 
-def read_failed_tasks(cluster: Cluster, ask: Callable[[], View]) -> list[FailedTask]:
-    """The tasks, with the hostname as `node`, and with lines that can be printed. Empty if no manager answers in time."""
+def read_failed_tasks(
+    cluster: Cluster, ask: Callable[[], View], services: Mapping[str, bool] | None = None
+) -> list[FailedTask]:
+    """The tasks, with the hostname as `node`, and with lines that can be printed. Empty if no manager answers in time.
+
+    `services` are as in FailedServices. By default, they are those that the report of the stacks names.
+    """
     try:
-        return in_background(partial(_read, cluster, ask), "failed tasks").result(READ_TIMEOUT)
+        return in_background(partial(_read, cluster, ask, services), "failed tasks").result(READ_TIMEOUT)
     except Exception:  # nothing may replace the error of the wait
         logging.getLogger(__name__).debug("the logs of failed tasks could not be read", exc_info=True)
         return []
 
 
-def _read(cluster: Cluster, ask: Callable[[], View]) -> list[FailedTask]:
+def describe_task(cluster: Cluster, task: FailedTask) -> list[str]:
+    """Each line of its log has a prefix, because CI systems read `::` at its beginning as a command."""
+    name, lines = task["service"], task["lines"]
+    which = f"service {name}: its task on {task['node']} ({task['state']}, {task['time']})"
+    more = f"`bootstrap logs {cluster.file} --service {shlex.quote(name)}`"
+    if lines is None:
+        return [f"{which} has no log that the manager can read; try {more}"]
+    if not lines:
+        return [f"{which} has logged nothing"]
+    return [f"{which} logged this last; {more} shows more:", *(f"  | {line}" for line in lines)]
+
+
+def _read(cluster: Cluster, ask: Callable[[], View], named: Mapping[str, bool] | None) -> list[FailedTask]:
     view = ask()
-    services = dict(_find_services(cluster, view)[:MAX_SERVICES])
+    services = dict((_find_services(cluster, view) if named is None else list(named.items()))[:MAX_SERVICES])
     if not services:
         return []
     request: FailedServices = {"services": services, "secrets": sorted(set(_list_secrets(cluster)))}

@@ -14,7 +14,7 @@ from bootstrap.agent.guard import majority
 from bootstrap.agent.health import Problem, shorten_list
 from bootstrap.agent.health.disks import UNUSABLE
 from bootstrap.agent.health.observed import known_managers
-from bootstrap.agent.health.stacks import SERVICE_CODES, STUCK_CODES, UNPROVEN, UPDATING
+from bootstrap.agent.health.stacks import JOB_RUNNING, SERVICE_CODES, STUCK_CODES, UNPROVEN, UPDATING
 from bootstrap.agent.health.swarm import PHASES, describe_refusals
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control
 from bootstrap.agent.protocol.names import LABEL_POOL
@@ -130,20 +130,30 @@ def wait_healthy(
             is_proven(document) and wait_settings.is_over(progress)
         ):
             return
-        _require_disks(document, [machine.hostname for machine in machines])
-        if error := _stuck_error(document):
-            raise error
-        if blocker := find_health_blocker(document, machines, progress.lost(document["problems"])):
-            raise blocker.error(document["cluster"], wait_settings.again, "unhealthy")
-        if machine_repair is not None:
-            yield from machine_repair.restore(
-                machines, [node["hostname"] for node in document["nodes"] if node["state"] != "ready"]
-            )
-        yield from progress.explain(document["problems"] or _updates(document), machines)
+        yield from attend(document, machines, progress, wait_settings, machine_repair)
         overtime = 2 * RECOVERY_TIME if document["healthy"] else 0  # until new tasks have failed or proven themselves
         if progress.waited >= wait_settings.timeout + overtime:
-            raise _unhealthy_error(document, wait_settings)
+            raise unhealthy_error(document, wait_settings)
         yield from wait_settings.pause()
+
+
+def attend(
+    document: Status, machines: Sequence[Instance], progress: WaitProgress, wait_settings: WaitSettings,
+    machine_repair: MachineRepair | None, *, final: Sequence[ProblemEntry] = (),
+) -> Iterator[Event]:  # fmt: skip
+    """One round of a wait for health: raise what needs a person, repair machines, and say what is missing.
+
+    `final` are problems of services that swarm does not end, besides those with the STUCK_CODES.
+    """
+    _require_disks(document, [machine.hostname for machine in machines])
+    if error := _stuck_error(document, final):
+        raise error
+    if blocker := find_health_blocker(document, machines, progress.lost(document["problems"])):
+        raise blocker.error(document["cluster"], wait_settings.again, "unhealthy")
+    if machine_repair is not None:
+        down = [node["hostname"] for node in document["nodes"] if node["state"] != "ready"]
+        yield from machine_repair.restore(machines, down)
+    yield from progress.explain(document["problems"] or _updates(document), machines)
 
 
 def is_settled(document: Status) -> bool:
@@ -157,12 +167,13 @@ def is_proven(document: Status) -> bool:
 
 
 def _updates(document: Status) -> list[ProblemEntry]:
-    return [note for note in document["notes"] or () if note["code"] in {UPDATING, UNPROVEN, STARTING}]
+    return [note for note in document["notes"] or () if note["code"] in {UPDATING, UNPROVEN, JOB_RUNNING, STARTING}]
 
 
-def _stuck_error(document: Status) -> BootstrapError | None:
-    """The error for updates that swarm has given up, once nothing but services is left to wait for."""
-    stuck = [problem for problem in document["problems"] if problem["code"] in STUCK_CODES]
+def _stuck_error(document: Status, final: Sequence[ProblemEntry]) -> BootstrapError | None:
+    """The error for what swarm has given up, once nothing but services is left to wait for."""
+    stuck: list[ProblemEntry] = [problem for problem in document["problems"] if problem["code"] in STUCK_CODES]
+    stuck += (problem for problem in final if problem["code"] not in STUCK_CODES)
     if not stuck or any(problem["code"] not in SERVICE_CODES for problem in document["problems"]):
         return None
     what, fix = ("; ".join(problem[key] for problem in stuck) for key in ("message", "fix"))
@@ -229,7 +240,7 @@ def _not_formed_error(what: str, machines: Sequence[Instance], wait_settings: Wa
     )
 
 
-def _unhealthy_error(document: Status, wait_settings: WaitSettings) -> BootstrapError:
+def unhealthy_error(document: Status, wait_settings: WaitSettings) -> BootstrapError:
     entries = document["problems"] or _updates(document)
     problems = "; ".join(": ".join(filter(None, (entry["node"], entry["message"]))) for entry in entries)
     stuck = any(problem["code"] in STUCK_CODES for problem in document["problems"])

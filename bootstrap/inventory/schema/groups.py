@@ -128,7 +128,7 @@ class TimeoutsBlock(Block):
     )
     healthy: Deadline | None = field(
         default=None,
-        description="Time for the cluster to become healthy after `up` and the boot of new machines. Default: 10m.",
+        description="Time for the cluster to become healthy after `up` and the boot of new machines, and for each step of a service's update. Default: 10m.",
     )
     drain: Deadline | None = field(
         default=None,

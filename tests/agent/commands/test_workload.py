@@ -197,7 +197,7 @@ def test_a_crash_loop_is_reported_while_its_task_runs_and_ends_by_time(watcher):
         watcher.engine.add_task("db", "m1", "failed", "task: non-zero exit (1)", ago=ago)
 
     assert watcher.wait()["db"]["looping"]
-    assert not next(filter(None, (watcher.wait(60) for _ in range(4))))["db"]["looping"]
+    assert not list(filter(None, (watcher.wait(60) for _ in range(6))))[-1]["db"]["looping"]
 
 
 def test_a_service_that_is_removed_while_it_is_read_is_left_out(watcher, monkeypatch):

@@ -6,7 +6,8 @@ import pytest
 
 from bootstrap.agent.commands import workload
 from bootstrap.agent.health import Facts
-from bootstrap.agent.health.causes import rare_failures, repeated_failures
+from bootstrap.agent.health.causes import rare_failures
+from bootstrap.agent.health.services import find_service_problems
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.swarm.view import Silence
 from tests.dashboard.cluster import WallClock, agent_context
@@ -25,6 +26,7 @@ def engine(monkeypatch):
     for name in ("w1", "w2"):
         engine.add_node(name)
     engine.deploy("web", "web:1", ["w1"])
+    engine.tasks[0]["UpdatedAt"] = engine.stamp(9)
     return engine
 
 
@@ -48,7 +50,7 @@ def fail(engine, *ages, state="failed", code=137):
 def findings(engine):
     services = read(engine)["services"]
     facts = Facts(cluster().outline, {"nodes": [], "running": None}, {}, None, Silence())
-    entries = (*repeated_failures(facts, services), *rare_failures(facts, services))
+    entries = (*find_service_problems(facts, services), *rare_failures(facts, services))
     return [f"{entry.code}: {entry.message}. {entry.fix}" for entry in entries]
 
 
@@ -98,8 +100,9 @@ def test_failures_of_an_earlier_version_do_not_count(engine):
     send()
     fail(engine, 30, 20, 10)
     assert findings(engine)
-    newest = engine.add_task("web", "w1")
-    newest["Spec"] = {**newest["Spec"], "Resources": {"Limits": {"MemoryBytes": 400 << 20}}}
+    spec = engine.services["web"]["Spec"]
+    spec["TaskTemplate"] = {**spec["TaskTemplate"], "Resources": {"Limits": {"MemoryBytes": 400 << 20}}}
+    engine.add_task("web", "w1")
     assert findings(engine) == []
 
 
@@ -121,6 +124,12 @@ def test_tasks_that_restarts_of_their_engine_have_ended_do_not_count(engine):
     assert findings(engine) == []
     send(engine_started=engine.stamp(290))
     assert findings(engine) == []
+
+
+@pytest.mark.parametrize(("ages", "count"), [((22, 16, 10), 1), ((42, 36, 30), 0), ((16, 10), 0)])
+def test_a_quick_loop_counts_also_on_a_node_that_does_not_report(engine, ages, count):
+    fail(engine, *ages)
+    assert [text.partition(":")[0] for text in findings(engine)] == ["service_failing"] * count
 
 
 def test_a_node_explains_and_measures_only_its_own_tasks(engine):

@@ -353,6 +353,8 @@ def test_the_newest_error_is_reported() -> None:
             "rejected": True,
             "paused": False,
             "cause": None,
+            "completed": 0,
+            "gave_up": False,
         }
     ]
 
@@ -462,6 +464,8 @@ def test_a_failed_update_is_reported() -> None:
             "rejected": True,
             "paused": True,
             "cause": None,
+            "completed": 0,
+            "gave_up": False,
         }
     ]
     assert tasks.waiting(TaskEngine(bad=[]), services[:1])[0]["error"] == message  # type: ignore[arg-type]

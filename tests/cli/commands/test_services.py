@@ -156,10 +156,12 @@ def test_up_waits_for_an_update_and_ends_at_its_rollback(cluster, monkeypatch):
 
 
 @pytest.mark.usefixtures("rare_polls")
-def test_an_update_that_takes_longer_than_the_timeout_is_no_failure(cluster):
+def test_an_update_that_does_not_end_fails_up_but_blocks_no_repair(cluster):
     cluster.app["updating"] = ["app_web"]
 
-    assert "swarm is updating service app_web" in cluster.run("up", "--yes").stdout
+    assert "not healthy within 600 s: swarm is updating service app_web" in cluster.run("up", "--yes", code=1).stderr
+    cluster.run("up", "--yes", "--no-wait")
+    cluster.run("roll", "--yes")
 
 
 def test_up_ends_at_once_if_an_update_is_paused(cluster):

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -131,8 +131,8 @@ def test_up_prints_the_status_that_ended_the_wait(
 ) -> None:
     wait = FakeSession.wait_healthy
 
-    def flap(self: FakeSession, timeout: float, seen: Callable[[dict[str, Any]], None]) -> Iterator[Event]:
-        yield from wait(self, timeout, seen)
+    def flap(self: FakeSession, timeout: float, *arguments: Any) -> Iterator[Event]:
+        yield from wait(self, timeout, *arguments)
         world.problem = "the leader changed"
 
     monkeypatch.setattr(FakeSession, "wait_healthy", flap)

@@ -61,11 +61,15 @@ def test_the_tutorial_works_as_written(outside, tmp_path):
         Face(empty / "cluster.yml").run("down", str(empty / "cluster.yml"), "--yes", "--purge", code=None)
 
     print(printed)  # noqa: T201 - shown if the test fails
-    _, _, created, opened, killed, deployed, _, restored, _, _ = printed.split(END)
+    _, _, created, opened, killed, deployed, failed, reverted, _, restored, _, _ = printed.split(END)
     assert missing("tutorial", created) == []
     assert "warning[" not in printed
     assert list_pages(opened) == ["Orders tea milk"] * 2  # from curl and from the browser
     assert list_pages(killed) == ["Orders tea milk"]
     assert "tour-web-1: its machine is off" in killed
     assert list_pages(deployed) == ["Groceries tea milk"]
+    assert "up has failed with exit code 1" in failed
+    assert re.search(r"^  \| nc: .*option", failed, re.MULTILINE)
+    assert list_pages(failed) == ["Groceries tea milk"]
+    assert "service shop_web runs postgres:17-alpine (2 tasks)\n" in reverted
     assert list_pages(restored) == ['Groceries ERROR: relation "orders" does not exist', "Groceries tea milk"]

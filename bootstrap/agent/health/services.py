@@ -1,0 +1,150 @@
+"""Judge a service by the summary of its tasks. `up`, `status`, the dashboard and the alerts all use `judge_service`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from bootstrap.agent.health import (
+    DURING_RUN,
+    Facts,
+    Note,
+    Passing,
+    Problem,
+    longest,
+    placement,
+    service_command,
+    service_subject,
+    time_left,
+)
+from bootstrap.agent.health.causes import describe_series, find_cure, limit_passing, logs_command
+from bootstrap.agent.health.stacks import judge_late, list_tasks
+from bootstrap.agent.protocol.answers import Job, Rollout, ServiceSummary
+
+_SCHEDULING_TIME = 3.0  # seconds in which swarm stops an old task once its successor runs
+_STARTING = {"starting": "has not passed its health check", "preparing": "is still pulling its image"}  # by state
+
+
+def judge_service(facts: Facts, service: ServiceSummary) -> Problem | None:
+    """The problem of a service. None if it runs as it should, or if its update or its job is making progress."""
+    job = service["job"]
+    problem = _judge_job(facts, service, job) if job else _judge_tasks(facts, service)
+    return replace(problem, subject=service_subject(service["name"])) if problem else None
+
+
+def find_service_problems(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[Problem]:
+    """The problems that the report of the stacks lacks. Of services outside the inventory, only crash loops count."""
+    reported = {late["name"]: late for stack in facts.stacks for late in stack["waiting"] if not late["ended"]}
+    for service in services:
+        ours, late = service["stack"] in facts.outline.stacks, reported.get(service["name"])
+        problem = judge_service(facts, service) if ours else describe_series(facts, service)
+        if problem and not (late and (late["error"] or problem.code == "stack_starting")):
+            yield problem
+
+
+def note_progress(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[Note]:
+    """The inventory's jobs that have not ended yet, and services that have yet to show that they keep running."""
+    for service in (service for service in services if service["stack"] in facts.outline.stacks):
+        name, job, series = service["name"], service["job"], service["series"]
+        if job and job["unfinished"] and not judge_service(facts, service):
+            yield Note(
+                "job_running", None, describe_job(name, job), f"`{logs_command(facts.outline, name)}` shows its log"
+            )
+        elif series and series["unproven"] and not judge_service(facts, service):
+            message = f"service {name} has only just started again after a failure: {series['error']}"
+            yield Note("service_started", None, message, find_cure(facts.outline, name, series["cause"]))
+
+
+def describe_job(name: str, job: Job) -> str:
+    done = f": {job['completed']} of {job['total']} tasks have completed" if job["total"] > 1 else ""
+    return f"job {name} is {'running' if job['working'] else 'starting'}{done}"
+
+
+def _judge_tasks(facts: Facts, service: ServiceSummary) -> Problem | None:
+    late, rollout = service["late"], service["rollout"]
+    lacking = judge_late(facts, late) if late and not late["ended"] else None
+    stuck = _judge_rollout(facts, service, rollout) if rollout else None
+    if lacking and late and late["error"]:
+        return replace(lacking, final=lacking.final or bool(stuck and stuck.final))
+    return stuck or describe_series(facts, service) or lacking
+
+
+def updating(facts: Facts, service: ServiceSummary) -> Passing:
+    """For how long an update may still take for its next step. Older agents only report when it has begun."""
+    rollout = service["rollout"]
+    pause, advanced_at = (rollout["pause_s"], rollout["advanced_at"]) if rollout else (0.0, service["changed_at"])
+    return Passing(time_left(facts.timeouts().healthy + pause, facts.age(advanced_at)), usual=False)
+
+
+def _judge_rollout(facts: Facts, service: ServiceSummary, rollout: Rollout) -> Problem | None:
+    name, passing = service["name"], longest(updating(facts, service), _room_coming(facts, service))
+    what = f"the {'rollback' if str(service['update']).startswith('rollback') else 'update'} of service {name}"
+    old = f"; {rollout['old']} of its tasks still have the previous version" if rollout["old"] else ""
+    if _blocks_itself(facts, service, rollout):
+        message = (
+            f"{what} cannot end, because its new task waits for the place of the old one: {service['waiting_for']}"
+        )
+        fix = f"set `order: stop-first` in its `update_config`, or add a node that it can use; then run `{facts.up}`"
+        return Problem("update_stuck", None, message, fix, final=True)
+    if str(service["update"]).endswith("paused"):
+        fix = f"if its tasks are meant to end, set `failure_action: continue` in its `update_config`, then run `{facts.up}`"
+        return Problem("update_stuck", None, f"swarm has paused {what}{old}", fix, final=True)
+    if passing.left > 0:
+        return None
+    why = next((f"its new task {_STARTING[state]}" for state in rollout["starting"] if state in _STARTING), "")
+    message = f"{what} has made no progress for {facts.timeouts().healthy:g} s: {rollout['error'] or why or 'no new task starts'}"
+    return Problem("update_stuck", None, message + old, _cure_rollout(facts, service, rollout), final=True)
+
+
+def _room_coming(facts: Facts, service: ServiceSummary) -> Passing:
+    """For tasks that wait for a node: that can take longer than `timeouts.healthy`."""
+    name, unplaced = service["name"], service["unplaced"]
+    if unplaced is None:
+        return DURING_RUN
+    cause = placement.find_awaited(facts, name, unplaced)
+    return (cause.passing or DURING_RUN) if cause else placement.room_coming(facts, name, unplaced)
+
+
+def _blocks_itself(facts: Facts, service: ServiceSummary, rollout: Rollout) -> bool:
+    """Whether the old tasks, which `start-first` keeps, fill every node that a new one could use, and no node is coming."""
+    name, unplaced, limit = service["name"], service["unplaced"], rollout["per_node"]
+    if not (unplaced and limit and rollout["starts_first"] and rollout["old"]) or rollout["starting"] != ["pending"]:
+        return False
+    if unplaced["makes_room"] or (facts.age(rollout["advanced_at"]) or 0.0) < _SCHEDULING_TIME:
+        return False
+    cause = placement.find_awaited(facts, name, unplaced)
+    is_coming = placement.find_growing_pools(facts, name, unplaced) or (
+        cause and cause.passing and cause.passing.left > 0
+    )
+    tasks = {node: sum(place[3] for place in service["placed"] if place[0] == node) for node in service["suited"]}
+    usable = [tasks[node["id"]] for node in facts.nodes if node["id"] in tasks and not placement.is_out(facts, node)]
+    return bool(usable) and min(usable) >= limit and (unplaced["is_global"] or not is_coming)
+
+
+def _cure_rollout(facts: Facts, service: ServiceSummary, rollout: Rollout) -> str:
+    name = service["name"]
+    if unplaced := service["unplaced"]:
+        cause = placement.find_awaited(facts, name, unplaced)
+        order = "if it waits for the room of the old task, set `order: stop-first` in its `update_config`; otherwise "
+        return cause.fix if cause else f"{order * rollout['starts_first']}{placement.CHANGE_SERVICE}"
+    slow = "" if rollout["error"] else "; if it only needs longer, increase `timeouts.healthy`"
+    return f"{find_cure(facts.outline, name, rollout['cause'])}{slow}; {list_tasks(facts, name)}"
+
+
+def _judge_job(facts: Facts, service: ServiceSummary, job: Job) -> Problem | None:
+    name = service["name"]
+    cure = f"{find_cure(facts.outline, name, job['cause'])}; {list_tasks(facts, name)}"
+    if job["gave_up"]:
+        again = service_command(facts.outline, "update", "--detach", name)
+        fix = f"{cure}; if the cause was outside the stack, `{again}` runs the job again"
+        return Problem("job_failed", None, f"job {name} has failed: {job['error']}", fix, final=True)
+    left = time_left(facts.timeouts().healthy, facts.age(job["advanced_at"]))
+    if job["failures"]:
+        passing = limit_passing(job["cause"], Passing(left, usual=False))
+        return Problem(
+            "job_failed", None, f"job {name} has failed, and swarm repeats it: {job['error']}", cure, passing
+        )
+    if not job["unfinished"] or job["working"] or max(left, _room_coming(facts, service).left) > 0:
+        return None
+    message = f"job {name} has not started within {facts.timeouts().healthy:g} s: {job['error'] or 'its task is being prepared'}"
+    return Problem("job_failed", None, message, placement.CHANGE_SERVICE if service["waiting"] else cure, final=True)

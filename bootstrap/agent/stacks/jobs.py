@@ -1,0 +1,78 @@
+"""How far the present run of a service in a job mode has got. Each write of such a service starts a new run."""
+
+from __future__ import annotations
+
+from bootstrap.agent.protocol.answers import Job
+
+from .causes import explain_failure
+from .record import Service
+from .tasks import (
+    ACTIVE,
+    FAILED,
+    Task,
+    describe_failure,
+    find_last_change,
+    find_newest_failure,
+    format_time,
+    group_by_place,
+    has_outlived,
+    has_settings,
+    measure_life,
+    state_of,
+)
+
+_CREATION_TIME = 15.0  # seconds in which swarm creates the next task of a run
+
+
+def describe_job(service: Service, tasks: list[Task], now: float) -> Job:
+    """`tasks` are those of all runs. `now` is in seconds since 1970."""
+    status, mode = service.get("JobStatus") or {}, service["Spec"]["Mode"]
+    own = [task for task in tasks if _find_run(task) == _find_run(status)]
+    places = group_by_place(own)
+    completed = sum(any(state_of(task) == "complete" for task in history) for history in places)
+    unfinished = [history for history in places if all(state_of(task) != "complete" for task in history)]
+    active = [history for history in unfinished if history[-1].get("DesiredState") in ACTIVE]
+    given_up = [history[-1] for history in unfinished if _has_given_up(history[-1], is_global="GlobalJob" in mode)]
+    total = (mode.get("ReplicatedJob") or {}).get("TotalCompletions", completed + len(active) + len(given_up))
+    failing = [task for history in active if not _is_working(history, now) for task in history]
+    failed = given_up[0] if given_up else find_newest_failure(failing)
+    first_attempts = [history[0] for history in places if len(history) == 1]
+    advanced_at = find_last_change(first_attempts) or status.get("LastExecution")
+    lacks_tasks = completed < total or (not own and "GlobalJob" in mode)
+    is_coming = lacks_tasks and _is_recent(find_last_change(own) or advanced_at, now)
+    cause = explain_failure(failed) if failed else None
+    return {
+        "completed": completed, "total": total, "unfinished": bool(active or (is_coming and not given_up)),
+        "working": any(_is_working(history, now) for history in active), "advanced_at": advanced_at,
+        "failures": sum(state_of(task) in FAILED for task in (*failing, *given_up)), "gave_up": bool(given_up),
+        "error": describe_failure(failed, cause) if failed else "", "cause": cause,
+        "repeats": any(_is_earlier_success(service, task) for task in tasks),
+    }  # fmt: skip
+
+
+def _find_run(owner: Task) -> int:
+    """The engine leaves out the index of the first run."""
+    return int((owner.get("JobIteration") or {}).get("Index") or 0)
+
+
+def _is_working(history: list[Task], now: float) -> bool:
+    """From the third attempt on, a task must run for much longer than those that have failed, or a loop would never end."""
+    *failed, task = history
+    return (
+        has_outlived(task, 2 * max(map(measure_life, failed)), now) if len(failed) > 1 else state_of(task) == "running"
+    )
+
+
+def _has_given_up(task: Task, *, is_global: bool) -> bool:
+    """Swarm creates the next attempt in the step in which it gives a task up. A global job need not run on a lost node."""
+    return task.get("DesiredState") not in ACTIVE and (state_of(task) in FAILED or not is_global)
+
+
+def _is_recent(stamp: str | None, now: float) -> bool:
+    """Missing tasks prove nothing later on, because swarm deletes completed ones together with their node."""
+    return (stamp or "") >= format_time(now - _CREATION_TIME)
+
+
+def _is_earlier_success(service: Service, task: Task) -> bool:
+    is_earlier = _find_run(task) != _find_run(service.get("JobStatus") or {})
+    return is_earlier and state_of(task) == "complete" and has_settings(task, service, "ForceUpdate")

@@ -1,0 +1,114 @@
+"""Sample the services, nodes and pools on a manager, so that the age of their problems is known: see health/advice.py."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import suppress
+
+from .commands import workload
+from .commands.status import describe_state
+from .context import Context
+from .errors import Unavailable
+from .health import FLAP_MEMORY, failing_subject, node_subject, pool_subject, service_subject
+from .metadata import list_machines
+from .protocol.answers import ServiceSummary
+from .protocol.names import LABEL_POOL
+from .reports.inbox import INBOX
+from .swarm import nodes
+from .swarm.nodes import Node
+from .troubles import TROUBLES, Troubles
+
+_SAMPLE_INTERVAL = 14.0  # seconds; a little less than the loop's own
+_PROVIDER_INTERVAL = 59.0  # seconds between two samples of the pools, which cost calls to a cloud
+_FAILURE_MEMORY = 60.0  # seconds within which the next failure of a service continues its crash loop
+_POOL_MEMORY = 300.0  # seconds in which a group replaces a machine that has not joined
+
+
+class TroubleWatch:
+    """Takes the samples."""
+
+    def __init__(self, context: Context, troubles: Troubles = TROUBLES) -> None:
+        self._context, self._troubles, self._workload = context, troubles, workload.Workload()
+        self._due = self._provider_due = 0.0
+        self._engines: dict[str, str] = {}  # by node ID: when its engine has started
+        self._newest: dict[str, str] = {}  # by pool: when its last node has joined
+
+    def tick(self) -> None:
+        """Raises EngineError, for example without a quorum."""
+        context, now = self._context, self._context.clock.now()
+        if now < self._due:
+            return
+        self._due = now + _SAMPLE_INTERVAL
+        all_nodes, services = nodes.read(context.engine), self._workload.read(context)["services"]
+        failing = [service for service in services if _is_failing(service)]
+        present = {
+            **{service_subject(service["name"]): 0.0 for service in services if _lacks_tasks(service)},
+            **{failing_subject(service_subject(service["name"])): _FAILURE_MEMORY for service in failing},
+            **{node_subject(node.id): FLAP_MEMORY for node in self._find_outages(all_nodes)},
+            **{f"disk_growing {node.hostname}": 0.0 for node in all_nodes if _is_growing(node)},
+            **({} if any(node.leader for node in all_nodes) else {"no_leader ": 0.0}),
+        }
+        self._troubles.note("swarm", present, now)
+        self._pin(all_nodes, {failure["node"] for service in failing for failure in service["failures"]})
+        if now >= self._provider_due:
+            self._provider_due = now + _PROVIDER_INTERVAL
+            self._sample_pools(all_nodes, now)
+
+    def _find_outages(self, all_nodes: list[Node]) -> list[Node]:
+        """The swarm does not notice a quick restart of an engine. What happens during an operator's run is planned."""
+        before = self._engines
+        starts = {node.id: report["engine_started"] for node in all_nodes if (report := INBOX.get(node.id))}
+        self._engines = {node.id: starts.get(node.id) or before.get(node.id, "") for node in all_nodes}
+        restarted = {key for key, started in self._engines.items() if before.get(key) not in (None, "", started)}
+        out = [node for node in all_nodes if node.id in restarted or _is_absent(node)]
+        with suppress(Unavailable):
+            return [] if out and self._context.metadata.is_busy() else out
+        return out
+
+    def _pin(self, all_nodes: list[Node], failed_on: set[str]) -> None:
+        """Swarm writes a node whenever a task there gets or loses its network, so a crash loop looks like a change of it."""
+        before = self._troubles.pinned
+        self._troubles.pinned = {
+            node.id: before[node.id] if before.get(node.id, (None,))[0] == state else (state, node.changed)
+            for node in all_nodes
+            if node.id in failed_on
+            for state in [describe_state(node)]
+        }
+
+    def _sample_pools(self, all_nodes: list[Node], now: float) -> None:
+        """A pool that a node has joined since the last sample is growing, and its problem begins again."""
+        metadata, pools = self._context.metadata, {node.id: node.labels.get(LABEL_POOL, "") for node in all_nodes}
+        machines = list_machines(metadata)
+        wanted = Counter(
+            machine.pool for machine in (machines or {}).values() if machine.state in ("pending", "running")
+        )
+        with suppress(Unavailable):
+            wanted |= Counter(metadata.sizes())
+        short = wanted - Counter(pools[node.id] for node in all_nodes if node.state != "down")
+        before = self._newest
+        self._newest = {pools[node.id]: node.created for node in sorted(all_nodes, key=lambda node: node.created)}
+        for pool in (pool for pool, joined in self._newest.items() if joined > before.get(pool, "")):
+            self._troubles.forget(pool_subject(pool))
+        unlisted = {"zone_unknown ": 0.0} if machines is None else {}
+        self._troubles.note("provider", {**dict.fromkeys(map(pool_subject, short), _POOL_MEMORY), **unlisted}, now)
+
+
+def _is_failing(service: ServiceSummary) -> bool:
+    late, series, job = service["late"], service["series"], service["job"]
+    fails_to_start = late and late["error"] and not late["ended"] and not late["unplaced"]
+    return bool(fails_to_start or (series and series["count"] > 1) or (job and job["failures"]))
+
+
+def _lacks_tasks(service: ServiceSummary) -> bool:
+    """An update can take all day, and is judged by its progress."""
+    return bool(service["late"] and not service["late"]["ended"] and not service["rollout"])
+
+
+def _is_absent(node: Node) -> bool:
+    """All nodes are `unknown` after a change of the leader."""
+    return node.state in ("down", "disconnected") or node.reachability == "unreachable"
+
+
+def _is_growing(node: Node) -> bool:
+    report = INBOX.get(node.id)
+    return bool(report and (report["data_disk"] or {}).get("growing"))

@@ -1,0 +1,213 @@
+"""The wait of `up`: until the cluster is healthy, its services run what the files say, and their jobs have completed.
+
+The waits of repairs, such as `roll`, do not look at this, so that a bad release blocks none of them.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Sequence
+
+from bootstrap.agent.health import Note, Problem
+from bootstrap.agent.health.advice import advise
+from bootstrap.agent.health.causes import describe_series
+from bootstrap.agent.health.services import describe_job, find_service_problems, judge_service, note_progress
+from bootstrap.agent.health.stacks import JOB_RUNNING, UPDATING, list_tasks
+from bootstrap.agent.protocol.answers import ServiceSummary
+from bootstrap.agent.protocol.status import ProblemEntry, Status
+from bootstrap.checkpoint import reach
+from bootstrap.core import events
+from bootstrap.core.health import InventoryFacts
+from bootstrap.core.health.services import ask_workload
+from bootstrap.core.health.status import Survey
+from bootstrap.core.wait.failed_tasks import MAX_SERVICES, describe_task, read_failed_tasks
+from bootstrap.core.wait.progress import steps
+from bootstrap.core.wait.ready import RECOVERY_TIME, WaitSettings, attend, is_proven, is_settled, unhealthy_error
+from bootstrap.core.wait.repair import MachineRepair
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster
+from bootstrap.providers.base import Instance
+from bootstrap.swarm.moves import has_services
+from bootstrap.swarm.view import View
+
+
+def wait_released(
+    release: Release,
+    instances: Callable[[], Sequence[Instance]],
+    wait_settings: WaitSettings,
+    machine_repair: MachineRepair | None,
+    seen: Callable[[Status], None],
+) -> Iterator[events.Event]:
+    """Like `wait_healthy`, but the timeout begins again for as long as an update or a job makes progress."""
+    progress, failed_at, advanced_at = wait_settings.start(), -math.inf, 0.0
+    while True:
+        reach("wait.health")
+        machines, document = instances(), release.look()
+        seen(document)
+        yield from progress.advance(steps(machines, document["nodes"]))
+        yield from release.report_progress()
+        if any(problem["code"] == "stack_failing" for problem in document["problems"]):
+            failed_at = progress.waited
+        advanced_at = progress.waited if release.is_advancing else advanced_at
+        overdue = progress.waited - advanced_at - wait_settings.timeout
+        if is_settled(document) and progress.waited - failed_at >= RECOVERY_TIME:
+            return
+        if overdue >= 0 and is_proven(document) and not release.is_pending:  # only a load balancer is late
+            return
+        if not release.is_rolling_back:  # the failure is reported when it is known what runs
+            yield from attend(document, machines, progress, wait_settings, machine_repair, final=release.final)
+        yield from release.report_failures()
+        if overdue >= (2 * RECOVERY_TIME if document["healthy"] else 0):  # new tasks may yet fail or prove themselves
+            raise unhealthy_error(document, wait_settings)
+        yield from wait_settings.pause()
+
+
+class Release:
+    """Follows the services of the inventory during one run, which has `deployed` some of its stacks."""
+
+    def __init__(
+        self, cluster: Cluster, survey: Callable[[], Survey], ask: Callable[[], View], deployed: Collection[str]
+    ) -> None:
+        self._cluster, self._survey, self._ask, self._deployed = cluster, survey, ask, deployed
+        self._services: dict[str, ServiceSummary] = {}  # this and the next three are of the last look
+        self._problems: dict[str, Problem] = {}
+        self._awaited: list[ProblemEntry] = []  # the notes about updates and jobs
+        self._rolled_back: list[str] = []
+        self.final: list[ProblemEntry] = []
+        self._shown: dict[str, str] = {}  # by service: its last line of progress
+        self._logged: set[str] = set()
+
+    def look(self) -> Status:
+        """The status for waits, with the problems and notes of the inventory's services."""
+        survey = self._survey()
+        facts, document = survey.facts(self._cluster), survey.document
+        try:
+            services, problems = self._read_services(survey), []
+        except BootstrapError as error:
+            services, problems = [], [facts.unseen(f"services and tasks are unknown: {error.what}")]
+        ours = [service for service in services if service["stack"] in facts.outline.stacks]
+        self._judge(facts, ours)
+        problems += find_service_problems(facts, ours)
+        foreign = (describe_series(facts, service) for service in services if service["name"] not in self._services)
+        notes = [*self._note_progress(facts), *filter(None, foreign)]
+        updating = {note["message"]: note for note in (*document["notes"], *(note.as_json() for note in notes))}
+        self._awaited = [note for note in updating.values() if note["code"] in {UPDATING, JOB_RUNNING}]
+        return {
+            **document,
+            "healthy": document["healthy"] and not problems,
+            "problems": [*document["problems"], *(advise(facts, problem) for problem in problems)],
+            "notes": list(updating.values()),
+        }
+
+    def _read_services(self, survey: Survey) -> list[ServiceSummary]:
+        """An older agent knows nothing about jobs and updates, so it is sent this version."""
+        if not isinstance(survey.view, View) or not has_services(survey.view):
+            return []
+        return ask_workload(survey.view.current_agent, self._cluster.file)["services"]
+
+    def _judge(self, facts: InventoryFacts, services: Sequence[ServiceSummary]) -> None:
+        self._services = {service["name"]: service for service in services}
+        self._problems = {
+            name: problem for name, service in self._services.items() if (problem := judge_service(facts, service))
+        }
+        self._rolled_back = [name for stack in facts.stacks for name, error in stack["rolled_back"].items() if error]
+        self.final = [problem.as_json() for problem in self._problems.values() if problem.final]
+
+    def _note_progress(self, facts: InventoryFacts) -> Iterator[Note]:
+        """The report of the stacks lacks rollbacks, and the updates that swarm has not begun yet or has given up."""
+        services = [service for service in self._services.values() if not self._is_repetition(service)]
+        yield from note_progress(facts, services)
+        for name in (service["name"] for service in services if service["rollout"]):
+            yield Note("service_updating", None, f"swarm is updating service {name}", list_tasks(facts, name))
+
+    def _is_repetition(self, service: ServiceSummary) -> bool:
+        """Whether a scheduler or a person has started a job again that has completed in this release."""
+        return bool(service["job"] and service["job"]["repeats"]) and service["stack"] not in self._deployed
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether an update or a job has not ended."""
+        return bool(self._awaited)
+
+    @property
+    def is_advancing(self) -> bool:
+        return bool(self._list_advancing())
+
+    @property
+    def is_rolling_back(self) -> bool:
+        return any(service["update"] == "rollback_started" for service in self._list_advancing())
+
+    def _list_advancing(self) -> list[ServiceSummary]:
+        """The updates and jobs that are making progress. If they stop, `judge_service` has a final problem."""
+        troubled = {name for name, problem in self._problems.items() if problem.code != "stack_starting"}
+        services = (service for name, service in self._services.items() if name not in troubled)
+        busy = (
+            service for service in services if service["rollout"] or (service["job"] and service["job"]["unfinished"])
+        )
+        return [service for service in busy if not self._is_repetition(service)]
+
+    def report_progress(self) -> Iterator[events.Note]:
+        """A line for each service whose update or job has advanced."""
+        for name, service in self._services.items():
+            line = "" if self._is_repetition(service) else _describe_progress(service, was_shown=name in self._shown)
+            if line and line != self._shown.get(name):
+                self._shown[name] = line
+                yield events.Note(line)
+
+    def report_failures(self) -> Iterator[events.Note]:
+        """The log lines of each service whose task has failed twice, once in a run."""
+        due = [name for name, service in self._services.items() if name not in self._logged and _fails_again(service)]
+        if due := due[: MAX_SERVICES - len(self._logged)]:
+            self._logged.update(due)
+            for task in read_failed_tasks(self._cluster, self._ask, dict.fromkeys(due, True)):
+                yield events.Note("\n".join(describe_task(self._cluster, task)))
+
+    def list_suspects(self) -> dict[str, bool]:
+        """The services whose logs may explain a failure, each with whether a task has failed. Those come first."""
+        suspects = {name: _has_failed(self._services[name]) for name in self._problems}
+        suspects |= dict.fromkeys(self._rolled_back, True)
+        return dict(sorted(suspects.items(), key=lambda pair: not pair[1]))
+
+    def describe_versions(self) -> dict[str, str]:
+        """A line for each service of the deployed stacks, with what it ran at the last look."""
+        services = (service for service in self._services.values() if service["stack"] in self._deployed)
+        return {service["name"]: f"service {service['name']} {_describe_version(service)}" for service in services}
+
+
+def _fails_again(service: ServiceSummary) -> bool:
+    late, series, job = service["late"], service["series"], service["job"]
+    lacks_tasks = late and late["error"] and not (late["ended"] or late["unplaced"] or late["rejected"])
+    return bool(lacks_tasks or (series and series["count"] > 1) or (job and job["failures"] > 1))
+
+
+def _has_failed(service: ServiceSummary) -> bool:
+    parts = (service["late"], service["series"], service["job"], service["rollout"])
+    return any(part and part["error"] for part in parts)
+
+
+def _describe_progress(service: ServiceSummary, *, was_shown: bool) -> str:
+    """Empty if there is nothing to say."""
+    name, job, rollout = service["name"], service["job"], service["rollout"]
+    if job and job["unfinished"]:
+        return describe_job(name, job)
+    if job and was_shown and not job["gave_up"]:
+        return f"job {name} has completed"
+    if rollout:
+        done = "rolled back" if service["update"] == "rollback_started" else "updated"
+        return f"service {name}: {rollout['updated']} of {service['desired']} tasks are {done}"
+    return ""
+
+
+def _describe_version(service: ServiceSummary) -> str:
+    """`runs app:2 (2 tasks), app:1 (1 task)`. The tasks are those that run, whatever the service should run."""
+    images = Counter[str]()
+    for _, image, state, count in service["placed"]:
+        images[image or service["image"]] += count * (state == "running")
+    running = ", ".join(f"{image} ({count} task{'s' * (count != 1)})" for image, count in (+images).items())
+    job, late, rollout = service["job"], service["late"], service["rollout"]
+    if running:
+        old = rollout["old"] if rollout else 0
+        return f"runs {running}" + (f", {old} with the previous settings" if old and len(+images) == 1 else "")
+    has_completed = (job["completed"] and not job["gave_up"]) if job else (late and late["ended"])
+    return f"has completed with {service['image']}" if has_completed else "runs no task"
