@@ -14,6 +14,12 @@ MAX_PROBLEMS = 1000  # limits the work for a file with very many problems
 NOT_IMPLEMENTED = "W080"  # the key is valid, but not implemented yet
 NOT_SET = "E067"  # a value of a stack is invalid without a variable, which only its deployment needs
 UNUSED_SNIPPET = "W099"  # a site may lack its access rules, so no command deploys the stacks
+# The warnings that `--strict` turns into errors. Add no code here: a file that has passed must pass in later releases too.
+STRICT_WARNINGS = frozenset({
+    "W002", "W021", "W031", "W032", "W033", "W034", "W035", "W052", "W053", "W060", "W061", "W062", "W063", "W064",
+    "W065", "W066", "W067", "W068", "W069", "W070", "W081", "W090", "W091", "W092", "W093", "W094", "W095", "W096",
+    "W097", "W098", "W099", "W150", "W160",
+})  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,8 +44,8 @@ class Problem:
         return asdict(self)
 
     def as_error(self) -> Problem:
-        """The problem as an error, for `--strict`. W080 stays a warning, because the file is correct."""
-        return self if self.code == NOT_IMPLEMENTED else replace(self, severity="error")
+        """The problem as an error, for `--strict`. Warnings that are not in `STRICT_WARNINGS` stay warnings."""
+        return replace(self, severity="error") if self.code in STRICT_WARNINGS else self
 
 
 def problem_at(file: str, place: Place, code: str, path: str, *, what: str, hint: str) -> Problem:
@@ -173,13 +179,14 @@ class Report:
 def shown_problems(problems: list[Problem]) -> tuple[Problem, ...]:
     """The first `MAX_SHOWN` problems in file order.
 
-    Errors take precedence, then `NOT_SET`, then `UNUSED_SNIPPET`, because a deployment must find it among them.
+    Errors take precedence, then `NOT_SET`, then `UNUSED_SNIPPET`, because a deployment must find it among them,
+    then the warnings that `--strict` must find.
     """
     errors = [problem for problem in problems if problem.severity == "error"]
     errors = sorted(errors, key=lambda problem: problem.code == NOT_SET)[:MAX_SHOWN]
     warnings = [problem for problem in problems if problem.severity != "error"]
-    warnings = sorted(warnings, key=lambda problem: problem.code != UNUSED_SNIPPET)[: MAX_SHOWN - len(errors)]
-    kept = {id(problem) for problem in (*errors, *warnings)}
+    warnings.sort(key=lambda problem: (problem.code != UNUSED_SNIPPET, problem.code not in STRICT_WARNINGS))
+    kept = {id(problem) for problem in (*errors, *warnings)[:MAX_SHOWN]}
     return tuple(problem for problem in problems if id(problem) in kept)
 
 

@@ -16,7 +16,7 @@ from bootstrap.errors import EXIT_USAGE
 
 @verb(examples=["bootstrap validate prod.yml", "bootstrap validate --strict inventories/*.yml"])
 @click.argument("files", nargs=-1, metavar="[FILE]...", type=click.Path(path_type=Path, readable=False))
-@option("--strict", is_flag=True, help="Treat warnings as errors.")
+@option("--strict", is_flag=True, help="Treat warnings as errors, except for W080 and those from W161 on.")
 @click.pass_obj
 def command(run: Run, files: tuple[Path, ...], strict: bool) -> int:
     """Check inventories and list every problem with its line.
