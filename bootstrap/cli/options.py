@@ -14,6 +14,7 @@ import click
 from click.core import ParameterSource
 from click.shell_completion import CompletionItem
 
+from bootstrap.agent.protocol.durations import UnitError, parse_duration
 from bootstrap.cli.run import Run
 from bootstrap.core import log_output
 from bootstrap.model import units
@@ -41,8 +42,8 @@ class Duration(click.ParamType):  # type: ignore[type-arg]  # generic since clic
             return float(value)
         text = re.sub(r"\d", lambda digit: str(int(digit[0])), str(value))  # the digits of any script
         try:
-            return float(units.parse_duration(text))
-        except units.UnitError as error:
+            return float(parse_duration(text))
+        except UnitError as error:
             self.fail(f"{value!r} is not a valid duration; {error}", param, ctx)
 
 

@@ -13,6 +13,7 @@ from typing import Any, Callable, NamedTuple
 
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.protocol.spread import LABEL_SPREAD, allows_spreading
 from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.moved import (
     UNFINISHED,
@@ -29,7 +30,6 @@ from bootstrap.agent.stacks.tasks import WANTED, Task, restart_condition, state_
 from . import workload
 from .workload import Need, Room
 
-SPREAD = "bootstrap.spread"  # label of a service; "false" keeps its tasks where they are
 _SLOT = re.compile(r"\{\{[^}]*\.Task\.Slot")
 _UPDATES = {"updating": "it is being updated", "rollback_started": "it is being rolled back"}
 _ROOMLESS = "no other node has room for its tasks"
@@ -56,8 +56,8 @@ def uses_slots(spec: Mapping[str, Any]) -> bool:
 
 def refuse_spreading(spec: Mapping[str, Any]) -> str:
     """Why a service's tasks are never spread, or ""."""
-    if str((spec.get("Labels") or {}).get(SPREAD)).lower() == "false":
-        return f'it has the label {SPREAD}: "false"'
+    if not allows_spreading((spec.get("Labels") or {}).get(LABEL_SPREAD) or ""):
+        return f'it has the label {LABEL_SPREAD}: "false"'
     if keeps_data(spec["TaskTemplate"]):
         return "it has data on its nodes"
     once = restart_condition(spec["TaskTemplate"]) == "none"

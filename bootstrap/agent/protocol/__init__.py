@@ -11,6 +11,8 @@ report              the answer of `status`
 machine             what each node reports to the managers
 names               labels, hooks, secrets and paths that both use
 constraints         the placement constraints of services, which both evaluate
+durations           their notation in the inventory and in labels
+spread              the label that keeps the tasks of a service where they are
 text                removes control characters from the text that both pass on
 
 Times are ISO 8601 in UTC. An instance is the provider's ID of a machine; on ssh it is the host's machine ID.

@@ -6,6 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from .durations import UnitError, parse_duration
+
 PREFIX = "bootstrap.autoscale."
 MIN, MAX, CPU, IDLE = LABELS = (f"{PREFIX}min", f"{PREFIX}max", f"{PREFIX}cpu", f"{PREFIX}idle")
 TOLERANCE = 0.1  # the share by which the use may exceed the target
@@ -16,7 +18,6 @@ _RANGES = {
     CPU: (1, 1000, "a whole percentage of the reservation, from 1 to 1000"),
     IDLE: (10, 86400, "a duration from 10s to 24h, such as 90s or 1h30m"),
 }
-_DURATION = re.compile(r"(?:([0-9]{1,6})h)?(?:([0-9]{1,6})m)?(?:([0-9]{1,6})s)?")
 
 
 class Limits(NamedTuple):
@@ -35,8 +36,10 @@ def parse_value(label: str, text: str) -> int:
     """Raises ValueError with what was expected."""
     (least, most, expected), text = _RANGES[label], text.strip()
     if label == IDLE:
-        match = _DURATION.fullmatch(text)
-        value = sum(int(part or 0) * unit for part, unit in zip(match.groups(), (3600, 60, 1))) if match else 0
+        try:
+            value = parse_duration(text)
+        except UnitError:
+            value = 0
     else:
         match = re.fullmatch("([0-9]{1,6})" + " ?%?" * (label == CPU), text)
         value = int(match[1]) if match else 0

@@ -32,27 +32,18 @@ _RESERVED = "deploy.resources.reservations"
 _SIMILAR = 0.85  # from which a label with another beginning counts as a misspelled one
 
 
-def _read_labels(service: Service, path: str) -> dict[str, tuple[str, Node]]:
-    """The text and the node of each label, from maps and from lists of `NAME=value`."""
-    labels: dict[str, tuple[str, Node]] = {}
-    for node in service.every(path):
-        labels |= {key: (entry.text, entry) for key, entry in node.entries.items()}
-        labels |= {key: (text, item) for item in node.items for key, _, text in [item.text.partition("=")]}
-    return labels
-
-
 def find_limits(service: Service) -> Limits | None:
     """None if the service has no valid labels."""
     with suppress(ValueError):
-        return read_limits({key: text for key, (text, _) in _read_labels(service, "deploy.labels").items()})
+        return read_limits({key: text for key, (text, _) in service.labels("deploy.labels").items()})
     return None
 
 
 def check_labels(service: Service, stack: Merged) -> None:
-    for key, (_, node) in _read_labels(service, "labels").items():
+    for key, (_, node) in service.labels("labels").items():
         if key.startswith(PREFIX):
             node.report("E160", "this is a label of the containers", "move it to `deploy.labels`", at_key=True)
-    labels = _read_labels(service, "deploy.labels")
+    labels = service.labels("deploy.labels")
     values = dict(_check_values(labels))
     if not (first := next((node for key, (_, node) in labels.items() if key in LABELS), None)):
         return
@@ -137,7 +128,7 @@ def check_room(stack: Merged, cluster: Cluster, size_of: Callable[[Pool], Machin
         if room < limits.max:
             what = f"the pools have room for at most {room} of these {limits.max} replicas"
             hint = "reduce it or the reservations, or allow more or larger machines"
-            _read_labels(service, "deploy.labels")[MAX][1].report("W160", what, hint)
+            service.labels("deploy.labels")[MAX][1].report("W160", what, hint)
 
 
 def _count_fitting(service: Service, size: MachineSize, most: int) -> int:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_network
 
+from bootstrap.agent.protocol.spread import LABEL_SPREAD, allows_spreading
 from bootstrap.inventory.compose import scalars
 from bootstrap.inventory.compose.attachments import MAX_SIZES, has_content
 from bootstrap.inventory.compose.autoscale import check_labels, find_limits
@@ -40,6 +41,7 @@ def check_stack(name: str, stack: Merged) -> None:
             check(service)
         _check_references(service, stack)
         check_labels(service, stack)
+        _check_spread_label(service)
     _check_published_ports(stack.services)
     for node in (
         entry for kind in MAX_SIZES for entry in stack.declared.get(kind, {}).values() if not has_content(entry)
@@ -81,6 +83,15 @@ def _check_restart(service: Service) -> None:
         what = f"service {quoted(service.name)} has `restart: no`, but swarm starts its tasks again whenever they end"
         hint = "remove `restart`" if find_limits(service) else "write `deploy: {restart_policy: {condition: none}}`"
         node.report("W064", what, hint)
+
+
+def _check_spread_label(service: Service) -> None:
+    if misplaced := service.labels("labels").get(LABEL_SPREAD):
+        misplaced[1].report("W173", "this is a label of the containers", "move it to `deploy.labels`", at_key=True)
+    text, node = service.labels("deploy.labels").get(LABEL_SPREAD, ("", None))
+    if node and not node.invalid and not node.missing and text.strip().lower() not in {"true", "false"}:
+        what = f"{LABEL_SPREAD} is neither true nor false, and counts as {str(allows_spreading(text)).lower()}"
+        node.report("W173", what, 'write "true" or "false"')
 
 
 def _check_conflicts(service: Service) -> None:

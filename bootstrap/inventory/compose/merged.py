@@ -39,6 +39,14 @@ class Service:
         """The items of a list to which each part adds."""
         return [item for node in self.every(path) for item in node.items]
 
+    def labels(self, path: str) -> dict[str, tuple[str, Node]]:
+        """The text and the node of each label, from maps and from lists of `NAME=value`."""
+        labels: dict[str, tuple[str, Node]] = {}
+        for node in self.every(path):
+            labels |= {key: (entry.text, entry) for key, entry in node.entries.items()}
+            labels |= {key: (text, item) for item in node.items for key, _, text in [item.text.partition("=")]}
+        return labels
+
     @cached_property
     def ports(self) -> list[Port]:
         """The ports. When Docker merges two parts, it keeps one for each published number, whatever its protocol."""

@@ -6,6 +6,7 @@ import ipaddress
 import re
 from typing import Annotated, ClassVar, TypeVar
 
+from bootstrap.agent.protocol import durations
 from bootstrap.inventory.problems import InvalidValue
 from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.schema.blocks import Notation, Within, wrong_type
@@ -154,20 +155,20 @@ class Duration(Notation):
 
     def __init__(self, least: str, most: str, *, off: bool = False) -> None:
         self.least, self.most, self.off = least, most, off
-        self.schema = {"type": "string", "pattern": f"^(?:{units.DURATION_PATTERN}{'|off' * off})$"}
+        self.schema = {"type": "string", "pattern": f"^(?:{durations.DURATION_PATTERN}{'|off' * off})$"}
 
     def __call__(self, value: object) -> int | None:
         """The duration in seconds; None for `off`."""
         or_off = ", or off" * self.off
         if not isinstance(value, str):
-            raise wrong_type("duration", value, units.DURATION_HINT + or_off)
+            raise wrong_type("duration", value, durations.DURATION_HINT + or_off)
         if self.off and value == "off":
             return None
         try:
-            seconds = units.parse_duration(value)
-        except units.UnitError as error:
+            seconds = durations.parse_duration(value)
+        except durations.UnitError as error:
             raise InvalidValue("E022", f"{quoted(value)} is not a valid duration", f"{error}{or_off}") from None
-        if not units.parse_duration(self.least) <= seconds <= units.parse_duration(self.most):
+        if not durations.parse_duration(self.least) <= seconds <= durations.parse_duration(self.most):
             raise InvalidValue("E058", f"{quoted(value)} is out of range", f"write {self.least} to {self.most}")
         return seconds
 
@@ -189,7 +190,7 @@ class Size(Notation):
             raise wrong_type("size", value, f"use a value such as {self.least} or 50GiB")
         try:
             size = units.parse_size(value)
-        except units.UnitError as error:
+        except durations.UnitError as error:
             raise InvalidValue("E022", f"{quoted(value)} is not a valid size", str(error)) from None
         if not units.parse_size(self.least) <= size <= units.parse_size(self.most):
             raise InvalidValue("E022", f"{quoted(value)} is out of range", f"write {self.least} to {self.most}")

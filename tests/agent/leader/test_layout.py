@@ -62,6 +62,7 @@ def test_as_few_tasks_as_possible_move(numbers, order):
     "settings",
     [
         VOLUME, {"labels": {"bootstrap.spread": "false"}}, {"RestartPolicy": {"Condition": "none"}}, {"paused": ["a1"]},
+        {"labels": {"bootstrap.spread": "False"}}, {"labels": {"bootstrap.spread": "no"}},
         {"paused": ["a2"]}, {"Placement": {"Constraints": ["node.hostname == a1"]}}, {"update": "updating"},
         {"update": "paused"}, {"update": "rollback_started"}, {"update": "rollback_completed"},
         {"change": lambda found: found["Mode"]["Replicated"].update(Replicas=5)},
