@@ -161,7 +161,7 @@ def _evaluate(report: Report, environ: Mapping[str, str]) -> None:
     walk = Evaluation(environ)
     walk.walk(report.root)
     findings = [*walk.findings, *filter(None, (unquoted(*text) for text in walk.ambiguous_texts))]
-    report.add_all([*findings, *walk.warnings])
+    report.add_all([*findings, *walk.warnings.values()])
     report.drop(finding.loc for finding in findings)
     convert_daemon_variables(report.root)
     for key in [name for name in report.root.entries if name.startswith(EXTENSION)]:

@@ -24,6 +24,25 @@ MAX_QUOTED_LENGTH = 48  # characters of a value in a message
 _VARIABLE = re.compile(r"(?<!\$)\$+(?:\{\w+(?::?(?:[-=+]([^{}]*)|\?[^{}]*))?\}|\w+)")
 
 
+class Substituted(str):
+    """Text with the value of a variable that may be a secret. Messages show `written`, which is the text in the file."""
+
+    __slots__ = ("written",)
+
+    written: str
+
+
+def mark_substituted(text: str, written: str) -> Substituted:
+    marked = Substituted(text)
+    marked.written = written
+    return marked
+
+
+def as_written(value: object) -> str:
+    """A value for a message. Use it before any operation on the text, whose result would be a plain `str`."""
+    return value.written if isinstance(value, Substituted) else str(value)
+
+
 def looks_secret(text: str) -> bool:
     """Whether the text contains a token, a private key or a URL with a password."""
     return SECRET.search(text) is not None
@@ -47,7 +66,7 @@ def scrub(text: str) -> str:
 
 def quoted(value: object) -> str:
     """A value for a message: in quotes, shortened, without secrets."""
-    text = scrub(str(value))
+    text = scrub(as_written(value))
     return f"'{text[: MAX_QUOTED_LENGTH - 1]}…'" if len(text) > MAX_QUOTED_LENGTH else f"'{text}'"
 
 

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from bootstrap.inventory.problems import Finding, InvalidValue
-from bootstrap.inventory.redaction import file_looks_secret, looks_secret, quoted
+from bootstrap.inventory.redaction import file_looks_secret, looks_secret, mark_substituted, quoted
+from bootstrap.inventory.secret_keys import advise_on_variable, is_secret_source
 from bootstrap.inventory.source import UNSEEN
 from bootstrap.inventory.tree import Loc, Map, Node, Scalar
 
@@ -42,12 +43,16 @@ class Evaluation:
 
     `ambiguous_texts` has the path and type of each text that YAML 1.1 reads as a boolean or number. This is only a
     problem if the key accepts any text, unlike in `rotate_every: off`.
+
+    `secret_sources` has the scalars that name the source of a secret. It identifies them by their `id`, as `warnings`
+    does, because an alias puts one node at several paths.
     """
 
     environ: Mapping[str, str]
     findings: list[Finding] = field(default_factory=list)
-    warnings: list[Finding] = field(default_factory=list)
+    warnings: dict[int, Finding] = field(default_factory=dict)
     ambiguous_texts: list[tuple[Loc, str]] = field(default_factory=list)
+    secret_sources: set[int] = field(default_factory=set)
 
     def walk(self, node: Node, loc: Loc = ()) -> None:
         if isinstance(node, Scalar):
@@ -61,15 +66,20 @@ class Evaluation:
                 self.walk(item, (*loc, index))
 
     def _set_value(self, node: Scalar, loc: Loc) -> None:
+        if is_secret_source(loc):
+            self.secret_sources.add(id(node))
         try:
             node.value = self._evaluate(node, loc)
         except InvalidValue as error:
             node.value = NOTHING
             self.findings.append(Finding(error.code, loc, error.what, error.hint))
             return
+        if node.substituted and id(node) in self.secret_sources:
+            node.value = mark_substituted(node.value, node.text)
         if name := _WITHOUT_BRACES.fullmatch(node.text):  # a variable for a shell and in compose files
-            hint = f"write ${{{name[1]}}} for the environment variable"
-            self.warnings.append(Finding("W063", loc, f"{quoted(node.text)} is not replaced", hint))
+            finding = Finding("W063", loc, f"{quoted(node.text)} is not replaced", advise_on_variable(loc, name[1]))
+            if is_secret_source(loc) or id(node) not in self.warnings:
+                self.warnings[id(node)] = finding
         if node.plain and not node.substituted and (kind := yaml_1_1_type(node.text)):
             self.ambiguous_texts.append((loc, kind))
 

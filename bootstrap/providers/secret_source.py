@@ -10,8 +10,11 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
+from bootstrap.clouds import CloudError
 from bootstrap.encoding import decode_text
 from bootstrap.errors import BootstrapError
+from bootstrap.inventory.redaction import Substituted, as_written, quoted
+from bootstrap.inventory.schema.references import BARE_NAME_HINT
 from bootstrap.model.secret import Secret
 from bootstrap.providers import SECRET_STORES
 
@@ -23,34 +26,50 @@ def read_secret(reference: Mapping[str, Any], folder: Path, *, where: str, setti
     """The secret of a reference with one key: env, file, command, or one of SECRET_STORES.
 
     Paths are relative to `folder`. `settings` are those of the cluster's provider: its region or project is also that
-    of the secret. Raises BootstrapError E053 if it cannot be read, and the errors of the clouds.
+    of the secret. Raises BootstrapError E053 if it cannot be read, and the errors of the clouds. No error contains the
+    value of a variable in the reference, which may be the secret itself.
     """
     ((kind, value),) = reference.items()
     try:
         if kind == "env":
             return _variable(value)
         if kind == "file":
-            return _read(folder / Path(value).expanduser())
+            return _read(value, folder)
         if kind == "command":
             return _run(tuple(value), folder)
     except LookupError as error:
-        raise BootstrapError(str(error.args[0]), where=where, fix=_FIX, code="E053") from None
-    secret: Secret = import_module(SECRET_STORES[kind]).read_reference(value, where, settings)
+        fix = BARE_NAME_HINT if kind == "env" and isinstance(value, Substituted) else _FIX
+        raise BootstrapError(str(error.args[0]), where=where, fix=fix, code="E053") from None
+    return _fetch(kind, value, where, settings)
+
+
+def _fetch(store: str, name: str, where: str, settings: object) -> Secret:
+    try:
+        secret: Secret = import_module(SECRET_STORES[store]).read_reference(name, where, settings)
+    except CloudError as error:
+        if not isinstance(name, Substituted):
+            raise
+        # The cloud's message can repeat the name in any encoding, so only its code is shown.
+        what = f"cannot read {quoted(name)} from {store}: {getattr(error, 'reason', '') or error.code}"
+        raise BootstrapError(what, where=where, fix=error.fix, code=error.code) from None
     return secret
 
 
 def _variable(name: str) -> Secret:
     if name not in os.environ:
-        raise LookupError(f"the environment variable {name} is not set")
+        shown = f"with the name in {quoted(name)}" if isinstance(name, Substituted) else name
+        raise LookupError(f"the environment variable {shown} is not set")
     return Secret(os.environ[name])
 
 
-def _read(path: Path) -> Secret:
+def _read(name: str, folder: Path) -> Secret:
+    path = folder / os.path.expanduser(name)  # noqa: PTH111 - Path.expanduser fails for an unknown user
     try:
         return Secret(decode_text(path.read_bytes()).removesuffix("\n"))
     except (OSError, UnicodeDecodeError) as error:
         reason = getattr(error, "strerror", None) or "it is not a text file"
-        raise LookupError(f"cannot read {path}: {reason}") from error
+        shown = f"the file {quoted(name)}" if isinstance(name, Substituted) else path
+        raise LookupError(f"cannot read {shown}: {reason}") from None
 
 
 @lru_cache(maxsize=64)  # a command may ask for a passphrase, and `up` makes several plans
@@ -66,4 +85,4 @@ def _run(command: tuple[str, ...], folder: Path) -> Secret:
         reason = "its output is not text"
     except OSError as error:
         reason = error.strerror or type(error).__name__
-    raise LookupError(f"`{command[0]}` failed: {reason}")  # without a cause, which may contain the secret
+    raise LookupError(f"`{as_written(command[0])}` failed: {reason}")  # without a cause, which may contain the secret

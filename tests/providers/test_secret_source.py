@@ -13,12 +13,20 @@ import pytest
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.inventory.providers.gcp import GcpSettings
+from bootstrap.inventory.redaction import mark_substituted
 from bootstrap.providers.secret_source import read_secret
 from tests.fakes.clock import FakeClock
 from tests.simulators.aws.overlay import Cloud, install
 from tests.simulators.gcp.project import FakeGcp
 
 WHERE = "registries.ghcr.io.password"
+
+
+def assert_value_is_hidden(store: str, folder: Path, settings: object) -> None:
+    for value in ("canary", "canary pass/%zz?a#b", "https://chat.test/canary"):
+        with pytest.raises(BootstrapError, match=rf"cannot read '\${{PW}}' from {store}") as caught:
+            read_secret({store: mark_substituted(value, "${PW}")}, folder, where=WHERE, settings=settings)
+        assert "canary" not in "".join(traceback.format_exception(caught.value)) + caught.value.fix
 
 
 @pytest.mark.parametrize(
@@ -72,6 +80,9 @@ def test_a_parameter_of_systems_manager(tmp_path: Path, monkeypatch: pytest.Monk
         ssm.put_parameter(Name="/ci/ghcr", Value="s3", Type="SecureString")
 
         assert read_secret({"ssm": "/ci/ghcr"}, tmp_path, where=WHERE, settings=settings).reveal() == "s3"
+        assert_value_is_hidden("ssm", tmp_path, settings)
+        named = {"ssm": mark_substituted("/ci/ghcr", "/${STAGE}/ghcr")}
+        assert read_secret(named, tmp_path, where=WHERE, settings=settings).reveal() == "s3"
         monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-central-1")
         assert read_secret({"ssm": "/ci/ghcr"}, tmp_path, where=WHERE).reveal() == "s3"
 
@@ -89,6 +100,7 @@ def test_a_secret_of_google(tmp_path: Path) -> None:
         client.rest("secretmanager", "POST", f"{path}/ghcr:addVersion", data)
 
         assert read_secret({"gsm": "ghcr"}, tmp_path, where=WHERE, settings=settings).reveal() == "s3"
+        assert_value_is_hidden("gsm", tmp_path, settings)
         full = {"gsm": "projects/demo-project/secrets/ghcr"}
         assert read_secret(full, tmp_path, where=WHERE).reveal() == "s3"
     with pytest.raises(BootstrapError, match="project of the secret is not known"):

@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 
 from bootstrap.inventory.draft import Draft, InventoryProvider, Range
 from bootstrap.inventory.problems import Finding
-from bootstrap.inventory.redaction import quoted
+from bootstrap.inventory.redaction import as_written, quoted
 from bootstrap.inventory.schema.blocks import Block, Within, field
 from bootstrap.inventory.schema.groups import Port
 from bootstrap.inventory.schema.references import SecretReference
@@ -152,7 +152,7 @@ def check_key(written: str, directory: Path, loc: Loc) -> Iterator[Finding]:
         return
     if mode & 0o077:
         what = f"key {quoted(written)} has mode {mode:04o}, so other users can read it"
-        yield Finding("E054", loc, what, f"run `chmod 600 {written}`")
+        yield Finding("E054", loc, what, f"run `chmod 600 {as_written(written)}`")
     if text.startswith(("ssh-", "ecdsa-")):
         yield Finding("E054", loc, f"key {quoted(written)} is a public key", "use the private key, without .pub")
     elif not text.startswith(_PRIVATE):

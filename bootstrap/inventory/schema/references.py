@@ -3,8 +3,11 @@
 from typing import Annotated, Any
 
 from bootstrap.inventory.problems import InvalidValue
+from bootstrap.inventory.redaction import Substituted, quoted
 from bootstrap.inventory.schema.blocks import Block, Within, field
 from bootstrap.inventory.schema.value_types import FilePath, Line, VariableName
+
+BARE_NAME_HINT = "write {env: NAME} without ${ } around the name"
 
 Command = Annotated[tuple[Line, ...], Within(1, 64)]
 
@@ -26,6 +29,9 @@ class SecretReference(Block):
             raise InvalidValue("E051", "an inventory must not contain a password or a secret URL", hint)
         if isinstance(value, dict) and len(value) != 1:
             raise InvalidValue("E022", "expected exactly one of env, file, command, ssm, gsm", hint)
+        name = value.get("env") if isinstance(value, dict) else None
+        if isinstance(name, Substituted) and not name.isidentifier():
+            raise InvalidValue("E023", f"the value of {quoted(name)} is not a valid variable name", BARE_NAME_HINT)
         return value
 
     @property

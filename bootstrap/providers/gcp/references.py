@@ -7,6 +7,7 @@ from base64 import b64decode
 from bootstrap.clouds.gcp.api import Gcp
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.gcp import GcpSettings
+from bootstrap.inventory.redaction import as_written
 from bootstrap.model.secret import Secret
 
 
@@ -14,7 +15,7 @@ def read_reference(name: str, where: str, settings: object) -> Secret:
     """The newest version of a secret: its name, or `projects/PROJECT/secrets/NAME`."""
     project = settings.project if isinstance(settings, GcpSettings) else ""
     if not (project or name.startswith("projects/")):
-        fix = f"write `gsm: projects/PROJECT/secrets/{name}`"
+        fix = f"write `gsm: projects/PROJECT/secrets/{as_written(name)}`"
         raise BootstrapError("the project of the secret is not known", where=where, fix=fix, code="E053")
     path = name if name.startswith("projects/") else f"projects/{project}/secrets/{name}"
     gcp = Gcp(project or path.split("/")[1], "")
