@@ -8,6 +8,7 @@ from functools import cache, partial
 
 from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_POOL, LABEL_ZONE
 from bootstrap.inventory.compose.merged import Merged, Service
+from bootstrap.inventory.compose.mounts import Mount
 from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.scalars import split_constraint
 from bootstrap.inventory.compose.schema import PER_NODE
@@ -25,12 +26,9 @@ _ON_A_DISK = frozenset({"", "none", "bind", "btrfs", "ext2", "ext3", "ext4", "xf
 
 
 def check_placement(stack: Merged, cluster: Cluster) -> None:
-    volumes = stack.declared.get("volumes", {})
     advise = cache(partial(_advise, [machine for pool in cluster.groups for machine in _machines(pool, cluster.zones)]))
     for service in stack.services:
-        named = [mount for mount in service.mounts if mount.type == "volume" and mount.source in volumes]
-        local = next((mount for mount in named if _is_on_node(volumes[mount.source])), None)
-        if local is None or service.text("deploy.mode").startswith("global"):
+        if (local := _find_local_mount(service, stack)) is None:
             continue
         if fix := advise(_constraints(service)):
             what = f"service {quoted(service.name)} may start on any of several nodes"
@@ -39,6 +37,19 @@ def check_placement(stack: Merged, cluster: Cluster) -> None:
                 what = f"service {quoted(service.name)} is not pinned to a disk, so it may find {quoted(local.source)} empty"
             local.node.report("W069", what, f"add to `deploy.placement.constraints`: {fix}")
         _check_pinned(service, cluster)
+
+
+def _find_local_mount(service: Service, stack: Merged) -> Mount | None:
+    """A volume that stays behind when a task moves. The tasks of global services never move."""
+    volumes = {} if service.text("deploy.mode").startswith("global") else stack.declared.get("volumes", {})
+    named = [mount for mount in service.mounts if mount.type == "volume" and mount.source in volumes]
+    return next((mount for mount in named if _is_on_node(volumes[mount.source])), None)
+
+
+def uses_data_disk(service: Service, stack: Merged) -> bool:
+    """Whether the service has a volume on the disk to which it is pinned."""
+    is_pinned = any(rule[:2] == (_DISK, "==") for rule in _constraints(service))
+    return is_pinned and _find_local_mount(service, stack) is not None
 
 
 def _check_pinned(service: Service, cluster: Cluster) -> None:
@@ -67,6 +78,13 @@ def count_suited(service: Service, pool: Pool, cluster: Cluster) -> int:
     rules = [rule for rule in _constraints(service) if rule[0] in known - {_HOSTNAME}]
     suited = (count for facts, count in _machines(pool, cluster.zones) if all(_meets(facts, *rule) for rule in rules))
     return min(sum(suited), max(pool.size.maximum, len(pool.hosts)))
+
+
+def count_nodes(service: Service, cluster: Cluster) -> int:
+    """How many nodes can at most run the tasks of a service."""
+    if any(key.lower() in {"node.id", _HOSTNAME, _DISK} and sign == "==" for key, sign, _ in _constraints(service)):
+        return 1
+    return sum(count_suited(service, pool, cluster) for pool in cluster.groups)
 
 
 def _constraints(service: Service) -> tuple[Constraint, ...]:

@@ -19,6 +19,7 @@ from bootstrap.inventory.compose.placement import check_placement
 from bootstrap.inventory.compose.rules import apply
 from bootstrap.inventory.compose.schema import DOCUMENT
 from bootstrap.inventory.compose.syntax import parse, write
+from bootstrap.inventory.compose.updates import check_updates
 from bootstrap.inventory.compose.variables import NODE_VARIABLES, Substitution
 from bootstrap.inventory.problems import Problem
 from bootstrap.model.cluster import Cluster, MachineSize, Pool, Stack
@@ -38,6 +39,7 @@ class StackReading:
         """The problems of its files. Those that depend on the nodes need the cluster."""
         if cluster:
             check_placement(self.merged, cluster)
+            check_updates(self.merged, cluster)
             check_room(self.merged, cluster, size_of)
         return list(self.findings.problems.values())
 

@@ -1,0 +1,103 @@
+"""Finds services for which `start-first` does harm, because the old and the new task run at the same time."""
+
+from __future__ import annotations
+
+import re
+
+from bootstrap.agent.protocol.names import SHARED_VOLUMES, TEMPORARY_FOLDERS
+from bootstrap.inventory.compose.autoscale import find_limits
+from bootstrap.inventory.compose.merged import Merged, Service
+from bootstrap.inventory.compose.mounts import Mount
+from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.placement import count_nodes, uses_data_disk
+from bootstrap.inventory.redaction import quoted
+from bootstrap.model.cluster import Cluster
+
+_CONFIGS = {"update_config": "an update", "rollback_config": "a rollback"}
+_DATABASE_IMAGE = re.compile(
+    r"(.*/)?(postgres(ql)?|postgis|pgvector|timescaledb(-ha)?|mysql(-server)?|mariadb|percona(-server)?|mongo(db)?|redis"
+    r"|valkey|couchdb|cassandra|clickhouse(-server)?|elasticsearch|opensearch|influxdb|neo4j|cockroach|etcd)([:@][^/]*)?"
+)
+_DATABASE_FOLDERS = ("/var/lib/postgresql/", "/var/lib/mysql/", "/data/db/")
+_SETTINGS_FOLDER = "/etc/"  # its files are often mounted without `ro`, although they are only read
+_PER_TASK = re.compile(r"\{\{[^}]*\.Task\.(ID|Name)")  # templates in the name of a volume
+_PER_SLOT = re.compile(r"\{\{[^}]*\.Task\.Slot")
+
+
+def check_updates(stack: Merged, cluster: Cluster) -> None:
+    """Warn at most once for each service."""
+    for service in stack.services:
+        orders = {key: node for key in _CONFIGS if (node := service.get(f"deploy.{key}.order"))}
+        keys = [key for key, node in orders.items() if node.text == "start-first"]
+        if not keys or service.text("deploy.mode").endswith("-job") or _count_replicas(service) == 0:
+            continue
+        if "update_config" in keys and uses_data_disk(service, stack):  # `check_placement` reports W069
+            continue
+        if found := _find_harm(service, stack, cluster, _CONFIGS[keys[0]]):
+            orders[keys[0]].report(*found, f"use stop-first in {' and '.join(f'`{key}`' for key in keys)}")
+
+
+def _find_harm(service: Service, stack: Merged, cluster: Cluster, change: str) -> tuple[str, str] | None:
+    """The code and the text of the warning."""
+    name = f"service {quoted(service.name)}"
+    port = next((port for port in service.ports if port.published and not port.ingress), None)
+    if port and _fills_nodes(service, cluster):
+        cause = f"old tasks hold the host port {port.published}/{port.protocol} on every node that it can use"
+        return "W171", f"{change} of {name} cannot end, because {cause}"
+    if mount := _find_exclusive_mount(service, stack):
+        return "W170", f"during {change}, two containers of {name} would write to the volume at {quoted(mount.target)}"
+    return None
+
+
+def _count_replicas(service: Service) -> int | None:
+    """The lowest number of replicas. None for a global service, or if a variable is missing."""
+    if service.text("deploy.mode") == "global":
+        return None
+    if limits := find_limits(service):
+        return limits.min
+    node = service.get("deploy.replicas")
+    return 1 if node is None else int(node.text) if node.text.isdecimal() else None
+
+
+def _fills_nodes(service: Service, cluster: Cluster) -> bool:
+    """Whether no node is left for a new task if each node can run one, even with all pools at their largest."""
+    is_global = service.text("deploy.mode") == "global"
+    return is_global or 0 < count_nodes(service, cluster) <= (_count_replicas(service) or 0)
+
+
+def _find_exclusive_mount(service: Service, stack: Merged) -> Mount | None:
+    """A mount that a database or a single task writes to. Several replicas of other services already share theirs."""
+    volumes = stack.declared.get("volumes", {})
+    for mount in sorted(service.mounts, key=lambda mount: mount.type == "bind"):
+        volume = volumes.get(mount.source)
+        if _is_written(mount, volume) and (_is_database(service, mount) or _has_one_writer(service, volume)):
+            return mount
+    return None
+
+
+def _is_written(mount: Mount, volume: Node | None) -> bool:
+    """Whether a task can write data there that its successor finds."""
+    if mount.read_only:
+        return False
+    if mount.type == "bind":
+        is_system = f"{mount.source}/".startswith((*TEMPORARY_FOLDERS, _SETTINGS_FOLDER))
+        return not is_system and not mount.target.startswith(_SETTINGS_FOLDER)
+    if volume is None or volume.invalid:
+        return False
+    return volume.text_at("driver_opts", "type") != "tmpfs" and not _PER_TASK.search(volume.text_at("name"))
+
+
+def _is_database(service: Service, mount: Mount) -> bool:
+    return f"{mount.target}/".startswith(_DATABASE_FOLDERS) or bool(_DATABASE_IMAGE.fullmatch(service.text("image")))
+
+
+def _has_one_writer(service: Service, volume: Node | None) -> bool:
+    """Whether only one task writes to each copy of the volume. `volume` is None for a folder of the node."""
+    if volume and _PER_SLOT.search(volume.text_at("name")):
+        return True
+    if service.text("deploy.mode") == "global":
+        return volume is None or (
+            volume.text_at("driver") in {"", "local"} and volume.text_at("driver_opts", "type") not in SHARED_VOLUMES
+        )
+    limits = find_limits(service)
+    return (limits.max if limits else _count_replicas(service)) == 1
