@@ -10,7 +10,7 @@ from bootstrap.model.cluster import Declaration
 
 
 def read_networks(stack: str, merged: Merged) -> dict[str, Declaration]:
-    return _read(stack, merged, "networks", (key for service in merged.services for key in _list_networks(service)))
+    return _read(stack, merged, "networks", (key for service in merged.services for key in list_networks(service)))
 
 
 def read_volumes(stack: str, merged: Merged) -> dict[str, Declaration]:
@@ -23,20 +23,26 @@ def read_volumes(stack: str, merged: Merged) -> dict[str, Declaration]:
 def name_mounts(stack: str, merged: Merged) -> dict[str, dict[str, str]]:
     """By service, the names that its volumes have in the swarm, with their paths in its containers."""
     declared = merged.declared.get("volumes", {})
-
-    def name(key: str) -> str:
-        node = declared[key]
-        external = node.text_at("external", "name") or (key if node.text_at("external") == "true" else "")
-        return node.text_at("name") or external or f"{stack}_{key}"
-
     named = {service.name: [mount for mount in service.mounts if mount.type == "volume"] for service in merged.services}
     return {
-        service: {name(mount.source): mount.target for mount in mounts if mount.source in declared}
+        service: {
+            name_in_swarm(stack, mount.source, declared[mount.source]): mount.target
+            for mount in mounts
+            if mount.source in declared
+        }
         for service, mounts in named.items()
     }
 
 
-def _list_networks(service: Service) -> list[str]:
+def name_in_swarm(stack: str, key: str, declaration: Node | None) -> str:
+    """The name of a network or volume. Only the network `default` needs no declaration."""
+    if declaration is None:
+        return f"{stack}_{key}"
+    external = declaration.text_at("external", "name") or (key if declaration.text_at("external") == "true" else "")
+    return declaration.text_at("name") or external or f"{stack}_{key}"
+
+
+def list_networks(service: Service) -> list[str]:
     nodes = service.every("networks")
     return [key for node in nodes for key in (*node.entries, *(item.text for item in node.items))] or ["default"]
 
