@@ -1,6 +1,7 @@
 """Build the configuration of a proxy, as Caddy's JSON, from the Caddyfile of an offer.
 
 It has no certificates, so a renewal needs no reload: for each handshake, Caddy fetches the site's file from its own loopback.
+Routes that all clusters need are added here, because a change of the Caddyfile would deploy the stack again.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ CERTIFICATES = "certificates"  # in the proxy's folder: a file for each site
 STOPPED = "stopped"  # likewise: an empty file for each service without tasks
 OFFER_PATH = "/offer.json"
 _Json = dict[str, Any]
+_NOT_FOUND = {"handler": "static_response", "status_code": 404}
 
 
 def certificate_file(name: str) -> str:
@@ -43,8 +45,10 @@ def build_config(offer: Offer) -> _Json:
     _avoid_failing_lookups(config, offer["services"])
     for server in config["apps"]["http"]["servers"].values():
         server.setdefault("automatic_https", {})["disable_certificates"] = True  # the user's options can replace ours
+        if _listens(server, 80) or _listens(server, 443):
+            server["routes"] = [*map(_close_site, server.get("routes", ())), *_last_routes()]
         if _listens(server, 80):
-            server["routes"] = [*_first_routes(offer["version"]), *server.get("routes", ())]
+            server["routes"] = [*_first_routes(offer["version"]), *server["routes"]]
     tls = config["apps"].setdefault("tls", {})
     tls.setdefault("certificates", {}).setdefault("load_files", []).append({"certificate": LINK, "key": LINK})
     tls["certificates"].pop("automate", None)
@@ -102,6 +106,22 @@ def _first_routes(version: str) -> Iterator[_Json]:
     for status, state in ((503, {"vars": {"{http.shutting_down}": ["true"]}}), (200, {})):
         answer = {"handler": "static_response", "status_code": status, "body": version}
         yield {"match": [{"path": [HEALTH_PATH], **state}], "handle": [answer], "terminal": True}
+
+
+def _close_site(route: _Json) -> _Json:
+    """Caddy answers 200 with an empty page if no directive of a site does. A CORS preflight can rely on that."""
+    rest = {"match": [{"not": [{"method": ["OPTIONS"]}]}], "handle": [_NOT_FOUND]}
+    closed = {**route, "handle": [*route.get("handle", ()), {"handler": "subroute", "routes": [rest]}]}
+    return closed if route.get("terminal") else route
+
+
+def _last_routes() -> Iterator[_Json]:
+    """These get the names that match no site. A final dot is ignored in the handshake, but not in the header `Host`."""
+    dotted = {"{http.request.host}": {"name": "dotted", "pattern": r"^([\w-]+(?:\.[\w-]+)*)\.$"}}
+    target = {"Location": ["https://{http.regexp.dotted.1}{http.request.uri}"]}
+    redirect = {"handler": "static_response", "status_code": 308, "headers": target}
+    yield {"match": [{"vars_regexp": dotted}], "handle": [redirect]}
+    yield {"handle": [_NOT_FOUND]}
 
 
 def _certificate_policies(config: _Json, names: Collection[str]) -> Iterator[_Json]:

@@ -69,7 +69,7 @@ class Proxy:
 
     @property
     def version(self):
-        return self.config["apps"]["http"]["servers"]["srv1"]["routes"][-1]["handle"][0]["body"]
+        return self.config["apps"]["http"]["servers"]["srv1"]["routes"][2]["handle"][0]["body"]
 
     def files(self, folder="certificates"):
         return {path.name: path.read_text() for path in (self.folder / folder).iterdir()}
@@ -177,7 +177,7 @@ def test_the_handlers_before_a_proxy_also_run_for_a_stopped_service():
     wanted = offer()
     wanted["config"]["apps"]["http"]["servers"]["srv0"]["routes"][0]["handle"].insert(0, {"handler": "authentication"})
 
-    first, stopped, usual = build_config(wanted)["apps"]["http"]["servers"]["srv0"]["routes"]
+    first, stopped, usual, *_ = build_config(wanted)["apps"]["http"]["servers"]["srv0"]["routes"]
 
     assert first == {"match": usual["match"], "handle": [{"handler": "authentication"}]}
     assert (set(stopped["match"][0]), stopped["handle"][0]["upstreams"]) == (
