@@ -1,6 +1,8 @@
 """What `status` says about sites, from a manager's report."""
 
+import time
 from dataclasses import replace
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
@@ -112,6 +114,44 @@ def test_entry_nodes_and_services_that_do_not_serve():
     assert (
         "answers other entry nodes, but not e1" in next(survey(leaf(), leaf(), entry=unreached).problems(FACTS)).message
     )
+
+
+@pytest.mark.parametrize("unreached", [[], ["shop_web:80"]])
+@pytest.mark.parametrize("for_wait", [False, True])
+def test_a_service_that_expects_tls_is_one_problem_with_its_key(unreached, for_wait):
+    found = survey(leaf(), leaf(), entry={"unreached": unreached, "expects_tls": {"shop_web:80": True}})
+
+    (problem,) = found.problems(replace(FACTS, for_wait=for_wait))
+
+    assert (problem.code, problem.passing) == ("site_expects_tls", None)
+    assert (
+        problem.message == "site a.com: service shop_web expects TLS on port 80, but the site lacks `protocol: https`"
+    )
+    assert "accept the name" not in problem.fix
+
+
+def test_the_key_is_not_enough_for_a_service_that_refuses_the_name_of_its_site():
+    (problem,) = survey(entry={"expects_tls": {"shop_web:80": False}}).problems(FACTS)
+
+    assert "let the service accept the name a.com" in problem.fix
+
+
+def test_a_backend_that_the_inventory_no_longer_has_is_not_reported():
+    assert codes(survey(entry={"expects_tls": {"shop_web:443": True}})) == ([], [])
+
+
+@pytest.mark.parametrize(("stack", "updating", "age", "code"), [
+    ("shop", [], 3, "site_down"), ("https", [], 3, "site_down"), ("shop", [], 30, "site_expects_tls"),
+    ("shop", ["shop_web"], 30, "site_down"), ("https", ["https_certs"], 30, "site_down"),
+    ("shop", ["shop_db"], 30, "site_expects_tls"), ("blog", [], 3, "site_expects_tls"),
+    ("shop", ["shop_web"], DAY, "site_expects_tls"),
+])  # fmt: skip
+def test_an_update_has_time_to_change_the_protocol(stack, updating, age, code):
+    changed_at = datetime.fromtimestamp(time.time() - age, UTC).isoformat()
+    stacks = [{"name": stack, "updating": updating, "changed_at": changed_at}]
+    facts = replace(FACTS, view=View(agent_report(swarm={"stacks": stacks}), SimpleNamespace(where="m1")))
+
+    assert codes(survey(entry={"expects_tls": {"shop_web:80": True}}), facts) == ([code], [])
 
 
 def test_only_nodes_that_serve_are_listed_for_dns(monkeypatch):

@@ -40,6 +40,7 @@ from bootstrap.agent.protocol.status import NodeStatus
 EXPIRY_WARNING_TIME = 21 * 86400  # a certificate expires soon within these seconds
 EXPIRY_WARNING_SHARE = 0.2  # and within this share of its lifetime
 _DELIVERY_TIME = 15.0  # seconds in which a renewed certificate reaches the proxies
+_SWITCH_TIME = 10.0  # seconds after a change in which a proxy can still have the old protocol, or reach an old task
 _WORST_FIRST = ("expired", "failed", "pending", "expiring", "valid")
 
 
@@ -78,6 +79,15 @@ class HttpsSurvey:
     def _entries(self) -> Mapping[str, EntryState]:
         return self.report.get("entries") or {}
 
+    @property
+    def _expecting_tls(self) -> Mapping[str, bool]:
+        """See `expects_tls`, for the backends of the inventory's sites."""
+        found = (item for entry in self._entries.values() for item in entry.get("expects_tls", {}).items())
+        return {backend: accepts_name for backend, accepts_name in found if self._list_sites(backend)}
+
+    def _list_sites(self, backend: str) -> list[str]:
+        return [site.name for site in self.https.sites if backend in site.backends]
+
     def _served(self, name: str) -> dict[str, Served | None]:
         """The certificate of a site, by entry node."""
         return {node: entry["served"][name] for node, entry in self._entries.items() if name in entry.get("served", ())}
@@ -101,6 +111,7 @@ class HttpsSurvey:
         yield from self._entry_problems(facts)
         yield from self._certificate_problems(facts)
         yield from self._service_problems(facts)
+        yield from (self._protocol_problem(facts, backend) for backend in self._expecting_tls)
 
     def _certificate_problems(self, facts: Facts) -> Iterator[Problem]:
         """One site that has lapsed does not keep `up` or `roll` waiting."""
@@ -171,6 +182,27 @@ class HttpsSurvey:
                 facts, service, Problem("site_down", None, message, f"{fix}; {_show_log(facts, service)}")
             )
         yield from self._visit_problems(facts) if not facts.for_wait else ()
+
+    def _protocol_problem(self, facts: Facts, backend: str) -> Problem:
+        """For a backend that expects TLS. While an update may still correct that, it is only a site that is down."""
+        (service, _, port), names = backend.partition(":"), shorten_list(self._list_sites(backend))
+        message = f"site {names}: service {service} expects TLS on port {port}, but the site lacks `protocol: https`"
+        fix = "set `protocol: https`, which applies to all services of the site"
+        if not self._expecting_tls[backend]:
+            fix += f", and let the service accept the name {names}, for which it refuses the TLS handshake"
+        fix += f"; or use a port with plain HTTP; then run `{facts.up}`"
+        problem = Problem("site_expects_tls", None, message, fix, subject=service_subject(service))
+        passing = self._switching(facts, service)
+        return replace(problem, code="site_down", passing=passing) if passing.left > 0 else problem
+
+    def _switching(self, facts: Facts, service: str) -> Passing:
+        """For an update that changes the protocol of a service or of its site. Until it ends, the two can differ."""
+        stacks = facts.view.stacks if isinstance(facts.view, SwarmView) else ()
+        stacks = [stack for stack in stacks if stack["name"] == STACK or service.startswith(f"{stack['name']}_")]
+        ages = [self._age(facts, name) for name in (service, CERTS)]
+        ages += [facts.age(stack["changed_at"]) for stack in stacks]
+        is_updating = any(name in stack["updating"] for stack in stacks for name in (service, CERTS, PROXY))
+        return grace(facts.timeouts().healthy if is_updating else _SWITCH_TIME, *ages)
 
     def _visit_problems(self, facts: Facts) -> Iterator[Problem]:
         """These keep no run waiting, since they concern single sites, and a service itself can answer with 502."""
@@ -274,12 +306,13 @@ class HttpsSurvey:
     def _find_unreached(self, *, stopped: bool) -> dict[str, str]:
         """The backends that an entry node does not reach, with or without replicas, each with the names of its sites."""
         unreached = {backend for entry in self._entries.values() for backend in entry.get("unreached", ())}
-        sites: dict[str, list[str]] = {}
-        for site in self.https.sites:
-            for backend in site.backends:
-                if backend in unreached and (backend.partition(":")[0] in self.report.get("stopped", ())) == stopped:
-                    sites.setdefault(backend, []).append(site.name)
-        return {backend: shorten_list(names) for backend, names in sites.items()}
+        unreached -= self._expecting_tls.keys()
+        return {
+            backend: shorten_list(self._list_sites(backend))
+            for site in self.https.sites
+            for backend in site.backends
+            if backend in unreached and (backend.partition(":")[0] in self.report.get("stopped", ())) == stopped
+        }
 
     def _renew(self, facts: Facts, name: str) -> str:
         tls = self._sites[name]["tls"]

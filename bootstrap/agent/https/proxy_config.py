@@ -7,7 +7,7 @@ Routes that all clusters need are added here, because a change of the Caddyfile 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from copy import deepcopy
 from typing import Any
 
@@ -23,6 +23,8 @@ from bootstrap.agent.protocol.https import (
     MOUNT,
     Offer,
 )
+
+from .probes import PROBE_PATH, build_probes
 
 CERTIFICATES = "certificates"  # in the proxy's folder: a file for each site
 STOPPED = "stopped"  # likewise: an empty file for each service without tasks
@@ -42,6 +44,7 @@ def build_first_config() -> _Json:
 
 def build_config(offer: Offer) -> _Json:
     config = deepcopy(offer["config"])
+    _add_probes(config)
     _avoid_failing_lookups(config, offer["services"])
     for server in config["apps"]["http"]["servers"].values():
         server.setdefault("automatic_https", {})["disable_certificates"] = True  # the user's options can replace ours
@@ -59,8 +62,8 @@ def build_config(offer: Offer) -> _Json:
 def list_names(config: _Json) -> set[str]:
     """The hosts that a configuration serves on port 443."""
     servers = (server for server in config["apps"]["http"]["servers"].values() if _listens(server, 443))
-    matchers = (match for server in servers for route in server.get("routes", ()) for match in route.get("match", ()))
-    return {host.lower() for match in matchers for host in match.get("host", ())}
+    routes = (route for server in servers for route in server.get("routes", ()))
+    return {host.lower() for route in routes for host in _list_matches(route, "host")}
 
 
 def find_defect(config: _Json) -> str:
@@ -135,6 +138,31 @@ def _certificate_policies(config: _Json, names: Collection[str]) -> Iterator[_Js
     defaults = [node[key] for node in _walk(config) for key in ("default_sni", "fallback_sni") if key in node]
     if known := [name for name in defaults if name in names]:
         yield fetch(known[0])
+
+
+def _add_probes(config: _Json) -> None:
+    """Each one comes just before the Caddyfile's probe of its backend, so it also needs the managers' token."""
+    sites = {host: node for node in _walk(config) if node.get("terminal") for host in _list_matches(node, "host")}
+    names = {backend: name for name, site in sites.items() for backend in _list_backends(site)}
+    for parent in [node for node in _walk(sites.get(MANAGERS_SITE)) if "routes" in node]:
+        parent["routes"] = [part for route in parent["routes"] for part in (*_derive_probes(route, names), route)]
+
+
+def _derive_probes(route: _Json, names: Mapping[str, str]) -> Iterator[_Json]:
+    """Nothing unless the route is the probe of a backend. `names` has a site for each backend."""
+    for path in _list_matches(route, "path"):
+        if (backend := path.removeprefix(PROBE_PATH)) in names:
+            probe = next(node for node in _walk(route) if "upstreams" in node)
+            yield from build_probes(backend, names[backend], probe)
+
+
+def _list_matches(route: _Json, matcher: str) -> list[str]:
+    return [value for match in route.get("match", ()) for value in match.get(matcher, ())]
+
+
+def _list_backends(site: _Json) -> list[str]:
+    sources = (node["dynamic_upstreams"] for node in _walk(site) if "dynamic_upstreams" in node)
+    return [f"{source.get('name')}:{source.get('port')}".removeprefix("tasks.") for source in sources]
 
 
 def _avoid_failing_lookups(config: _Json, services: Collection[str]) -> None:

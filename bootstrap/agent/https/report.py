@@ -22,6 +22,7 @@ from bootstrap.agent.stacks.tasks import WANTED, find_last_change, read_tasks
 from . import secrets
 from .certificates import parse_der, parse_pem
 from .channel import Channel, EntryNode, find_entries, visit
+from .probes import probe_backend
 
 _ADDRESS = re.compile(r"[0-9.]+|.*:.*")  # a client cannot name it in the handshake
 _MAX_THREADS = 32
@@ -33,6 +34,7 @@ def describe_https(engine: Engine) -> HttpsState:
     state = _ask_services(engine)
     missed = [key for entry in state["entries"].values() for key in entry.get("unreached", ())]
     missed += [key for entry in state["entries"].values() for key in entry.get("failing", {}).values()]
+    missed += [key for entry in state["entries"].values() for key in entry.get("expects_tls", ())]
     services = {PROXY, CERTS, *(key.partition(":")[0] for key in missed)}
     state["tasks"] = {name: _describe_tasks(engine, name) for name in sorted(services)}
     return state
@@ -118,17 +120,11 @@ def _check_services(
 ) -> None:
     """Only a proxy with the present configuration knows all services."""
     pairs = [(node, backend) for backend in report["backends"] for node in states if states[node]["current"]]
-    answers = _collect({pair: pool.submit(_probe, channel, *pair) for pair in pairs}, states)
-    for (node, backend), answered in answers.items():
-        states[node].setdefault("unreached", []).extend([] if answered else [backend])
-
-
-def _probe(channel: Channel, node: EntryNode, backend: str) -> bool:
-    """Whether a task answers an HTTP request, with any status."""
-    try:
-        return channel.get(node, f"/probe/{backend}", timeout=4)[0] == 204
-    except OSError:
-        return False
+    answers = _collect({pair: pool.submit(probe_backend, channel, *pair) for pair in pairs}, states)
+    for (node, backend), probed in answers.items():
+        states[node].setdefault("unreached", []).extend([] if probed.answers else [backend])
+        if probed.expects_tls:
+            states[node].setdefault("expects_tls", {})[backend] = probed.accepts_name
 
 
 def _check_sites(pool: ThreadPoolExecutor, report: Report, states: dict[EntryNode, EntryState]) -> None:

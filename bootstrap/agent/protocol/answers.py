@@ -295,6 +295,8 @@ class EntryState(TypedDict):
     error: str  # why it does not answer, or empty
     current: bool  # it has the present configuration
     unreached: NotRequired[list[str]]  # the backends that do not answer it; missing if none was asked
+    # The backends that accept only TLS, which their sites do not use; each with whether it accepts the site's name.
+    expects_tls: NotRequired[dict[str, bool]]
     served: NotRequired[dict[str, Served | None]]  # by site: the certificate that a visitor gets
     failing: NotRequired[dict[str, str]]  # by site: its backend, if that answers but a visitor gets 502 or 504
     silent: NotRequired[list[str]]  # the sites for which two handshakes got no answer

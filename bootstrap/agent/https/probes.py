@@ -1,0 +1,85 @@
+"""Find out through a proxy whether a backend answers, and whether it expects TLS although its site sends none.
+
+The Caddyfile has the route /probe/BACKEND. The agent of the entry node adds /probe/KIND/BACKEND, which sends the site's
+name as `Host`, and returns the status and the content type of the backend's answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+if TYPE_CHECKING:
+    from .channel import Channel, EntryNode
+
+PROBE_PATH = "/probe/"
+_PLAIN, _NAMED = "plain", "tls"  # kinds: as the site does, and with TLS for the site's name
+# Kinds for a backend that has no certificate for the site, each with its name in the handshake. An address sends none.
+_OTHER_NAMES = {"tls-unnamed": "127.0.0.1", "tls-localhost": "localhost"}
+_REFUSALS = ("400", "426", "497")  # statuses with which a server that expects TLS answers plain HTTP
+_TIMEOUT = 4.0  # seconds for each request
+_Json = dict[str, Any]
+
+
+class Probed(NamedTuple):
+    """What a proxy gets from a backend."""
+
+    answers: bool  # with any status
+    expects_tls: bool = False
+    accepts_name: bool = False  # of its site, in the handshake
+
+
+def build_probes(backend: str, site: str, probe: _Json) -> Iterator[_Json]:
+    """The routes for each kind. `probe` is the handler of /probe/BACKEND."""
+    name, plain = site.replace("*", "any"), probe["transport"]
+    if "tls" in plain:
+        return
+    yield _build_probe(f"{_PLAIN}/{backend}", name, probe, plain)
+    for kind, server_name in {_NAMED: name, **_OTHER_NAMES}.items():
+        tls = {"insecure_skip_verify": True, "server_name": server_name, "handshake_timeout": "1s"}
+        yield _build_probe(f"{kind}/{backend}", name, probe, {**plain, "tls": tls, "versions": ["1.1", "2"]})
+
+
+def _build_probe(path: str, host: str, probe: _Json, transport: _Json) -> _Json:
+    body = "{http.reverse_proxy.status_code} {http.reverse_proxy.header.Content-Type}"
+    handler = {
+        **probe,
+        "transport": transport,
+        "load_balancing": {},
+        "headers": {"request": {"delete": ["Authorization"], "set": {"Host": [host]}}},
+        "handle_response": [{"routes": [{"handle": [{"handler": "static_response", "body": body}]}]}],
+    }
+    return {"match": [{"path": [PROBE_PATH + path]}], "handle": [handler]}
+
+
+def probe_backend(channel: Channel, node: EntryNode, backend: str) -> Probed:
+    """A backend expects TLS if it refuses a plain request, and answers the same one differently after a handshake.
+
+    The proxy returns 404 for the kinds if the site has `protocol: https`, or if the node's agent is older.
+    """
+    status, plain = _ask(channel, node, f"{_PLAIN}/{backend}")
+    if status == 200 and not plain.startswith(_REFUSALS):
+        return Probed(answers=True)
+    if status != 200 and _ask(channel, node, backend)[0] == 204:
+        return Probed(answers=True)
+    kind, secure = _ask_with_tls(channel, node, backend) if status in (200, 502) else ("", "")
+    expects_tls = secure not in ("", plain)
+    return Probed(status == 200, expects_tls, accepts_name=expects_tls and kind == _NAMED)
+
+
+def _ask_with_tls(channel: Channel, node: EntryNode, backend: str) -> tuple[str, str]:
+    """The first kind that gets an answer, and that answer; else both are empty. A timeout ends the search."""
+    for kind in (_NAMED, *_OTHER_NAMES):
+        status, answer = _ask(channel, node, f"{kind}/{backend}")
+        if status != 502:
+            return (kind, answer) if status == 200 else ("", "")
+    return "", ""
+
+
+def _ask(channel: Channel, node: EntryNode, path: str) -> tuple[int, str]:
+    """The proxy's status and body. The status is 0 without an answer."""
+    try:
+        status, body = channel.get(node, PROBE_PATH + path, timeout=_TIMEOUT)
+    except OSError:
+        return 0, ""
+    return status, body.decode(errors="replace")
