@@ -175,6 +175,7 @@ class HttpsSurvey:
             if len(nodes) == len(asked):
                 message = f"site {names}: service {service} does not answer HTTP on port {port}"
                 fix = "use the port on which its containers listen, let them listen on 0.0.0.0, and set `protocol` for TLS or gRPC"
+                fix += "; with TLS, they must accept the site's name"
             else:
                 message = f"site {names}: service {service} answers other entry nodes, but not {shorten_list(nodes)}"
                 fix = f"`{facts.command('doctor')}` checks the ports of the overlay networks"
