@@ -22,6 +22,7 @@ from bootstrap.remote.agent import Agent
 from bootstrap.swarm.view import Silence, View
 
 _URL = r"https?://[!-~]{1,2000}"
+_QUOTES = "\"'`\u201c\u201e\u2018"  # also the typographic ones that some editors insert
 
 
 @dataclass(frozen=True)
@@ -103,8 +104,11 @@ def _read_url(cluster: Cluster, source: Mapping[str, Any], where: str, pattern: 
     with suppress(ValueError):
         if re.fullmatch(pattern, url) and urlsplit(url).hostname and urlsplit(url).port != 0:
             return url
-    fix = "store the whole URL, such as https://hooks.slack.com/services/..., then run the same command again"
-    raise BootstrapError(f"the value of its {next(iter(source))} is not a URL", where=where, fix=fix, code="E053")
+    what, fix = "is not a URL", "store the whole URL, such as https://hooks.slack.com/services/..."
+    if url.startswith(tuple(_QUOTES)):
+        what, fix = "is in quotes", "store the URL without the quotes"
+    fix += ", then run the same command again"
+    raise BootstrapError(f"the value of its {next(iter(source))} {what}", where=where, fix=fix, code="E053")
 
 
 def _digest_sources(alerts: Alerts) -> str:

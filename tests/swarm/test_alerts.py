@@ -81,6 +81,15 @@ def test_a_new_url_that_is_invalid_is_refused_without_being_shown(monkeypatch, v
         assert (refusal.code, refusal.where, "secret" in str(refusal)) == ("E053", "alerts.to", False)
 
 
+@pytest.mark.parametrize("value", ['"https://chat.test/secret"\n', "'https://chat.test/secret'", "“https://a/secret”"])
+def test_the_quotes_around_a_url_are_named(tmp_path, value):
+    (tmp_path / "url").write_text(value, encoding="utf-8")
+    spec = replace(PROD, alerts=Alerts(({"file": "url"},)), path=tmp_path / "prod.yml")
+
+    (refusal,) = plan_alerts(spec, Silence(), print, is_new=True).refusals
+    assert (refusal.what, "without the quotes" in refusal.fix) == ("the value of its file is in quotes", True)
+
+
 def test_the_status_has_missing_outdated_failing_and_muted_alerts(monkeypatch):
     def codes(view, spec=PROD):
         health = check_alerts(InventoryFacts.of_plan(spec, None, view, Plan("prod")), None)
