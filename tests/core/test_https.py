@@ -121,9 +121,11 @@ def test_entry_nodes_and_services_that_do_not_serve():
 def test_a_service_that_expects_tls_is_one_problem_with_its_key(unreached, for_wait):
     found = survey(leaf(), leaf(), entry={"unreached": unreached, "expects_tls": {"shop_web:80": True}})
 
-    (problem,) = found.problems(replace(FACTS, for_wait=for_wait))
+    facts = replace(FACTS, for_wait=for_wait)
+    problems, notes = list(found.problems(facts)), list(found.notes(facts))
 
-    assert (problem.code, problem.passing) == ("site_expects_tls", None)
+    ((problem,), others) = (notes, problems) if for_wait else (problems, notes)  # a note does not block `roll`
+    assert (problem.code, problem.passing, others) == ("site_expects_tls", None, [])
     assert (
         problem.message == "site a.com: service shop_web expects TLS on port 80, but the site lacks `protocol: https`"
     )

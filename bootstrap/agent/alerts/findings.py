@@ -45,7 +45,7 @@ _CONSEQUENCE_CODES = frozenset({
     "https_starting", "job_failed", "logs_stopped", "logs_waiting", "pool_short", "service_failing", "stack_failing", "stack_starting",
     "tasks_wait", "unseen", "update_stuck", "zone_unknown", "zones",
 })  # fmt: skip
-_GRAVE_CODES = frozenset({"certificate_expired", "site_down"})  # visitors notice them
+_GRAVE_CODES = frozenset({"certificate_expired", "site_down", "site_expects_tls"})  # visitors notice them
 
 
 class Finding(NamedTuple):

@@ -111,7 +111,7 @@ class HttpsSurvey:
         yield from self._entry_problems(facts)
         yield from self._certificate_problems(facts)
         yield from self._service_problems(facts)
-        yield from (self._protocol_problem(facts, backend) for backend in self._expecting_tls)
+        yield from (problem for problem in self._protocol_problems(facts) if not (facts.for_wait and problem.final))
 
     def _certificate_problems(self, facts: Facts) -> Iterator[Problem]:
         """One site that has lapsed does not keep `up` or `roll` waiting."""
@@ -184,6 +184,10 @@ class HttpsSurvey:
             )
         yield from self._visit_problems(facts) if not facts.for_wait else ()
 
+    def _protocol_problems(self, facts: Facts) -> Iterator[Problem]:
+        """A wait has the final ones as notes, so that they fail `up`, but block no repair."""
+        return (self._protocol_problem(facts, backend) for backend in self._expecting_tls)
+
     def _protocol_problem(self, facts: Facts, backend: str) -> Problem:
         """For a backend that expects TLS. While an update may still correct that, it is only a site that is down."""
         (service, _, port), names = backend.partition(":"), shorten_list(self._list_sites(backend))
@@ -194,7 +198,7 @@ class HttpsSurvey:
         fix += f"; or use a port with plain HTTP; then run `{facts.up}`"
         problem = Problem("site_expects_tls", None, message, fix, subject=service_subject(service))
         passing = self._switching(facts, service)
-        return replace(problem, code="site_down", passing=passing) if passing.left > 0 else problem
+        return replace(problem, code="site_down", passing=passing) if passing.left > 0 else replace(problem, final=True)
 
     def _switching(self, facts: Facts, service: str) -> Passing:
         """For an update that changes the protocol of a service or of its site. Until it ends, the two can differ."""
@@ -300,6 +304,8 @@ class HttpsSurvey:
             yield Note("certificate_expired", None, self._describe_end(name, "expired"), self._renew(facts, name))
         for problem in self._visit_problems(facts) if facts.for_wait else ():
             yield Note("site_down", problem.node, problem.message, problem.fix)
+        for problem in (problem for problem in self._protocol_problems(facts) if facts.for_wait and problem.final):
+            yield Note("site_expects_tls", None, problem.message, problem.fix)
         for backend, names in self._find_unreached(stopped=True).items():
             message = f"site {names}: service {backend.partition(':')[0]} has no replicas"
             yield Note("site_stopped", None, message, "scale it up, or remove the site")

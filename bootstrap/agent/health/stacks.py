@@ -10,7 +10,8 @@ from bootstrap.agent.health.causes import find_cure, limit_passing, logs_command
 from bootstrap.agent.health.observed import SwarmView
 from bootstrap.agent.protocol.report import LateService
 
-STUCK_CODES = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired"})  # need a person
+EXPECTS_TLS = "site_expects_tls"
+STUCK_CODES = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired", EXPECTS_TLS})  # need a person
 SERVICE_CODES = frozenset(
     {
         *STUCK_CODES,

@@ -34,6 +34,7 @@ from bootstrap.swarm.view import View
 OLD_AGENT = "agent_old"  # code of the error if an agent lacks a command
 _SPREAD_TIME = 900.0  # seconds in which the leader spreads tasks over a node that has become available
 _STATES = {"stack_starting": "starting", "stack_paused": "paused", "update_stuck": "stuck"}  # by code; else `failing`
+_Verdict = Problem  # its code is the service's state
 _WAIT_FOR_SWARM = "wait until swarm has started its tasks"
 _INTERNAL = ServiceSummary.__annotations__.keys() - Service.__annotations__.keys()
 
@@ -202,13 +203,13 @@ class _Judge:
                 f"swarm is {'rolling back' if service['update'] == 'rollback_started' else 'updating'} service {name}"
             )
             passing = updating(facts, service)._replace(advice=_WAIT_FOR_SWARM)
-            return "updating", Problem("service_updating", None, message, list_tasks(facts, name), passing)
+            return "updating", Note("service_updating", None, message, list_tasks(facts, name), passing)
         if problem:
             return _STATES.get(problem.code, "failing"), problem
         is_idle_job = service["mode"] == "job" and not (service["desired"] or (job and job["unfinished"]))
         return "ended" if is_idle_job or late else "running", None
 
-    def _explain_waiting(self, service: ServiceSummary) -> Problem:
+    def _explain_waiting(self, service: ServiceSummary) -> _Verdict:
         """In more detail than the problem of its stack, because the resources of the nodes are known here."""
         facts, name, count = self._facts, service["name"], service["waiting"]
         waits = f"1 task of service {name} waits" if count == 1 else f"{count} tasks of service {name} wait"
@@ -229,7 +230,7 @@ class _Judge:
             fix = f"{more}, or reduce the service's replicas or reservations"
         growing = placement.find_growing_pools(facts, name, unplaced)
         advice = f"wait: {self._describe_growth(growing)}" if growing else _WAIT_FOR_SWARM
-        return Problem("waiting" if passing.left > 0 else "stuck", None, message, fix, passing._replace(advice=advice))
+        return _Verdict("waiting" if passing.left > 0 else "stuck", None, message, fix, passing._replace(advice=advice))
 
     def _find_larger_pool(self, service: ServiceSummary, suited: list[NodeStatus]) -> str | None:
         """A pool that `scale` can enlarge, and whose machines are large enough for what the service reserves."""

@@ -13,7 +13,7 @@ from bootstrap.agent.health import Note, Problem
 from bootstrap.agent.health.advice import advise
 from bootstrap.agent.health.causes import describe_series
 from bootstrap.agent.health.services import describe_job, find_service_problems, judge_service, note_progress
-from bootstrap.agent.health.stacks import JOB_RUNNING, UPDATING, list_tasks
+from bootstrap.agent.health.stacks import EXPECTS_TLS, JOB_RUNNING, UPDATING, list_tasks
 from bootstrap.agent.protocol.answers import ServiceSummary
 from bootstrap.agent.protocol.status import ProblemEntry, Status
 from bootstrap.checkpoint import reach
@@ -70,11 +70,11 @@ class Release:
         self, cluster: Cluster, survey: Callable[[], Survey], ask: Callable[[], View], deployed: Collection[str]
     ) -> None:
         self._cluster, self._survey, self._ask, self._deployed = cluster, survey, ask, deployed
-        self._services: dict[str, ServiceSummary] = {}  # this and the next three are of the last look
+        self._services: dict[str, ServiceSummary] = {}  # this and the next four are of the last look
         self._problems: dict[str, Problem] = {}
-        self._awaited: list[ProblemEntry] = []  # the notes about updates and jobs
+        self.is_pending = False  # an update or a job has not ended
         self._rolled_back: list[str] = []
-        self.final: list[ProblemEntry] = []
+        self.final: list[ProblemEntry] = []  # the problems that swarm does not end
         self._shown: dict[str, str] = {}  # by service: its last line of progress
         self._logged: set[str] = set()
 
@@ -91,13 +91,14 @@ class Release:
         problems += find_service_problems(facts, ours)
         foreign = (describe_series(facts, service) for service in services if service["name"] not in self._services)
         notes = [*self._note_progress(facts), *filter(None, foreign)]
-        updating = {note["message"]: note for note in (*document["notes"], *(note.as_json() for note in notes))}
-        self._awaited = [note for note in updating.values() if note["code"] in {UPDATING, JOB_RUNNING}]
+        unique = {(note["node"], note["message"]): note for note in (*document["notes"], *map(Note.as_json, notes))}
+        self.is_pending = any(note["code"] in {UPDATING, JOB_RUNNING} for note in unique.values())
+        problems += (Problem(**note) for note in unique.values() if note["code"] == EXPECTS_TLS)
         return {
             **document,
             "healthy": document["healthy"] and not problems,
             "problems": [*document["problems"], *(advise(facts, problem) for problem in problems)],
-            "notes": list(updating.values()),
+            "notes": [note for note in unique.values() if note["code"] != EXPECTS_TLS],
         }
 
     def _read_services(self, survey: Survey) -> list[ServiceSummary]:
@@ -124,11 +125,6 @@ class Release:
     def _is_repetition(self, service: ServiceSummary) -> bool:
         """Whether a scheduler or a person has started a job again that has completed in this release."""
         return bool(service["job"] and service["job"]["repeats"]) and service["stack"] not in self._deployed
-
-    @property
-    def is_pending(self) -> bool:
-        """Whether an update or a job has not ended."""
-        return bool(self._awaited)
 
     @property
     def is_advancing(self) -> bool:

@@ -6,10 +6,13 @@ import pytest
 
 from bootstrap.agent.alerts.findings import find_all
 from bootstrap.agent.commands import workload
+from bootstrap.agent.health import Note
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.stacks import tasks
 from bootstrap.agent.stacks.record import NAMESPACE, read_deployed
 from bootstrap.cli.run import Run
+from bootstrap.core.health import FeatureHealth, features
+from bootstrap.core.health.features import Feature, When
 from bootstrap.core.plan.planning import diff
 from bootstrap.core.plan.stacks import detach_stacks
 from bootstrap.swarm.stack import desired_stacks
@@ -353,6 +356,15 @@ def test_replicas_that_a_paused_update_never_ran_are_no_success(swarm):
     assert "`failure_action: continue`" in swarm.refuse(
         "update_stuck", "1 of its tasks still have the previous version"
     )
+
+
+def test_a_site_that_expects_tls_fails_up_at_once(swarm, monkeypatch):
+    note = Note("site_expects_tls", None, "service app_web expects TLS", "set `protocol: https`")
+    monkeypatch.setattr(features, "FEATURES", [Feature(lambda *_: FeatureHealth(notes=[note]), When.ALWAYS)])
+
+    assert "error: prod: service app_web expects TLS\nhint: set `protocol: https`" in swarm.up(code=1)
+    assert swarm.seconds == 0
+    swarm.run("roll", "--yes")
 
 
 def test_the_agent_waits_for_the_tasks_only_if_another_change_may_need_them(swarm):
