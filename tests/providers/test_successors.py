@@ -57,13 +57,23 @@ class Pool:
     def replace(self):
         list(replace(self.session, find_member_or_place(self.session, self.old.hostname), parallel=8))
 
-    def interrupt(self, step):
+    def end(self):
+        """What `up` does first."""
+        list(end_enlargement(self.session, 8))
+
+    def grow(self):
+        """An autoscaler adds a machine. Returns the IDs of the pool's machines that are not leaving."""
+        leaving = {one.id for one in self.provider.instances() if one.state == "terminating"}
+        self.provider.set_size("web", len(ids(self.provider, "web")) + 1)
+        return ids(self.provider, "web") - leaving
+
+    def interrupt(self, step, run=None):
         def kill(name):
             if name == step:
                 raise KilledError
 
         with watched(kill), pytest.raises(KilledError):
-            self.replace()
+            (run or self.replace)()
 
     def lose_old_machine(self):
         """Its group replaces it with a machine of another name, and the leader removes its node."""
@@ -128,6 +138,73 @@ def test_a_machine_that_an_autoscaler_adds_during_a_replacement_stays(web, step)
     with watched(grow):
         site.replace()
     site.assert_replaced(3)
+
+
+@pytest.mark.parametrize("step", sampled(["remove.marked", "replace.shrinking", "apply.host.delete.end"], 3))
+@pytest.mark.parametrize("then", ["replace", "end"])
+def test_a_machine_that_an_autoscaler_adds_stays_if_the_old_one_was_already_leaving(web, step, then):
+    site = web(Size(1, 9, 2))
+    site.interrupt(step)
+    staying = site.grow()
+    getattr(site, then)()
+    assert (ids(site.provider, "web"), site.provider.sizes()["web"]) == (staying, 3)
+
+
+def test_a_machine_that_an_autoscaler_adds_stays_if_the_pool_was_not_enlarged_yet(web):
+    site = web(Size(1, 9, 2))
+    site.interrupt("replace.enlarging")
+    staying = site.grow()
+    site.end()
+    assert (ids(site.provider, "web"), site.provider.sizes()["web"]) == (staying, 3)
+
+
+@pytest.mark.parametrize("step", sampled(["apply.host.delete.begin", "replace.shrinking"], 2))
+def test_an_interrupted_up_does_not_shrink_the_pool_twice(web, step):
+    site = web(Size(1, 9, 2))
+    site.interrupt("replace.enlarged")
+    site.grow()
+    site.interrupt(step, site.end)
+    site.end()
+    assert (len(ids(site.provider, "web")), site.provider.sizes()["web"]) == (3, 3)
+
+
+def test_up_deletes_the_additional_machine_if_the_old_one_has_stayed(web):
+    def fail(step):
+        if step == "apply.node.delete.begin":
+            raise BootstrapError("the drain has failed")
+
+    site = web(Size(1, 9, 2))
+    with watched(fail), pytest.raises(BootstrapError, match="drain has failed"):
+        site.replace()
+    site.end()
+    assert ids(site.provider, "web") == site.before
+
+
+def test_an_error_does_not_delete_the_machine_that_an_interrupted_run_has_added(web, monkeypatch):
+    def fail(*_):
+        raise BootstrapError("the cloud does not respond")
+
+    site = web(Size(1, 9, 2))
+    site.interrupt("replace.enlarged")
+    before = ids(site.provider, "web")
+    monkeypatch.setattr(type(site.provider), "enlarge", fail)
+    with pytest.raises(BootstrapError, match="does not respond"):
+        site.replace()
+    assert ids(site.provider, "web") == before
+
+
+@pytest.mark.parametrize(("size", "left"), [(Size.of(2), 2), (Size(1, 9, 2), 3)], ids=["count", "range"])
+def test_with_the_record_of_an_earlier_release_only_a_machine_beyond_the_limit_is_deleted(web, size, left):
+    def as_earlier(control):
+        record = {key: control["enlarged"]["web"][key] for key in ("size", "machines", "known")}
+        return {**control, "enlarged": {"web": record}}
+
+    site = web(size)
+    site.interrupt("replace.enlarged")
+    site.provider.change_control(as_earlier)
+    site.end()
+    now = ids(site.provider, "web")
+    assert (site.before - now, len(now), site.provider.control()["enlarged"]) == (set(), left, {})
 
 
 @pytest.mark.sweep

@@ -226,6 +226,7 @@ class Enlargement(TypedDict):
     machines: dict[str, str]  # the hostnames of those that are replaced, by instance
     known: list[str]  # its instances before it was enlarged
     settings: NotRequired[str]  # a digest of what the inventory had set for it then
+    leaving: NotRequired[list[str]]  # instances chosen to shrink it again; missing while its surplus is unknown
 
 
 class BackupSettings(TypedDict):

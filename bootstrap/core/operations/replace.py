@@ -26,7 +26,7 @@ from bootstrap.core.operations.successors import (
     find_enlarged_pool,
     needs_successors,
     read_enlarged,
-    record_growth,
+    record_leaving,
     refuse_changed_pool,
     wait_for_machines,
 )
@@ -93,8 +93,8 @@ def _replace_workers(session: Session, members: Sequence[Member], parallel: int)
         old = {machine.id for machine in machines}  # their group may have replaced some meanwhile
         machines = [machine for machine in session.instances() if machine.id in old]
         plan = partial(_plan_deletions, session, members, None)
+        record_leaving(session, pool, machines)
         yield from remove_machines(session, machines, plan, shrink=True, parallel=parallel)
-        record_growth(session, pool, len(old) - sum(machine.state != "terminating" for machine in machines))
     elif not _are_succeeded(session, machines):
         yield from end_enlargement(session, parallel, pool)
         yield from _replace_in_group(session, members, None, parallel)

@@ -125,32 +125,63 @@ def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> It
     settings = _digest_settings(session.cluster, pool)
     new: Enlargement = {"size": present, "machines": old, "known": known, "settings": settings}
     record = read_enlarged(session).get(pool) or new
+    found = _list_additional(session.instances(), pool, record)  # an interrupted run may have moved tasks to them
     more = "another machine" if len(old) == 1 else f"{len(old)} more machines"
     yield Note(f"{', '.join(old.values())}: starting {more} in pool {pool} for the tasks")
     _write_record(session, pool, record)
     reach("replace.enlarging")
     try:
         hosts = provider.enlarge(pool, max(present, record["size"] + len(old)))  # an autoscaler may have added more
+        _write_record(session, pool, {"leaving": [], **record})
         yield from apply_single(session, diff(session.cluster.name, hosts, []), parallel)
         yield from wait_for_machines(session, _find_additional(session, pool, record))
     except InterruptedRun:
         raise
     except BootstrapError as error:
-        if error.code != "unhealthy":  # else the new machine stays, so that its logs can be read
+        if error.code != "unhealthy" and not found:  # an unhealthy machine stays, so that its logs can be read
             yield from end_enlargement(session, parallel, pool)
         first = f"run `bootstrap drain {session.cluster.file} {machines[0].hostname}` first"
         error.fix = "; ".join(filter(None, [error.fix, f"to replace it without an additional machine, {first}"]))
         raise
-    record_growth(session, pool, len(old))
+    _record_growth(session, pool)
     reach("replace.enlarged")
     yield from wait_for_tasks(session)  # such as the proxy of a new entry node
 
 
-def record_growth(session: Session, pool: str, surplus: int) -> None:
-    """Keep what an autoscaler has added to an enlarged pool. `surplus` machines of its present size must still leave."""
+def _record_growth(session: Session, pool: str) -> None:
+    """Keep what an autoscaler has added while the additional machines were starting."""
     record = read_enlarged(session).get(pool)
-    if record and (grown := session.sizes()[pool] - surplus) > record["size"]:
+    if record and (grown := session.sizes()[pool] - len(record["machines"])) > record["size"]:
         _write_record(session, pool, {**record, "size": grown})
+
+
+def record_leaving(session: Session, pool: str, machines: Sequence[Instance]) -> None:
+    """Record that the pool shrinks by these machines. Call it before they are marked, since a run can end at any time."""
+    record = read_enlarged(session).get(pool)
+    chosen = {machine.id for machine in machines if machine.state != "terminating"}
+    if record and "leaving" in record and chosen:
+        _write_record(session, pool, {**record, "leaving": sorted({*record["leaving"], *chosen})})
+
+
+def _count_surplus(session: Session, pool: str, record: Enlargement, size: int) -> int:
+    """By how many machines a pool of this size must still shrink.
+
+    The size alone does not show that, because an autoscaler may have added machines. If the record does not show it
+    either, only those beyond the inventory's limit count.
+    """
+    added, wanted = len(record["machines"]), session.cluster.pool(pool)
+    staying = {machine.id for machine in session.instances() if machine.state != "terminating"}
+    recorded = added - len(set(record["leaving"]) - staying) if "leaving" in record else 0
+    beyond_limit = size - wanted.size.maximum if wanted else 0
+    return max(0, min(max(recorded, beyond_limit), added, size - record["size"]))
+
+
+def _shrink(session: Session, pool: str, size: int) -> None:
+    """Set the size of an enlarged pool. Its surplus is forgotten first, so that no later run subtracts it again."""
+    record = read_enlarged(session)[pool].copy()
+    record.pop("leaving", None)
+    _write_record(session, pool, record)
+    session.set_size(pool, size)
 
 
 def _write_record(session: Session, pool: str, record: Enlargement | None) -> None:
@@ -198,7 +229,8 @@ def end_enlargement(session: Session, parallel: int, only: str | None = None) ->
 
 def _end_places(session: Session, pool: str, record: Enlargement, parallel: int) -> Iterator[Event]:
     """The additional machines have the last places. They keep their tasks until all other places are in service."""
-    session.set_size(pool, max(record["size"], session.sizes()[pool] - len(record["machines"])))
+    size = session.sizes()[pool]
+    _shrink(session, pool, max(record["size"], size - _count_surplus(session, pool, record, size)))
     plan = _plan_pool(session, pool)
     kept = (change.resource for change in plan.changes if change.action is not Action.DELETE)
     names = [resource.name for resource in kept if resource.kind == "host"]
@@ -215,14 +247,15 @@ def _end_group(session: Session, pool: str, record: Enlargement, parallel: int) 
     """
     there = [machine for machine in session.instances() if machine.pool == pool and machine.state != "terminating"]
     additional = sorted(_list_additional(there, pool, record), key=lambda machine: machine.age)
-    leaving = additional[: max(0, min(len(record["machines"]), len(there) - record["size"]))]
+    leaving = additional[: _count_surplus(session, pool, record, len(there))]
+    record_leaving(session, pool, leaving)
     for machine in leaving:
         session.provider.leave(machine, shrink=True)
     plan = _plan_pool(session, pool)
     yield from apply_single(session, plan_for(plan, *(change.resource.name for change in plan.changes)), parallel)
     size = session.sizes()[pool]
-    if (missing := min(len(record["machines"]) - len(leaving), size - record["size"])) > 0:
-        session.set_size(pool, size - missing)  # the group is still trying to start them
+    if missing := _count_surplus(session, pool, read_enlarged(session)[pool], size):
+        _shrink(session, pool, size - missing)  # the group is still trying to start them
 
 
 def _plan_pool(session: Session, pool: str) -> Plan:
