@@ -92,6 +92,14 @@ class HasTemplates(Protocol):
 
 
 @runtime_checkable
+class InheritsMarks(Protocol):
+    """A provider whose groups can recreate a machine with the mark that `leave` has set. It would never join."""
+
+    def unmark_successors(self, pool: str) -> None:
+        """Remove the mark from the pool's machines that were recreated since it was set, also by an earlier run."""
+
+
+@runtime_checkable
 class EnlargesPools(Protocol):
     """A provider that can start additional workers while others are replaced."""
 

@@ -29,7 +29,7 @@ from bootstrap.errors import BootstrapError, InterruptedRun, LockedError
 from bootstrap.model.cluster import MANAGERS, Role
 from bootstrap.model.resource import Action, Plan
 from bootstrap.model.secret import Secret
-from bootstrap.providers.base import Instance, RestoresControl
+from bootstrap.providers.base import InheritsMarks, Instance, RestoresControl
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
 from bootstrap.swarm.node import is_manager
@@ -43,7 +43,6 @@ ROTATE_TIMEOUT = 150.0  # seconds
 LEADERLESS_TIMEOUT = 180.0  # seconds for which a step is repeated during an election
 LOOK_INTERVAL = 5.0  # minimum number of seconds between two looks: a machine that reboots is off for a moment
 SETTLE_TIMEOUT = 60.0  # seconds for the effects of the new managers, such as tasks that move
-AGE_MARGIN = 10.0  # seconds by which the age of a machine may lag behind the session's clock
 
 
 @dataclass(frozen=True)
@@ -101,7 +100,6 @@ class Loss:
 
     members: Sequence[FormerMember]
     agents: Mapping[str, Agent] = field(repr=False)  # of all managers that respond, by hostname
-    seen_at: float  # on the session's clock; the members' machines were listed before this time
     begun: str = ""
     resumes: bool = False
     earlier: Sequence[FormerMember] = ()
@@ -193,7 +191,7 @@ def _describe_loss(session: Session, control: Control, look: _Look, given_up: Co
     begun = str(control["managers"][0]["node_id"]) if control["phase"] == RECOVERING else ""
     earlier = list(_find_earlier_data(look, control))
     members.sort(key=lambda member: member.name)
-    return Loss(members, look.agents, session.clock.now(), begun, earlier=earlier)
+    return Loss(members, look.agents, begun, earlier=earlier)
 
 
 def _find_earlier_data(look: _Look, control: Control) -> Iterator[FormerMember]:
@@ -459,7 +457,7 @@ def _add_managers(session: Session, loss: Loss, parallel: int) -> Iterator[Event
     wanted = (lambda _: names) if session.provider.places else grouped(MANAGERS, session.sizes()[MANAGERS], ())
     managers = session.cluster.managers
     wait_settings = session.wait_settings(float(managers.timeouts.boot + managers.timeouts.healthy))
-    machines = partial(_unmark_successors, session, loss)
+    machines = partial(_unmark_successors, session)
     yield from wait_in_service(session.status, machines, wanted, wait_settings, session.machine_repair)
     for name in sorted(out):
         yield Note(
@@ -467,20 +465,15 @@ def _add_managers(session: Session, loss: Loss, parallel: int) -> Iterator[Event
         )
 
 
-def _unmark_successors(session: Session, loss: Loss) -> Sequence[Instance]:
-    """List all machines, and remove the mark for deletion that the successor of a given up manager has inherited.
+def _unmark_successors(session: Session) -> Sequence[Instance]:
+    """Remove the mark for deletion that the successor of a given up manager has inherited, and list all machines.
 
-    A group can recreate a machine with its labels, and `_delete_given_up` does not wait for that. The successor has the
-    same name, and is younger. The old machine must keep its mark, or it would join shortly before it is deleted.
+    `_delete_given_up` does not wait for the successor, and may have been part of an earlier run. The old machine must
+    keep its mark, or it would join shortly before it is deleted.
     """
-    # A host of the inventory has no successor.
-    elapsed = 0.0 if session.cluster.by_hosts else session.clock.now() - loss.seen_at - AGE_MARGIN
-    ages = {member.name: member.machine.age + elapsed for member in loss.members if member.given_up and member.machine}
-    machines = session.instances()
-    for machine in machines:
-        if machine.state == "terminating" and machine.age < ages.get(machine.hostname, 0.0):
-            _repeat(session, partial(session.provider.stay, machine))
-    return machines
+    if isinstance(session.provider, InheritsMarks):
+        _repeat(session, partial(session.provider.unmark_successors, MANAGERS))
+    return session.instances()
 
 
 def _settle(session: Session, agent: Agent) -> Iterator[Event]:

@@ -261,6 +261,11 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         """Create a new template, unless the present one is the same, and let the pool's groups use it."""
         self._template(pool).create()
 
+    def unmark_successors(self, pool: str) -> None:
+        for machine in instances.find_machines(self._context):
+            if machine.instance.pool == pool and instances.has_inherited_mark(machine):
+                self.stay(machine.instance)
+
     def _refuse_unsuitable(
         self,
         context: GcpContext,

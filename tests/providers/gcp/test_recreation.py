@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace as changed
 from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
@@ -13,6 +14,7 @@ from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.operations import lost_quorum
 from bootstrap.core.operations.lost_quorum import FormerMember, Loss
 from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
 from bootstrap.providers.base import Instance
@@ -67,6 +69,38 @@ def test_a_successor_is_not_leaving(prod: Project, monkeypatch: pytest.MonkeyPat
         GcpMetadata(google_of(prod.gcp, PROD, pool, monkeypatch), "demo-project") for pool in ("web", "managers")
     )
     assert (own.identity().state, leader.machines()[new.id].state) == ("running", "running")
+
+
+def test_a_mark_is_listed_until_the_machine_does_not_see_it_any_more(
+    prod: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise no later run would remove it, and the machine would never join."""
+
+    def fail(*_: Any) -> None:
+        raise BootstrapError("Google does not respond")
+
+    old, provider = machine(prod, "web"), prod.open(PROD)
+    labels = dict(prod.gcp.resources[path_of(old)]["labels"])
+    provider.leave(old, shrink=True)
+    with monkeypatch.context() as patched, pytest.raises(BootstrapError):  # noqa: PT012
+        patched.setattr(instances, "set_metadata", fail)
+        provider.stay(old)
+    state = machine(prod, "web").state
+
+    provider.stay(old)
+
+    assert (state, prod.gcp.resources[path_of(old)]["labels"]) == ("terminating", labels)
+
+
+def test_a_mark_of_an_earlier_release_does_not_count_as_inherited(prod: Project) -> None:
+    old, provider = machine(prod, "web"), prod.open(PROD)
+    provider.leave(old, shrink=False)
+    del prod.gcp.resources[path_of(old)]["labels"][instances.MARKED_START]
+
+    provider.unmark_successors("web")
+
+    assert machine(prod, "web").state == "terminating"
+    provider.stay(old)
 
 
 def test_the_age_of_a_machine_begins_with_its_last_start(prod: Project) -> None:
@@ -129,11 +163,22 @@ def test_recover_does_not_wait_for_a_machine_in_a_failed_zone(prod: Project, mon
     provider.stay(old)
 
 
-@pytest.mark.parametrize(("kept", "age"), [("", 3600), ("kept-id", 3600), ("kept-marks", 3600), ("kept-marks", 0)])
+@pytest.mark.parametrize(
+    ("kept", "age", "pause"),
+    [
+        *((kept, 3600, None) for kept in ("", "kept-id", "kept-marks")),
+        ("kept-marks", 0, None),
+        ("kept-marks", 3600, 0),
+        ("kept-marks", 3600, 600),
+    ],
+)
 def test_recover_gets_a_successor_for_a_manager_that_was_given_up(
-    prod: Project, monkeypatch: pytest.MonkeyPatch, kept: str, age: int
+    prod: Project, monkeypatch: pytest.MonkeyPatch, kept: str, age: int, pause: int | None
 ) -> None:
-    """The old machine keeps its mark until it has ended. The swarm is a fake, which every unmarked machine joins."""
+    """The old machine keeps its mark until it has ended. The swarm is a fake, which every unmarked machine joins.
+
+    With a `pause` in seconds, a second run continues. The new swarm does not have the old manager any more.
+    """
     provider, clock = prod.open(PROD), prod.gcp.clock
     session = Session(PROD, provider, SimpleNamespace(now=clock.time, sleep=clock.sleep), say=lambda _: None)
     simulated = SimpleNamespace(
@@ -145,7 +190,7 @@ def test_recover_gets_a_successor_for_a_manager_that_was_given_up(
     clock.sleep(age)
     old = next(one for one in provider.instances() if one.pool == "managers")
     serial = prod.gcp.instances.serials[path_of(old)]
-    loss = Loss([FormerMember(old.hostname, "n1", old, {}, "it is given up", given_up=True)], {}, clock.time())
+    loss = Loss([FormerMember(old.hostname, "n1", old, {}, "it is given up", given_up=True)], {})
 
     def status(_: Session) -> dict[str, Any]:
         running = [one for one in provider.instances() if one.state == "running"]
@@ -159,6 +204,9 @@ def test_recover_gets_a_successor_for_a_manager_that_was_given_up(
     prod.gcp.fault(kept)
 
     lost_quorum._delete_given_up(session, loss)
+    if pause is not None:
+        clock.sleep(pause)
+        loss = changed(loss, members=[], resumes=True)
     list(lost_quorum._add_managers(session, loss, parallel=1))
 
     assert prod.gcp.instances.serials[path_of(old)] > serial

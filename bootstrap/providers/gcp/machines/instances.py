@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -38,6 +39,7 @@ FIELDS = (
     "id,name,zone,status,machineType,creationTimestamp,lastStartTimestamp,labels,"
     "networkInterfaces(networkIP,accessConfigs(natIP))"
 )
+MARKED_START = "bootstrap-leaving-start"  # a label beside the mark REPLACE: the `_last_start` of the marked machine
 RECREATE_TIMEOUT = 600.0  # seconds for a group to recreate a machine
 POLL_INTERVAL = 3.0
 
@@ -113,21 +115,37 @@ def set_leaving(context: GcpContext, path: str, word: str) -> None:
     """Mark the machine at this path for deletion, or remove the mark with "".
 
     The label is for lists of machines. The machine itself only sees its metadata. A machine that is shutting down
-    needs no mark, and Google refuses to change it.
+    needs no mark, and Google refuses to change it. The label is set first and removed last, so that the next run finds
+    the mark after an interruption.
     """
 
     def mark() -> None:
         raw = context.gcp.get(path)
-        labels = {key: value for key, value in (raw.get("labels") or {}).items() if key != LEAVING_MARK}
-        new = {**labels, **({LEAVING_MARK: word} if word else {})}
+        ours = {LEAVING_MARK: word, MARKED_START: _last_start(raw) if word == REPLACE else ""}
+        labels = {key: value for key, value in (raw.get("labels") or {}).items() if key not in ours}
+        new = {**labels, **{key: value for key, value in ours.items() if value}}
+        if not word:
+            set_metadata(context, path, raw["metadata"], LEAVING_MARK, "")
         context.gcp.change(path, "set_labels", {"labels": new, "labelFingerprint": raw["labelFingerprint"]})
-        set_metadata(context, path, raw["metadata"], LEAVING_MARK, word)
+        if word:
+            set_metadata(context, path, raw["metadata"], LEAVING_MARK, word)
 
     try:
         context.retry(mark, lambda error: error.stale)
     except GcpError:
         if not is_shutting_down(context, path):
             raise
+
+
+def has_inherited_mark(machine: Machine) -> bool:
+    """Whether it has started since it was marked for a replacement. False for the mark of an earlier release."""
+    marked = machine.raw["labels"].get(MARKED_START)
+    return machine.leaving == REPLACE and marked not in {None, _last_start(machine.raw)}
+
+
+def _last_start(raw: Mapping[str, Any]) -> str:
+    """The time of the machine's last start as digits, which a label can hold."""
+    return re.sub(r"\D", "", raw.get("lastStartTimestamp") or raw["creationTimestamp"])
 
 
 def is_shutting_down(context: GcpContext, path: str) -> bool:
