@@ -107,7 +107,7 @@ class EnlargesPools(Protocol):
         """Give a pool this size, even above its limits, and keep an autoscaler from reducing it. It can be repeated.
 
         New machines have the present template. Returns those that the caller has to create. The next plan restores the
-        settings of the pool's group.
+        settings of the pool's group. A larger group keeps its size, since it would choose which machines to delete.
         """
 
 

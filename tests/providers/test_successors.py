@@ -168,6 +168,28 @@ def test_an_interrupted_up_does_not_shrink_the_pool_twice(web, step):
     assert (len(ids(site.provider, "web")), site.provider.sizes()["web"]) == (3, 3)
 
 
+@pytest.mark.parametrize("step", ["apply.host.delete.begin", "replace.shrinking"])
+@pytest.mark.parametrize("grows", [True, False], ids=["grown", "not grown"])
+def test_replace_keeps_the_other_machines_after_an_interrupted_up(web, step, grows):
+    site = web(Size(1, 9, 2))
+    site.interrupt("replace.enlarged")
+    site.interrupt(step, site.end)
+    staying = site.grow() if grows else site.before
+    site.replace()
+    assert staying - ids(site.provider, "web") == {site.old.id}
+    site.assert_replaced(len(staying))
+
+
+def test_enlarging_never_reduces_a_group(web):
+    """The pool's size does not count a marked machine, but the size of its group does."""
+    site = web(Size(1, 9, 2))
+    site.provider.leave(site.old, shrink=True)
+    before = {one.id: one.state for one in site.provider.instances()}
+    for size in (1, 0):
+        site.provider.enlarge("web", size)
+    assert ({one.id: one.state for one in site.provider.instances()}, site.provider.sizes()["web"]) == (before, 1)
+
+
 def test_up_deletes_the_additional_machine_if_the_old_one_has_stayed(web):
     def fail(step):
         if step == "apply.node.delete.begin":

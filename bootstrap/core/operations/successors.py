@@ -119,7 +119,7 @@ def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> It
     provider, pool, old = session.provider, machines[0].pool, {machine.id: machine.hostname for machine in machines}
     if not isinstance(provider, EnlargesPools):
         raise TypeError(provider)
-    if (earlier := read_enlarged(session).get(pool)) and earlier["machines"] != old:
+    if (earlier := read_enlarged(session).get(pool)) and not _can_continue(earlier, old):
         yield from end_enlargement(session, parallel, pool)
     present, known = session.sizes()[pool], [machine.id for machine in session.instances() if machine.pool == pool]
     settings = _digest_settings(session.cluster, pool)
@@ -146,6 +146,11 @@ def enlarge(session: Session, machines: Sequence[Instance], parallel: int) -> It
     _record_growth(session, pool)
     reach("replace.enlarged")
     yield from wait_for_tasks(session)  # such as the proxy of a new entry node
+
+
+def _can_continue(record: Enlargement, old: Mapping[str, str]) -> bool:
+    """Whether the record is for these machines, and no run has begun to delete the additional ones."""
+    return record["machines"] == old and set(record.get("leaving", ())) <= old.keys()
 
 
 def _record_growth(session: Session, pool: str) -> None:

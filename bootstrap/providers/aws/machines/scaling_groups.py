@@ -140,8 +140,9 @@ class ScalingGroup(Resource):
         return describe_for_new_machines({"spot": self.spot != old.spot})
 
     def enlarge(self, size: int) -> None:
-        """Give an existing group this size. Until its next update, the CPU usage only adds machines."""
+        """Give an existing group at least this size. Until its next update, the CPU usage only adds machines."""
         replace(self, only_adds=bool(self.cpu))._set_cpu_target(self.cpu, only_adds=self.only_adds)  # noqa: SLF001
+        size = max(size, group_sizes(self.context).get(self.name, 0))
         self._call("update_auto_scaling_group", MaxSize=max(self.maximum, size), DesiredCapacity=size)
 
     def delete(self) -> None:

@@ -418,9 +418,10 @@ def _warn_of_autoscaler(context: GcpContext, pool: str, size: int) -> None:
 
 
 def enlarge(context: GcpContext, pool: str, size: int) -> None:
-    """Resize the pool's group. Its autoscaler would undo that, so it is off until the group's next update."""
+    """Give the pool's group at least this size. Its autoscaler would undo that, so it is off until the next update."""
     group, _ = _stop_autoscaler(context, pool)
-    context.gcp.change(group.path, "resize", size=size)
+    present = int(context.gcp.get(group.path).get("targetSize") or 0)
+    context.gcp.change(group.path, "resize", size=max(size, present))
 
 
 def _stop_autoscaler(context: GcpContext, pool: str) -> tuple[Group, str]:
