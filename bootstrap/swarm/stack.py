@@ -23,6 +23,7 @@ from bootstrap.model.resource import Resource
 from bootstrap.model.secret import Secret
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.https import create_link
+from bootstrap.swarm.variables import digest_variables
 from bootstrap.swarm.view import View
 
 HASH_ROUNDS = 100_000
@@ -120,6 +121,7 @@ class SwarmStack(Resource):
         if error := self.find_obstacle(old):
             raise error
         document = self.describe_deployment()
+        document["variables"] = digest_variables(self.stack) if self.stack else ""  # too slow for each preview
         answer = self.agent.call(verbs.DEPLOY_STACK, self.name, document=document, timeout=DEPLOY_TIMEOUT)
         for remark in answer.get("remarks") or ():
             self.say(f"warning: stack {self.name}: {remark}")
@@ -250,15 +252,17 @@ def lost_variables(report: StackReport, stack: Stack | None) -> tuple[str, ...]:
     return tuple(sorted(stack.missing & set(report["inherited"]))) if stack else ()
 
 
+def is_skipped(report: StackReport, stack: Stack) -> bool:
+    """Whether the stack lacks variables of its last deployment, and differs at most in the others from the shell."""
+    return bool(report["hash"] and lost_variables(report, stack)) and report["base"] == _base_hash(stack)
+
+
 def _known_hash(report: StackReport, stack: Stack | None) -> str | None:
     """Return the digest of the deployed stack.
 
-    If variables are not set now, only the rest decides about a difference.
+    A skipped stack is no change, so that it blocks no repair. `unapplied.skipped_stacks` compares its variables.
     """
-    hashed: str | None = report["hash"]
-    if hashed and stack and lost_variables(report, stack) and report["base"] == _base_hash(stack):
-        return stack_hash(stack)
-    return hashed
+    return stack_hash(stack) if stack and is_skipped(report, stack) else report["hash"]
 
 
 def desired_stacks(

@@ -262,7 +262,8 @@ class FakeRunner:
             assert not world.stacks, "a network that a stack may use is still in use"
             del world.networks[rest[0]]
         elif verb == "stack-deploy":
-            world.stacks[rest[0]] = {"name": rest[0], "ours": True, "hash": document["hash"], "live": True}
+            recorded = {key: document[key] for key in ("hash", "base", "inherited", "variables") if document.get(key)}
+            world.stacks[rest[0]] = {"name": rest[0], "ours": True, "live": True, **recorded}
         elif verb == "stack-remove":
             del world.stacks[rest[0]]
         return {}

@@ -172,6 +172,7 @@ class StackReport(TypedDict):
     hash: str | None  # of its files and variables; None if its last deployment did not finish
     base: str | None  # the same without the `inherited` variables
     inherited: list[str]  # the variables from the environment of the command line
+    variables: str | None  # their digests, if the release that deployed it has stored them: see swarm/variables.py
     # Its services are as they were deployed, except for their replicas. If tasks are rejected, this is false after a new
     # registry login, because another deployment may then succeed.
     live: bool
@@ -276,6 +277,7 @@ def _parse_stack(stack: Mapping[str, Any]) -> dict[str, Any]:
     waiting = [parse_late(late) for late in stack["waiting"]]
     defaults: dict[str, Any] = {
         "inherited": [],
+        "variables": None,
         "updating": [],
         "unproven": [],
         "rolled_back": {},

@@ -49,9 +49,10 @@ class Deployment(TypedDict):
 
     files: list[dict[str, str]]  # the compose files, each with its `path` and `text`
     env: dict[str, str]
-    hash: str  # this and the next two: see StackReport
+    hash: str  # this and the next three: see StackReport
     base: NotRequired[str]
     inherited: NotRequired[list[str]]
+    variables: NotRequired[str]
     beside: NotRequired[list[dict[str, str]]]  # the env files to which they refer, each with its `name` and `text`
     objects: NotRequired[list[dict[str, Any]]]  # configs and secrets: kind, key, variable, name, labels, template, data
     logins: NotRequired[dict[str, dict[str, str]]]  # by registry: username, fingerprint, and usually password

@@ -104,6 +104,7 @@ def _done_record(before: Record, wanted: Deployment, former: dict[str, int], ser
     return {
         **_begun_record(before, wanted, former),
         record.HASH: wanted["hash"],
+        record.VARIABLES: wanted.get("variables") or "",
         record.PRINT: record.fingerprint(services, numbers),
         record.REGISTRIES: json.dumps(registries.fingerprints([service["Spec"] for service in services], used)),
         record.REPLICAS: json.dumps({name: [count, former.get(name)] for name, count in numbers.items()}),

@@ -23,6 +23,7 @@ HASH = "bootstrap.hash"
 PRINT = "bootstrap.fingerprint"
 BASE = "bootstrap.base"
 INHERITED = "bootstrap.inherited"
+VARIABLES = "bootstrap.variables"  # digests of the inherited variables, which only the command line reads
 LOGINS = "bootstrap.logins"  # the last `docker login`
 REGISTRIES = "bootstrap.registries"  # the logins of the inventory
 REPLICAS = "bootstrap.replicas"  # JSON {service: [number in the files, number in the files of the deployment before]}

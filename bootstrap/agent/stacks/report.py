@@ -43,6 +43,7 @@ def _describe_stack(engine: Engine, name: str, record: Record, services: list[Se
         "rolled_back": {**rollbacks, **records.decode(record, records.ROLLED_BACK)},
         "scaled": {key: [deployed[key], count] for key, count in counts.items() if deployed.get(key, count) != count},
         "base": record.get(records.BASE) or None, "inherited": (record.get(records.INHERITED) or "").split(),
+        "variables": record.get(records.VARIABLES) or None,
         "registries": registries.fingerprints(specs, records.decode(record, records.REGISTRIES)),
     }  # fmt: skip
 

@@ -38,4 +38,5 @@ def command(
     for error in plan.refusals:
         run.say(f"warning: `up` refuses this plan in this shell: {error}", level="warning")
     run.emit(plans.document(plan), lambda: plans.text(plan, every=bool(run.verbose)))
-    return EXIT_DIFFERENT if detailed_exitcode and (plan or plan.outdated) else 0
+    differs = plan or plan.outdated or any(note["code"] == "variable_changed" for note in plan.notes)
+    return EXIT_DIFFERENT if detailed_exitcode and differs else 0

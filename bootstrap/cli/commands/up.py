@@ -15,9 +15,11 @@ from bootstrap.cli.stages import (
     make_plan,
     report_status,
     report_versions,
+    require_possible,
     wait_until_healthy,
     warn_of_unapplied,
 )
+from bootstrap.core.health.unapplied import refuse_skipped
 from bootstrap.core.operations.data import end_restoring
 from bootstrap.core.operations.tasks import list_new_stacks, spread_new_stacks
 from bootstrap.core.plan.stacks import detach_stacks, list_deployed
@@ -82,8 +84,10 @@ def up(run: Run, session: Session, *, wait: bool, roll: bool = False) -> None:
             if session.control() is not None:
                 rolling.complete_upgrades(run, session, progress, renewer)
         plan = make_plan(session)
+        require_possible([*plan.refusals, *refuse_skipped(plan)])
         confirm_plan(run, plan)
         applied = apply_stages(run, session, detach_stacks(plan) if wait and not roll else plan, progress, wait=wait)
+        require_possible(refuse_skipped(applied))  # the first plan has no stacks if no manager responded
         if roll:
             rolling.renew_outdated(run, session, progress, None, renewer)
         release = session.follow_release(list_deployed(applied)) if wait and session.cluster.stacks else None

@@ -53,6 +53,7 @@ FEATURES = (
     Feature(_check_faults, When.REPORT, causes_others=True),
     Feature(background.check_setbacks, When.REPORT),
     Feature(unapplied.check_networks, When.REPORT),
+    Feature(unapplied.check_variables, When.REPORT),
     Feature(alerts.check_alerts, When.REPORT),
     Feature(backups.check_backups, When.REPORT),
     Feature(logs.check_logs, When.REQUEST),

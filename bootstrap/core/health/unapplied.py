@@ -9,18 +9,57 @@ from typing import Any
 from bootstrap.agent.health import Note, Problem, shorten_list
 from bootstrap.agent.protocol.answers import Preview
 from bootstrap.agent.protocol.control import NO_CONTROL
-from bootstrap.agent.protocol.report import NetworkReport
+from bootstrap.agent.protocol.report import NetworkReport, StackReport
 from bootstrap.core.health import FeatureHealth, InventoryFacts
-from bootstrap.model.cluster import Cluster, Declaration
-from bootstrap.model.resource import PartlyApplied, Resource
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster, Declaration, Stack
+from bootstrap.model.resource import PartlyApplied, Plan, Resource
 from bootstrap.providers.base import Provider
+from bootstrap.swarm.stack import is_skipped, lost_variables
+from bootstrap.swarm.variables import find_changed
 from bootstrap.swarm.view import View
 
-UNAPPLIED_CODES = frozenset({"no_effect", "network_differs", "tag_moved"})  # of the notes that `up` repeats at its end
+# The codes of the notes that `up` repeats at its end.
+UNAPPLIED_CODES = frozenset({"no_effect", "network_differs", "tag_moved", "not_compared"})
 
 
 def check_networks(facts: InventoryFacts, _: Provider) -> FeatureHealth | None:
     return FeatureHealth(list(differing_networks(facts.cluster, facts.view))) if isinstance(facts.view, View) else None
+
+
+def check_variables(facts: InventoryFacts, _: Provider) -> FeatureHealth | None:
+    return FeatureHealth(notes=skipped_stacks(facts.cluster, facts.view)) if isinstance(facts.view, View) else None
+
+
+def skipped_stacks(cluster: Cluster, view: View) -> Iterator[Note]:
+    """The stacks that plans leave as they are, because this shell lacks variables of their last deployment."""
+    reports = {report["name"]: report for report in view.stacks}
+    for stack in cluster.stacks:
+        if stack.name in reports and is_skipped(reports[stack.name], stack):
+            yield _describe_skipped(reports[stack.name], stack)
+
+
+def _describe_skipped(report: StackReport, stack: Stack) -> Note:
+    lost = f"variables of its last deployment are not set: {', '.join(lost_variables(report, stack))}"
+    changed = find_changed(report, stack)
+    if changed == []:
+        fix = "set them to compare or deploy it"
+        return Note("not_compared", None, f"stack {stack.name} is not compared, because {lost}", fix)
+    others = shorten_list(sorted(stack.inherited))
+    fix = f"set them for `bootstrap up`, also those with a default; to leave the stack as it is, unset {others}"
+    if changed is None:
+        cause = f"an earlier release has deployed it, so {others} can only be compared together with all others"
+        return Note("variable_unchecked", None, f"stack {stack.name} may have changed: {cause}, but {lost}", fix)
+    message = f"stack {stack.name} has a new value for {shorten_list(changed)}, but other {lost}"
+    return Note("variable_changed", None, message, fix)
+
+
+def refuse_skipped(plan: Plan) -> list[BootstrapError]:
+    """Why `up` must not succeed with this plan. They are not among its refusals, which also stop `roll` and `scale`."""
+    notes = (note for note in plan.notes if note["code"] in {"variable_changed", "variable_unchecked"})
+    return [
+        BootstrapError(note["message"], where=plan.cluster, fix=note["fix"], code="variable_not_set") for note in notes
+    ]
 
 
 def differing_networks(cluster: Cluster, view: View) -> Iterator[Problem]:

@@ -19,6 +19,7 @@ from bootstrap.core.health.unapplied import (
     ignored_sizes,
     kept_options,
     relabelled_networks,
+    skipped_stacks,
     unapplied_notes,
 )
 from bootstrap.core.health.volumes import interruption_notes, volume_notes
@@ -152,6 +153,7 @@ def _consequences(cluster: Cluster, view: View | Silence, plan: Plan, instances:
         yield from differing_networks(cluster, view)
         yield from relabelled_networks(cluster, view)
         yield from kept_options(cluster, view)
+        yield from skipped_stacks(cluster, view)
     if not isinstance(view, View) or not plan:
         return
     yield from repeated_versions(InventoryFacts.of_plan(cluster, None, view, plan))

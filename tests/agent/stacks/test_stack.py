@@ -21,6 +21,7 @@ PLAIN = {
     "changed_at": None,
     "base": None,
     "inherited": [],
+    "variables": None,
     "registries": {"docker.io": ""},
     "updating": [],
     "unproven": [],
@@ -237,7 +238,7 @@ def test_a_name_in_the_compose_file_is_kept(host: Host, docker: list[dict[str, A
 
 def test_env_files_are_next_to_the_compose_files(host: Host, docker: list[dict[str, Any]]) -> None:
     wanted = {**WEB, "env": {"TAG": "7", "DOCKER_HOST": "tcp://else:1"}, "beside": [{"name": "0.env", "text": "A=1"}]}
-    deploy.deploy(host.context, "web", {**wanted, "base": "b1", "inherited": ["TAG"]})
+    deploy.deploy(host.context, "web", {**wanted, "base": "b1", "inherited": ["TAG"], "variables": "1 salt d1"})
     (call,) = docker
 
     assert call["beside"] == {"0.env": "A=1"}
@@ -247,7 +248,9 @@ def test_env_files_are_next_to_the_compose_files(host: Host, docker: list[dict[s
         "/root/.docker",
     )
     found = described(host)[0]
-    assert (found["base"], found["inherited"]) == ("b1", ["TAG"])
+    assert (found["base"], found["inherited"], found["variables"]) == ("b1", ["TAG"], "1 salt d1")
+    deploy.deploy(host.context, "web", wanted)
+    assert described(host)[0]["variables"] is None, "an earlier command line leaves no digests of other values"
 
 
 def test_a_new_login_keeps_the_images(host: Host, docker: list[dict[str, Any]], swarm: Swarm) -> None:
