@@ -1,24 +1,16 @@
-"""Find out whether an image can be pulled again. The engine asks the registry, with its own mirrors, proxies and CAs."""
+"""Find out whether an image can be pulled again."""
 
 from __future__ import annotations
 
-import re
-
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.engine.distribution import is_missing, needs_login
 from bootstrap.agent.errors import log, redact_line
 
 from .history import Use, split_reference
 
 _MISSING_TTL = 6 * 3600.0  # seconds until a registry is asked again for an image; Docker Hub counts this as a pull
 _FAILURE_TTL = 60.0  # seconds in which a repository is not asked again after a failure
-_NEEDS_LOGIN = re.compile(r"unauthorized|denied|no basic auth credentials", re.IGNORECASE)
-_MISSING = re.compile(r"(manifest|name) unknown|not found", re.IGNORECASE)
-
-
-def needs_login(error: EngineError) -> bool:
-    """A firewall of this machine causes "connect: permission denied", and a proxy "Forbidden"."""
-    return error.status in (401, 403) or bool(_NEEDS_LOGIN.search(error.what) and "dial tcp" not in error.what)
 
 
 class Registries:
@@ -46,7 +38,7 @@ class Registries:
             if needs_login(error) and use["pulled"]:
                 self._private[source] = now + _MISSING_TTL
                 return is_old
-            lasts = needs_login(error) or error.status == 404 or _MISSING.search(error.what)
+            lasts = needs_login(error) or is_missing(error)
             name, ttl = (source, _MISSING_TTL) if lasts else (repository, _FAILURE_TTL)
             self._refused[name] = self._context.clock.now() + ttl
             log(f"cleanup keeps {source}, which it cannot find in its registry: {redact_line(error.what)}")
