@@ -27,6 +27,9 @@ class FakeEngine(FakeManager):
         self.state, self.node_id, self.error = "inactive", "", ""
         self.labels: list[str] = []
         self.bridges = {}  # local networks by name
+        self.images: set[str] = set()  # on this node
+        self.registry: dict[str, str | EngineError] = {}  # by image: its digest, or the error; others are unknown there
+        self.lookups: list[str] = []
         self.containers = self.paused = 0  # outside of the swarm
         self.hollow = False  # its raft log has no member: there will never be a leader
         self.advertised = ""  # the address that it joined with
@@ -61,6 +64,18 @@ class FakeEngine(FakeManager):
             block["Cluster"] = {"ID": self.home.id, "TLSInfo": {"TrustRoot": self.home.pem}}
         counts = {"ContainersRunning": self.containers, "ContainersPaused": self.paused}
         return {"Swarm": block, "Labels": self.labels, **counts}
+
+    def _image(self, name: str, **_: Any) -> Any:
+        if name not in self.images:
+            raise EngineError(f"No such image: {name}", status=404)
+        return {"Id": name}
+
+    def _distribution(self, image: str, **_: Any) -> Any:
+        self.lookups.append(image)
+        found = self.registry.get(image, EngineError("manifest unknown: manifest unknown", status=404))
+        if isinstance(found, EngineError):
+            raise found
+        return {"Descriptor": {"digest": found}}
 
     def _init(self, body: dict[str, Any], **_: Any) -> Any:
         if body.get("ForceNewCluster"):
@@ -229,6 +244,8 @@ def _route(call: str) -> tuple[str, tuple[str, ...]]:
 
 _ROUTES = (
     (r"GET /info", "info"),
+    (r"GET /images/(.+)/json", "image"),
+    (r"GET /distribution/(.+)/json", "distribution"),
     (r"POST /swarm/init", "init"),
     (r"POST /swarm/join", "join"),
     (r"POST /swarm/leave", "leave"),

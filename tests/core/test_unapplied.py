@@ -20,7 +20,7 @@ from tests.fakes.cluster import cluster
 from tests.fakes.report import report
 
 NETWORK = {"name": "shop_default", "encrypted": False, "attachable": False, "internal": False, "ours": False}
-NOTHING = {"services": [], "moved": {}, "fixed": [], "volumes": {}, "relabelled": []}
+NOTHING = {"services": [], "moved": {}, "kept": {}, "missing": {}, "fixed": [], "volumes": {}, "relabelled": []}
 
 
 class Manager:
@@ -87,6 +87,13 @@ def test_an_unchanged_stack_costs_a_call_only_for_tags_that_move(image, asked):
 
     assert not previewed(stack, manager, stack_hash(stack))
     assert [document["floating"] for document in manager.documents] == asked
+
+
+def test_a_tag_from_the_default_of_a_variable_is_looked_up():
+    stack, manager = shop(image="app:${TAG:-latest}"), Manager(NOTHING)
+
+    assert not previewed(stack, manager, stack_hash(stack))
+    assert [document["floating"] for document in manager.documents] == [["shop_web"]]
 
 
 def test_of_an_unchanged_stack_only_the_images_are_sent():

@@ -97,6 +97,7 @@ def _add_move_verbs(verb: Callable[..., None], node: _Argument, seconds: _Argume
 def _add_data_verbs(verb: Callable[..., None]) -> None:
     verb("volumes", "print the services that have data on nodes", ("nodes", {"nargs": "+", "metavar": "NODE_ID"}))
     verb("compare-volumes", "print the volumes of this node that have other settings; JSON on stdin")
+    verb("find-images", "print which of some images this node has; JSON on stdin")
     verb("https", "print the state of the entry nodes, the certificates and the sites")
     verb("https-sites", "print the deployed sites, each with the source of its certificate")
     verb("data-disk", "print the state of this machine's data disk")
@@ -342,7 +343,23 @@ def _preview_stack(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.stacks.preview import preview
 
     wanted = read_document(args.input)
-    return preview(context, args.name, name_secrets(context.engine, wanted) if "https" in wanted else wanted)
+    wanted = name_secrets(context.engine, wanted) if "https" in wanted else wanted
+    return preview(context, args.name, wanted, lambda rules: _list_suited(context, rules))
+
+
+def _list_suited(context: Context, constraints: list[str]) -> list[str]:
+    """The IDs of the nodes that accept tasks with these constraints."""
+    from bootstrap.agent.leader.workload import facts_of
+    from bootstrap.agent.protocol.constraints import holds
+
+    active = (facts_of(node) for node in context.engine.nodes() if node["Spec"]["Availability"] == "active")
+    return [facts["node.id"] for facts in active if all(holds(rule, facts) for rule in constraints)]
+
+
+def _find_images(context: Context, args: SimpleNamespace) -> Any:
+    from bootstrap.agent.stacks.images import find_present
+
+    return find_present(context.engine, read_document(args.input)["images"])
 
 
 def _compare_volumes(context: Context, args: SimpleNamespace) -> Any:
@@ -486,4 +503,5 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "interruptions": _move, "alerts": _alerts, "data": _data,
     "vacate": _move, "await-tasks": _move, "spread": _move, "running-tasks": _tasks, "failed-tasks": _tasks,
     "configure-logs": _configure_logs, "stack-preview": _preview_stack, "compare-volumes": _compare_volumes,
+    "find-images": _find_images,
 }  # fmt: skip

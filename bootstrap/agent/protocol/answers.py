@@ -128,11 +128,27 @@ class ServiceDifference(TypedDict):
     fields: list[Difference]
 
 
+class MissingImage(TypedDict):
+    """An image that a service needs, and that its registry does not have."""
+
+    image: str
+    nodes: list[str]  # the IDs of the nodes that can run the service now
+
+
+class NodeImages(TypedDict):
+    """Which of the images in a request a node has."""
+
+    node: str  # its ID; empty before it has joined
+    images: list[str]
+
+
 class Preview(TypedDict):
     """What a deployment of a stack would do."""
 
     services: list[ServiceDifference]
     moved: dict[str, str]  # by service: its image with the new digest of its tag, if the deployment would not follow it
+    kept: dict[str, str]  # by service: the image with its digest that it runs, if the registry has lost its tag
+    missing: dict[str, MissingImage]  # by service
     fixed: list[str]  # configs and secrets with a fixed name and other content, such as `config site`
     volumes: dict[str, bool]  # those that get another driver or other options, and whether services use them now
     relabelled: list[str]  # volumes that get other labels

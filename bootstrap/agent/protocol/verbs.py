@@ -32,6 +32,7 @@ LOGS_STATE: Verb[None, LogsState] = Verb("logs-state")
 READ_LOGS: Verb[requests.LogQuery, answers.LogPage] = Verb("read-logs")
 # volumes: the keys that differ, by name
 COMPARE_VOLUMES: Verb[dict[str, requests.Volume], dict[str, dict[str, list[str]]]] = Verb("compare-volumes")
+FIND_IMAGES: Verb[dict[str, list[str]], answers.NodeImages] = Verb("find-images")  # images
 INSTALL: Verb[requests.Install, dict[str, str]] = Verb("install")  # agent: the version that is installed now
 CONFIGURE: Verb[requests.Configure, Done] = Verb("configure")
 CONFIGURE_LOGS: Verb[requests.Configure, Done] = Verb("configure-logs")

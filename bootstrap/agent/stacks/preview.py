@@ -2,28 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
-from typing import Any
-from urllib.parse import quote
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, NamedTuple
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine.api import Engine, EngineError
-from bootstrap.agent.errors import AgentError
-from bootstrap.agent.protocol.answers import Preview, ServiceDifference
+from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.protocol.answers import MissingImage, Preview, ServiceDifference
 from bootstrap.agent.protocol.requests import Deployment
 
-from . import deploy, objects, record, registries
+from . import deploy, objects, record
 from .differences import Spec, compare, container_of, describe_new, split_image
+from .images import MISSING, look_up_all
 from .rehearsal import Wanted, rehearse
 from .volumes import compare_volume
 
-_REGISTRY_TIMEOUT = 5.0  # seconds
-_MAX_LOOKUPS = 16  # at the same time
+
+class _Images(NamedTuple):
+    """What the registries have answered, each with an image by service: see Preview."""
+
+    moved: dict[str, str]
+    kept: dict[str, str]
+    missing: dict[str, str]
 
 
-def preview(context: Context, name: str, wanted: Deployment) -> Preview:
+def preview(context: Context, name: str, wanted: Deployment, list_suited: Callable[[list[str]], list[str]]) -> Preview:
+    """`list_suited` returns the IDs of the nodes for placement constraints."""
     engine = context.engine
     before, services = record.read_all(engine).get(name, {}), record.read_services(engine, name)
     scaled = deploy.keep_replicas(wanted, deploy.find_former_replicas(engine, before, services, wanted), services)
@@ -33,13 +36,20 @@ def preview(context: Context, name: str, wanted: Deployment) -> Preview:
     new = rehearse(context, name, {**scaled, "env": {**scaled["env"], **placed}, "logins": logins})
     old = _with_network_names(engine, {service["Spec"]["Name"]: service["Spec"] for service in services})
     resolves = "floating" not in wanted and deploy.choose_resolution(before, services, wanted) == "always"
-    moved = _find_moved(context, old, new, wanted, every=resolves)
     specs = {key: service.spec for key, service in new.items()}
-    changes = list(_compare_services(old, specs, moved, resolves=resolves))
+    changes = _compare_services(old, specs, {}, resolves=resolves) if "floating" not in wanted else ()
+    restores = before.get(record.HASH) == wanted["hash"]
+    needing = [change["name"] for change in changes if _needs_image(change, restores=restores)]
+    images = _ask_registries(context, old, new, wanted, needing)
     volumes, present = _read_volumes(specs), _read_volumes(old)
     return {
-        "services": changes,
-        "moved": {} if resolves else moved,
+        "services": list(_compare_services(old, specs, images.moved, resolves=resolves)),
+        "moved": {} if resolves else images.moved,
+        "kept": images.kept,
+        "missing": {
+            key: MissingImage(image=image, nodes=list_suited(_constraints_of(specs[key])))
+            for key, image in images.missing.items()
+        },
         "fixed": fixed,
         "volumes": {key: key in present for key in volumes if compare_volume(present.get(key, {}), volumes[key])},
         "relabelled": sorted(key for key in volumes if _has_other_labels(present.get(key), volumes[key])),
@@ -84,36 +94,37 @@ def _with_image(spec: Spec, image: str) -> Spec:
     return {**spec, "TaskTemplate": {**spec["TaskTemplate"], "ContainerSpec": {**container_of(spec), "Image": image}}}
 
 
-def _find_moved(
-    context: Context, old: Mapping[str, Spec], new: Mapping[str, Wanted], wanted: Deployment, *, every: bool
-) -> dict[str, str]:
-    """By service, the image with the digest to which its tag has moved.
+def _constraints_of(spec: Spec) -> list[str]:
+    return list((spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or ())
 
-    Registries limit such requests. So without `every`, only the tags of the services in `floating` are looked up.
+
+def _needs_image(change: ServiceDifference, *, restores: bool) -> bool:
+    """Whether a missing image is a reason against this change. If it `restores` the deployed files, it is a repair."""
+    fields = {field["name"] for field in change["fields"]}
+    return change["change"] == "changed" and "image" in fields if restores else bool(fields - {"replicas"})
+
+
+def _ask_registries(
+    context: Context, old: Mapping[str, Spec], new: Mapping[str, Wanted], wanted: Deployment, needing: list[str]
+) -> _Images:
+    """Look up the images of the services in `needing`, and the tags that services keep.
+
+    Registries limit such requests. So of a stack that is not deployed, only the tags in `floating` are looked up.
     """
-    names = old.keys() & new.keys() if every else old.keys() & new.keys() & set(wanted.get("floating") or ())
-    running = {name: split_image(_image_of(old[name])) for name in names}
-    pinned = {name: pair for name, pair in running.items() if pair[1]}
-    same = {name: pair for name, pair in pinned.items() if split_image(_image_of(new[name].spec)) == (pair[0], "")}
-    logins = {image: new[name].login for name, (image, _) in same.items()}
-    usual, context.engine.deadline = context.engine.deadline, _REGISTRY_TIMEOUT
-    with ThreadPoolExecutor(_MAX_LOOKUPS) as pool:
-        found = dict(zip(logins, pool.map(lambda image: _look_up(context, image, logins[image], wanted), logins)))
-    context.engine.deadline = usual
-    return {name: f"{image}@{found[image]}" for name, (image, was) in same.items() if found[image] not in ("", was)}
 
+    def look_up(images: Mapping[str, str]) -> dict[str, str]:
+        found = look_up_all(context, {image: new[name].login for name, image in images.items()}, wanted)
+        return {name: found[image] for name, image in images.items()}
 
-def _look_up(context: Context, image: str, login: str, wanted: Deployment) -> str:
-    """The present digest of a tag; "" if the registry does not tell it."""
-    registry = registries.registry_of(image)
-    if registry in (wanted.get("logins") or {}) and "password" not in wanted["logins"][registry]:
-        with suppress(AgentError):
-            login = registries.auth_header(context, registry)
-    try:
-        answer = context.engine.request("GET", f"/distribution/{quote(image, safe='/:')}/json", login=login)
-    except EngineError:
-        return ""
-    return str(answer["Descriptor"]["digest"])
+    written = {name: "@".join(filter(None, split_image(_image_of(service.spec)))) for name, service in new.items()}
+    running = {name: split_image(_image_of(old[name])) for name in wanted.get("floating", new) if name in old}
+    pinned = {name: digest for name, (tag, digest) in running.items() if digest and tag == written.get(name)}
+    found = look_up({name: written[name] for name in (*pinned, *needing)})
+    moved = {name: found[name] for name, digest in pinned.items() if found[name] not in ("", MISSING, digest)}
+    kept = {name: _image_of(old[name]) for name in pinned if found[name] == MISSING}
+    found.update(look_up({name: kept[name] for name in needing if name in kept}))  # a digest can outlive its tag
+    missing = {name: kept.get(name, written[name]) for name in needing if found[name] == MISSING}
+    return _Images({name: f"{written[name]}@{digest}" for name, digest in moved.items()}, kept, missing)
 
 
 def _read_volumes(specs: Mapping[str, Spec]) -> dict[str, dict[str, Any]]:

@@ -28,7 +28,7 @@ def command(
     A plan changes nothing. Running machines that a new template would create differently are listed as outdated. If
     `up` would refuse a change, the command fails with the reason.
 
-    A plan asks the registry about all images of changed stacks, and about each tag without a digit, such as `latest`.
+    A plan asks the registry about the images of changed stacks, and about each tag without a digit, such as `latest`.
     Docker Hub counts these requests as pulls.
     """
     session = run.open(file, foreign, disks=choose_disks(use_disks, new_disks))

@@ -12,6 +12,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Action, Change, Plan
 from bootstrap.providers.base import Provider
 from bootstrap.remote.agent import Agent
+from bootstrap.swarm.images import refuse_images, with_images
 from bootstrap.swarm.preview import ask_previews, list_floating, list_service_changes, refuse_fixed, refuse_volumes
 from bootstrap.swarm.stack import SwarmStack
 
@@ -26,7 +27,7 @@ def with_previews(
         resource
         for resource in stacks
         if resource.stack and f"stack {resource.name}" not in blocked and not _lacks_input(resource, plan)
-        if resource.name in changed or (not resource.stack.missing and list_floating(resource.stack))
+        if resource.name in changed or list_floating(resource.stack)
     ]
     previews = ask_previews(asked, changed, say)
     deployed = [resource for resource in asked if resource.name in changed and resource.name in previews]
@@ -51,9 +52,14 @@ def _find_old(resource: SwarmStack, plan: Plan) -> SwarmStack | None:
 
 
 def _with_services(change: Change, previews: Mapping[str, Preview]) -> Change:
-    if change.resource.kind != "stack" or change.action is Action.DELETE or change.resource.name not in previews:
+    resource = change.resource
+    if not isinstance(resource, SwarmStack) or change.action is Action.DELETE or resource.name not in previews:
         return change
-    return replace(change, services=list_service_changes(previews[change.resource.name]))
+    preview = previews[resource.name]
+    # Docker would drop the digest of a tag that it cannot resolve, and restart the tasks with an image that no node has.
+    if resource.stack and (kept := preview["kept"]):
+        resource = replace(resource, stack=with_images(resource.stack, kept))
+    return replace(change, resource=resource, services=list_service_changes(preview))
 
 
 def _refuse(
@@ -64,6 +70,7 @@ def _refuse(
         return [Agent(provider.runner(machine), machine.hostname) for machine in running]
 
     yield from refuse_fixed(cluster, resource.name, preview)
+    yield from refuse_images(resource.name, preview["missing"], agents)
     old = _find_old(resource, plan)
     if resource.stack and (old is None or old.hash != resource.hash):  # the same files only restore what ran before
         yield from refuse_volumes(resource.stack, preview, agents)

@@ -1,0 +1,66 @@
+"""Look for the images of a stack in their registries, and on this node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import quote
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.engine.distribution import is_missing
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.protocol.answers import NodeImages
+from bootstrap.agent.protocol.requests import Deployment
+
+from . import registries
+
+MISSING = "missing"  # in place of a digest: the registry has answered that it has no such image
+_REGISTRY_TIMEOUT = 5.0  # seconds
+_MAX_LOOKUPS = 16  # at the same time
+_ASKS_BEYOND_MIRRORS = 25  # the first version of the engine that asks Docker Hub if its mirror lacks an image
+
+
+def look_up_all(context: Context, logins: Mapping[str, str], wanted: Deployment) -> dict[str, str]:
+    """For each image in `logins`: its present digest, MISSING, or "" if the registry does not tell."""
+    usual, context.engine.deadline = context.engine.deadline, _REGISTRY_TIMEOUT
+    with ThreadPoolExecutor(_MAX_LOOKUPS) as pool:
+        found = dict(zip(logins, pool.map(lambda image: _look_up(context, image, logins[image], wanted), logins)))
+    context.engine.deadline = usual
+    return found
+
+
+def _look_up(context: Context, image: str, login: str, wanted: Deployment) -> str:
+    registry, engine = registries.registry_of(image), context.engine
+    try:
+        if registry in (wanted.get("logins") or {}) and "password" not in wanted["logins"][registry]:
+            login = registries.auth_header(context, registry)
+        answer = engine.request("GET", f"/distribution/{quote(image, safe='/:@')}/json", login=login)
+    except EngineError as error:
+        return MISSING if is_missing(error) and not _asks_only_mirror(engine, registry) else ""
+    except AgentError:  # the same plan may still have to allow the login, and a registry may hide its images without it
+        return ""
+    return str(answer["Descriptor"]["digest"])
+
+
+def _asks_only_mirror(engine: Engine, registry: str) -> bool:
+    """Whether a pull may find an image that the lookup has not found."""
+    info = engine.info() if registry == registries.HUB else {}
+    major = str(info.get("ServerVersion")).partition(".")[0]
+    is_old = major.isdigit() and int(major) < _ASKS_BEYOND_MIRRORS
+    return is_old and bool((info.get("RegistryConfig") or {}).get("Mirrors"))
+
+
+def find_present(engine: Engine, images: Iterable[str]) -> NodeImages:
+    """Which of these images this node has. Its tasks use them if the pull fails."""
+    return {"node": engine.info()["Swarm"]["NodeID"], "images": [image for image in images if _has(engine, image)]}
+
+
+def _has(engine: Engine, image: str) -> bool:
+    try:
+        engine.request("GET", f"/images/{quote(image, safe='/:@')}/json")
+    except EngineError as error:
+        if error.status != 404:
+            raise
+        return False
+    return True

@@ -1,0 +1,73 @@
+"""Images that their registry does not have: refuse a deployment that needs one, and keep those that services run."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from bootstrap.agent.health import shorten_list
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import MissingImage, NodeImages
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Stack
+from bootstrap.remote.agent import Agent
+from bootstrap.remote.background import ask_all
+
+NODE_TIMEOUT = 30.0  # seconds
+MAX_CALLS = 16  # at the same time
+
+
+def refuse_images(
+    stack: str, missing: Mapping[str, MissingImage], agents: Callable[[], Sequence[Agent]]
+) -> Iterator[BootstrapError]:
+    """An image that is in no registry must be on at least one node, and on each that responds and can run its service.
+
+    If no node can run the service while machines are still joining, their hooks may load the image.
+    """
+    if not missing:
+        return
+    images, nodes = sorted({entry["image"] for entry in missing.values()}), agents()
+    asked = zip(nodes, ask_all(lambda agent: _find_images(agent, images), nodes, MAX_CALLS), strict=True)
+    answers = {agent.where: answer for agent, answer in asked if answer}
+    are_joining = sum(bool(answer["node"]) for answer in answers.values()) < len(nodes)
+    for service, entry in sorted(missing.items()):
+        suited = {name for name, answer in answers.items() if answer["node"] in entry["nodes"]}
+        having = {name for name, answer in answers.items() if entry["image"] in answer["images"]}
+        if (not having or suited - having) and (entry["nodes"] or not are_joining):
+            yield _image_error(stack, service, entry["image"], sorted(suited - having) if having else ())
+
+
+def _find_images(agent: Agent, images: list[str]) -> NodeImages | None:
+    try:
+        return agent.call_or_send(verbs.FIND_IMAGES, {"images": images}, NODE_TIMEOUT)
+    except BootstrapError:
+        return None
+
+
+def _image_error(stack: str, service: str, image: str, lacking: Sequence[str]) -> BootstrapError:
+    nodes = f"it is missing on {shorten_list(lacking)}" if lacking else "it was not found on any node"
+    what = f"the registry has no image {image} for service {service}, and {nodes}"
+    fix = "push the image or correct its name, then run the same command again"
+    return BootstrapError(what, where=f"stack {stack}", fix=fix, code="no_such_image")
+
+
+def with_images(stack: Stack, images: Mapping[str, str]) -> Stack:
+    """The stack with other images for Docker, by the names of the services in the swarm. Its hash stays the same.
+
+    A further compose file would be simpler, but Docker's client loses ports when it merges a service.
+    """
+
+    def rewrite(text: str) -> str:
+        for service, image in images.items():
+            text = _replace_image(text, service.removeprefix(f"{stack.name}_"), image)
+        return text
+
+    return replace(stack, texts=tuple(map(rewrite, stack.texts)), scalable=tuple(map(rewrite, stack.scalable)))
+
+
+def _replace_image(text: str, service: str, image: str) -> str:
+    """`text` is from `compose.syntax.write`, which puts each key on one line, in quotes, and indents by two spaces."""
+    key = rf'^("services":\n(?:  .*\n)*?  "{re.escape(service)}":\n(?:    .*\n)*?    "image":).*'
+    return re.sub(key, lambda match: f"{match[1]} {json.dumps(image)}", text, count=1, flags=re.MULTILINE)
