@@ -22,6 +22,7 @@ from bootstrap.cli.stages import (
     wait_until_healthy,
 )
 from bootstrap.core.events import Event, Note
+from bootstrap.core.health.unapplied import refuse_skipped
 from bootstrap.core.operations import data
 from bootstrap.core.operations.tasks import spread_new_stacks, wait_for_pools
 from bootstrap.core.plan.stacks import list_deployed
@@ -60,6 +61,7 @@ def up_with_data(run: Run, session: Session, at: str | None) -> None:
             progress.follow(wait_for_pools(session))
             progress.follow(_restore_all(session, at))
         inside = wait_for_swarm(session, progress, wait=True)
+        require_possible(refuse_skipped(inside))
         apply_inside_swarm(run, session, inside, progress, confirmed=True, failure=None)
         wait_until_healthy(run, session, progress, wait=True)
         data.end_restoring(session)  # also if a job fails: the data is restored, and needs its backups

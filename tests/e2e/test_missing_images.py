@@ -73,6 +73,7 @@ def test_nothing_is_changed_for_an_image_that_was_never_pushed(face, name, image
     error = face.json("up", "--yes", code=1)["error"]
 
     assert (error["code"], image in error["what"], on_manager(face, versions)) == ("no_such_image", True, before)
+    assert f"the registry has no image {image}" in face.run("plan", str(face.file)).stderr
 
 
 @pytest.mark.parametrize("image", ["localhost:5001/app:9-1", "localhost:1/app:9-1"])

@@ -11,7 +11,7 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
 from bootstrap.cli.stages import require_possible
 from bootstrap.errors import EXIT_DIFFERENT
-from bootstrap.swarm.refusals import SHELL_REFUSALS
+from bootstrap.swarm.refusals import PASSING_REFUSALS, SHELL_REFUSALS
 
 
 @verb(examples=["bootstrap plan prod.yml", "bootstrap plan prod.yml --detailed-exitcode"])
@@ -34,9 +34,10 @@ def command(
     session = run.open(file, foreign, disks=choose_disks(use_disks, new_disks))
     run.warn(file)
     plan = session.plan_with_previews()
-    require_possible([refusal for refusal in plan.refusals if refusal.code not in SHELL_REFUSALS])
+    require_possible([refusal for refusal in plan.refusals if refusal.code not in SHELL_REFUSALS | PASSING_REFUSALS])
     for error in plan.refusals:
-        run.say(f"warning: `up` refuses this plan in this shell: {error}", level="warning")
+        when = "in this shell" if error.code in SHELL_REFUSALS else "at the moment"
+        run.say(f"warning: `up` refuses this plan {when}: {error}", level="warning")
     run.emit(plans.document(plan), lambda: plans.text(plan, every=bool(run.verbose)))
     differs = plan or plan.outdated or any(note["code"] == "variable_changed" for note in plan.notes)
     return EXIT_DIFFERENT if detailed_exitcode and differs else 0
