@@ -296,9 +296,8 @@ def _recheck(run: Run, session: Session, error: BootstrapError, release: Release
     """After a wait has failed, return the status if it is healthy by now. Otherwise print it, and raise the error."""
     with suppress(BootstrapError):
         document = release.look() if release else session.status()
-        if (is_settled if release else is_proven)(
-            document
-        ) and error.code == "unhealthy":  # such as after a paused manager has resumed
+        has_recovered = is_settled(document) if release else is_proven(document)
+        if has_recovered and error.code == "unhealthy":  # such as after a paused manager has resumed
             return document
         if not run.json and not document["healthy"]:
             report_status(run, document)

@@ -102,6 +102,8 @@ class SimulatedEngine:
             "NetworksAttachments": [{"Network": {"ID": "x" * 25, "Spec": {"Name": "x" * 500}}, "Addresses": ["10.0.1.2/24"]}],
             **({"NodeID": node} if node else {}), **({"JobIteration": job["JobIteration"]} if job else {}),
         }  # fmt: skip
+        if job and (slot == 1 or "GlobalJob" in self.services[name]["Spec"]["Mode"]):
+            del task["Slot"]  # the slots of a job begin at 0, which the engine leaves out
         self.tasks.append(task)
         return task
 

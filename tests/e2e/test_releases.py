@@ -200,6 +200,27 @@ def test_the_cure_for_a_blocked_update_works(face):
     assert "service app_web runs localhost:1/app:2 (1 task)" in said
 
 
+def test_a_job_may_complete_on_another_node(face):
+    """Swarm avoids a node on which a service has failed five times."""
+    start_with(face, {})
+    inventory = face.file.read_text()
+    face.file.write_text(f"{inventory}pools: {{web: {{count: 1}}}}\n".replace(f"{TIMEOUT}s", "3m"))
+    try:
+        release(face, {})
+        face.ssh("releases-web-1", "touch", "/run/shared/ready")
+        face.run("drain", str(face.file), "releases-web-1")
+        services = {"migrate": service(f"{WAITS}true", **JOB, restart_policy={"delay": "1s"})}
+        face.file.with_name("app.yml").write_text(json.dumps({"services": services}))
+        face.up("--no-wait")
+        eventually("it has failed", lambda: "job_failed" in [problem["code"] for problem in face.status()["problems"]])
+        face.run("undrain", str(face.file), "releases-web-1")
+
+        assert face.up()["healthy"]
+        assert face.status()["healthy"]
+    finally:
+        face.file.write_text(inventory)
+
+
 def test_a_failed_job_stays_a_failure_until_it_has_run_again(face):
     start_with(face, {})
     services = {"migrate": service(f"{WAITS}sleep 8", **JOB, **ONCE)}

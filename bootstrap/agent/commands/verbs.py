@@ -73,6 +73,7 @@ def _add_verbs(verb: Callable[..., None]) -> None:
     verb("network-remove", "remove an overlay network that bootstrap created", name)
     verb("stack-deploy", "deploy a stack; JSON on stdin", name)
     verb("stack-preview", "print what a deployment of a stack would change; JSON on stdin", name)
+    verb("stack-rollbacks", "record the services of a stack that swarm has rolled back", name)
     verb("stack-remove", "remove a stack that bootstrap deployed", name)
     verb("found", "create the swarm; the answer contains the join tokens", seconds)
     verb("invite", "print what a host needs to join in a role, with the join token", ("role", {"choices": ROLES}))
@@ -323,8 +324,10 @@ def _network(context: Context, args: SimpleNamespace) -> Any:
 
 def _stack(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.backups.services import await_released
-    from bootstrap.agent.stacks.deploy import deploy, remove
+    from bootstrap.agent.stacks.deploy import deploy, record_rollbacks, remove
 
+    if args.verb == "stack-rollbacks":
+        return record_rollbacks(context, args.name)
     if args.verb == "stack-deploy":
         wanted = read_document(args.input)
         await_released(context, args.name, restoring=wanted.get("restoring", False))
@@ -503,5 +506,5 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "interruptions": _move, "alerts": _alerts, "data": _data,
     "vacate": _move, "await-tasks": _move, "spread": _move, "running-tasks": _tasks, "failed-tasks": _tasks,
     "configure-logs": _configure_logs, "stack-preview": _preview_stack, "compare-volumes": _compare_volumes,
-    "find-images": _find_images,
+    "find-images": _find_images, "stack-rollbacks": _stack,
 }  # fmt: skip

@@ -186,6 +186,12 @@ def _may_meet(rules: Sequence[str], values: Mapping[str, str | None]) -> bool:
     return all(map(may_hold, rules))
 
 
+def has_empty_pool(facts: Facts, rules: Sequence[str]) -> bool:
+    """Whether a pool that is scaled to zero may get machines that meet these constraints."""
+    empty = (pool for pool in facts.outline.pools if not facts.sizes.get(pool.name) and pool.availability == "active")
+    return any(_may_meet(rules, _describe_new(facts, pool, "")) for pool in empty)
+
+
 def list_following(facts: Facts) -> list[PoolOutline]:
     """The pools of which the leader starts machines for waiting tasks."""
     control = facts.control or NO_CONTROL

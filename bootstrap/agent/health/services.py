@@ -21,7 +21,7 @@ from bootstrap.agent.health.causes import describe_series, find_cure, limit_pass
 from bootstrap.agent.health.stacks import judge_late, list_tasks
 from bootstrap.agent.protocol.answers import Job, Rollout, ServiceSummary
 
-_SCHEDULING_TIME = 3.0  # seconds in which swarm stops an old task once its successor runs
+_HANDOVER_TIME = 3.0  # seconds in which swarm stops an old task once its successor runs
 _STARTING = {"starting": "has not passed its health check", "preparing": "is still pulling its image"}  # by state
 
 
@@ -46,16 +46,24 @@ def note_progress(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[
     """The inventory's jobs that have not ended yet, and services that have yet to show that they keep running."""
     for service in (service for service in services if service["stack"] in facts.outline.stacks):
         name, job, series = service["name"], service["job"], service["series"]
-        if job and job["unfinished"] and not judge_service(facts, service):
+        if job and has_open_job(facts, service) and not judge_service(facts, service):
             yield Note(
-                "job_running", None, describe_job(name, job), f"`{logs_command(facts.outline, name)}` shows its log"
+                "job_running", None, describe_run(name, job), f"`{logs_command(facts.outline, name)}` shows its log"
             )
         elif series and series["unproven"] and not judge_service(facts, service):
             message = f"service {name} has only just started again after a failure: {series['error']}"
             yield Note("service_started", None, message, find_cure(facts.outline, name, series["cause"]))
 
 
-def describe_job(name: str, job: Job) -> str:
+def has_open_job(facts: Facts, service: ServiceSummary) -> bool:
+    """Whether a job has yet to end. A global one has nothing to do while its pool is scaled to zero."""
+    job = service["job"]
+    if job is None or not job["unfinished"]:
+        return False
+    return bool(job["total"]) or not placement.has_empty_pool(facts, service["constraints"])
+
+
+def describe_run(name: str, job: Job) -> str:
     done = f": {job['completed']} of {job['total']} tasks have completed" if job["total"] > 1 else ""
     return f"job {name} is {'running' if job['working'] else 'starting'}{done}"
 
@@ -110,7 +118,7 @@ def _blocks_itself(facts: Facts, service: ServiceSummary, rollout: Rollout) -> b
     name, unplaced, limit = service["name"], service["unplaced"], rollout["per_node"]
     if not (unplaced and limit and rollout["starts_first"] and rollout["old"]) or rollout["starting"] != ["pending"]:
         return False
-    if unplaced["makes_room"] or (facts.age(rollout["advanced_at"]) or 0.0) < _SCHEDULING_TIME:
+    if unplaced["makes_room"] or (facts.age(rollout["advanced_at"]) or 0.0) < _HANDOVER_TIME:
         return False
     cause = placement.find_awaited(facts, name, unplaced)
     is_coming = placement.find_growing_pools(facts, name, unplaced) or (
@@ -134,17 +142,19 @@ def _cure_rollout(facts: Facts, service: ServiceSummary, rollout: Rollout) -> st
 def _judge_job(facts: Facts, service: ServiceSummary, job: Job) -> Problem | None:
     name = service["name"]
     cure = f"{find_cure(facts.outline, name, job['cause'])}; {list_tasks(facts, name)}"
+    again = service_command(facts.outline, "update", "--detach", name)
+    repeat = f"{cure}; if the cause was outside the stack, `{again}` runs the job again"
     if job["gave_up"]:
-        again = service_command(facts.outline, "update", "--detach", name)
-        fix = f"{cure}; if the cause was outside the stack, `{again}` runs the job again"
-        return Problem("job_failed", None, f"job {name} has failed: {job['error']}", fix, final=True)
+        return Problem("job_failed", None, f"job {name} has failed: {job['error']}", repeat, final=True)
     left = time_left(facts.timeouts().healthy, facts.age(job["advanced_at"]))
     if job["failures"]:
         passing = limit_passing(job["cause"], Passing(left, usual=False))
         return Problem(
             "job_failed", None, f"job {name} has failed, and swarm repeats it: {job['error']}", cure, passing
         )
-    if not job["unfinished"] or job["working"] or max(left, _room_coming(facts, service).left) > 0:
+    if not has_open_job(facts, service) or job["working"] or max(left, _room_coming(facts, service).left) > 0:
         return None
-    message = f"job {name} has not started within {facts.timeouts().healthy:g} s: {job['error'] or 'its task is being prepared'}"
-    return Problem("job_failed", None, message, placement.CHANGE_SERVICE if service["waiting"] else cure, final=True)
+    late = f"no task has started within {facts.timeouts().healthy:g} s"
+    why = (job["error"] or late) if job["total"] else "no active node meets its constraints"
+    fix = placement.CHANGE_SERVICE if service["waiting"] or not job["total"] else repeat
+    return Problem("job_failed", None, f"job {name} does not run: {why}", fix, final=True)

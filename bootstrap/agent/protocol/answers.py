@@ -232,14 +232,15 @@ class Job(TypedDict):
 
     completed: int  # tasks
     total: int
-    unfinished: bool  # swarm is still working on it
+    begun_at: str | None
+    unfinished: bool  # swarm is still working on it, or has not found a node for it
     working: bool  # a task runs, and is not just the next of many attempts
     advanced_at: str | None  # when a first attempt last reached a state, or else when the run has begun
     failures: int  # of the tasks that have neither completed nor are working
     gave_up: bool  # a task has not completed, and is not started again
     error: str  # of the last failure, or why a task gets no node
     cause: Cause | None
-    repeats: bool  # an earlier run with the same settings has completed a task
+    repeats: bool  # an earlier run with the same settings has completed, or may have: global jobs keep no old tasks
 
 
 class Rollout(TypedDict):

@@ -180,6 +180,7 @@ class StackReport(TypedDict):
     updating: list[str]  # the services whose tasks swarm is replacing
     unproven: list[str]  # the new services whose tasks have only just started
     changed_at: str | None  # when one of its services was last changed, or an update of it ended
+    deployed_at: str | None  # when its record was last written, as at the end of a deployment
     rolled_back: dict[str, str]  # by service: the error of its task, or empty if a person has asked for it
     scaled: dict[str, list[int]]  # by service: the replicas in the files, and the present ones
     registries: dict[str, str]  # those from which it pulls, each with the fingerprint of its login, or empty
@@ -284,4 +285,4 @@ def _parse_stack(stack: Mapping[str, Any]) -> dict[str, Any]:
         "scaled": {},
         "registries": {},
     }
-    return {"base": None, "changed_at": None, **defaults, **stack, "waiting": waiting}
+    return {"base": None, "changed_at": None, "deployed_at": None, **defaults, **stack, "waiting": waiting}

@@ -152,6 +152,17 @@ def _write_with_rollbacks(engine: Engine, name: str, done: Record, services: lis
     record.write(engine, name, {**done, record.ROLLED_BACK: json.dumps(find_rollbacks(engine, services))})
 
 
+def record_rollbacks(context: Context, name: str) -> Done:
+    """After a deployment with `detach`, record the services that swarm has rolled back. Returns {"recorded"}."""
+    with record.locked(context, name):
+        done, services = record.read_all(context.engine).get(name, {}), record.read_services(context.engine, name)
+        found = find_rollbacks(context.engine, services) if done.get(record.HASH) else {}
+        if found:
+            known = {**found, **record.decode(done, record.ROLLED_BACK)}
+            record.write(context.engine, name, {**done, record.ROLLED_BACK: json.dumps(known)})
+    return {"recorded": bool(found)}
+
+
 def _await_update(context: Context, name: str, done: Record) -> None:
     """Wait up to 30 seconds for the services' new tasks, and record the services that swarm rolls back meanwhile."""
     end = context.clock.now() + _UPDATE_TIMEOUT

@@ -13,7 +13,6 @@ from .tasks import (
     describe_failure,
     find_last_change,
     find_newest_failure,
-    format_time,
     group_by_place,
     has_outlived,
     has_settings,
@@ -21,32 +20,30 @@ from .tasks import (
     state_of,
 )
 
-_CREATION_TIME = 15.0  # seconds in which swarm creates the next task of a run
 
-
-def describe_job(service: Service, tasks: list[Task], now: float) -> Job:
-    """`tasks` are those of all runs. `now` is in seconds since 1970."""
-    status, mode = service.get("JobStatus") or {}, service["Spec"]["Mode"]
+def describe_job(service: Service, tasks: list[Task], down: set[str], now: float) -> Job:
+    """`tasks` are those of all runs. Swarm never replaces those on the nodes that are `down`. `now` is in seconds since 1970."""
+    status, replicated = service.get("JobStatus") or {}, service["Spec"]["Mode"].get("ReplicatedJob")
     own = [task for task in tasks if _find_run(task) == _find_run(status)]
-    places = group_by_place(own)
-    completed = sum(any(state_of(task) == "complete" for task in history) for history in places)
+    places = group_by_place(own if replicated is None else [{"Slot": -1, **task} for task in own])  # 0 is left out
     unfinished = [history for history in places if all(state_of(task) != "complete" for task in history)]
     active = [history for history in unfinished if history[-1].get("DesiredState") in ACTIVE]
-    given_up = [history[-1] for history in unfinished if _has_given_up(history[-1], is_global="GlobalJob" in mode)]
-    total = (mode.get("ReplicatedJob") or {}).get("TotalCompletions", completed + len(active) + len(given_up))
-    failing = [task for history in active if not _is_working(history, now) for task in history]
+    reachable = [history for history in active if history[-1].get("NodeID") not in down]
+    given_up = [history[-1] for history in unfinished if _has_given_up(history[-1], is_global=replicated is None)]
+    completed = len(places) - len(unfinished)
+    total = (replicated or {}).get("TotalCompletions", completed + len(active) + len(given_up))
+    failing = [task for history in reachable if not _is_working(history, now) for task in history]
     failed = given_up[0] if given_up else find_newest_failure(failing)
+    cause, lost = explain_failure(failed) if failed else None, "its node is down" * (len(reachable) < len(active))
     first_attempts = [history[0] for history in places if len(history) == 1]
-    advanced_at = find_last_change(first_attempts) or status.get("LastExecution")
-    lacks_tasks = completed < total or (not own and "GlobalJob" in mode)
-    is_coming = lacks_tasks and _is_recent(find_last_change(own) or advanced_at, now)
-    cause = explain_failure(failed) if failed else None
     return {
-        "completed": completed, "total": total, "unfinished": bool(active or (is_coming and not given_up)),
-        "working": any(_is_working(history, now) for history in active), "advanced_at": advanced_at,
+        "completed": completed, "total": total, "begun_at": status.get("LastExecution"),
+        "unfinished": bool(active) or (not given_up and (completed < total or (replicated is None and not own))),
+        "working": any(_is_working(history, now) for history in reachable),
+        "advanced_at": find_last_change(first_attempts) or status.get("LastExecution"),
         "failures": sum(state_of(task) in FAILED for task in (*failing, *given_up)), "gave_up": bool(given_up),
-        "error": describe_failure(failed, cause) if failed else "", "cause": cause,
-        "repeats": any(_is_earlier_success(service, task) for task in tasks),
+        "error": describe_failure(failed, cause) if failed else lost, "cause": cause,
+        "repeats": replicated is None or any(_is_earlier_success(service, task) for task in tasks),
     }  # fmt: skip
 
 
@@ -66,11 +63,6 @@ def _is_working(history: list[Task], now: float) -> bool:
 def _has_given_up(task: Task, *, is_global: bool) -> bool:
     """Swarm creates the next attempt in the step in which it gives a task up. A global job need not run on a lost node."""
     return task.get("DesiredState") not in ACTIVE and (state_of(task) in FAILED or not is_global)
-
-
-def _is_recent(stamp: str | None, now: float) -> bool:
-    """Missing tasks prove nothing later on, because swarm deletes completed ones together with their node."""
-    return (stamp or "") >= format_time(now - _CREATION_TIME)
 
 
 def _is_earlier_success(service: Service, task: Task) -> bool:

@@ -40,7 +40,12 @@ def locked(context: Context, stack: str) -> AbstractContextManager[None]:
 
 def read_all(engine: Engine) -> dict[str, Record]:
     """The records by the name of their stack."""
-    return {config["Spec"]["Labels"][STACK]: config["Spec"]["Labels"] for config in engine.labelled("configs", STACK)}
+    return {stack: config["Spec"]["Labels"] for stack, config in read_configs(engine).items()}
+
+
+def read_configs(engine: Engine) -> dict[str, dict[str, Any]]:
+    """The configs that have the records, by the name of their stack."""
+    return {config["Spec"]["Labels"][STACK]: config for config in engine.labelled("configs", STACK)}
 
 
 def find_config(engine: Engine, stack: str) -> dict[str, Any] | None:

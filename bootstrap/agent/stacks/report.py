@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.protocol.report import StackReport
 
@@ -17,14 +19,15 @@ BY_HAND = ""  # in place of the error of a service that a person has rolled back
 
 def describe_stacks(engine: Engine, services: list[Service]) -> list[StackReport]:
     """All stacks. `services` are those of `record.read_deployed`."""
-    known = records.read_all(engine)
+    known = records.read_configs(engine)
     members: dict[str, list[Service]] = {name: [] for name in known}
     for service in services:
         members.setdefault(records.stack_of(service), []).append(service)
     return [_describe_stack(engine, name, known.get(name) or {}, members[name]) for name in sorted(members) if name]
 
 
-def _describe_stack(engine: Engine, name: str, record: Record, services: list[Service]) -> StackReport:
+def _describe_stack(engine: Engine, name: str, config: dict[str, Any], services: list[Service]) -> StackReport:
+    record: Record = config["Spec"]["Labels"] if config else {}
     late, unchanged = waiting(engine, services) if record else [], records.is_live(record, services)
     stale_login = any(service["rejected"] for service in late) and record.get(records.LOGINS) not in (
         None,
@@ -40,6 +43,7 @@ def _describe_stack(engine: Engine, name: str, record: Record, services: list[Se
         "updating": sorted(service["Spec"]["Name"] for service in services if update_state(service) == "updating"),
         "unproven": sorted(service["Spec"]["Name"] for service in services if record and is_unproven(engine, service)),
         "changed_at": max((service.get("UpdatedAt") or "" for service in services), default="") or None,
+        "deployed_at": config.get("UpdatedAt"),
         "rolled_back": {**rollbacks, **records.decode(record, records.ROLLED_BACK)},
         "scaled": {key: [deployed[key], count] for key, count in counts.items() if deployed.get(key, count) != count},
         "base": record.get(records.BASE) or None, "inherited": (record.get(records.INHERITED) or "").split(),

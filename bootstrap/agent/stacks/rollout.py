@@ -22,8 +22,10 @@ from .tasks import (
     find_last_change,
     find_newest_failure,
     group_by_place,
+    has_outlived,
     has_settings,
     list_complete,
+    measure_life,
     state_of,
 )
 
@@ -31,7 +33,7 @@ _DEFAULT_MONITOR = 5 * 10**9  # nanoseconds
 _DEFAULT_GRACE_PERIOD = 10 * 10**9
 
 
-def describe_rollout(service: Service, tasks: list[Task], alive: list[Task]) -> Rollout | None:
+def describe_rollout(service: Service, tasks: list[Task], alive: list[Task], now: float) -> Rollout | None:
     """None unless swarm updates the service, or tasks with other settings run. `alive` are the tasks that it can replace."""
     wanted = [task for task in alive if task.get("DesiredState") in WANTED]
     new = [task for task in wanted if has_settings(task, service)]
@@ -43,8 +45,7 @@ def describe_rollout(service: Service, tasks: list[Task], alive: list[Task]) -> 
     starting = [task for task in new if state_of(task) != "running"]
     begun = str((service.get("UpdateStatus") or {}).get("StartedAt") or service.get("UpdatedAt") or "")
     created = [task for task in tasks if has_settings(task, service) and str(task.get("CreatedAt"))[:19] >= begun[:19]]
-    # A task that fails again and again is no progress.
-    steady = [history[-1] for history in group_by_place(created) if FAILED.isdisjoint(map(state_of, history))]
+    steady = [history[-1] for history in group_by_place(created) if _is_steady(history, now)]
     failed = find_newest_failure([task for task in (*created, *starting) if state_of(task) != "orphaned"])
     cause = explain_failure(failed) if failed else None
     return {
@@ -54,6 +55,12 @@ def describe_rollout(service: Service, tasks: list[Task], alive: list[Task]) -> 
         "error": describe_failure(failed, cause) if failed else "", "cause": cause,
         "starts_first": starts_first({"UpdateConfig": _read_config(service)}), "per_node": _count_per_node(service["Spec"]),
     }  # fmt: skip
+
+
+def _is_steady(history: list[Task], now: float) -> bool:
+    """A task that fails again and again is no progress, but one that outlives the failed ones is."""
+    failed = [task for task in history if state_of(task) in FAILED]
+    return not failed or has_outlived(history[-1], max(map(measure_life, failed)), now)
 
 
 def _read_config(service: Service) -> dict[str, Any]:

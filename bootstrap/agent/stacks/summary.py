@@ -78,8 +78,8 @@ def summarise(
         "placed": _place(alive, _image(template)), "holds": _sum_reservations(alive),
         "late": late, "looping": is_looping(tasks, now), "piled": None, "suited": [],
         "series": None if mode == "job" else _find_series(service, tasks, now),
-        "job": describe_job(service, tasks, now) if mode == "job" else None,
-        "rollout": None if mode == "job" else describe_rollout(service, tasks, replaceable),
+        "job": describe_job(service, tasks, down, now) if mode == "job" else None,
+        "rollout": None if mode == "job" else describe_rollout(service, tasks, replaceable, now),
         "unplaced": describe_unplaced(service, alive),
         "autoscale": _describe_limits(limits, service) if limits else None, "autoscale_error": ignored,
     }  # fmt: skip

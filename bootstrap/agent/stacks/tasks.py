@@ -51,6 +51,7 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
     is_global, paused = "Global" in (service["Spec"].get("Mode") or {}), update_state(service) in _PAUSED
     needs_tasks = is_global or running < desired or paused or update_state(service) in UPDATING
     listed = list_tasks(engine, name) if tasks is None and needs_tasks else tasks or []
+    listed = _without_earlier_failures(service, listed)
     if is_global:
         running, desired = _count_nodes(engine, service, listed)
         ended = find_complete(listed) if paused and not desired else []
@@ -74,6 +75,12 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
         "changed_at": _find_last_progress(listed) or service.get("UpdatedAt"), "failed_on": failed.get("NodeID"),
         "unplaced": describe_unplaced(service, listed) if state_of(failed) == "pending" else None,
     }  # fmt: skip
+
+
+def _without_earlier_failures(service: Service, tasks: list[Task]) -> list[Task]:
+    """An update replaces the tasks that had failed before it when it reaches them."""
+    begun = str(service["UpdateStatus"].get("StartedAt") or "")[:19] if update_state(service) in UPDATING else ""
+    return [task for task in tasks if state_of(task) not in FAILED or str(task.get("CreatedAt"))[:19] >= begun]
 
 
 def _find_given_up(engine: Engine, service: Service, tasks: list[Task]) -> list[Task]:
@@ -284,7 +291,7 @@ def find_complete(tasks: list[Task]) -> list[str]:
 
 
 def list_complete(tasks: list[Task]) -> list[Task]:
-    """The same as tasks."""
+    """The tasks that have ended without an error, and have no successor."""
     newest = (history[-1] for history in group_by_place(tasks))
     return [task for task in newest if (state_of(task), task.get("DesiredState")) == ("complete", "shutdown")]
 

@@ -13,7 +13,7 @@ from bootstrap.agent.health import DURING_RUN, Note, Problem, grace, placement, 
 from bootstrap.agent.health.advice import advise, advise_note
 from bootstrap.agent.health.causes import rare_failures
 from bootstrap.agent.health.replicas import measure_use, note_limits
-from bootstrap.agent.health.services import find_service_problems, judge_service, note_progress, updating
+from bootstrap.agent.health.services import find_service_problems, has_open_job, judge_service, note_progress, updating
 from bootstrap.agent.health.stacks import list_tasks
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import Service, ServiceSummary, Workload, parse_workload
@@ -192,7 +192,7 @@ class _Judge:
         return {"state": state, "message": entry["message"], "fix": entry["fix"], "needs_action": entry["needs_action"]}
 
     def _judge(self, service: ServiceSummary) -> tuple[str, Problem | None]:
-        facts, name, late, job = self._facts, service["name"], service["late"], service["job"]
+        facts, name, late = self._facts, service["name"], service["late"]
         problem = judge_service(facts, service)
         if service["waiting"] and not (problem and problem.code in {"stack_paused", "update_stuck"}):
             waiting = self._explain_waiting(service)
@@ -206,7 +206,7 @@ class _Judge:
             return "updating", Note("service_updating", None, message, list_tasks(facts, name), passing)
         if problem:
             return _STATES.get(problem.code, "failing"), problem
-        is_idle_job = service["mode"] == "job" and not (service["desired"] or (job and job["unfinished"]))
+        is_idle_job = service["mode"] == "job" and not (service["desired"] or has_open_job(facts, service))
         return "ended" if is_idle_job or late else "running", None
 
     def _explain_waiting(self, service: ServiceSummary) -> _Verdict:

@@ -8,13 +8,22 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
 
-from bootstrap.agent.health import Note, Problem
+from bootstrap.agent.health import Note, Problem, parse_time
 from bootstrap.agent.health.advice import advise
 from bootstrap.agent.health.causes import describe_series
-from bootstrap.agent.health.services import describe_job, find_service_problems, judge_service, note_progress
+from bootstrap.agent.health.services import (
+    describe_run,
+    find_service_problems,
+    has_open_job,
+    judge_service,
+    note_progress,
+)
 from bootstrap.agent.health.stacks import EXPECTS_TLS, JOB_RUNNING, UPDATING, list_tasks
-from bootstrap.agent.protocol.answers import ServiceSummary
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import Job, ServiceSummary
+from bootstrap.agent.protocol.report import StackReport
 from bootstrap.agent.protocol.status import ProblemEntry, Status
 from bootstrap.checkpoint import reach
 from bootstrap.core import events
@@ -29,7 +38,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance
 from bootstrap.swarm.moves import has_services
-from bootstrap.swarm.view import View
+from bootstrap.swarm.view import Silence, View
 
 
 def wait_released(
@@ -70,13 +79,15 @@ class Release:
         self, cluster: Cluster, survey: Callable[[], Survey], ask: Callable[[], View], deployed: Collection[str]
     ) -> None:
         self._cluster, self._survey, self._ask, self._deployed = cluster, survey, ask, deployed
-        self._services: dict[str, ServiceSummary] = {}  # this and the next four are of the last look
+        self._services: dict[str, ServiceSummary] = {}  # this and the next five are of the last look
         self._problems: dict[str, Problem] = {}
+        self._busy: list[ServiceSummary] = []  # those with an update or a job that the run waits for
         self.is_pending = False  # an update or a job has not ended
         self._rolled_back: list[str] = []
         self.final: list[ProblemEntry] = []  # the problems that swarm does not end
         self._shown: dict[str, str] = {}  # by service: its last line of progress
         self._logged: set[str] = set()
+        self._recorded: set[str] = set()  # the stacks whose rollbacks are recorded
 
     def look(self) -> Status:
         """The status for waits, with the problems and notes of the inventory's services."""
@@ -88,6 +99,7 @@ class Release:
             services, problems = [], [facts.unseen(f"services and tasks are unknown: {error.what}")]
         ours = [service for service in services if service["stack"] in facts.outline.stacks]
         self._judge(facts, ours)
+        self._record_rollbacks(survey.view, facts.stacks)
         problems += find_service_problems(facts, ours)
         foreign = (describe_series(facts, service) for service in services if service["name"] not in self._services)
         notes = [*self._note_progress(facts), *filter(None, foreign)]
@@ -114,17 +126,24 @@ class Release:
         }
         self._rolled_back = [name for stack in facts.stacks for name, error in stack["rolled_back"].items() if error]
         self.final = [problem.as_json() for problem in self._problems.values() if problem.final]
+        self._busy = [service for service in services if service["rollout"] or _awaits_job(facts, service)]
+
+    def _record_rollbacks(self, view: View | Silence, stacks: Sequence[StackReport]) -> None:
+        """Swarm forgets a rollback when the service is scaled. The next deployment must know it to set its `replicas`."""
+        if not isinstance(view, View):
+            return
+        undone = {stack["name"] for stack in stacks if stack["rolled_back"] and stack["name"] in self._deployed}
+        for name in undone - self._recorded:
+            with suppress(BootstrapError):  # the next look tries again
+                view.current_agent.call(verbs.RECORD_ROLLBACKS, name)
+                self._recorded.add(name)
 
     def _note_progress(self, facts: InventoryFacts) -> Iterator[Note]:
         """The report of the stacks lacks rollbacks, and the updates that swarm has not begun yet or has given up."""
-        services = [service for service in self._services.values() if not self._is_repetition(service)]
+        services = [service for service in self._services.values() if not _is_repetition(facts, service)]
         yield from note_progress(facts, services)
         for name in (service["name"] for service in services if service["rollout"]):
             yield Note("service_updating", None, f"swarm is updating service {name}", list_tasks(facts, name))
-
-    def _is_repetition(self, service: ServiceSummary) -> bool:
-        """Whether a scheduler or a person has started a job again that has completed in this release."""
-        return bool(service["job"] and service["job"]["repeats"]) and service["stack"] not in self._deployed
 
     @property
     def is_advancing(self) -> bool:
@@ -137,17 +156,14 @@ class Release:
     def _list_advancing(self) -> list[ServiceSummary]:
         """The updates and jobs that are making progress. If they stop, `judge_service` has a final problem."""
         troubled = {name for name, problem in self._problems.items() if problem.code != "stack_starting"}
-        services = (service for name, service in self._services.items() if name not in troubled)
-        busy = (
-            service for service in services if service["rollout"] or (service["job"] and service["job"]["unfinished"])
-        )
-        return [service for service in busy if not self._is_repetition(service)]
+        return [service for service in self._busy if service["name"] not in troubled]
 
     def report_progress(self) -> Iterator[events.Note]:
         """A line for each service whose update or job has advanced."""
-        for name, service in self._services.items():
-            line = "" if self._is_repetition(service) else _describe_progress(service, was_shown=name in self._shown)
-            if line and line != self._shown.get(name):
+        jobs = {name: service["job"] for name, service in self._services.items() if name in self._shown}
+        lines = {name: f"job {name} has completed" for name, job in jobs.items() if job and _has_completed(job)}
+        for name, line in (lines | {service["name"]: _describe_progress(service) for service in self._busy}).items():
+            if line != self._shown.get(name):
                 self._shown[name] = line
                 yield events.Note(line)
 
@@ -171,6 +187,19 @@ class Release:
         return {service["name"]: f"service {service['name']} {_describe_version(service)}" for service in services}
 
 
+def _awaits_job(facts: InventoryFacts, service: ServiceSummary) -> bool:
+    return has_open_job(facts, service) and not _is_repetition(facts, service)
+
+
+def _is_repetition(facts: InventoryFacts, service: ServiceSummary) -> bool:
+    """Whether a scheduler or a person has started a job again after the deployment, whose run has completed."""
+    job = service["job"]
+    if not (job and job["repeats"] and job["begun_at"]):
+        return False
+    deployed_at = next((stack["deployed_at"] for stack in facts.stacks if stack["name"] == service["stack"]), None)
+    return parse_time(job["begun_at"]) > parse_time(deployed_at) if deployed_at else False
+
+
 def _fails_again(service: ServiceSummary) -> bool:
     late, series, job = service["late"], service["series"], service["job"]
     lacks_tasks = late and late["error"] and not (late["ended"] or late["unplaced"] or late["rejected"])
@@ -182,17 +211,16 @@ def _has_failed(service: ServiceSummary) -> bool:
     return any(part and part["error"] for part in parts)
 
 
-def _describe_progress(service: ServiceSummary, *, was_shown: bool) -> str:
-    """Empty if there is nothing to say."""
+def _has_completed(job: Job) -> bool:
+    return 0 < job["total"] <= job["completed"]
+
+
+def _describe_progress(service: ServiceSummary) -> str:
     name, job, rollout = service["name"], service["job"], service["rollout"]
-    if job and job["unfinished"]:
-        return describe_job(name, job)
-    if job and was_shown and not job["gave_up"]:
-        return f"job {name} has completed"
-    if rollout:
-        done = "rolled back" if service["update"] == "rollback_started" else "updated"
-        return f"service {name}: {rollout['updated']} of {service['desired']} tasks are {done}"
-    return ""
+    if job:
+        return describe_run(name, job)
+    done = "rolled back" if service["update"] == "rollback_started" else "updated"
+    return f"service {name}: {rollout['updated'] if rollout else 0} of {service['desired']} tasks are {done}"
 
 
 def _describe_version(service: ServiceSummary) -> str:
@@ -205,5 +233,5 @@ def _describe_version(service: ServiceSummary) -> str:
     if running:
         old = rollout["old"] if rollout else 0
         return f"runs {running}" + (f", {old} with the previous settings" if old and len(+images) == 1 else "")
-    has_completed = (job["completed"] and not job["gave_up"]) if job else (late and late["ended"])
+    has_completed = _has_completed(job) if job else (late and late["ended"])
     return f"has completed with {service['image']}" if has_completed else "runs no task"

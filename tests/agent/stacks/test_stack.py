@@ -7,6 +7,7 @@ import re
 import subprocess
 from pathlib import Path
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 
@@ -19,6 +20,7 @@ from tests.agent.fakes import Cluster, Host, formed_cluster
 EDGE = {"name": "edge", "encrypted": True, "attachable": True, "internal": False, "subnet": "10.201.0.0/24"}
 PLAIN = {
     "changed_at": None,
+    "deployed_at": ANY,
     "base": None,
     "inherited": [],
     "variables": None,

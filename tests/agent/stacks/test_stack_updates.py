@@ -196,6 +196,20 @@ def test_a_rollback_is_known_until_the_next_deployment(docker):
     assert (docker.report()["live"], docker.report()["rolled_back"]) == (True, {})
 
 
+def test_a_rollback_after_a_detached_deployment_is_recorded(docker):
+    docker.deploy(web("a"))
+    docker.deploy(web("b", 4))
+    assert deploy.record_rollbacks(docker.host.context, "app") == {"recorded": False}
+    docker.roll_back("app_web", "unhealthy container")
+
+    deploy.record_rollbacks(docker.host.context, "app")
+    docker.scale("app_web", 3)
+
+    assert docker.report()["rolled_back"] == {"app_web": "unhealthy container"}
+    docker.deploy(web("c", 4))
+    assert docker.replicas()["app_web"] == 4
+
+
 @pytest.mark.parametrize("error", ["unhealthy container", None])
 def test_a_later_rollback_is_found(docker, error):
     docker.deploy(web("a"))

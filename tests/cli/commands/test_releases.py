@@ -15,12 +15,14 @@ from bootstrap.core.health import FeatureHealth, features
 from bootstrap.core.health.features import Feature, When
 from bootstrap.core.plan.planning import diff
 from bootstrap.core.plan.stacks import detach_stacks
+from bootstrap.model.cluster import Size
 from bootstrap.swarm.stack import desired_stacks
-from tests.cli.commands.test_services import APP, NEW, OTHER, Cluster
+from tests.cli.commands.test_services import NEW, OTHER, Cluster
 from tests.cli.conftest import document
 from tests.core.formed import after, change
 from tests.dashboard.cluster import agent_context
 from tests.dashboard.engine import SimulatedEngine
+from tests.fakes.cluster import pool
 from tests.fakes.machine_report import machine_report
 from tests.fakes.world import Thing
 
@@ -193,13 +195,14 @@ def test_start_first_fails_at_once_only_if_the_old_tasks_fill_every_node(swarm, 
 
 def test_up_reports_a_rollback_when_it_has_ended(swarm):
     begin_update(swarm, 1, "rollback_started")
-    swarm.events = {
-        1: lambda: swarm.app.update(rolled_back={"app_web": EXIT}, live=False),
-        50: lambda: swarm.replace_task(1),
-    }
+    swarm.events = {50: lambda: swarm.replace_task(1)}
     swarm.events[60] = lambda: swarm.engine.services["app_web"]["UpdateStatus"].update(State="rollback_completed")
 
+    swarm.write(stacks=(NEW,))
+    swarm.events[1] = lambda: swarm.world.stacks["app"].update(rolled_back={"app_web": EXIT}, live=False)
+
     assert "has rolled back the update" in swarm.up(code=1)
+    assert [call[0] for call in swarm.world.calls].count("stack-rollbacks") == 1
     assert 60 <= swarm.seconds < 90
 
 
@@ -254,7 +257,7 @@ def test_a_job_that_gets_no_node_fails_after_the_timeout(swarm):
     swarm.deploy("app_migrate", mode="ReplicatedJob")
     swarm.start("app_migrate", "pending", error="no suitable node")
 
-    swarm.refuse("job_failed", "has not started within 600 s: no suitable node")
+    swarm.refuse("job_failed", "does not run: no suitable node")
 
 
 def test_only_the_present_run_of_a_job_counts(swarm):
@@ -272,26 +275,82 @@ def test_only_the_present_run_of_a_job_counts(swarm):
     swarm.up()
 
 
-def test_a_job_whose_completed_task_was_deleted_with_its_node_has_ended(swarm):
-    swarm.deploy("app_migrate", mode="ReplicatedJob", ago=3600)
+def test_a_job_may_complete_on_another_node_than_its_first_attempt(swarm):
+    swarm.deploy("app_migrate", WEB[:1], mode="ReplicatedJob")
+    swarm.end(swarm.engine.tasks[0], "failed", EXIT)
+    second = swarm.engine.add_task("app_migrate", WEB[1])
+    swarm.events = {100: lambda: swarm.end(second, "complete")}
+
+    assert "job app_migrate has completed" in swarm.up()
+    swarm.run("status", "--check")
+
+
+def test_a_job_on_a_node_that_is_down_is_no_progress(swarm):
+    swarm.deploy("app_migrate", WEB[:1], mode="ReplicatedJob")
+    swarm.engine.set_node(WEB[0], "down")
+
+    swarm.refuse("job_failed", "job app_migrate does not run: its node is down")
+
+
+@pytest.mark.parametrize(
+    ("mode", "why"), [("ReplicatedJob", "no task has started"), ("GlobalJob", "no active node meets")]
+)
+def test_a_job_without_any_task_has_not_completed(swarm, mode, why):
+    swarm.deploy("app_migrate", mode=mode)
+
+    assert "has completed" not in swarm.refuse("job_failed", why)
+
+
+def test_a_global_job_has_nothing_to_do_while_its_pool_is_empty(swarm):
+    swarm.write(pools=(*swarm.session.cluster.pools, pool("batch", Size(0, 2, 0))))
+    swarm.deploy("app_warm", mode="GlobalJob")
 
     swarm.up()
 
-    assert swarm.seconds == 0
+    assert swarm.seconds < 60
 
 
-@pytest.mark.parametrize("deploys", [False, True])
-def test_up_does_not_wait_for_a_run_that_a_scheduler_has_started(swarm, deploys):
-    swarm.deploy("app_report", mode="ReplicatedJob")
+@pytest.mark.parametrize("mode", ["ReplicatedJob", "GlobalJob"])
+@pytest.mark.parametrize("by_deployment", [False, True])
+def test_up_waits_for_the_run_of_a_deployment_but_not_for_that_of_a_scheduler(swarm, mode, by_deployment):
+    """Also if another `up`, which was interrupted, has made the deployment."""
+    swarm.deploy("app_report", mode=mode)
     swarm.start("app_report", "complete")
     swarm.engine.services["app_report"]["JobStatus"]["JobIteration"] = {"Index": 1}
     task = swarm.start("app_report")
     swarm.events = {100: lambda: swarm.end(task, "complete")}
-    swarm.write(stacks=(NEW if deploys else APP,))
+    swarm.app["deployed_at"] = swarm.engine.stamp(-1 if by_deployment else 3600)
 
     swarm.up()
 
-    assert (swarm.seconds >= 100) == deploys
+    assert (swarm.seconds >= 100) == by_deployment
+
+
+def test_tasks_that_had_failed_before_an_update_do_not_fail_it(swarm):
+    swarm.deploy("app_web", WEB)
+    service = swarm.engine.services["app_web"]
+    service["Spec"]["TaskTemplate"]["RestartPolicy"]["MaxAttempts"] = 3
+    for task in swarm.engine.tasks:
+        swarm.end(task, "rejected", "no such path")
+    swarm.clock.sleep(10)
+    service["UpdateStatus"] = {"State": "updating", "StartedAt": swarm.engine.stamp()}  # only of its placement
+    swarm.events = {400 * slot: lambda slot=slot: swarm.start("app_web", slot=slot) for slot in (1, 2, 3)}
+    swarm.events[1240] = swarm.complete_update
+
+    swarm.up()
+
+
+def test_a_tolerated_failure_is_progress_once_its_successor_runs(swarm):
+    def fail_once(slot):
+        swarm.replace_task(slot)
+        swarm.end(swarm.engine.tasks[-1], "failed", EXIT)
+        swarm.start("app_web", slot=slot)
+
+    begin_update(swarm, FailureAction="continue")
+    swarm.events = {400 * slot: lambda slot=slot: fail_once(slot) for slot in (1, 2, 3)}
+    swarm.events[1240] = swarm.complete_update
+
+    swarm.up()
 
 
 @pytest.mark.parametrize("name", ["app_web", "theirs_web"])
