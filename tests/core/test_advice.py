@@ -95,7 +95,10 @@ class Scene:
         }]  # fmt: skip
 
     def survey(self):
-        swarm = {"nodes": list(self.nodes.values()), "stacks": [{"name": "app", "ours": True, "waiting": self.late}]}
+        swarm = {
+            "nodes": list(self.nodes.values()),
+            "stacks": [{"name": "app", "ours": True, "hash": "h", "waiting": self.late}],
+        }
         swarm["troubles"] = self.troubles
         health = {f"i-{zone}": {} for zone in "abc"}
         view = self.silence or View(report(swarm, now=NOW, health=health), SimpleNamespace(where="prod-managers-a-1"))

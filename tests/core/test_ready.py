@@ -359,7 +359,7 @@ def test_a_new_task_that_runs_for_two_seconds_is_never_healthy_even_at_the_timeo
     one, _ = formed()
     healthy, entry = one.status(), {"node": None, "message": "exit 3", "fix": ""}
     started = {**healthy, "notes": [{**entry, "code": "service_started"}]}
-    failed = {**healthy, "healthy": False, "problems": [{**entry, "code": "stack_starting"}]}
+    failed = {**healthy, "healthy": False, "problems": [{**entry, "code": "stack_starting", "needs_action": False}]}
     answers = (([started] * 2 + [failed] * 5) * 10)[phase:]
 
     with pytest.raises(BootstrapError, match="exit 3"):

@@ -29,6 +29,7 @@ mkdir -p /run/shared
 """
 START_FIRST = {"order": "start-first"}
 ONCE = {"restart_policy": {"condition": "none"}}
+DAILY = {"restart_policy": {"delay": "24h"}}
 JOB = {"mode": "replicated-job"}
 
 
@@ -101,6 +102,13 @@ WRONG = {
         {}, {"web": service("x=x; while :; do x=$$x$$x; done", resources={"limits": {"memory": "16M"}})},
         ["lack of memory"], False,
     ),
+    # the restart policy of Docker's voting app
+    "exit-0": (
+        *update("echo usage: web OPTIONS", restart_policy={"condition": "on-failure"}),
+        ["previous version kept running", "  | usage: web OPTIONS"], True,
+    ),
+    # moby #40797, for a global service
+    "global-port": (*update(more=HOST_PORT, mode="global", update_config=START_FIRST), ["cannot end", "stop-first"], True),
     # swarmpit #323: it runs for longer than swarm monitors it
     "late-crash": (
         {}, {"slow": service("sleep 15", **JOB), "web": service("sleep 7; echo lost; exit 1", restart_policy={"delay": "1s"})},
@@ -125,6 +133,11 @@ RIGHT = {
     "job-that-retries": (
         {}, {"db": service("sleep 15; : >/shared/ready; sleep 9999"), "migrate": service(f"{WAITS}sleep 2", **JOB)},
         ["service app_migrate has completed"], 15,
+    ),
+    # moby #40307
+    "once-a-day": (
+        *({"one": service("true", tag, **DAILY), "all": service("true", tag, mode="global", **DAILY)} for tag in (1, 2)),
+        ["service app_all has completed with localhost:1/app:2"], 0,
     ),
     # dockhand #1026
     "tasks-that-end": (

@@ -55,6 +55,24 @@ def note_progress(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[
             yield Note("service_started", None, message, find_cure(facts.outline, name, series["cause"]))
 
 
+def note_idle(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[Note]:
+    """Global services without any task. That can be intended, as for a label that no node has yet."""
+    for service in services:
+        is_idle = service["mode"] == "global" and not (service["desired"] or service["completed"] or service["late"])
+        if (
+            is_idle
+            and service["stack"] in facts.outline.stacks
+            and not placement.has_empty_pool(facts, service["constraints"])
+        ):
+            message = f"service {service['name']} runs nowhere, because no active node meets its constraints"
+            yield Note(
+                "service_idle",
+                None,
+                message,
+                f"if it should run, check them: {', '.join(service['constraints']) or 'it has none'}",
+            )
+
+
 def has_open_job(facts: Facts, service: ServiceSummary) -> bool:
     """Whether a job has yet to end. A global one has nothing to do while its pool is scaled to zero."""
     job = service["job"]
@@ -70,11 +88,22 @@ def describe_run(name: str, job: Job) -> str:
 
 def _judge_tasks(facts: Facts, service: ServiceSummary) -> Problem | None:
     late, rollout = service["late"], service["rollout"]
+    if service["has_quit"]:
+        return _describe_quit(facts, service["name"])
     lacking = judge_late(facts, late) if late and not late["ended"] else None
     stuck = _judge_rollout(facts, service, rollout) if rollout else None
     if lacking and late and late["error"]:
         return replace(lacking, final=lacking.final or bool(stuck and stuck.final))
     return stuck or describe_series(facts, service) or lacking
+
+
+def _describe_quit(facts: Facts, name: str) -> Problem:
+    message = (
+        f"service {name} has ended with exit code 0 right after its update, although its previous version kept running"
+    )
+    accept = service_command(facts.outline, "update", "--detach", name)
+    fix = f"{find_cure(facts.outline, name, None)}; if it is now meant to end, run `{accept}`"
+    return Problem("service_failing", None, message, fix, final=True)
 
 
 def updating(facts: Facts, service: ServiceSummary) -> Passing:
@@ -92,7 +121,8 @@ def _judge_rollout(facts: Facts, service: ServiceSummary, rollout: Rollout) -> P
         message = (
             f"{what} cannot end, because its new task waits for the place of the old one: {service['waiting_for']}"
         )
-        fix = f"set `order: stop-first` in its `update_config`, or add a node that it can use; then run `{facts.up}`"
+        grow = ", or add a node that it can use" * (service["mode"] != "global")
+        fix = f"set `order: stop-first` in its `update_config`{grow}; then run `{facts.up}`"
         return Problem("update_stuck", None, message, fix, final=True)
     if str(service["update"]).endswith("paused"):
         fix = f"if its tasks are meant to end, set `failure_action: continue` in its `update_config`, then run `{facts.up}`"

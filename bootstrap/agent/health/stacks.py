@@ -68,7 +68,10 @@ def _explain_late(facts: Facts, service: LateService) -> Problem:
     name, error, look = service["name"], service["error"], list_tasks(facts, service["name"])
     message = f"service {name} runs {service['running']} of {service['desired'] - service['completed']} tasks"
     if not error:
-        fix = f"check that its image can be pulled, its command keeps running and its health check passes; {look}"
+        slow = "if it only needs longer to start, increase `timeouts.healthy`"
+        fix = (
+            f"check that its image can be pulled, its command keeps running and its health check passes; {slow}; {look}"
+        )
         return Problem("stack_starting", None, message, fix, starting(facts, service, f"{facts.wait}; {look}"))
     if (unplaced := service["unplaced"]) and not service["paused"]:
         if cause := placement.find_awaited(facts, name, unplaced):

@@ -212,6 +212,8 @@ class ServiceSummary(Service):
     suited: list[str]  # if it is piled or tasks wait: the IDs of the nodes that meet its constraints
     unplaced: Unplaced | None  # if tasks wait
     series: FailureSeries | None  # None without recent failures
+    completed: int  # the replicas or nodes whose task has ended without an error, for good or until a long restart delay is over
+    has_quit: bool  # its last update has replaced a task that kept running with one that has completed at once
     job: Job | None  # in a job mode
     rollout: Rollout | None  # while swarm updates it, or tasks of another version run
     autoscale_error: str  # why its labels for autoscaling have no effect, or empty
@@ -265,6 +267,8 @@ def parse_workload(answer: Mapping[str, Any]) -> Workload:
             "autoscale_error": "",
             "piled": None,
             "unplaced": None,
+            "completed": 0,
+            "has_quit": False,
             "job": None,
             "rollout": None,
             **service,

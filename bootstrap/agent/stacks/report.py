@@ -10,9 +10,10 @@ from bootstrap.agent.protocol.report import StackReport
 from . import record as records
 from . import registries
 from .autoscaled import judge_labels
+from .causes import explain_failure
 from .moved import replicas_of, update_state
 from .record import Record, Service
-from .tasks import error_of, find_newest_failure, is_unproven, read_tasks, waiting
+from .tasks import describe_failure, find_newest_failure, is_unproven, read_tasks, waiting
 
 BY_HAND = ""  # in place of the error of a service that a person has rolled back
 
@@ -44,12 +45,18 @@ def _describe_stack(engine: Engine, name: str, config: dict[str, Any], services:
         "unproven": sorted(service["Spec"]["Name"] for service in services if record and is_unproven(engine, service)),
         "changed_at": max((service.get("UpdatedAt") or "" for service in services), default="") or None,
         "deployed_at": config.get("UpdatedAt"),
-        "rolled_back": {**rollbacks, **records.decode(record, records.ROLLED_BACK)},
+        "rolled_back": {**rollbacks, **_read_recorded(record, rollbacks)},
         "scaled": {key: [deployed[key], count] for key, count in counts.items() if deployed.get(key, count) != count},
         "base": record.get(records.BASE) or None, "inherited": (record.get(records.INHERITED) or "").split(),
         "variables": record.get(records.VARIABLES) or None,
         "registries": registries.fingerprints(specs, records.decode(record, records.REGISTRIES)),
     }  # fmt: skip
+
+
+def _read_recorded(record: Record, present: dict[str, str]) -> dict[str, str]:
+    """The recorded rollbacks. Only the resident agent can add the cause to an error, since it has the nodes' reports."""
+    recorded = records.decode(record, records.ROLLED_BACK)
+    return {name: error for name, error in recorded.items() if not (error and present.get(name, "").startswith(error))}
 
 
 def find_rollbacks(engine: Engine, services: list[Service]) -> dict[str, str]:
@@ -70,4 +77,7 @@ def _find_cause(engine: Engine, service: Service) -> str:
     new = [
         task for task in read_tasks(engine, service["Spec"]["Name"]) if str(task.get("CreatedAt") or "")[:19] >= begun
     ]
-    return error_of(find_newest_failure(new)) or "a new task ended soon after its start"
+    failed = find_newest_failure(new)
+    return (
+        describe_failure(failed, explain_failure(failed) if failed else None) or "a new task ended soon after its start"
+    )

@@ -38,6 +38,8 @@ from .tasks import (
     has_outlived,
     has_settings,
     is_unplaced,
+    list_complete,
+    list_resting,
     measure_life,
     state_of,
 )
@@ -64,11 +66,12 @@ def summarise(
     counted = {**service, "ServiceStatus": {**counts, "RunningTasks": running}}
     late = None if mode == "job" else describe_late(engine, counted, tasks)
     waiting = [task for task in alive if is_unplaced(task)]
+    resting, complete = list_resting(tasks), list_complete(tasks)
     replaceable = [task for task in alive if mode != "global" or task.get("NodeID") not in paused]
     (cpus, memory), (limits, ignored) = read_reservation(template), judge_labels(spec)
     return {
         "name": spec["Name"], "stack": stack_of(service) or None, "mode": mode, "image": _image(template),
-        "running": running, "desired": _count_desired(service, mode, alive, late),
+        "running": running, "desired": _count_desired(service, mode, alive, late, resting),
         "waiting": len(waiting), "waiting_for": error_of(waiting[0]) if waiting else None,
         "reserved": {"cpus": cpus / 1e9, "memory_bytes": memory},
         "constraints": list((template.get("Placement") or {}).get("Constraints") or ()),
@@ -80,7 +83,8 @@ def summarise(
         "series": None if mode == "job" else _find_series(service, tasks, now),
         "job": describe_job(service, tasks, down, now) if mode == "job" else None,
         "rollout": None if mode == "job" else describe_rollout(service, tasks, replaceable, now),
-        "unplaced": describe_unplaced(service, alive),
+        "unplaced": describe_unplaced(service, alive), "completed": len(complete) + len(resting),
+        "has_quit": _has_quit(service, tasks, complete),
         "autoscale": _describe_limits(limits, service) if limits else None, "autoscale_error": ignored,
     }  # fmt: skip
 
@@ -110,12 +114,31 @@ def _describe_state(task: Task) -> str:
     return "running" if state_of(task) == "running" else "starting"
 
 
-def _count_desired(service: Service, mode: str, alive: list[Task], late: LateService | None) -> int:
+def _count_desired(
+    service: Service, mode: str, alive: list[Task], late: LateService | None, resting: list[Task]
+) -> int:
     if late is not None:
         return max(0, late["desired"] - late["completed"])
+    wanted = sum(_describe_state(task) != "stopping" for task in alive)
     if mode == "replicated":
-        return int((service.get("ServiceStatus") or {}).get("DesiredTasks") or 0)
-    return sum(_describe_state(task) != "stopping" for task in alive)
+        wanted = int((service.get("ServiceStatus") or {}).get("DesiredTasks") or 0)
+    return max(0, wanted - len(resting))
+
+
+def _has_quit(service: Service, tasks: list[Task], complete: list[Task]) -> bool:
+    """Whether a task of an update has completed at once, while all before it ran until swarm stopped them, unlike a job's."""
+    if update_state(service) != "paused":
+        return False
+    ended = (
+        history[:-1]
+        for history in group_by_place(tasks)
+        if history[-1] in complete and has_settings(history[-1], service)
+    )
+    return any(before and all(map(_was_stopped, before)) for before in ended)
+
+
+def _was_stopped(task: Task) -> bool:
+    return state_of(task) == "shutdown" and bool((task["Status"].get("ContainerStatus") or {}).get("ContainerID"))
 
 
 def _image(template: Mapping[str, Any] | None, *, exact: bool = False) -> str:

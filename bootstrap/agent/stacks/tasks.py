@@ -33,6 +33,7 @@ _HEAD_CHARS = 60  # those of them that are from its start
 _ALLOCATION_SECONDS = 10.0  # after which a new task should have its addresses
 _REPEAT_WINDOW = 600  # seconds within which a second failure in the same place shows that the service is the cause
 _PROOF_SECONDS = 5.0  # for which swarm also monitors the tasks of an update by default
+_MIN_REST = 60 * 10**9  # nanoseconds of a restart delay that is a schedule, and not the pause after a crash
 _NEW_SECONDS = 3600.0  # for which a changed service may still wait for its first task
 
 
@@ -52,8 +53,10 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
     needs_tasks = is_global or running < desired or paused or update_state(service) in UPDATING
     listed = list_tasks(engine, name) if tasks is None and needs_tasks else tasks or []
     listed = _without_earlier_failures(service, listed)
+    running, desired = _count_nodes(engine, service, listed) if is_global else (running, desired)
+    if resting := list_resting(listed):  # swarm pauses an update for these too
+        desired, paused = max(0, desired - len(resting)), paused and bool(find_newest_failure(_find_lasting(listed)))
     if is_global:
-        running, desired = _count_nodes(engine, service, listed)
         ended = find_complete(listed) if paused and not desired else []
     elif running + len(complete := find_complete(listed)) >= desired and not (paused and running):
         ended = complete  # swarm also pauses an update if a new task ends soon
@@ -296,6 +299,17 @@ def list_complete(tasks: list[Task]) -> list[Task]:
     return [task for task in newest if (state_of(task), task.get("DesiredState")) == ("complete", "shutdown")]
 
 
+def list_resting(tasks: list[Task]) -> list[Task]:
+    """The completed tasks whose successors wait for a long restart delay. This is a common way to run a task each day."""
+    pairs = (history[-2:] for history in group_by_place(tasks) if len(history) > 1)
+    return [
+        last
+        for last, coming in pairs
+        if (state_of(last), coming.get("DesiredState")) == ("complete", "ready") and not is_unplaced(coming)
+        if (((last.get("Spec") or {}).get("RestartPolicy") or {}).get("Delay") or 0) >= _MIN_REST
+    ]
+
+
 def read_tasks(engine: Engine, service: str) -> list[dict[str, Any]]:
     """The tasks of a service, also those that have ended; [] if the engine does not answer."""
     try:
@@ -324,14 +338,17 @@ def _count_nodes(engine: Engine, service: Service, tasks: list[Task]) -> tuple[i
     for task in _oldest_first(tasks):
         newest[str(task.get("NodeID") or "")] = task
     wanted = {node: task for node, task in newest.items() if task.get("DesiredState") in WANTED}
-    running = [task for task in wanted.values() if state_of(task) == "running"]
+    # With `start-first`, the old task runs while the newest one starts.
+    running = {
+        task.get("NodeID") for task in tasks if task.get("DesiredState") in WANTED and state_of(task) == "running"
+    }
     placement = (service["Spec"].get("TaskTemplate") or {}).get("Placement")
     failed = {
         node
         for node, task in newest.items()
         if node not in wanted and state_of(task) in _BAD and (task.get("Spec") or {}).get("Placement") == placement
     }
-    return len(running), len(wanted) + (len(failed & _find_active_nodes(engine)) if failed else 0)
+    return len(running), len({*wanted, *running, *(failed & _find_active_nodes(engine) if failed else ())})
 
 
 def _find_active_nodes(engine: Engine) -> set[str]:

@@ -13,7 +13,14 @@ from bootstrap.agent.health import DURING_RUN, Note, Problem, grace, placement, 
 from bootstrap.agent.health.advice import advise, advise_note
 from bootstrap.agent.health.causes import rare_failures
 from bootstrap.agent.health.replicas import measure_use, note_limits
-from bootstrap.agent.health.services import find_service_problems, has_open_job, judge_service, note_progress, updating
+from bootstrap.agent.health.services import (
+    find_service_problems,
+    has_open_job,
+    judge_service,
+    note_idle,
+    note_progress,
+    updating,
+)
 from bootstrap.agent.health.stacks import list_tasks
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import Service, ServiceSummary, Workload, parse_workload
@@ -92,6 +99,7 @@ def with_services(cluster: Cluster, survey: Survey, workload: Workload | Bootstr
     failing = [advise(facts, problem) for problem in find_service_problems(facts, workload["services"])]
     notes = (
         *note_progress(facts, workload["services"]),
+        *note_idle(facts, workload["services"]),
         *rare_failures(facts, workload["services"]),
         *_pile_notes(facts, workload["services"]),
         *note_limits(facts, workload["services"], workload["usage"]),
@@ -207,7 +215,7 @@ class _Judge:
         if problem:
             return _STATES.get(problem.code, "failing"), problem
         is_idle_job = service["mode"] == "job" and not (service["desired"] or has_open_job(facts, service))
-        return "ended" if is_idle_job or late else "running", None
+        return "ended" if is_idle_job or late or (service["completed"] and not service["desired"]) else "running", None
 
     def _explain_waiting(self, service: ServiceSummary) -> _Verdict:
         """In more detail than the problem of its stack, because the resources of the nodes are known here."""

@@ -63,8 +63,9 @@ def _read(cluster: Cluster, ask: Callable[[], View], named: Mapping[str, bool] |
     answer = view.current_agent.call(verbs.FAILED_TASKS, document=request, timeout=READ_TIMEOUT)
     names = {node["id"]: node["hostname"] for node in view.nodes}
     return [
-        {**task, "node": names.get(task["node"], task["node"]), "lines": task["lines"] and _clean(task["lines"])}
+        {**task, "node": names[task["node"]], "lines": task["lines"] and _clean(task["lines"])}
         for task in answer["tasks"]
+        if task["node"] in names  # the log of a removed node is gone
     ]
 
 

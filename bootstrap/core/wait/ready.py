@@ -6,7 +6,7 @@ The second half finds these problems: injected faults, paused upkeep, and machin
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -119,11 +119,7 @@ def wait_healthy(
     """
     progress, failed_at = wait_settings.start(), -math.inf
     while True:
-        reach("wait.health")
-        machines = instances()
-        document = status()
-        seen(document)
-        yield from progress.advance(steps(machines, document["nodes"]))
+        machines, document = yield from look_once(status, instances, progress, seen)
         if any(problem["code"] == "stack_failing" for problem in document["problems"]):
             failed_at = progress.waited
         if (is_settled(document) and progress.waited - failed_at >= RECOVERY_TIME) or (
@@ -137,11 +133,23 @@ def wait_healthy(
         yield from wait_settings.pause()
 
 
+def look_once(
+    status: Callable[[], Status], instances: Callable[[], Sequence[Instance]], progress: WaitProgress,
+    seen: Callable[[Status], None],
+) -> Generator[Event, None, tuple[Sequence[Instance], Status]]:  # fmt: skip
+    """Begin a round of a wait for health: read the machines and the status, and report the machines' steps."""
+    reach("wait.health")
+    machines, document = instances(), status()
+    seen(document)
+    yield from progress.advance(steps(machines, document["nodes"]))
+    return machines, document
+
+
 def attend(
     document: Status, machines: Sequence[Instance], progress: WaitProgress, wait_settings: WaitSettings,
     machine_repair: MachineRepair | None, *, final: Sequence[ProblemEntry] = (),
 ) -> Iterator[Event]:  # fmt: skip
-    """One round of a wait for health: raise what needs a person, repair machines, and say what is missing.
+    """The rest of that round: raise what needs a person, repair machines, and say what is missing.
 
     `final` are problems of services that swarm does not end, besides those with the STUCK_CODES.
     """
@@ -245,10 +253,12 @@ def unhealthy_error(document: Status, wait_settings: WaitSettings) -> BootstrapE
     problems = "; ".join(": ".join(filter(None, (entry["node"], entry["message"]))) for entry in entries)
     stuck = any(problem["code"] in STUCK_CODES for problem in document["problems"])
     again = "" if stuck else f", then `{wait_settings.again}` to continue"  # another run would repeat a stuck update
+    cures = [entry["fix"] for entry in document["problems"] if entry["code"] in SERVICE_CODES and entry["needs_action"]]
+    fix = f"run `bootstrap status {wait_settings.file}` for the commands that help{again}"
     return BootstrapError(
         f"not healthy within {wait_settings.timeout:.0f} s: {problems}",
         where=document["cluster"],
-        fix=f"run `bootstrap status {wait_settings.file}` for the commands that help{again}",
+        fix=cures[0] if len(cures) == len(entries) == 1 else fix,
         code="unhealthy",
     )
 

@@ -18,6 +18,7 @@ from bootstrap.agent.health.services import (
     find_service_problems,
     has_open_job,
     judge_service,
+    note_idle,
     note_progress,
 )
 from bootstrap.agent.health.stacks import EXPECTS_TLS, JOB_RUNNING, UPDATING, list_tasks
@@ -25,14 +26,20 @@ from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import Job, ServiceSummary
 from bootstrap.agent.protocol.report import StackReport
 from bootstrap.agent.protocol.status import ProblemEntry, Status
-from bootstrap.checkpoint import reach
 from bootstrap.core import events
 from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.services import ask_workload
 from bootstrap.core.health.status import Survey
 from bootstrap.core.wait.failed_tasks import MAX_SERVICES, describe_task, read_failed_tasks
-from bootstrap.core.wait.progress import steps
-from bootstrap.core.wait.ready import RECOVERY_TIME, WaitSettings, attend, is_proven, is_settled, unhealthy_error
+from bootstrap.core.wait.ready import (
+    RECOVERY_TIME,
+    WaitSettings,
+    attend,
+    is_proven,
+    is_settled,
+    look_once,
+    unhealthy_error,
+)
 from bootstrap.core.wait.repair import MachineRepair
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
@@ -51,10 +58,7 @@ def wait_released(
     """Like `wait_healthy`, but the timeout begins again for as long as an update or a job makes progress."""
     progress, failed_at, advanced_at = wait_settings.start(), -math.inf, 0.0
     while True:
-        reach("wait.health")
-        machines, document = instances(), release.look()
-        seen(document)
-        yield from progress.advance(steps(machines, document["nodes"]))
+        machines, document = yield from look_once(release.look, instances, progress, seen)
         yield from release.report_progress()
         if any(problem["code"] == "stack_failing" for problem in document["problems"]):
             failed_at = progress.waited
@@ -102,7 +106,7 @@ class Release:
         self._record_rollbacks(survey.view, facts.stacks)
         problems += find_service_problems(facts, ours)
         foreign = (describe_series(facts, service) for service in services if service["name"] not in self._services)
-        notes = [*self._note_progress(facts), *filter(None, foreign)]
+        notes = [*self._note_progress(facts), *note_idle(facts, ours), *filter(None, foreign)]
         unique = {(note["node"], note["message"]): note for note in (*document["notes"], *map(Note.as_json, notes))}
         self.is_pending = any(note["code"] in {UPDATING, JOB_RUNNING} for note in unique.values())
         problems += (Problem(**note) for note in unique.values() if note["code"] == EXPECTS_TLS)
@@ -151,7 +155,10 @@ class Release:
 
     @property
     def is_rolling_back(self) -> bool:
-        return any(service["update"] == "rollback_started" for service in self._list_advancing())
+        """The task of the previous version can still wait for its restart delay when swarm has completed the rollback."""
+        late = (problem for name, problem in self._problems.items() if name in self._rolled_back)
+        is_starting = any(problem.code == "stack_starting" for problem in late)
+        return is_starting or any(service["update"] == "rollback_started" for service in self._list_advancing())
 
     def _list_advancing(self) -> list[ServiceSummary]:
         """The updates and jobs that are making progress. If they stop, `judge_service` has a final problem."""
@@ -220,7 +227,8 @@ def _describe_progress(service: ServiceSummary) -> str:
     if job:
         return describe_run(name, job)
     done = "rolled back" if service["update"] == "rollback_started" else "updated"
-    return f"service {name}: {rollout['updated'] if rollout else 0} of {service['desired']} tasks are {done}"
+    updated, total = rollout["updated"] if rollout else 0, service["desired"] + service["completed"]
+    return f"service {name}: {updated} of {total} tasks are {done}"
 
 
 def _describe_version(service: ServiceSummary) -> str:
@@ -229,9 +237,12 @@ def _describe_version(service: ServiceSummary) -> str:
     for _, image, state, count in service["placed"]:
         images[image or service["image"]] += count * (state == "running")
     running = ", ".join(f"{image} ({count} task{'s' * (count != 1)})" for image, count in (+images).items())
-    job, late, rollout = service["job"], service["late"], service["rollout"]
+    job, old = service["job"], service["rollout"]["old"] if service["rollout"] else 0
+    if job and job["failures"]:
+        return f"has failed with {service['image']}"
+    if running and old and list(+images) == [service["image"]]:
+        return f"runs {running}, {old} with the previous settings"
     if running:
-        old = rollout["old"] if rollout else 0
-        return f"runs {running}" + (f", {old} with the previous settings" if old and len(+images) == 1 else "")
-    has_completed = _has_completed(job) if job else (late and late["ended"])
+        return f"runs {running}" + f" instead of {service['image']}" * (not images[service["image"]])
+    has_completed = _has_completed(job) if job else service["completed"] and not service["has_quit"]
     return f"has completed with {service['image']}" if has_completed else "runs no task"

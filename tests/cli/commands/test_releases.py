@@ -145,7 +145,7 @@ def test_an_update_without_progress_fails_after_the_timeout(swarm, state, why):
     said = swarm.refuse("update_stuck", why)
 
     assert 600 <= swarm.seconds < 640
-    assert "service app_web runs app:1 (3 tasks)" in said
+    assert "service app_web runs app:1 (3 tasks) instead of app:2" in said
 
 
 def test_an_update_that_swarm_has_not_begun_yet_is_no_success(swarm):
@@ -195,7 +195,7 @@ def test_start_first_fails_at_once_only_if_the_old_tasks_fill_every_node(swarm, 
 
 def test_up_reports_a_rollback_when_it_has_ended(swarm):
     begin_update(swarm, 1, "rollback_started")
-    swarm.events = {50: lambda: swarm.replace_task(1)}
+    swarm.events = {40: lambda: swarm.end(swarm.engine.tasks[0], "failed", EXIT), 100: lambda: swarm.start("app_web")}
     swarm.events[60] = lambda: swarm.engine.services["app_web"]["UpdateStatus"].update(State="rollback_completed")
 
     swarm.write(stacks=(NEW,))
@@ -203,7 +203,7 @@ def test_up_reports_a_rollback_when_it_has_ended(swarm):
 
     assert "has rolled back the update" in swarm.up(code=1)
     assert [call[0] for call in swarm.world.calls].count("stack-rollbacks") == 1
-    assert 60 <= swarm.seconds < 90
+    assert 100 <= swarm.seconds < 130
 
 
 @pytest.mark.parametrize("mode", ["ReplicatedJob", "GlobalJob"])
@@ -404,6 +404,59 @@ def test_a_completed_task_is_not_missing_and_only_a_server_is_advised_to_restart
 
     assert [(one["state"], one["running"], one["desired"]) for one in status["services"]] == [("ended", 0, 0)]
     assert ["condition: any" in one["fix"] for one in status["notes"]] == [bool(ports)]
+
+
+@pytest.mark.parametrize("mode", ["Replicated", "Global"])
+@pytest.mark.parametrize("update", [None, "paused"])
+@pytest.mark.parametrize(("delay", "code"), [(3600, 0), (5, 1)])
+def test_a_task_that_completes_and_has_a_long_restart_delay_runs_on_a_schedule(swarm, mode, update, delay, code):
+    swarm.deploy("app_prune", replicas=1, mode=mode)
+    swarm.engine.update("app_prune", "app:2", update)
+    swarm.engine.services["app_prune"]["Spec"]["TaskTemplate"]["RestartPolicy"] = {"Delay": delay * SECOND}
+    swarm.start("app_prune", "complete")
+    swarm.start("app_prune", "ready")["DesiredState"] = "ready"
+
+    swarm.up(code)
+    swarm.run("status", "--check", code=3 * code)
+
+
+@pytest.mark.parametrize("before", ["shutdown", "complete", "failed"])
+def test_a_server_that_exits_with_0_after_its_update_has_failed_but_a_job_has_not(swarm, before):
+    swarm.deploy("app_web", WEB[:1])
+    swarm.engine.update("app_web", "app:2", "paused")
+    swarm.engine.services["app_web"]["Spec"]["TaskTemplate"]["RestartPolicy"] = {"Condition": "on-failure"}
+    swarm.end(swarm.engine.tasks[0], before)
+    if before == "failed":
+        swarm.start("app_web", "shutdown")  # the next attempt was waiting for its restart delay
+    swarm.start("app_web", "complete")
+
+    if before == "shutdown":
+        assert "  | panic" in swarm.refuse("service_failing", "its previous version kept running")
+        del swarm.engine.services["app_web"]["UpdateStatus"]  # as after the command in the hint
+    swarm.up()
+
+
+def test_a_global_service_that_blocks_its_own_port_gets_the_cure(swarm):
+    swarm.deploy("app_web", WEB, mode="Global")
+    swarm.engine.update("app_web", "app:2", Order="start-first")
+    swarm.engine.services["app_web"]["Spec"]["EndpointSpec"] = {"Ports": [{"PublishedPort": 80, "PublishMode": "host"}]}
+    swarm.engine.add_task("app_web", WEB[0], "pending", NO_PORT)
+
+    assert "`order: stop-first` in its `update_config`; then" in swarm.refuse("update_stuck", "cannot end")
+    assert swarm.seconds < 30
+
+
+def test_a_global_service_without_a_node_has_a_note(swarm):
+    swarm.deploy("app_exporter", mode="Global")
+
+    assert "service app_exporter runs nowhere" in swarm.run("up", "--yes").stdout
+
+
+def test_a_first_start_that_takes_too_long_names_the_timeout(swarm):
+    swarm.deploy("app_web", replicas=1)
+    swarm.start("app_web", "starting")
+
+    assert "increase `timeouts.healthy`" in swarm.refuse("stack_starting", "runs 0 of 1 tasks").partition("hint: ")[2]
 
 
 def test_replicas_that_a_paused_update_never_ran_are_no_success(swarm):
