@@ -7,14 +7,16 @@ from dataclasses import asdict, replace
 import pytest
 
 from bootstrap.agent.alert_loop import TICK_INTERVAL, AlertLoop
-from bootstrap.agent.alerts import quorum, stored, webhook
+from bootstrap.agent.alerts import findings, quorum, stored, webhook
 from bootstrap.agent.alerts.webhook import Result
 from bootstrap.agent.commands.alerts import mute, send_test
 from bootstrap.agent.commands.status import report
 from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.health import Passing, Problem
 from bootstrap.agent.protocol.outline import Outline, PoolOutline, Size
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store.control import stamp
+from bootstrap.agent.troubles import TROUBLES
 from tests.agent.fakes import FakeMetadata, NoService, formed_cluster
 
 CHAT, OTHER, PING = "https://chat.test/secret", "https://other.test/secret", "https://ping.test/secret"
@@ -64,6 +66,7 @@ def world(tmp_path, monkeypatch):
     world = World(formed_cluster(tmp_path, managers=3, workers=1))
     world.cluster.store.control["reconcile"] = False  # or the leader would remove the nodes of stopped machines
     monkeypatch.setattr(webhook, "call", world.call)
+    monkeypatch.setattr(TROUBLES, "_sources", {})
     monkeypatch.setattr(FakeMetadata, "is_busy", lambda _: world.busy, raising=False)
     monkeypatch.setattr("bootstrap.agent.commands.workload.Workload.read", lambda *_: {"services": [], "nodes": {}})
     monkeypatch.setattr("bootstrap.agent.commands.status._describe_health", lambda *_: {})  # it measures this machine
@@ -103,6 +106,18 @@ def test_what_a_run_causes_is_not_sent(world):
 
     world.busy = False
     assert world.run(40) == ["problem"]
+
+
+def test_a_problem_whose_excuse_never_ends_is_sent_after_the_sum_of_the_timeouts(world, monkeypatch):
+    excused = Problem("https_starting", None, "no certificate yet", "restart it", Passing(60.0))
+    monkeypatch.setattr(findings, "find_problems", lambda _: [excused])
+    pools = tuple(
+        replace(pool, timeouts=replace(pool.timeouts, boot=60, drain=60, healthy=60)) for pool in OUTLINE.groups
+    )
+    world.configure(CHAT, outline=replace(OUTLINE, groups=pools))
+
+    assert world.run(150) == []
+    assert world.run(90) == ["problem"]
 
 
 def test_a_lost_quorum_is_sent_by_the_last_manager_also_after_its_agent_restarts(world):
