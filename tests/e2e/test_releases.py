@@ -68,7 +68,7 @@ WRONG = {
     # moby #32158: tasks are rejected in a loop. Its answer names `continue`
     "tolerated-failure": (
         *update(more={"volumes": ["/no/such/folder:/data"]}, update_config={**START_FIRST, "failure_action": "continue"}),
-        ["no progress", "/no/such/folder", "service app_web runs localhost:1/app:1"], False,
+        ["bind source path does not exist: /no/such/folder"], False,
     ),
     # moby #32158
     "missing-image": (update()[0], {"web": service(tag=3)}, ["localhost:1/app:3"], True),
