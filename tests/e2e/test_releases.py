@@ -182,10 +182,10 @@ def test_up_fails_with_the_cause_and_succeeds_after_a_revert(face, name):
     before, after, texts, at_once = WRONG[name]
     start_with(face, before)
 
-    said, seconds = release(face, after, code=1)
+    said, _ = release(face, after, code=1)
 
     assert [text for text in texts if text not in said] == []
-    assert (seconds < TIMEOUT) == at_once
+    assert any(f"{words} {TIMEOUT} s" in said for words in ("not healthy within", "no progress for")) != at_once
     eventually("`status` agrees", lambda: any(problem["needs_action"] for problem in face.status()["problems"]), 180)
     release(face, before)
     assert face.status()["healthy"]
