@@ -23,6 +23,7 @@ from bootstrap.core.operations.replace import end_replacement
 from bootstrap.core.operations.successors import end_enlargement
 from bootstrap.core.operations.tasks import list_new_stacks, spread_after_plan, wait_for_pools
 from bootstrap.core.session import Session
+from bootstrap.core.wait.blockers import resume_upkeep
 from bootstrap.core.wait.progress import in_words
 from bootstrap.core.wait.ready import (
     POLL_INTERVAL,
@@ -31,7 +32,6 @@ from bootstrap.core.wait.ready import (
     healthy_timeout,
     is_proven,
     is_settled,
-    resume_upkeep,
     wait_in_service,
 )
 from bootstrap.core.wait.release import Release

@@ -27,8 +27,9 @@ from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.engine_versions import outdated_engines
 from bootstrap.core.plan.planning import diff, drift_of, list_ejectable, plan_replacing, plan_up
 from bootstrap.core.trail import OWN_RUNS, Step, begin, flush, noted, read_trail, recorded
+from bootstrap.core.wait.blockers import ELECTION_TIMEOUT, Refusals
 from bootstrap.core.wait.progress import Clock, SystemClock
-from bootstrap.core.wait.ready import ELECTION_TIMEOUT, POLL_INTERVAL, Refusals, WaitSettings, wait_formed, wait_healthy
+from bootstrap.core.wait.ready import POLL_INTERVAL, WaitSettings, wait_formed, wait_healthy
 from bootstrap.core.wait.release import Release, wait_released
 from bootstrap.core.wait.repair import EngineRepair, MachineRepair, plan_start
 from bootstrap.errors import BootstrapError, LockedError

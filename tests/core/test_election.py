@@ -9,7 +9,7 @@ import pytest
 
 from bootstrap.cli.nodes import find_node, refuse_unknown
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import ELECTION_TIMEOUT
+from bootstrap.core.wait.blockers import ELECTION_TIMEOUT
 from bootstrap.errors import BootstrapError
 from tests.core.formed import formed
 from tests.fakes.provider import World

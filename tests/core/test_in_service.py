@@ -11,8 +11,9 @@ import pytest
 
 from bootstrap import checkpoint
 from bootstrap.core.session import Session
+from bootstrap.core.wait.blockers import ELECTION_TIMEOUT
 from bootstrap.core.wait.progress import BOOT_GRACE
-from bootstrap.core.wait.ready import ELECTION_TIMEOUT, wait_in_service
+from bootstrap.core.wait.ready import wait_in_service
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import Fault

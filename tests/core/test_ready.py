@@ -5,8 +5,9 @@ import pytest
 from bootstrap import checkpoint
 from bootstrap.core.events import Event, NodeProgress, Note
 from bootstrap.core.session import Session
+from bootstrap.core.wait.blockers import ELECTION_TIMEOUT
 from bootstrap.core.wait.progress import BOOT_GRACE, REMIND_INTERVAL, WaitProgress
-from bootstrap.core.wait.ready import ELECTION_TIMEOUT, RECOVERY_TIME, healthy_timeout, wait_healthy
+from bootstrap.core.wait.ready import RECOVERY_TIME, healthy_timeout, wait_healthy
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import Fault

@@ -10,8 +10,8 @@ import pytest
 
 from bootstrap.core.events import Note
 from bootstrap.core.session import Session
+from bootstrap.core.wait.blockers import REFUSAL_GRACE
 from bootstrap.core.wait.progress import BOOT_GRACE
-from bootstrap.core.wait.ready import REFUSAL_GRACE
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import Refusal

@@ -24,7 +24,8 @@ from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.replace import manager_changes
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import ELECTION_TIMEOUT, POLL_INTERVAL, grouped, wait_in_service
+from bootstrap.core.wait.blockers import ELECTION_TIMEOUT
+from bootstrap.core.wait.ready import POLL_INTERVAL, grouped, wait_in_service
 from bootstrap.errors import BootstrapError, InterruptedRun, LockedError
 from bootstrap.model.cluster import MANAGERS, Role
 from bootstrap.model.resource import Action, Plan

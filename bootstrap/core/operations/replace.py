@@ -32,7 +32,8 @@ from bootstrap.core.operations.successors import (
 )
 from bootstrap.core.plan.disks import plan_disks
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import ELECTION_TIMEOUT, POLL_INTERVAL, WantedHosts, grouped
+from bootstrap.core.wait.blockers import ELECTION_TIMEOUT
+from bootstrap.core.wait.ready import POLL_INTERVAL, WantedHosts, grouped
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
 from bootstrap.model.resource import Action, Plan

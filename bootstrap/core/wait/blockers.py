@@ -1,0 +1,172 @@
+"""What ends a wait, because it needs a person: injected faults, paused upkeep, and machines that the provider refuses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from bootstrap.agent.guard import majority
+from bootstrap.agent.health import Problem
+from bootstrap.agent.health.observed import known_managers
+from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.status import ProblemEntry, Status
+from bootstrap.core.wait.progress import Clock, in_words
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import MANAGERS, Role
+from bootstrap.providers.base import Instance, Provider, ReportsRefusals
+
+ELECTION_TIMEOUT = 30.0  # seconds in which managers that reach each other elect a leader
+REFUSAL_GRACE = 30.0  # seconds of a refusal, because a machine that is being terminated still counts towards a quota
+MANUAL_CODES = frozenset({"machine_fault", "disk_full"})  # codes of problems that a person caused and must end
+# Codes of problems that the leader repairs.
+UPKEEP_CODES = frozenset({"ghost", "availability", "token_stale", "manager_demoted"})
+SHORTAGE_CODES = frozenset({"pool_short", "zones"})  # these follow from a machine that does not join
+
+
+@dataclass(frozen=True)
+class Blocker:
+    """The reason why waiting does not help, and the commands that end it."""
+
+    what: str
+    fixes: tuple[str, ...]
+
+    def error(self, where: str, again: str, code: str) -> BootstrapError:
+        """The error that ends the wait. `again` is the command that continues afterwards."""
+        first = "; ".join(f"`{fix}`" for fix in dict.fromkeys(self.fixes))
+        return BootstrapError(
+            f"waiting does not help: {self.what}", where=where, fix=f"run {first}; then `{again}`", code=code
+        )
+
+
+def find_health_blocker(document: Status, machines: Sequence[Instance], lost: float) -> Blocker | None:
+    """What prevents a healthy cluster until a person acts. None while something is in progress.
+
+    `lost` is how long the quorum has been lost (s).
+    """
+    hurt = {machine.hostname for machine in machines if machine.fault is not None}
+    off = resume_upkeep(document)
+    by_hand = [
+        problem for problem in document["problems"] if problem["code"] in MANUAL_CODES and problem["node"] in hurt
+    ]
+    paused = document["problems"] if off else []
+    undone = [problem for problem in paused if problem["code"] in UPKEEP_CODES and problem not in by_hand]
+    if by_hand and lacks_managers(machines, document["quorum"]["needed"], lost):
+        return _blocker(by_hand, [], "")
+    rest = (problem for problem in document["problems"] if problem not in by_hand and problem not in undone)
+    if not (by_hand or undone) or not all(_follows(problem, document, machines, hurt) for problem in rest):
+        return None
+    return _blocker(by_hand, undone, off)
+
+
+def find_quorum_blocker(document: Status, machines: Sequence[Instance], lost: float) -> Blocker | None:
+    """What prevents a quorum that has been `lost` for this long (s). None if there is one or may be one soon."""
+    gone = any(problem["code"] == "no_quorum" for problem in document["problems"])
+    hurt = lacks_managers(machines, document["quorum"]["needed"], lost) if gone else []
+    return _blocker(_faults(hurt), [], "") if hurt else None
+
+
+def find_forming_blocker(control: Control | None, machines: Sequence[Instance], waited: float) -> Blocker | None:
+    """What prevents a first quorum. None if there may be one soon. `waited` is `WaitProgress.settled` (s)."""
+    needed = majority(len(known_managers(control)))
+    hurt = lacks_managers(machines, needed, waited)
+    return _blocker(_faults(hurt), [], "") if hurt else None
+
+
+def find_service_blocker(document: Status, late: Sequence[Instance], waited: float) -> Blocker | None:
+    """What prevents all of these machines from being in service. None if at least one may still succeed.
+
+    While upkeep is paused, new nodes stay drained. `waited` is `WaitProgress.settled` (s).
+    """
+    upkeep = resume_upkeep(document)
+    by_hand = _faults(machine for machine in late if _is_blocked(machine, waited))
+    nodes = document["nodes"] if upkeep else ()
+    newcomers = {node["instance"] for node in nodes if node["state"] == "ready" and node["availability"] == "drain"}
+    joined = (machine for machine in late if machine.fault is None and machine.step == "joined")
+    drained = [machine.hostname for machine in joined if machine.id in newcomers]
+    waiting = [Problem("availability", name, "it joined, but stays drained", "").as_json() for name in drained]
+    return _blocker(by_hand, waiting, upkeep) if late and len(by_hand) + len(waiting) == len(late) else None
+
+
+def resume_upkeep(document: Status) -> str:
+    """The command that resumes the automatic upkeep, or "" if it is not paused."""
+    return next((str(note["fix"]) for note in document["notes"] or () if note["code"] == "reconcile_off"), "")
+
+
+def lacks_managers(machines: Sequence[Instance], needed: int, waited: float) -> list[Instance]:
+    """The managers with faults, if the others are fewer than `needed`; else none."""
+    managers = [machine for machine in machines if machine.role is Role.MANAGER and machine.state != "terminating"]
+    hurt = [machine for machine in managers if _is_blocked(machine, waited)]
+    return hurt if len(managers) - len(hurt) < needed else []
+
+
+def _is_blocked(machine: Instance, waited: float) -> bool:
+    """Whether the fault keeps the machine out. Behind a partition, managers first have time for an election."""
+    return machine.fault is not None and (machine.fault.alone or waited >= ELECTION_TIMEOUT)
+
+
+def _follows(problem: ProblemEntry, document: Status, machines: Sequence[Instance], hurt: set[str]) -> bool:
+    """Whether the problem is only a consequence of those that a person must solve."""
+    if problem["code"] not in SHORTAGE_CODES:
+        return problem["node"] in hurt
+    ids = {machine["instance"] for machine in document["unjoined"]}
+    out = [machine for machine in machines if machine.id in ids]
+    return bool(out) and all(machine.hostname in hurt or _has_no_seat(machine, document) for machine in out)
+
+
+def _has_no_seat(machine: Instance, document: Status) -> bool:
+    """Whether the new manager waits for the seat of a dead one, which only the upkeep removes."""
+    dead = any(node["role"] == "manager" and node["instance"] is None for node in document["nodes"])
+    off = bool(resume_upkeep(document))
+    return off and dead and machine.role is Role.MANAGER and machine.step == "joining"
+
+
+def _faults(machines: Iterable[Instance]) -> list[ProblemEntry]:
+    faults = ((machine.hostname, machine.fault) for machine in machines if machine.fault)
+    return [Problem("machine_fault", hostname, fault.what, fault.fix).as_json() for hostname, fault in faults]
+
+
+def _blocker(by_hand: Sequence[ProblemEntry], undone: Sequence[ProblemEntry], upkeep: str) -> Blocker:
+    """Only the first clause of each message is used: the second one says that the leader repairs it."""
+    first: list[ProblemEntry] = [{**problem, "message": problem["message"].partition(";")[0]} for problem in undone]
+    because = ["automatic upkeep is paused"] if undone else []
+    fixes = [*(problem["fix"] for problem in by_hand), *([upkeep] if undone else [])]
+    return Blocker("; ".join([in_words([*by_hand, *first]), *because]), tuple(fixes))
+
+
+@dataclass
+class Refusals:
+    """The machines that the provider refuses during one wait. `again` is the command that continues afterwards.
+
+    Refusals from before `started` do not count: a person may have solved them, and groups retry only every few minutes.
+    """
+
+    provider: Provider
+    clock: Clock
+    again: str
+    started: datetime
+    _since: float | None = field(default=None, init=False)
+
+    def check_forming(self, *, managers: bool) -> None:
+        """Raise BootstrapError if there are no `managers` and none can be started. One is enough for a swarm."""
+        self._check(only=MANAGERS, waits=managers)
+
+    def check_health(self, document: Status) -> None:
+        """Raise BootstrapError once only refused machines are missing. `document` is that of `status`."""
+        short = any(problem["code"] == "pool_short" for problem in document["problems"])
+        self._check(only="", waits=not short or bool(document["unjoined"]))
+
+    def _check(self, *, only: str, waits: bool) -> None:
+        refused = {} if waits or not isinstance(self.provider, ReportsRefusals) else self.provider.refused()
+        recent = ((pool, refusal) for pool, refusal in refused.items() if refusal.at >= self.started)
+        lasting = {pool: refusal for pool, refusal in recent if only in {"", pool}}
+        if not lasting:
+            self._since = None
+            return
+        self._since = self.clock.now() if self._since is None else self._since
+        if self.clock.now() - self._since >= REFUSAL_GRACE:
+            what = "; ".join(f"pool {pool}: {refusal.what}" for pool, refusal in lasting.items())
+            fixes = "; ".join(dict.fromkeys(refusal.fix for refusal in lasting.values()))
+            raise BootstrapError(
+                f"waiting does not help: {what}", fix=f"{fixes}; then run `{self.again}` to continue", code="refused"
+            )
