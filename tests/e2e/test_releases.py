@@ -213,6 +213,23 @@ def test_the_cure_for_a_blocked_update_works(face):
     assert "service app_web runs localhost:1/app:2 (1 task)" in said
 
 
+def test_an_old_task_on_a_paused_node_fails_up_until_the_node_is_active(face):
+    def set_availability(availability):
+        face.run("docker", str(face.file), "--", "node", "update", "--availability", availability, NODE)
+
+    before, after = update(mode="global")
+    start_with(face, before)
+    set_availability("pause")
+    try:
+        said, _ = release(face, after, code=1)
+    finally:
+        set_availability("active")
+
+    assert f"keeps its previous version on paused nodes: {NODE}" in said
+    release(face, after)
+    assert ":2" in face.output(NODE, "docker", "ps", "--filter", "name=app_web", "--format", "{{.Image}}")
+
+
 def test_a_job_may_complete_on_another_node(face):
     """Swarm avoids a node on which a service has failed five times."""
     start_with(face, {})

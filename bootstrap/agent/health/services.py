@@ -15,6 +15,7 @@ from bootstrap.agent.health import (
     placement,
     service_command,
     service_subject,
+    shorten_list,
     time_left,
 )
 from bootstrap.agent.health.causes import describe_series, find_cure, limit_passing, logs_command
@@ -91,7 +92,7 @@ def _judge_tasks(facts: Facts, service: ServiceSummary) -> Problem | None:
     if service["has_quit"]:
         return _describe_quit(facts, service["name"])
     lacking = judge_late(facts, late) if late and not late["ended"] else None
-    stuck = _judge_rollout(facts, service, rollout) if rollout else None
+    stuck = _judge_rollout(facts, service, rollout) if rollout else _describe_left(facts, service)
     if lacking and late and late["error"]:
         return replace(lacking, final=lacking.final or bool(stuck and stuck.final))
     return stuck or describe_series(facts, service) or lacking
@@ -104,6 +105,19 @@ def _describe_quit(facts: Facts, name: str) -> Problem:
     accept = service_command(facts.outline, "update", "--detach", name)
     fix = f"{find_cure(facts.outline, name, None)}; if it is now meant to end, run `{accept}`"
     return Problem("service_failing", None, message, fix, final=True)
+
+
+def _describe_left(facts: Facts, service: ServiceSummary) -> Problem | None:
+    """Swarm updates no global service on a paused node. A node that the leader pauses to empty it counts as active."""
+    if not service["left_on"]:
+        return None
+    paused = (node for node in facts.nodes if node["id"] in service["left_on"] and node["availability"] == "pause")
+    if not (names := [node["hostname"] for node in paused]):
+        return None
+    message = f"service {service['name']} keeps its previous version on paused nodes: {shorten_list(names)}"
+    activate = f"bootstrap docker {facts.outline.file} -- node update --availability active {names[0]}"
+    fix = f"run `{activate}` to update that task, or `{facts.command('drain', names[0])}` to stop it"
+    return Problem("update_stuck", None, message, fix, final=True)
 
 
 def updating(facts: Facts, service: ServiceSummary) -> Passing:

@@ -214,6 +214,7 @@ class ServiceSummary(Service):
     series: FailureSeries | None  # None without recent failures
     completed: int  # the replicas or nodes whose task has ended without an error, for good or until a long restart delay is over
     has_quit: bool  # its last update has replaced a task that kept running with one that has completed at once
+    left_on: list[str]  # of a global service: the IDs of paused nodes that keep a task of another version
     job: Job | None  # in a job mode
     rollout: Rollout | None  # while swarm updates it, or tasks of another version run
     autoscale_error: str  # why its labels for autoscaling have no effect, or empty
@@ -269,6 +270,7 @@ def parse_workload(answer: Mapping[str, Any]) -> Workload:
             "unplaced": None,
             "completed": 0,
             "has_quit": False,
+            "left_on": [],
             "job": None,
             "rollout": None,
             **service,

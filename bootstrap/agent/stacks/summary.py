@@ -68,6 +68,7 @@ def summarise(
     waiting = [task for task in alive if is_unplaced(task)]
     resting, complete = list_resting(tasks), list_complete(tasks)
     replaceable = [task for task in alive if mode != "global" or task.get("NodeID") not in paused]
+    kept = (task for task in alive if mode == "global" and task.get("NodeID") in paused)
     (cpus, memory), (limits, ignored) = read_reservation(template), judge_labels(spec)
     return {
         "name": spec["Name"], "stack": stack_of(service) or None, "mode": mode, "image": _image(template),
@@ -85,6 +86,7 @@ def summarise(
         "rollout": None if mode == "job" else describe_rollout(service, tasks, replaceable, now),
         "unplaced": describe_unplaced(service, alive), "completed": len(complete) + len(resting),
         "has_quit": _has_quit(service, tasks, complete),
+        "left_on": sorted({task["NodeID"] for task in kept if _stays_outdated(task, service)}),
         "autoscale": _describe_limits(limits, service) if limits else None, "autoscale_error": ignored,
     }  # fmt: skip
 
@@ -135,6 +137,10 @@ def _has_quit(service: Service, tasks: list[Task], complete: list[Task]) -> bool
         if history[-1] in complete and has_settings(history[-1], service)
     )
     return any(before and all(map(_was_stopped, before)) for before in ended)
+
+
+def _stays_outdated(task: Task, service: Service) -> bool:
+    return _describe_state(task) != "stopping" and not has_settings(task, service)
 
 
 def _was_stopped(task: Task) -> bool:

@@ -7,6 +7,7 @@ import pytest
 from bootstrap.agent.alerts.findings import find_all
 from bootstrap.agent.commands import workload
 from bootstrap.agent.health import Note
+from bootstrap.agent.protocol.names import LABEL_HOLD
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.stacks import tasks
 from bootstrap.agent.stacks.record import NAMESPACE, read_deployed
@@ -168,10 +169,22 @@ def test_old_tasks_beside_a_tolerated_failure_are_no_success(swarm):
     assert swarm.seconds < 700
 
 
-def test_a_global_service_keeps_its_old_task_on_a_paused_node(swarm):
+def test_the_old_task_of_a_global_service_on_a_paused_node_is_no_success(swarm):
+    swarm.deploy("app_web", WEB[:1], mode="Global")
+    swarm.engine.hosts[WEB[0]]["Spec"]["Availability"] = "pause"
+    swarm.world.nodes["prod-web-1"]["availability"] = "pause"
+    swarm.world.nodes["prod-web-1"]["labels"][LABEL_HOLD] = "by-hand"
+    swarm.up()
+    swarm.engine.update("app_web", "app:2", "completed")
+
+    assert "--availability active prod-web-1" in swarm.refuse("update_stuck", "on paused nodes: prod-web-1")
+    assert swarm.seconds < 30
+
+
+def test_a_node_that_the_leader_is_emptying_may_keep_the_old_task_of_a_global_service(swarm):
     swarm.deploy("app_web", WEB[:1], mode="Global")
     swarm.engine.update("app_web", "app:2", "completed")
-    swarm.engine.hosts[WEB[0]]["Spec"]["Availability"] = "pause"
+    swarm.engine.hosts[WEB[0]]["Spec"]["Availability"] = "pause"  # the report of the nodes has it as active
 
     swarm.up()
 
