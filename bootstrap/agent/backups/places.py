@@ -8,7 +8,7 @@ from typing import Any
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader.workload import PRESENT, facts_of
-from bootstrap.agent.protocol.constraints import holds
+from bootstrap.agent.protocol.constraints import all_hold
 from bootstrap.agent.protocol.names import LABEL_DISK
 from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.record import NAMESPACE, read_deployed
@@ -95,7 +95,7 @@ def _pin(engine: Engine, users: Sequence[Spec], mount: Spec) -> Place:
         [(spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or () for spec in users],
     )
     facts = (facts_of(node) for node in _list_active(engine))
-    possible = [known["node.id"] for known in facts if any(all(holds(rule, known) for rule in own) for own in rules)]
+    possible = [known["node.id"] for known in facts if any(all_hold(own, known) for own in rules)]
     if not possible:
         fix = "`bootstrap status FILE` shows which node is missing or paused"
         raise AgentError(f"no active node can run the services of the volume {name}", fix=fix, code="no_node")

@@ -353,10 +353,10 @@ def _preview_stack(context: Context, args: SimpleNamespace) -> Any:
 def _list_suited(context: Context, constraints: list[str]) -> list[str]:
     """The IDs of the nodes that accept tasks with these constraints."""
     from bootstrap.agent.leader.workload import facts_of
-    from bootstrap.agent.protocol.constraints import holds
+    from bootstrap.agent.protocol.constraints import all_hold
 
     active = (facts_of(node) for node in context.engine.nodes() if node["Spec"]["Availability"] == "active")
-    return [facts["node.id"] for facts in active if all(holds(rule, facts) for rule in constraints)]
+    return [facts["node.id"] for facts in active if all_hold(constraints, facts)]
 
 
 def _find_images(context: Context, args: SimpleNamespace) -> Any:

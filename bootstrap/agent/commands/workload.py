@@ -19,7 +19,7 @@ from bootstrap.agent.leader.layout import list_preferences, refuse_spreading
 from bootstrap.agent.leader.workload import facts_of
 from bootstrap.agent.protocol import answers
 from bootstrap.agent.protocol.answers import ServiceSummary
-from bootstrap.agent.protocol.constraints import holds
+from bootstrap.agent.protocol.constraints import all_hold
 from bootstrap.agent.protocol.names import LABEL_ZONE
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.stacks.record import Service, read_deployed
@@ -174,9 +174,7 @@ class Workload:
         return {"prefers_zones": label in list_preferences(service["Spec"])}
 
     def _find_suited(self, constraints: list[str]) -> list[str]:
-        return sorted(
-            key for key, node in self._nodes.items() if all(holds(rule, node["facts"]) for rule in constraints)
-        )
+        return sorted(key for key, node in self._nodes.items() if all_hold(constraints, node["facts"]))
 
 
 _KNOWN = Workload()

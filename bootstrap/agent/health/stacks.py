@@ -30,6 +30,10 @@ UNPROVEN = "service_started"
 JOB_RUNNING = "job_running"
 
 
+def note_updating(facts: Facts, name: str) -> Note:
+    return Note("service_updating", None, f"swarm is updating service {name}", list_tasks(facts, name))
+
+
 def list_tasks(facts: Facts, service: str) -> str:
     return f"`{service_command(facts.outline, 'ps', '--no-trunc', service)}` lists its tasks"
 
@@ -112,7 +116,7 @@ def stack_notes(facts: Facts) -> Iterator[Note]:
                 "service_scaled", None, message, "`up` sets `replicas` only after the number in the file changes"
             )
         for name in stack["updating"]:
-            yield Note("service_updating", None, f"swarm is updating service {name}", list_tasks(facts, name))
+            yield note_updating(facts, name)
         for name in stack["unproven"]:
             yield Note(
                 "service_started", None, f"the tasks of service {name} have only just started", list_tasks(facts, name)

@@ -12,7 +12,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, redact_line
 from bootstrap.agent.logs import containers, messages
-from bootstrap.agent.protocol.constraints import holds
+from bootstrap.agent.protocol.constraints import all_hold
 from bootstrap.agent.protocol.https import CERTS, PROXY
 from bootstrap.agent.protocol.requests import Deployment
 from bootstrap.agent.protocol.text import printable
@@ -77,7 +77,7 @@ def refuse_paused(serving: Iterable[nodes.Node], constraints: Sequence[str]) -> 
 
 def _is_entry(node: nodes.Node, constraints: Sequence[str]) -> bool:
     facts = {"node.role": node.role, **{f"node.labels.{key}": value for key, value in node.labels.items()}}
-    return node.state != "down" and node.availability != "drain" and all(holds(rule, facts) for rule in constraints)
+    return node.state != "down" and node.availability != "drain" and all_hold(constraints, facts)
 
 
 def build_spec(present: dict[str, Any], proxy: dict[str, Any], certs: dict[str, Any]) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 _CONSTRAINT = re.compile(r"\s*(node\.labels\.|engine\.labels\.|)(.+?)\s*(==|!=)\s*(.*?)\s*", re.IGNORECASE)
 _KEYS = ("node.id", "node.hostname", "node.ip", "node.role", "node.platform.os", "node.platform.arch")
@@ -20,6 +20,10 @@ def holds(constraint: str, facts: Mapping[str, str]) -> bool:
     value = facts.get(key_of(constraint), "")
     same = _is_within(value, wanted) if name.lower() == "node.ip" else value.lower() == wanted.lower()
     return same == (operator == "==")
+
+
+def all_hold(constraints: Iterable[str], facts: Mapping[str, str]) -> bool:
+    return all(holds(constraint, facts) for constraint in constraints)
 
 
 def key_of(constraint: str) -> str:

@@ -21,7 +21,7 @@ from bootstrap.agent.health.services import (
     note_idle,
     note_progress,
 )
-from bootstrap.agent.health.stacks import EXPECTS_TLS, JOB_RUNNING, UPDATING, list_tasks
+from bootstrap.agent.health.stacks import EXPECTS_TLS, JOB_RUNNING, UPDATING, note_updating
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import Job, ServiceSummary
 from bootstrap.agent.protocol.report import StackReport
@@ -147,7 +147,7 @@ class Release:
         services = [service for service in self._services.values() if not _is_repetition(facts, service)]
         yield from note_progress(facts, services)
         for name in (service["name"] for service in services if service["rollout"]):
-            yield Note("service_updating", None, f"swarm is updating service {name}", list_tasks(facts, name))
+            yield note_updating(facts, name)
 
     @property
     def is_advancing(self) -> bool:
