@@ -11,6 +11,7 @@ from .backups import schedule
 from .backups.stored import CONFIGS, Run, Stored, with_epoch
 from .context import Context, open_context
 from .errors import Attempts, explain
+from .reports.inbox import INBOX, Inbox
 
 _IDLE_INTERVAL = 15.0  # seconds between two looks at the schedule; a request ends this pause
 _RETRY_INTERVAL = 3.0  # seconds, after an error and on the other managers
@@ -29,7 +30,7 @@ def run(shared: Context, own_id: Callable[[], str | None]) -> None:
         context.clock.sleep(_RETRY_INTERVAL)
 
 
-def tick(context: Context, node_id: str) -> bool:
+def tick(context: Context, node_id: str, inbox: Inbox = INBOX) -> bool:
     """Carry out one run, or wait for one. Returns whether the next tick can follow at once."""
     engine, read_at = context.engine, context.clock.wall()
     if (stored := CONFIGS.read(engine)) is None:
@@ -42,7 +43,7 @@ def tick(context: Context, node_id: str) -> bool:
 
     if active := stored.ledger["active"]:
         with suppress(steps.Superseded):
-            runs.carry_out(steps.Steps(context, stored, active, leads))
+            runs.carry_out(steps.Steps(context, stored, active, leads, inbox))
     elif not cleanup.tidy(context, stored) and not _begin(context, stored):
         engine.events(["config"], read_at, context.clock.wall() + _IDLE_INTERVAL, first=True)
     return True

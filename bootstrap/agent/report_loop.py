@@ -95,6 +95,7 @@ class Reporter:
             "logs": logs_state.report(context),
             "killed_in": self._tasks.killed_in,
             "disk_contents": self._contents(),
+            "anonymous": self._tasks.anonymous,
             "engine_started": _find_engine_start(context),
             "tasks": self._tasks.running,
             "endings": self._tasks.endings,

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 
 from bootstrap.agent.protocol import verbs
-from bootstrap.agent.protocol.backups import DUMP, READ, RESTORE, VOLUME, Request
+from bootstrap.agent.protocol.backups import DUMP, READ, RESTORE, VOLUME, Request, Result
 from bootstrap.checkpoint import reach
 from bootstrap.cli.run import Run
+from bootstrap.cli.show.backups import format_skipped
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import (
     apply_inside_swarm,
@@ -27,7 +29,7 @@ from bootstrap.core.operations import data
 from bootstrap.core.operations.tasks import spread_new_stacks, wait_for_pools
 from bootstrap.core.plan.stacks import list_deployed
 from bootstrap.core.session import Session
-from bootstrap.errors import BootstrapError, UsageError
+from bootstrap.errors import EXIT_FAILED, BootstrapError, UsageError
 from bootstrap.model.backups import ID
 from bootstrap.model.cluster import Stack
 from bootstrap.remote.agent import Agent
@@ -39,10 +41,33 @@ MAX_ROUNDS = 3
 PREPARE_TIMEOUT = 3000.0  # seconds; each node with a volume pulls restic's image
 
 
-def up_with_data(run: Run, session: Session, at: str | None) -> None:
+@dataclass
+class _Loading:
+    """How the data is loaded. `skipped` has the errors after which the dumps have kept going, by name."""
+
+    at: str | None
+    keep_going: bool
+    skipped: dict[str, list[str]] = field(default_factory=dict)
+
+    def note(self, name: str, result: Result) -> None:
+        self.skipped.update({name: skipped} if (skipped := result.get("skipped")) else {})
+
+
+def up_with_data(run: Run, session: Session, at: str | None, *, keep_going: bool) -> int:
+    """Returns the exit code. The errors of the dumps are shown even if a later step fails."""
+    loading = _Loading(at, keep_going)
+    try:
+        _up(run, session, loading)
+    finally:
+        for name, skipped in loading.skipped.items():
+            run.say(format_skipped(name, skipped, session.cluster.file), level="error")
+    return EXIT_FAILED if loading.skipped else 0
+
+
+def _up(run: Run, session: Session, loading: _Loading) -> None:
     """The managers record what is restored, so a new run continues."""
     wanted = data.require_backups(session.cluster)
-    if at and ID.fullmatch(at):
+    if loading.at and ID.fullmatch(loading.at):
         raise UsageError("an ID names the backup of only one volume or database", fix="use a time with --at")
     session = replace(session, again="up --restore")
     with session.locked("up --restore", run.lock_timeout):
@@ -59,7 +84,7 @@ def up_with_data(run: Run, session: Session, at: str | None) -> None:
         apply_stages(run, session, plan, progress, wait=True, later={"backups", "stack"})
         with progress:
             progress.follow(wait_for_pools(session))
-            progress.follow(_restore_all(session, at))
+            progress.follow(_restore_all(session, loading))
         inside = wait_for_swarm(session, progress, wait=True)
         require_possible(refuse_skipped(inside))
         apply_inside_swarm(run, session, inside, progress, confirmed=True, failure=None)
@@ -87,7 +112,7 @@ def _require_new(session: Session, view: View) -> None:
         )
 
 
-def _restore_all(session: Session, at: str | None) -> Iterator[Event]:
+def _restore_all(session: Session, loading: _Loading) -> Iterator[Event]:
     """The places are checked again at the end, because a machine can be replaced meanwhile."""
     cluster, view = session.cluster, session.ask()
     _require_new(session, view)
@@ -96,27 +121,28 @@ def _restore_all(session: Session, at: str | None) -> Iterator[Event]:
     yield Note("opening the repository")
     for settings in planned.desired:
         assert isinstance(settings, SwarmBackups)  # noqa: S101
-        settings.create(restoring=True, at=at)
+        settings.create(restoring=True, at=loading.at)
     stacks = {stack.name: deployment(stack) for stack in cluster.stacks if stack.mounts}
     for _ in range(MAX_ROUNDS):
         data.ask_manager(session)[0].call(verbs.PREPARE_VOLUMES, document=stacks, timeout=PREPARE_TIMEOUT)
         agent, report = data.ask_manager(session)
         if not report["missing"]:
             return
-        yield from _restore_missing(session, agent, report["missing"], report["at"])
+        yield from _restore_missing(session, agent, report["missing"], replace(loading, at=report["at"]))
     fix = "pin the services to data disks, or to machines that stay, then run the same command again"
     raise BootstrapError("the nodes with the data keep changing", where=cluster.name, fix=fix, code="not_pinned")
 
 
-def _restore_missing(session: Session, agent: Agent, names: Sequence[str], at: str | None) -> Iterator[Event]:
+def _restore_missing(session: Session, agent: Agent, names: Sequence[str], loading: _Loading) -> Iterator[Event]:
     listing, items = data.list_in_cluster(agent), data.require_backups(session.cluster).items
-    chosen = {name: data.choose(listing, name, items[name], at) for name in names}
+    chosen = {name: data.choose(listing, name, items[name], loading.at) for name in names}
 
     def restore(kind: str) -> Iterator[Event]:
         for name in (name for name in names if items[name]["kind"] == kind):
             yield Note(f"{name}: restoring {data.describe(chosen[name], listing)}")
-            request = Request(kind=RESTORE, name=name, snapshot=chosen[name]["id"], into="", save=False)
-            yield from data.restore(session, agent, request)
+            keeps_going = loading.keep_going and bool(items[name]["database"])
+            request: Request = {**data.request_load(RESTORE, chosen[name]), "into": "", "keep_going": keeps_going}
+            yield from data.load(session, agent, request, partial(loading.note, name))
 
     yield from restore(VOLUME)
     dumps = {name for name in names if items[name]["kind"] == DUMP}

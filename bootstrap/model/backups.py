@@ -10,7 +10,7 @@ from typing import Any
 
 from bootstrap.agent.protocol.backups import Item
 
-IMAGE = "restic/restic:0.18.1"
+IMAGE = "restic/restic:0.19.1"
 ID = re.compile("[0-9a-f]{8,64}")  # of a snapshot, or its beginning
 _MOMENT = re.compile(r"\d{4}-\d\d-\d\d(?P<minutes>[T ]\d\d:\d\d(?P<seconds>:\d\d)?(Z|[+-]\d\d:\d\d)?)?", re.ASCII)
 

@@ -1,12 +1,14 @@
-"""Run restic on this machine, to list a repository without its cluster."""
+"""Run restic on this machine, to read a repository without its cluster."""
 
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
+from pathlib import Path, PurePosixPath
 
 from bootstrap.agent.protocol.backups import FILE_VARIABLES, PASSWORD
 from bootstrap.agent.protocol.text import printable
@@ -21,7 +23,24 @@ def is_installed() -> bool:
 
 
 def list_snapshots(to: str, values: Mapping[str, str]) -> str:
-    """restic's JSON. The password and files reach it through pipes; it reads the keys of a store only from variables."""
+    """restic's JSON."""
+    return _run(to, values, ["snapshots", "--json"], TIMEOUT, "list the repository")
+
+
+def restore(to: str, values: Mapping[str, str], snapshot: str, path: PurePosixPath, folder: Path) -> None:
+    """Write a file or folder with its whole path into `folder`, if the snapshot has it."""
+    pattern = re.sub(r"[\\*?[]", r"\\\g<0>", str(path))
+    _run(
+        to,
+        values,
+        ["restore", "--quiet", f"--target={folder}", f"--include={pattern}", snapshot],
+        None,
+        "read the backup",
+    )
+
+
+def _run(to: str, values: Mapping[str, str], arguments: Sequence[str], timeout: float | None, purpose: str) -> str:
+    """The password and files reach it through pipes; it reads the keys of a store only from variables."""
     own = tuple({f"{name.partition('_')[0]}_" for name in values})  # such as AWS_: a session's token fits no other key
     environment = {name: value for name, value in os.environ.items() if not name.startswith(own)}
     with ExitStack() as stack:
@@ -30,16 +49,16 @@ def list_snapshots(to: str, values: Mapping[str, str]) -> str:
         }
         environment |= {name: value for name, value in values.items() if name not in pipes}
         environment |= {f"{name}_FILE" if name == PASSWORD else name: f"/dev/fd/{pipe}" for name, pipe in pipes.items()}
-        argv = ["restic", "--repo", to, "--no-cache", "--no-lock", "snapshots", "--json"]
+        argv = ["restic", "--repo", to, "--no-cache", "--no-lock", *arguments]
         try:
             done = subprocess.run(
                 argv, env=environment, pass_fds=tuple(pipes.values()), stdin=subprocess.DEVNULL, capture_output=True,
-                timeout=TIMEOUT, check=False,
+                timeout=timeout, check=False,
             )  # fmt: skip
         except subprocess.TimeoutExpired as late:
-            raise _explain(to, 1, late.stderr or b"the store does not answer") from None
+            raise _explain(to, purpose, 1, late.stderr or b"the store does not answer") from None
     if done.returncode:
-        raise _explain(to, done.returncode, done.stderr)
+        raise _explain(to, purpose, done.returncode, done.stderr)
     return done.stdout.decode(errors="replace")
 
 
@@ -55,9 +74,9 @@ def _fill_pipe(stack: ExitStack, value: str) -> int:
     return reading
 
 
-def _explain(to: str, exit_code: int, errors: bytes) -> BootstrapError:
+def _explain(to: str, purpose: str, exit_code: int, errors: bytes) -> BootstrapError:
     code, fix = _ERRORS.get(
         exit_code, ("failed", "check `backup.to` and `backup.env`, and that this machine reaches the store")
     )
     reason = printable(" ".join(errors.decode(errors="replace").strip().splitlines()[-3:]))[-500:]
-    return BootstrapError(f"restic cannot list the repository: {reason}", where=to, fix=fix, code=code)
+    return BootstrapError(f"restic cannot {purpose}: {reason}", where=to, fix=fix, code=code)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import base64
 import json
+import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import ClassVar
 
 from bootstrap.agent.protocol import verbs
-from bootstrap.agent.protocol.backups import READ, BackupsReport, Configure, Item, Summary
+from bootstrap.agent.protocol.backups import READ, TEST_INTERVAL, BackupsReport, Configure, Item, Summary
 from bootstrap.agent.stacks.registries import registry_of
 from bootstrap.errors import BootstrapError
 from bootstrap.model import units
@@ -111,7 +112,10 @@ def _describe_item(item: Item) -> str:
     kind = f"commands {slow_hash(item['dump'], item['load'])[:8]}" if item["dump"] else item["database"] or item["kind"]
     clients = [] if item["clients"] is None else [f"clients [{' '.join(item['clients'])}]"]
     limits = [f"keep {item['keep']}", f"timeout {units.spell(item['timeout'], units.SECONDS)}"]
-    return ", ".join([kind, every + at, *limits, *["stop"] * item["stop"], *clients])
+    test, exclude = item.get("test", TEST_INTERVAL), item.get("exclude")
+    tests = [] if test == TEST_INTERVAL else [f"test {units.spell(test, units.SECONDS) if test else 'off'}"]
+    exclusions = [f"exclude [{shlex.join(exclude)}]"] if exclude else []
+    return ", ".join([kind, every + at, *limits, *["stop"] * item["stop"], *clients, *tests, *exclusions])
 
 
 def _list_proxies(cluster: Cluster) -> dict[str, str]:

@@ -3,6 +3,7 @@
 import pytest
 
 from bootstrap.agent.backups import scripts
+from bootstrap.agent.backups.databases import ERROR_COUNT
 from tests.agent.backups.swarm import DAY, DB, FILES, HALF, SHOP
 from tests.cli.commands.test_backup import speaker
 from tests.cli.conftest import document
@@ -22,6 +23,8 @@ def shop(monkeypatch):
     ("restore a --at yesterday", "is not a time"), ("restore a", "has no backups of data"), ("backups", "has no backups of data"),
     ("backup --data", "has no backups of data"), ("backup --data --to x", "--to is only for"), ("backup a", "unexpected argument"),
     ("backup --accept-size", "needs --data"), ("up --yes --at 2026-12-24", "add --restore"),
+    ("restore a --only-test --skip-test", "--only-test cannot be combined with --skip-test"), ("restore a --only x", "needs --download"),
+    ("restore a --download x --into yy", "cannot be combined with --into"), ("up --yes --keep-going", "add --restore"),
     ("up --yes --restore --no-wait", "waits for it"), ("up --yes --restore", "has no backups of data"),
 ])  # fmt: skip
 def test_a_usage_error_contacts_nothing(invoke, world, file, line, message):
@@ -159,3 +162,60 @@ def test_an_interrupted_restore_whose_backup_has_expired_does_not_block_the_next
     say("backup", "prod.yml", "--data", FILES)
     swarm.snapshots[:] = [one for one in swarm.snapshots if not one["id"].startswith(old)]
     assert document(restore(say, FILES))["done_before"] is False
+
+
+@pytest.mark.parametrize(("words", "message"), [
+    ([FILES, "--only-test"], "this is a volume"), ([FILES, "--keep-going"], "this is a volume"),
+    ([DB, "--download", "x", "--only", "a"], "a single file"), ([FILES, "--download", "x", "--only", "a/../.."], "inside the volume"),
+    ([DB, "--download", __file__], "already exists"), ([DB, "--download", "missing/"], "cannot write to this directory"),
+])  # fmt: skip
+def test_an_option_that_does_not_suit_the_entry_starts_no_job(shop, words, message):
+    say, swarm = shop
+    jobs, result = len(swarm.jobs), say("restore", "prod.yml", *words)
+    assert (result.exit_code, message in result.stderr, len(swarm.jobs)) == (2, True, jobs)
+
+
+def test_only_test_asks_nothing_and_both_lists_show_when_it_has_loaded(shop):
+    say, swarm = shop
+    swarm.data[DB] = "newer"
+    made = document(say("backup", "prod.yml", "--data", DB, "-o", "json"))["backups"][0]["backup"]["id"]
+    swarm.data[DB] = "newest"
+
+    assert document(say("restore", "prod.yml", DB, "--only-test", "-o", "json"))["tested"]["id"] == made
+    (test,) = document(say("backups", "prod.yml", "-o", "json"))["tests"]
+    assert (test["id"], swarm.data[DB]) == (made, "newest")
+    assert f"{DB}: last loaded at {test['loaded']}" in say("backups", "prod.yml").output
+    assert [one["loaded"] for one in document(say("status", "prod.yml", "-o", "json"))["backups"]] == [
+        test["loaded"],
+        None,
+    ]
+
+
+def test_without_room_a_restore_needs_skip_test_and_status_has_a_note(shop):
+    say, swarm = shop
+    swarm.data[DB], swarm.machine["usage"]["disk_bytes"]["used"] = "newer", 97 << 30
+
+    assert "--skip-test" in document(restore(say, DB))["error"]["fix"]
+    status = document(say("status", "prod.yml", "-o", "json"))
+    assert (swarm.data[DB], "data_backup_not_loaded" in str(status["problems"])) == ("newer", False)
+    assert "backup_not_tested" in [note["code"] for note in status["notes"]]
+    assert (restore(say, DB, "--skip-test").exit_code, swarm.data[DB]) == (0, "rows")
+
+
+def test_a_dump_that_does_not_load_fails_no_up_and_keep_going_loads_the_rest(shop, file):
+    say, swarm = shop
+    swarm.data[DB], swarm.failing[scripts.TRIAL] = "newer", scripts.EXIT_NOT_LOADED
+    swarm.errors = f"psql:<stdin>:7: ERROR:  42883: function f() does not exist\n{ERROR_COUNT}1"
+
+    assert "--keep-going" in document(restore(say, DB))["error"]["fix"]
+    assert (swarm.data[DB], say("up", str(file), "--yes").exit_code) == ("newer", 0)
+    result = restore(say, DB, "--keep-going")
+    assert (result.exit_code, document(result)["errors"]) == (1, ["line 7: ERROR: 42883: function f() does not exist"])
+    assert (swarm.data[DB], swarm.settle().specs(), swarm.report()["aborted"]) == ("rows", SHOP, [DB])
+
+
+@pytest.mark.parametrize(("errors", "code"), [(f"{ERROR_COUNT}0", 0), ("", 1)])
+def test_keep_going_succeeds_only_if_the_load_is_known_to_have_no_errors(shop, errors, code):
+    say, swarm = shop
+    swarm.errors = errors
+    assert restore(say, DB, "--keep-going").exit_code == code

@@ -49,6 +49,9 @@ def test_a_problem_of_the_repository_is_reported_without_a_secret(tmp_path, key,
     ("shop_db", "database: mysql, clients: [web]", "E151", ".clients[0]"), ("shop_files", "database: mysql", "E151", ""),
     ("shop_files", "at: '03:00', every: 7h", "E058", ".at"), ("shop_files", "at: '03:00', every: off", "E058", ".at"),
     ("shop_files", "at: '24:00'", "E022", ".at"), ("shop_rows", "", "W150", ""),
+    ("shop_db", "database: mysql, exclude: [a]", "E150", ".exclude"), ("shop_db", "dump: a, load: b, test: 1d", "E150", ".test"),
+    ("shop_files", "exclude: [a, ../b]", "E022", ".exclude[1]"), ("shop_files", "exclude: ['!a']", "E022", ".exclude[0]"),
+    ("shop_files", "exclude: [/]", "E022", ".exclude[0]"), ("shop_files", "exclude: [./]", "E022", ".exclude[0]"),
 ])  # fmt: skip
 def test_a_problem_of_an_entry_is_reported_at_its_place(tmp_path, name, keys, code, below):
     assert found(read(tmp_path, data=f"{{{name}: {{{keys}}}}}")) == [(code, f"backup.data.{name}{below}")]

@@ -2,7 +2,8 @@
 
 setup      new settings, and the volumes of `up --restore`; `cleanup` undoes what runs have left
 runs       a backup and the repository's upkeep, and the end of each run; `restore` and `steps` have the rest
-jobs       specifications of jobs, and their results; `scripts` has what they run
+trial      load a dump into a throwaway server
+jobs       run jobs; `templates` describes them, `scripts` and `databases` have what they run, `failures` reads their errors
 places     the node and the services of a volume or database
 services   stop services, and start them again
 schedule   which run is due

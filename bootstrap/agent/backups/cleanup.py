@@ -1,13 +1,16 @@
-"""Undo what runs have left: their jobs, stopped services, and the secrets of earlier settings."""
+"""Undo what runs have left: their jobs and networks, stopped services, and the secrets of earlier settings."""
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.protocol.names import LABEL_JOB
 from bootstrap.agent.stacks.tasks import ENDED, Task, list_tasks, state_of
 
 from . import services
-from .jobs import EXPIRES, JOB, is_lost
+from .jobs import EXPIRES, is_lost
 from .places import Spec
 from .stored import CONFIGS, Stored
 
@@ -18,12 +21,18 @@ _END_TIMEOUT = 15.0  # seconds; the engine kills a container after ten
 def tidy(context: Context, stored: Stored) -> bool:
     """Call it between two runs. Returns whether the ledger has changed."""
     engine, now = context.engine, context.clock.wall()
-    jobs, tickets = engine.labelled("services", JOB), engine.labelled("configs", JOB)
-    active = CONFIGS.read_existing(engine).ledger["active"] if jobs or tickets else None  # of a newer leader
+    jobs, tickets = engine.labelled("services", LABEL_JOB), engine.labelled("configs", LABEL_JOB)
+    networks = engine.labelled("networks", LABEL_JOB)
+    active = (
+        CONFIGS.read_existing(engine).ledger["active"] if jobs or tickets or networks else None
+    )  # of a newer leader
     labels = {job["ID"]: job["Spec"]["Labels"] for job in jobs}
     kept = active["id"] if active else None
-    remove_jobs(context, [key for key, own in labels.items() if float(own.get(EXPIRES, 0)) <= now and own[JOB] != kept])
-    delete_tickets(engine, [ticket for ticket in tickets if ticket["Spec"]["Labels"][JOB] != kept])
+    remove_jobs(
+        context, [key for key, own in labels.items() if float(own.get(EXPIRES, 0)) <= now and own[LABEL_JOB] != kept]
+    )
+    delete_tickets(engine, [ticket for ticket in tickets if ticket["Spec"]["Labels"][LABEL_JOB] != kept])
+    delete_networks(engine, [network for network in networks if network["Labels"][LABEL_JOB] != kept])
     if released := services.list_released(stored.ledger):
         services.start_released(context, released)
     delete_secrets(engine, {key for key, _ in stored.settings["secrets"].values()}, now)
@@ -47,6 +56,13 @@ def delete_tickets(engine: Engine, tickets: list[Spec]) -> None:
     """Raises EngineError if a former leader has just created a job with one. The next try removes that job first."""
     for ticket in tickets:
         engine.delete("configs", ticket["ID"])
+
+
+def delete_networks(engine: Engine, networks: list[Spec]) -> None:
+    """One that a task on a lost node still uses is left for the next call."""
+    for network in networks:
+        with suppress(EngineError):
+            engine.delete("networks", network["Id"])
 
 
 def _is_running(engine: Engine, task: Task) -> bool:

@@ -9,6 +9,7 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader.workload import PRESENT, facts_of
 from bootstrap.agent.protocol.constraints import all_hold
+from bootstrap.agent.protocol.https import PROXY
 from bootstrap.agent.protocol.names import LABEL_DISK
 from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.record import NAMESPACE, read_deployed
@@ -39,13 +40,18 @@ def find_users(specs: Iterable[Spec], volume: str) -> list[Spec]:
 
 
 def find_clients(specs: Sequence[Spec], database: str, named: list[str] | None) -> list[Spec]:
-    """The named services, or else the other services of the database's stack."""
+    """The named services, or else the others of the database's stack and of its networks. Our proxies only speak HTTP."""
     if named is not None:
         return [spec for spec in specs if spec["Name"] in named]
-    stacks = {spec["Name"]: (spec.get("Labels") or {}).get(NAMESPACE) for spec in specs}
-    return [
-        spec for spec in specs if spec["Name"] != database and stacks[spec["Name"]] == (stacks.get(database) or False)
-    ]
+    own = {link for spec in specs if spec["Name"] == database for link in _list_links(spec)}
+    others = (spec for spec in specs if spec["Name"] not in (database, PROXY))
+    return [spec for spec in others if own & _list_links(spec)]
+
+
+def _list_links(spec: Spec) -> set[tuple[str, str]]:
+    """What a service can have in common with a database."""
+    networks = {("network", link["Target"]) for link in spec["TaskTemplate"].get("Networks") or ()}
+    return networks | ({("stack", stack)} if (stack := (spec.get("Labels") or {}).get(NAMESPACE)) else set())
 
 
 def _describe_mount(users: Sequence[Spec], volume: str) -> Spec:
@@ -99,7 +105,7 @@ def _pin(engine: Engine, users: Sequence[Spec], mount: Spec) -> Place:
     if not possible:
         fix = "`bootstrap status FILE` shows which node is missing or paused"
         raise AgentError(f"no active node can run the services of the volume {name}", fix=fix, code="no_node")
-    running = {task["NodeID"] for task in _list_tasks(engine, users, name) if _runs(task)}
+    running = {task["NodeID"] for task in _list_tasks(engine, users, name) if is_running(task)}
     if not is_shared(mount) and len(nodes := running.union(possible)) > 1:
         what = f"the services of the volume {name} can run on {len(nodes)} nodes, but it is only on one"
         fix = "add the constraint that `bootstrap validate FILE` shows to " + ", ".join(spec["Name"] for spec in users)
@@ -107,7 +113,7 @@ def _pin(engine: Engine, users: Sequence[Spec], mount: Spec) -> Place:
     return {"node": possible[0], "mount": mount}
 
 
-def _runs(task: Task) -> bool:
+def is_running(task: Task) -> bool:
     """The task of a node that is down keeps its state for a day."""
     return bool(state_of(task) == task["DesiredState"] == "running")
 
@@ -120,7 +126,7 @@ def find_in_use(engine: Engine, users: Sequence[Spec], volume: str, last_node: s
     """The place in which tasks use the volume, or have last used it. `last_node` is that of the last backup."""
     mount = _describe_mount(users, volume)
     tasks = _list_tasks(engine, users, volume)
-    running = sorted({task["NodeID"] for task in tasks if _runs(task)})
+    running = sorted({task["NodeID"] for task in tasks if is_running(task)})
     if len(running) > 1 and not is_shared(mount):
         fix = "pin its services to one node, or use a volume on a file server"
         raise AgentError(f"{len(running)} nodes each have their own volume {volume}", fix=fix, code="not_pinned")
@@ -143,11 +149,20 @@ def _time(task: Task) -> str:
 
 def find_database(engine: Engine, service: str) -> Task | None:
     """Its running task. Raises AgentError if it has several, which can have different data."""
-    running = [task for task in list_tasks(engine, service) if _runs(task)]
+    running = [task for task in list_tasks(engine, service) if is_running(task)]
     if len(running) > 1:
         fix = "give each instance of the database its own service"
         raise AgentError(f"service {service} runs {len(running)} tasks", fix=fix, code="not_pinned")
     return running[0] if running else None
+
+
+def find_last_database(engine: Engine, service: str) -> Task:
+    """Its running task, or else the last one that has had a node. Raises AgentError."""
+    placed = [task for task in list_tasks(engine, service) if task.get("NodeID")]
+    if not placed:
+        fix = "`bootstrap status FILE --services` shows the cause"
+        raise AgentError(f"service {service} has no task", fix=fix, code="no_database")
+    return find_database(engine, service) or max(placed, key=lambda task: str(task["CreatedAt"]))
 
 
 def choose_node(engine: Engine, trusted: Iterable[str]) -> str | None:

@@ -7,31 +7,48 @@ from functools import partial
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, Unavailable
 from bootstrap.agent.health import repository
-from bootstrap.agent.protocol.backups import SAVED, VOLUME, Restoration, Result, Snapshot
+from bootstrap.agent.protocol.backups import NO_ROOM, NOT_LOADED, SAVED, VOLUME, Restoration, Result, Snapshot
+from bootstrap.agent.stacks.tasks import Task
 
-from . import jobs, places, scripts
+from . import failures, jobs, places, scripts, templates, trial
+from .databases import DATABASES, ERROR_COUNT, MAX_ERRORS
 from .places import Spec
-from .steps import DUMP_PATIENCE, LOAD_PATIENCE, Steps, Superseded
+from .steps import DUMP_PATIENCE, LOAD_PATIENCE, Steps, Superseded, is_transient
 from .stored import CONFIGS, Ledger, list_missing
 
 _TIMEOUT = 48 * 3600  # seconds; a person watches it, and can abort it
 _TARGET = "/restore"
+_AFTER_TRIAL = {
+    NOT_LOADED: "choose another backup with --at, or add --keep-going to load the rest of this one, or get it with --download",
+    NO_ROOM: "make room, or add --skip-test to restore without a trial",
+}
+_NOT_RUNNING = (
+    "`bootstrap status FILE --services` shows the cause; if its files are damaged, start it with an empty volume, as "
+    "the manual's page on backups describes, and add --no-save"
+)
 
 
 def restore(steps: Steps) -> Snapshot | None:
     """Returns the saved state."""
     if steps.run["epoch"] != steps.context.store.read()[0]["epoch"]:  # the ledger may be from a backup of the swarm
         raise AgentError("the swarm was recovered meanwhile", code="recovered")
+    is_loaded = steps.item["kind"] != VOLUME and not steps.run.get("into")
+    if is_loaded and not steps.jobs.has_begun("load"):
+        _require_database(steps)
+    if steps.run.get("test"):
+        _require_trial(steps)
     specs = places.read_specs(steps.engine)
     if steps.run.get("into"):
         _prepare_copy(steps, specs)
     elif steps.item["kind"] == VOLUME:
         _stop_users(steps, specs)
-    else:
-        _stop_clients(steps, specs)
+    elif not _is_new(steps):  # in a new cluster, only databases run
+        steps.stop(places.find_clients(specs, steps.name, steps.item["clients"]))
     saved = _save_present_state(steps)
-    is_loaded = steps.item["kind"] != VOLUME and not steps.run.get("into")
-    steps.jobs.run("load", partial(_describe_load if is_loaded else _describe_files, steps), _TIMEOUT)
+    if is_loaded:
+        _load(steps)
+    else:
+        steps.jobs.run("load", partial(_describe_files, steps), _TIMEOUT)
     return saved
 
 
@@ -53,11 +70,33 @@ def _stop_users(steps: Steps, specs: list[Spec]) -> None:
     steps.stop(users)
 
 
-def _stop_clients(steps: Steps, specs: list[Spec]) -> None:
-    """In a new cluster, only databases run, and they may still be initialising their data."""
-    if not _read(steps)["touched"]:
-        steps.await_database(LOAD_PATIENCE if _is_new(steps) else DUMP_PATIENCE)
-    steps.stop([] if _is_new(steps) else places.find_clients(specs, steps.name, steps.item["clients"]))
+def _require_database(steps: Steps) -> None:
+    """A task that restarts in a loop looks running for a moment, so a client tries it.
+
+    In a new cluster, and after a failure of its node, a database may be starting for minutes.
+    """
+    try:
+        database = steps.await_database(LOAD_PATIENCE if _is_new(steps) or _read(steps)["touched"] else DUMP_PATIENCE)
+        if steps.item["database"]:
+            probe = DATABASES[steps.item["database"]].probe
+            client = templates.describe_beside(database, probe, [], {"PATIENCE": LOAD_PATIENCE}, [])
+            with steps.watching(database):
+                steps.jobs.run("probe", lambda: (database["NodeID"], [client]), LOAD_PATIENCE + jobs.START_TIMEOUT)
+    except AgentError as error:
+        if error.code == "no_database":
+            error.fix = _NOT_RUNNING
+        raise
+
+
+def _require_trial(steps: Steps) -> None:
+    try:
+        trial.load(steps)
+    except AgentError as error:
+        if is_transient(error):
+            raise
+        cause = "the backup does not load in a trial" if error.code == NOT_LOADED else "the backup cannot be tested"
+        fix = _AFTER_TRIAL.get(error.code, f"{error.fix or 'correct the cause'}; --skip-test restores without a trial")
+        raise AgentError(f"{cause}, so nothing was changed: {error.what}", fix=fix, code="not_tested") from None
 
 
 def _prepare_copy(steps: Steps, specs: list[Spec]) -> None:
@@ -96,19 +135,52 @@ def _save_present_state(steps: Steps) -> Snapshot | None:
 
 
 def _describe_files(steps: Steps) -> tuple[str, list[Spec]]:
-    """The volume is mounted where restic restores its folder, so that this gets its owner and mode too."""
+    """The volume is mounted where restic restores its folder, so that this gets its owner and mode too.
+
+    Excluded paths are in no saved state, so restic must not delete them.
+    """
     place, inside = steps.run["place"], f"{repository.VOLUMES}/{steps.name}" if steps.item["kind"] == VOLUME else ""
-    arguments, mount = [steps.run["snapshot"], _TARGET], {**place["mount"], "Target": _TARGET + inside}
-    return place["node"], [jobs.describe_restic(steps.settings, scripts.RESTORE_FILES, arguments, {}, [mount])]
+    kept = [] if steps.run.get("into") or _is_new(steps) else steps.list_exclusions()
+    arguments, mount = (
+        [steps.run["snapshot"], f"--target={_TARGET}", *kept],
+        {**place["mount"], "Target": _TARGET + inside},
+    )
+    return place["node"], [templates.describe_restic(steps.settings, scripts.RESTORE_FILES, arguments, {}, [mount])]
+
+
+def _load(steps: Steps) -> None:
+    try:
+        client = steps.jobs.run("load", partial(_describe_load, steps), _TIMEOUT)[-1]
+    except AgentError as error:
+        if error.code == failures.REFUSED and steps.item["database"]:
+            error.fix = "nothing was overwritten; stop such clients, or list their services in `clients`"
+        elif error.code == NOT_LOADED and steps.item["database"]:
+            error.fix = "its services stay stopped; correct the cause and run the same command again, or add --keep-going, or choose another backup with --at"
+        raise
+    if steps.run.get("keep_going"):
+        steps.skipped = _read_skipped(steps, client)
 
 
 def _describe_load(steps: Steps) -> tuple[str, list[Spec]]:
-    return steps.describe_pair(scripts.RESTORE_DUMP, [steps.run["snapshot"], f"{steps.name}.dump"], {}, loads=True)
+    database, pipe = steps.await_database(LOAD_PATIENCE), f"{steps.run['id']}-load"
+    command = DATABASES[steps.item["database"]].load if steps.item["database"] else steps.item["load"]
+    variables = {"PATIENCE": DUMP_PATIENCE, **({"KEEP_GOING": 1} if steps.run.get("keep_going") else {})}
+    client = steps.describe_client(database, scripts.LOAD, [command, pipe], variables)
+    return database["NodeID"], [steps.describe_reading(pipe), client]
+
+
+def _read_skipped(steps: Steps, client: Task) -> list[str]:
+    """A log that cannot be read must not look like one without errors."""
+    lines = failures.list_errors(steps.engine, client)
+    if not lines or not lines[-1].startswith(ERROR_COUNT):
+        return ["the errors of the load cannot be read from its node"]
+    count, listed = int(lines[-1].removeprefix(ERROR_COUNT)), lines[-1 - MAX_ERRORS : -1]
+    return (listed[-count:] if count else []) + [f"and {count - MAX_ERRORS} more"] * (count > MAX_ERRORS)
 
 
 def with_end(steps: Steps, result: Result, code: str, ledger: Ledger) -> Ledger:
     restoration = ledger["restoration"]
-    is_refused = code == "load_refused" and not steps.run.get("continues") and steps.item["database"]
+    is_refused = code == failures.REFUSED and not steps.run.get("continues") and steps.item["database"]
     if restoration is None or is_refused or (result["error"] and (restoration["into"] or not restoration["touched"])):
         return {**ledger, "restoration": None}
     if result["error"]:

@@ -1,11 +1,10 @@
-"""Carry out a run, and record its result: a backup, a restore, or the repository's upkeep."""
+"""Carry out a run, and record its result: a backup, a trial, a restore, or the repository's upkeep."""
 
 from __future__ import annotations
 
 from functools import partial
 
-from bootstrap.agent.engine.api import EngineError
-from bootstrap.agent.errors import RETRYABLE, AgentError, Unavailable, explain, log
+from bootstrap.agent.errors import RETRYABLE, AgentError, explain, log
 from bootstrap.agent.health import repository
 from bootstrap.agent.protocol.backups import (
     BACKUP,
@@ -14,17 +13,20 @@ from bootstrap.agent.protocol.backups import (
     FORGET,
     GOOD,
     INCOMPLETE,
+    NO_ROOM,
     RESTORE,
     SUSPECT,
+    TEST,
     VOLUME,
     Result,
     Snapshot,
 )
+from bootstrap.agent.stacks.tasks import list_tasks
 
-from . import jobs, places, restore, scripts
+from . import failures, jobs, places, restore, scripts, templates, trial
 from .places import Spec
-from .schedule import CHECK_INTERVAL
-from .steps import Steps
+from .schedule import CHECK_INTERVAL, is_due
+from .steps import Steps, is_transient
 from .stored import (
     Ledger,
     Record,
@@ -42,22 +44,23 @@ _CHECKED_PARTS = 20  # each check reads another one
 _MAX_EXPIRED = 50  # of one item at a time, since the ledger is a label
 _MAX_UNMARKED = 5  # a run saves only after it has marked the earlier ones, so the first are enough
 _RECOVERED = "recovered"  # the run is from a backup of the swarm, and may have succeeded after that was made
-_TRANSIENT = ("down", "no_quorum", "unreachable", "out_of_sequence", "not_manager", "locked")  # kinds of EngineError
 
 
 def carry_out(steps: Steps) -> None:
     """Raises Superseded, and errors of the swarm or the store, after which the run can continue."""
-    action = {BACKUP: _back_up, RESTORE: restore.restore, FORGET: _forget, CHECK: _check}[steps.run["kind"]]
+    action = {BACKUP: _back_up, TEST: _test, RESTORE: restore.restore, FORGET: _forget, CHECK: _check}[
+        steps.run["kind"]
+    ]
     try:
         snapshot = action(steps)
     except RETRYABLE as error:
-        if isinstance(error, Unavailable) or (isinstance(error, EngineError) and error.kind in _TRANSIENT):
+        if is_transient(error):
             raise
         known = error if isinstance(error, AgentError) else AgentError(explain(error))
         _end(steps, {"error": known.what, "fix": known.fix, "snapshot": None, "node": ""}, known.code)
     else:
-        node = jobs.read_hostnames(steps.engine).get(steps.run["place"]["node"], "") if "place" in steps.run else ""
-        _end(steps, {"error": "", "fix": "", "snapshot": snapshot, "node": node}, "")
+        node = failures.read_hostnames(steps.engine).get(steps.run["place"]["node"], "") if "place" in steps.run else ""
+        _end(steps, {"error": "", "fix": "", "snapshot": snapshot, "node": node, "skipped": steps.skipped}, "")
 
 
 def _back_up(steps: Steps) -> Snapshot | None:
@@ -68,20 +71,34 @@ def _back_up(steps: Steps) -> Snapshot | None:
     if steps.item["kind"] == VOLUME:
         _prepare_volume(steps)
     good, uid = steps.record["good"], steps.settings["uid"]
-    tags = {
-        repository.ACCEPTED: steps.run.get("accept"), repository.LATER: good and good["uid"] == uid,
-        SUSPECT: _list_causes(steps)[steps.name] and not steps.run.get("accept"),
-    }  # fmt: skip
-    made, listed = steps.save(*(tag for tag, applies in tags.items() if applies))
+    made, listed = steps.save(*_list_tags(steps))
     newest_first = [snapshot for snapshot in reversed(listed) if snapshot["kind"] == made["kind"]]
     good_ones = sorted((one for one in newest_first if one["state"] == GOOD), key=lambda one: one["uid"] != uid)
-    since = steps.record["done"] or steps.run["started"]
+    since = max(steps.record["done"], good["time"] if good and good["uid"] == uid else 0.0) or steps.run["started"]
     _note_expired(steps, [snapshot for snapshot in listed if snapshot["uid"] == uid])
     steps.record = {
         **steps.record, "good": next(iter(good_ones), None), "doubtful": made if made["state"] in DOUBTFUL else None,
         "rival": next((other for other in newest_first if other["uid"] != uid and other["time"] > since), None),
     }  # fmt: skip
     return made
+
+
+def _list_tags(steps: Steps) -> list[str]:
+    """18db4261 has called an empty backup good although no person had accepted it."""
+    good, accepts = steps.record["good"], steps.run.get("accept")
+    is_compared = good and good["kind"] == steps.item["kind"] and good["size"] is not None
+    is_proven = good and ("manual" in good or not repository.is_empty(good["kind"], good["size"]))
+    tags = {
+        repository.ACCEPTED: accepts, repository.MANUAL: _is_extra(steps) and not accepts,
+        f"{repository.AFTER}={good and good['size']}": is_compared and is_proven,
+        SUSPECT: _list_causes(steps)[steps.name] and not accepts,
+    }  # fmt: skip
+    return [tag for tag, applies in tags.items() if applies]
+
+
+def _is_extra(steps: Steps) -> bool:
+    """Whether a person has asked for this backup while none was due. It does not postpone the next one."""
+    return bool(steps.run.get("requested")) and not is_due(steps.stored, steps.name, steps.run["started"])
 
 
 def _list_causes(steps: Steps) -> dict[str, set[str]]:
@@ -119,7 +136,7 @@ def _mark_failed(steps: Steps) -> list[Snapshot]:
     for snapshot in list_failed(steps.record, own):
         snapshot["state"] = INCOMPLETE
         tags = repository.build_tags(steps.name, snapshot["uid"], snapshot["run"])
-        template = jobs.describe_restic(steps.settings, scripts.MARK_INCOMPLETE, [], {"TAGS": tags}, [])
+        template = templates.describe_restic(steps.settings, scripts.MARK_INCOMPLETE, [], {"TAGS": tags}, [])
         steps.jobs.run(f"mark{snapshot['run']}", partial(_place_anywhere, steps, template), jobs.START_TIMEOUT)
     steps.record = {**steps.record, "unmarked": []}
     return own
@@ -153,7 +170,30 @@ def _prepare_volume(steps: Steps) -> None:
         return
     place = steps.fix_place(lambda: places.find_pinned(steps.engine, users, steps.name))
     steps.jobs.list_snapshots(lambda: place["node"])  # no service is stopped if the store cannot be reached
+    _refuse_anonymous(steps, users)
     steps.stop(users)
+
+
+def _refuse_anonymous(steps: Steps, users: list[Spec]) -> None:
+    """Swarm deletes the anonymous volumes of a task that it stops. An image can declare them, so only its node knows."""
+    tasks = {spec["Name"]: list_tasks(steps.engine, spec["Name"]) for spec in users}
+    for node in sorted({task["NodeID"] for own in tasks.values() for task in own if places.is_running(task)}):
+        anonymous = steps.await_report(node, "not_stopped").get("anonymous")
+        if anonymous is None:
+            what = "no service is stopped, because the agent of its node is too old to find anonymous volumes"
+            raise AgentError(what, fix="run `bootstrap up FILE`", code="not_stopped")
+        for service in sorted(tasks.keys() & anonymous.keys()):
+            what = f"service {service} is not stopped, because that would delete its anonymous volume at {anonymous[service]}"
+            fix = (
+                "remove `stop`, or mount a named volume there; a deployment deletes these files too, so copy them first"
+            )
+            raise AgentError(what, fix=fix, code="anonymous_volume")
+
+
+def _test(steps: Steps) -> Snapshot | None:
+    if steps.run.get("test"):  # else an earlier leader has completed it
+        trial.load(steps)
+    return None
 
 
 def _forget(steps: Steps) -> Snapshot | None:
@@ -178,30 +218,30 @@ def _check(steps: Steps) -> Snapshot | None:
 
 
 def _run_restic(steps: Steps, *arguments: str) -> None:
-    template = jobs.describe_restic(steps.settings, scripts.RESTIC, arguments, {}, [])
+    template = templates.describe_restic(steps.settings, scripts.RESTIC, arguments, {}, [])
     steps.jobs.run(arguments[0], partial(_place_anywhere, steps, template), _UPKEEP_TIMEOUT)
 
 
 def _end(steps: Steps, result: Result, code: str) -> None:
     kind, error = steps.run["kind"], result["error"]
-    is_trusted = not error and (steps.run.get("accept") or (kind == RESTORE and not steps.run.get("into")))
-    trusted, heirs = _find_trusted(steps) if is_trusted else (set(), set())
+    is_whole = kind == RESTORE and not steps.run.get("into") and not steps.skipped
+    trusted, heirs = _find_trusted(steps) if not error and (steps.run.get("accept") or is_whole) else (set(), set())
 
     def edit(ledger: Ledger) -> Ledger:
-        ended = (
-            restore.with_end(steps, result, code, ledger)
-            if kind == RESTORE
-            else _with_record(steps, error, code, ledger)
-        )
-        ended = {**ended, "aborted": sorted({*ended["aborted"], *heirs})}
-        return with_result(with_trust(ended, trusted), steps.run, result)
+        if kind == RESTORE:
+            ledger = restore.with_end(steps, result, code, ledger)
+        elif kind != TEST:
+            ledger = _with_record(steps, error, code, ledger)
+        ledger = {**ledger, "aborted": sorted({*ledger["aborted"], *heirs, *([steps.name] if steps.skipped else [])})}
+        return with_result(with_trust(ledger, trusted), steps.run, result)
 
     steps.change(edit)
-    what = f"{kind} {steps.name}" if kind in (BACKUP, RESTORE) else f"{kind} of backups"
-    log(f"{what}: {error or 'done'}")
-    if error or kind == RESTORE:
-        outcome = "failed" if error else "done"
-        steps.context.record(what, epoch=steps.run.get("epoch", 0), outcome=outcome, detail=error)
+    what = f"{kind} {steps.name}" if kind in (BACKUP, TEST, RESTORE) else f"{kind} of backups"
+    detail = error or (f"it has kept going after errors; the first was: {steps.skipped[0]}" if steps.skipped else "")
+    log(f"{what}: {detail or 'done'}")
+    if (error and code != NO_ROOM) or kind == RESTORE:
+        outcome = "failed" if detail else "done"
+        steps.context.record(what, epoch=steps.run.get("epoch", 0), outcome=outcome, detail=detail)
 
 
 def _with_record(steps: Steps, error: str, code: str, ledger: Ledger) -> Ledger:
@@ -209,7 +249,7 @@ def _with_record(steps: Steps, error: str, code: str, ledger: Ledger) -> Ledger:
     before, started = steps.record, steps.run["started"]
     failed = [] if code == _RECOVERED else [steps.run["id"]]
     record: Record = {
-        **before, "tried": steps.context.clock.wall(), "done": before["done"] if error else started,
+        **before, "tried": steps.context.clock.wall(), "done": before["done"] if error or _is_extra(steps) else started,
         "error": error, "code": code, "failures": before["failures"] + 1 if error else 0,
         "failing_since": (before["failing_since"] or started) if error else 0.0,
         "unmarked": [*before["unmarked"], *failed][:_MAX_UNMARKED] if error else [],

@@ -4,7 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from bootstrap.agent.protocol.backups import BACKUP, CHECK, FORGET, FULL, Attempts, BackupsReport, Item, ItemReport
+from bootstrap.agent.protocol.backups import (
+    BACKUP,
+    CHECK,
+    FORGET,
+    FULL,
+    NOT_LOADED,
+    TEST,
+    TEST_INTERVAL,
+    Attempts,
+    BackupsReport,
+    Item,
+    ItemReport,
+    Trial,
+)
 
 from .stored import (
     Record,
@@ -45,6 +58,10 @@ def _list_planned(stored: Stored) -> Iterator[tuple[float, Run]]:
         when = _find_attempt(item, records[name], settings["since"][name])
         if when is not None and name != overwritten:
             yield when, {"kind": BACKUP, "name": name}
+        good = records[name]["good"]
+        if good and name != overwritten and (when := _find_trial(item, records[name])) is not None:
+            tested: Run = {"snapshot": good["id"], "size": good["size"] or 0, "made": good["time"], "test": True}
+            yield when, {**tested, "kind": TEST, "name": name}
     forgetting, checking = (
         find_record(settings, stored.ledger["records"], upkeep_key(kind)) for kind in (FORGET, CHECK)
     )
@@ -64,7 +81,25 @@ def _find_attempt(item: Item, record: Record, since: float) -> float | None:
     return _find_retry(record, min(_MAX_RETRY, item["every"])) or _find_due(item, record, since)
 
 
-def _find_retry(record: Record, limit: float) -> float:
+def _find_trial(item: Item, record: Record) -> float | None:
+    """A dump that the database has refused would fail again, so the next one is tested instead."""
+    every, good, trial = item.get("test", TEST_INTERVAL), record["good"], record.get("trial")
+    if every is None or not item["database"] or good is None or good["kind"] != item["kind"]:
+        return None
+    if trial is None or (trial["error"] and good["time"] > trial["tried"]):
+        return good["time"]
+    is_retried = trial["error"] and trial["code"] != NOT_LOADED
+    return _find_retry(trial, _MAX_UPKEEP_RETRY) if is_retried else trial["tried"] + every
+
+
+def is_due(stored: Stored, name: str, now: float) -> bool:
+    """Whether the schedule lacks a backup of this item."""
+    item, record = stored.settings["items"].get(name), find_record(stored.settings, stored.ledger["records"], name)
+    due = _find_due(item, record, stored.settings["since"][name]) if item else None
+    return due is not None and due <= now
+
+
+def _find_retry(record: Record | Trial, limit: float) -> float:
     """0 if the last run has not failed."""
     return (
         record["tried"] + min(_FIRST_RETRY * 2.0 ** min(record["failures"] - 1, 20), limit)
@@ -116,6 +151,8 @@ def _describe_item(stored: Stored, name: str) -> ItemReport:
         "good": record["good"],
         "doubtful": record["doubtful"],
         "rival": record["rival"],
+        "trial": record.get("trial") if item["database"] and item.get("test", TEST_INTERVAL) else None,
+        "loaded": record.get("loaded") if item["database"] else None,
     }
 
 

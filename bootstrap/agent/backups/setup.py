@@ -11,13 +11,13 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, encode
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.protocol.backups import READ, VOLUME, Configure, Snapshot
-from bootstrap.agent.protocol.names import LABEL_DISK
+from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_JOB
 from bootstrap.agent.protocol.requests import Deployment
 from bootstrap.agent.stacks import objects
 from bootstrap.agent.stacks.rehearsal import rehearse
 
 from . import cleanup, places, services
-from .jobs import JOB, Jobs
+from .jobs import Jobs
 from .places import Spec
 from .stored import CONFIGS, Ledger, Place, Settings, Stored, find_overwritten, list_missing
 
@@ -46,7 +46,8 @@ def _own_jobs(context: Context, settings: Settings) -> Iterator[Jobs]:
     try:
         yield jobs
     finally:
-        jobs.remove()
+        for key in jobs.list_ids():
+            context.engine.delete("services", key)
 
 
 def list_snapshots(
@@ -151,8 +152,9 @@ def remove(context: Context) -> None:
         raise AgentError(f"the restore of {name} has not ended", fix=fix, code="restore_unfinished")
     CONFIGS.configure(engine, {**stored.settings, "writes": False})
     CONFIGS.change(engine, lambda ledger: {**ledger, "active": None, "queue": [], "restoration": None})
-    cleanup.remove_jobs(context, [job["ID"] for job in engine.labelled("services", JOB)])
-    cleanup.delete_tickets(engine, engine.labelled("configs", JOB))
+    cleanup.remove_jobs(context, [job["ID"] for job in engine.labelled("services", LABEL_JOB)])
+    cleanup.delete_tickets(engine, engine.labelled("configs", LABEL_JOB))
+    cleanup.delete_networks(engine, engine.labelled("networks", LABEL_JOB))
     services.start_released(context, CONFIGS.read_existing(engine).ledger["stopped"])
     cleanup.delete_secrets(engine, set(), float("inf"))
     CONFIGS.remove(engine)

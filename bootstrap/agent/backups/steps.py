@@ -2,19 +2,32 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Callable
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.errors import AgentError
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import AgentError, Unavailable
 from bootstrap.agent.health import repository
 from bootstrap.agent.protocol.backups import RESTORE, VOLUME, Item, Snapshot
-from bootstrap.agent.stacks.tasks import Task
+from bootstrap.agent.protocol.machine import REPORT_INTERVAL, REPORT_PORT, MachineReport
+from bootstrap.agent.reports.inbox import Inbox
+from bootstrap.agent.stacks.tasks import Task, list_tasks
 
-from . import jobs, places, scripts, services
+from . import failures, jobs, places, scripts, services, templates
+from .databases import DATABASES
 from .places import Spec
 from .stored import CONFIGS, Ledger, Place, Run, Stored, find_record
 
 DUMP_PATIENCE, LOAD_PATIENCE = 30, 600  # seconds for which a database may be starting
+_REPORT_TIMEOUT = 12 * REPORT_INTERVAL  # seconds; the nodes connect to a manager again after its agent has restarted
+_TRANSIENT = ("down", "no_quorum", "unreachable", "out_of_sequence", "not_manager", "locked")  # kinds of EngineError
+
+
+def is_transient(error: BaseException) -> bool:
+    """Whether a run continues after this error."""
+    return isinstance(error, Unavailable) or (isinstance(error, EngineError) and error.kind in _TRANSIENT)
 
 
 class Superseded(Exception):  # noqa: N818 - reads as what it is
@@ -24,12 +37,14 @@ class Superseded(Exception):  # noqa: N818 - reads as what it is
 class Steps:
     """The ledger's active run. `stored` is as this leader found it, and `record` is written when the run ends."""
 
-    def __init__(self, context: Context, stored: Stored, run: Run, leads: Callable[[], bool]) -> None:
+    def __init__(self, context: Context, stored: Stored, run: Run, leads: Callable[[], bool], inbox: Inbox) -> None:
         self.context, self.engine, self.stored, self.settings = context, context.engine, stored, stored.settings
-        self.run, self.name, self._leads = run, run["name"], leads
+        self.run, self.name, self._leads, self.inbox = run, run["name"], leads, inbox
         self.jobs = jobs.Jobs(context, stored.settings, run["id"], self.check)
         self.record = find_record(stored.settings, stored.ledger["records"], self.name)
         self._kept_stopped: list[str] = []
+        self._watched: Task | None = None
+        self.skipped: list[str] = []  # the errors after which a load has kept going
 
     @property
     def item(self) -> Item:
@@ -38,12 +53,39 @@ class Steps:
         return self.settings["items"][self.name]
 
     def check(self) -> None:
-        """Raises Superseded, or AgentError if a service has started that must not run."""
+        """Raises Superseded, or AgentError if a service has started that must not run, or the watched task has ended."""
         stored = CONFIGS.read(self.engine)
         if stored is None or not self._is_active(stored.ledger) or not self._leads():
             raise Superseded
         if self._kept_stopped:
             services.require_stopped(self.engine, self._kept_stopped)
+        if self._watched and not places.is_running(self.read_again(self._watched)):
+            raise AgentError(f"the task of service {self.name} has ended", code="no_database")
+
+    @contextmanager
+    def watching(self, database: Task) -> Iterator[None]:
+        """A client would wait in vain for a server that has ended."""
+        self._watched = database
+        try:
+            yield
+        finally:
+            self._watched = None
+
+    def read_again(self, task: Task) -> Task:
+        """Swarm may have removed it."""
+        found = (other for other in list_tasks(self.engine, task["ServiceID"]) if other["ID"] == task["ID"])
+        return next(found, {**task, "DesiredState": "remove"})
+
+    def await_report(self, node: str, code: str) -> MachineReport:
+        """The next report of a node. Raises AgentError with this code if none arrives."""
+        last, end = self.inbox.get(node), self.context.clock.now() + _REPORT_TIMEOUT
+        while (report := self.inbox.get(node)) is None or report is last:
+            if self.context.clock.now() >= end:
+                what = f"{failures.read_hostnames(self.engine).get(node, node)} sends no reports to the leader"
+                raise AgentError(what, fix=f"start it, or let it reach TCP {REPORT_PORT} of the managers", code=code)
+            self.context.clock.sleep(0.25)
+            self.check()
+        return report
 
     def change(self, edit: Callable[[Ledger], Ledger]) -> None:
         def edit_own(ledger: Ledger) -> Ledger:
@@ -72,7 +114,7 @@ class Steps:
         """Make a snapshot. Returns it, and all that the repository has of the item."""
         tagged = repository.build_tags(self.name, self.settings["uid"], self.run["id"], *tags)
         variables = {"TAGS": tagged, "SELECTED": f"data={self.name}"}
-        task = self.jobs.run("save", lambda: self._describe_saving(variables), self.item["timeout"])
+        task = self.jobs.run("save", lambda: self._describe_saving(variables), self.item["timeout"])[0]
         self.record = {**self.record, "node": task["NodeID"]}
         listed = self.jobs.read_snapshots(task)
         made = [snapshot for snapshot in listed if snapshot["run"] == self.run["id"]]
@@ -81,24 +123,36 @@ class Steps:
         return made[-1], listed
 
     def _describe_saving(self, variables: dict[str, str]) -> tuple[str, list[Spec]]:
-        if self.item["kind"] != VOLUME:
-            return self.describe_pair(scripts.BACK_UP_DUMP, [f"{self.name}.dump"], variables, loads=False)
-        path, place = f"{repository.VOLUMES}/{self.name}", self.run["place"]
-        mount = {**place["mount"], "Target": path, "ReadOnly": True}
-        return place["node"], [jobs.describe_restic(self.settings, scripts.BACK_UP_VOLUME, [path], variables, [mount])]
-
-    def describe_pair(
-        self, script: str, arguments: list[str], variables: dict[str, str], *, loads: bool
-    ) -> tuple[str, list[Spec]]:
-        """The database's node, restic's job, and the one that dumps or loads. Only a user's commands can need its volumes."""
-        item, patience = self.item, LOAD_PATIENCE if loads else DUMP_PATIENCE
-        dump, load = scripts.DATABASES.get(item["database"], (item["dump"], item["load"]))
-        wrapper, command, direction = (scripts.LOAD, load, "load") if loads else (scripts.DUMP, dump, "dump")
-        database, pipe = self.await_database(patience), f"{self.run['id']}-{direction}"
+        if self.item["kind"] == VOLUME:
+            path, place = f"{repository.VOLUMES}/{self.name}", self.run["place"]
+            arguments, mount = [*self.list_exclusions(), path], {**place["mount"], "Target": path, "ReadOnly": True}
+            restic = templates.describe_restic(self.settings, scripts.BACK_UP_VOLUME, arguments, variables, [mount])
+            return place["node"], [restic]
+        database, pipe = self.await_database(DUMP_PATIENCE), f"{self.run['id']}-dump"
+        command = DATABASES[self.item["database"]].dump if self.item["database"] else self.item["dump"]
+        arguments, variables = [f"{self.name}.dump"], {**variables, "RUN": pipe}
         return database["NodeID"], [
-            jobs.describe_restic(self.settings, script, arguments, {**variables, "RUN": pipe}, [jobs.PIPES]),
-            jobs.describe_beside(database, wrapper, [command, pipe], patience, volumes=not item["database"]),
+            templates.describe_restic(self.settings, scripts.BACK_UP_DUMP, arguments, variables, [templates.PIPES]),
+            self.describe_client(database, scripts.DUMP, [command, pipe], {"PATIENCE": DUMP_PATIENCE}),
         ]
+
+    def list_exclusions(self) -> list[str]:
+        """restic's options. As in .gitignore, a pattern matches in any folder unless it has a slash before its end."""
+        patterns = (pattern.rstrip("/") for pattern in self.item.get("exclude", ()))
+        paths = (pattern.removeprefix("./").lstrip("/") if "/" in pattern else f"**/{pattern}" for pattern in patterns)
+        return [f"--exclude={repository.VOLUMES}/{self.name}/{path}" for path in paths]
+
+    def describe_client(self, database: Task, script: str, arguments: list[str], variables: dict[str, int]) -> Spec:
+        """The job that dumps or loads. Only a user's commands can need the database's volumes."""
+        volumes = [] if self.item["database"] else places.list_mounts(database["Spec"])
+        return templates.describe_beside(database, script, arguments, variables, [templates.PIPES, *volumes])
+
+    def describe_reading(self, pipe: str) -> Spec:
+        """The job that writes the run's snapshot into a pipe."""
+        arguments = [self.run["snapshot"], f"{self.name}.dump"]
+        return templates.describe_restic(
+            self.settings, scripts.RESTORE_DUMP, arguments, {"RUN": pipe}, [templates.PIPES]
+        )
 
     def await_database(self, patience: float) -> Task:
         end = self.context.clock.now() + patience

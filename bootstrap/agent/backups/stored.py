@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from contextlib import suppress
-from typing import Any, TypedDict, cast
+from typing import TYPE_CHECKING, Any, TypedDict, cast
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Unavailable
@@ -14,13 +14,18 @@ from bootstrap.agent.protocol.backups import (
     SUSPECT,
     Attempts,
     Item,
+    Loaded,
     Request,
     Restoration,
     Result,
     Snapshot,
     Summary,
+    Trial,
 )
 from bootstrap.agent.swarm import ledger
+
+if TYPE_CHECKING:
+    from typing import NotRequired
 
 UNREPORTED_TTL = 86400.0  # seconds in which the same command reports the end of a restore, and does not repeat it
 MAX_RESULTS = 120  # more than a request for all items has
@@ -64,7 +69,7 @@ class Record(Attempts):
     """The last runs for an item, or of one kind of upkeep."""
 
     to: str  # their repository
-    done: float  # when the last successful one began, or 0
+    done: float  # when the last successful one began that counts for the schedule, or 0
     tried: float  # when the last one ended
     interrupted: bool  # it has stopped services in vain
     good: Snapshot | None
@@ -74,6 +79,8 @@ class Record(Attempts):
     unmarked: list[str]  # the IDs of failed runs whose snapshots may lack their mark
     expired: list[str]  # the IDs of snapshots
     keep: int  # by which they have expired
+    trial: NotRequired[Trial]
+    loaded: NotRequired[Loaded]
 
 
 class Stopped(TypedDict):
@@ -94,7 +101,7 @@ class Ledger(TypedDict):
     stopped: dict[str, Stopped]  # by the name of the service
     restoration: Restoration | None
     unreported: tuple[str, float, Restoration] | None  # the run and the end of a restore whose command was interrupted
-    aborted: list[str]  # the items that an aborted restore has written to, until they are restored or accepted
+    aborted: list[str]  # the items that a restore has left incomplete, until they are restored or accepted
     places: dict[str, Place]  # of the volumes of `up --restore`
     checked: list[str]  # what it has found empty, as VOLUME@NODE
     restored: list[str]  # the items that it has restored

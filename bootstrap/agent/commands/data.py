@@ -1,4 +1,4 @@
-"""The verb `data`: ask the leader for a backup or a restore, wait for it, and manage the settings."""
+"""The verb `data`: ask the leader for a backup, a trial or a restore, wait for it, and manage the settings."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
 
-from bootstrap.agent.backups import jobs, places, setup
+from bootstrap.agent.backups import failures, places, setup
 from bootstrap.agent.backups.services import list_released
 from bootstrap.agent.backups.stored import (
     CONFIGS,
@@ -28,6 +28,7 @@ from bootstrap.agent.protocol.backups import (
     BACKUP,
     INCOMPLETE,
     RESTORE,
+    TEST,
     VOLUME,
     Listing,
     Progress,
@@ -35,6 +36,7 @@ from bootstrap.agent.protocol.backups import (
     Restoration,
     Result,
 )
+from bootstrap.agent.protocol.names import LABEL_JOB
 from bootstrap.agent.stacks.tasks import list_tasks
 
 _WAIT_TIMEOUT = 10.0  # seconds, after which the command line asks again
@@ -43,6 +45,9 @@ _STEPS = {
     "list": "opening the repository",
     "failed": "opening the repository",
     "empty": "checking the volume",
+    "probe": "connecting to the database",
+    "server": "starting a server for the trial",
+    "trial": "loading the backup in a trial",
     "save": "saving",
     "load": "restoring",
 }
@@ -75,10 +80,11 @@ def list_backups(context: Context) -> Listing:
     stored = CONFIGS.read_existing(context.engine)
     settings, snapshots = stored.settings, setup.list_snapshots(context, stored.settings, stored)
     records = CONFIGS.read_existing(context.engine).ledger["records"]
-    for name in settings["items"]:
-        for snapshot in list_failed(find_record(settings, records, name), snapshots):
-            snapshot["state"] = INCOMPLETE
-    return {"snapshots": snapshots, "uid": settings["uid"]}
+    own = {name: find_record(settings, records, name) for name in settings["items"]}
+    for snapshot in (failed for record in own.values() for failed in list_failed(record, snapshots)):
+        snapshot["state"] = INCOMPLETE
+    loaded = {name: own[name].get("loaded") for name, item in settings["items"].items() if item["database"]}
+    return {"snapshots": snapshots, "uid": settings["uid"], "loaded": loaded}
 
 
 def list_users(context: Context, name: str) -> list[str]:
@@ -101,18 +107,18 @@ def request(context: Context, wanted: Request) -> str:
             else "add --no-save"
         )
         raise AgentError("this cluster does not write to its repository", fix=fix, code="foreign_repository")
-    if wanted["kind"] == BACKUP:
-        if list_missing(stored):
+    if wanted["kind"] in (BACKUP, TEST):
+        if wanted["kind"] == BACKUP and list_missing(stored):
             raise AgentError(
                 "the data is not restored yet", fix="run `bootstrap up FILE --restore` again", code="restore_unfinished"
             )
-        CONFIGS.change(context.engine, partial(_with_backup, with_epoch(context, run)))
+        CONFIGS.change(context.engine, partial(_with_queued, with_epoch(context, run)))
         return run["id"]
     unreported = find_unreported(stored.ledger, context.clock.wall())
     if unreported and _identify(unreported[1]) == _identify(run):
         return unreported[0]
     for other in _list_restores(stored.ledger):
-        if _identify(other) == _identify(run) and not _skips_saving(run, other, stored.ledger):
+        if _identify(other) == _identify(run) and not _skips_step(run, other, stored.ledger):
             return other["id"]
     CONFIGS.change(
         context.engine,
@@ -129,10 +135,11 @@ def _identify(restore: Mapping[str, Any]) -> tuple[str, str, str]:
     return restore["name"], restore["snapshot"], restore.get("into", "")
 
 
-def _skips_saving(run: Run, other: Run, ledger: Ledger) -> bool:
-    """Whether a request with --no-save replaces a run that is still saving the present state."""
-    is_early = ledger["restoration"] is not None and not ledger["restoration"]["touched"]
-    return is_early and bool(other.get("save")) and not run.get("save") and _identify(other) == _identify(run)
+def _skips_step(run: Run, other: Run, ledger: Ledger) -> bool:
+    """Whether a request replaces the same restore, which is still in a trial or a save that this one skips."""
+    is_saving = other.get("save") and ledger["restoration"] and not ledger["restoration"]["touched"]
+    is_skipped = (is_saving and not run.get("save")) or (other.get("test") and not run.get("test"))
+    return bool(is_skipped) and _identify(other) == _identify(run)
 
 
 def _refuse(restoration: Restoration) -> AgentError:
@@ -143,22 +150,24 @@ def _refuse(restoration: Restoration) -> AgentError:
     return AgentError(f"the restore of {restoration['name']} has not ended", fix=fix, code="restore_unfinished")
 
 
-def _with_backup(run: Run, ledger: Ledger) -> Ledger:
-    restoration = ledger["restoration"]
-    if restoration and restoration["name"] == run["name"] and not restoration["into"]:
+def _with_queued(run: Run, ledger: Ledger) -> Ledger:
+    """A scheduled trial can take hours, so it is cancelled. The schedule makes up for it."""
+    restoration, active = ledger["restoration"], ledger["active"]
+    if run["kind"] == BACKUP and restoration and restoration["name"] == run["name"] and not restoration["into"]:
         raise _refuse(restoration)
     if len(ledger["queue"]) >= _MAX_QUEUE:
         raise AgentError(
             "too many backups are waiting", fix="`bootstrap status FILE` shows the one that runs", code="refused"
         )
-    return {**ledger, "queue": [*ledger["queue"], run]}
+    gives_way = active and active["kind"] == TEST and not active.get("requested")
+    return {**ledger, "active": None if gives_way else active, "queue": [*ledger["queue"], run]}
 
 
 def _with_restore(run: Run, ledger: Ledger, *, is_new: bool) -> Ledger:
     """A restore does not wait for other runs: it cancels them. The schedule makes up for them."""
     before, into = ledger["restoration"], run.get("into", "")
     is_same = before is not None and (before["name"], before["into"]) == (run["name"], into)
-    is_running = any(not _skips_saving(run, other, ledger) for other in _list_restores(ledger))
+    is_running = any(not _skips_step(run, other, ledger) for other in _list_restores(ledger))
     if before and (is_running or not (is_same or before["into"] or is_new)):
         raise _refuse(before)
     restoration: Restoration = {
@@ -217,15 +226,15 @@ def _describe_work(context: Context, active: Run | None, run_id: str) -> str:
     """Empty if the leader has not begun any run."""
     if active is None or active["id"] != run_id:
         return (
-            f"waiting for the {active['kind']} of {active['name'] if active['kind'] == BACKUP else 'the repository'}"
+            f"waiting for the {active['kind']} of {active['name'] if active['kind'] in (BACKUP, TEST) else 'the repository'}"
             if active
             else ""
         )
-    services = context.engine.labelled("services", f"{jobs.JOB}={run_id}")
+    services = context.engine.labelled("services", f"{LABEL_JOB}={run_id}")
     job = max(services, key=lambda service: str(service["CreatedAt"]), default=None)
     if job is None:
-        return "waiting for its services"
+        return "waiting for its services" if active["kind"] != TEST else "checking the room on its node"
     tasks = list_tasks(context.engine, job["ID"])
-    lines = [line for task in tasks[:1] for line in jobs.read_output(context.engine, task, "stderr", tail=1)]
-    step = _STEPS.get(job["Spec"]["Name"].split("-")[3], "working")
-    return ": ".join([step, *map(jobs.describe_line, lines)])
+    step = job["Spec"]["Name"].split("-")[3]
+    reasons = [failures.read_reason(context.engine, task) for task in tasks[:1] if step != "server"]
+    return ": ".join(filter(None, [_STEPS.get(step, "working"), *reasons]))

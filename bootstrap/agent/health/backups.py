@@ -1,4 +1,4 @@
-"""Backups of data that have failed, are late or have shrunk, and restores that have not ended."""
+"""Backups of data that have failed, are late, have shrunk or do not load, and restores that have not ended."""
 
 from __future__ import annotations
 
@@ -7,11 +7,22 @@ from collections.abc import Iterator
 
 from bootstrap.agent.health import DURING_RUN, Facts, Passing, Problem
 from bootstrap.agent.health.observed import SwarmView
-from bootstrap.agent.protocol.backups import CHECK, READ, SUSPECT, BackupsReport, ItemReport, Snapshot
+from bootstrap.agent.health.repository import is_empty
+from bootstrap.agent.protocol.backups import (
+    CHECK,
+    NO_ROOM,
+    NOT_LOADED,
+    READ,
+    SUSPECT,
+    BackupsReport,
+    ItemReport,
+    Snapshot,
+)
 from bootstrap.agent.protocol.text import format_size, format_stamp
 
 LATE_AFTER = 900.0  # seconds, while the leader has no other run
 _RETRY_TIME = 240.0  # seconds in which a backup is tried three times
+_TRIAL_TRIES = 3
 _LOCK_TIME = 7200.0  # seconds in which the lock of a killed job expires, and the next attempt follows
 
 
@@ -33,6 +44,7 @@ def find_problems(facts: Facts, report: BackupsReport) -> Iterator[Problem]:
     for name, item in report["items"].items():
         if not (restoration and restoration["name"] == name and not restoration["into"]):
             yield from _judge_item(facts, name, item, now, is_busy=report["running"] is not None)
+            yield from _judge_trial(facts, name, item)
             if item["doubtful"]:
                 yield _describe_doubt(facts, item["doubtful"], report)
     yield from _judge_upkeep(facts, report, now)
@@ -64,6 +76,23 @@ def _judge_item(facts: Facts, name: str, item: ItemReport, now: float, *, is_bus
         yield Problem("foreign_repository", None, message, fix)
 
 
+def _judge_trial(facts: Facts, name: str, item: ItemReport) -> Iterator[Problem]:
+    """Unless the database has refused the dump, the leader tries again first."""
+    trial, test = item.get("trial"), facts.command("restore", name, "--only-test")
+    if (
+        not trial
+        or trial["code"] == NO_ROOM
+        or trial["failures"] < (1 if trial["code"] == NOT_LOADED else _TRIAL_TRIES)
+    ):
+        return
+    message = f"the trial restore of {name} from backup {trial['snapshot']} has failed: {trial['error']}"
+    if trial["code"] == NOT_LOADED:
+        fix = f"correct the cause in the database, then run `{facts.command('backup', '--data', name)}` and `{test}`"
+    else:
+        fix = f"correct the cause, then run `{test}`; `test: off` in its entry of `backup.data` ends the trials"
+    yield Problem("data_backup_not_loaded", None, message, fix, subject=f"trial {name}")
+
+
 def _describe_doubt(facts: Facts, last: Snapshot, report: BackupsReport) -> Problem:
     """If an item is suspect because of another one with the same data, the commands are for that one."""
     name, subject, aborted = last["name"], f"size {last['name']}", report["aborted"] or [last["name"]]
@@ -73,10 +102,13 @@ def _describe_doubt(facts: Facts, last: Snapshot, report: BackupsReport) -> Prob
     accept = facts.command("backup", "--data", cause, "--accept-size")
     fix = f"if data is lost, run `{restore}`; if it is as it should be, run `{accept}`"
     if last["state"] == SUSPECT:
-        message = f"the backups of {name} may be incomplete, because a restore of its data was aborted"
+        message = f"the backups of {name} may be incomplete, because a restore of its data was not completed"
         return Problem("data_backup_suspect", None, message, fix, subject=subject)
     other = f", but the one of {format_stamp(good['time'])} has {format_size(good['size'] or 0)}" if good else ""
-    message = f"the last backup of {name} has only {format_size(last['size'] or 0)}{other}"
+    size = "is empty" if is_empty(last["kind"], last["size"]) else f"has only {format_size(last['size'] or 0)}"
+    message = f"the last backup of {name} {size}{other}"
+    if not good:
+        fix = f"check that its service keeps its data there; if it is as it should be, run `{accept}`"
     return Problem("data_backup_small", None, message, fix, subject=subject)
 
 

@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Any, Callable, NamedTuple
 
 from bootstrap.agent.engine.api import Engine
-from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.protocol.names import LABEL_POOL, is_own_job
 from bootstrap.agent.protocol.spread import LABEL_SPREAD, allows_spreading
 from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.moved import (
@@ -207,7 +207,7 @@ class Layout:
     def refuse_emptying(self, key: str, nodes: Collection[str], *, restart: bool) -> str:
         """Why a service's tasks cannot be moved off these nodes, or "". `restart`: the nodes return in a moment."""
         service = self.services[key]
-        if not replicas_of(service["Spec"]):
+        if not replicas_of(service["Spec"]) or is_own_job(service):
             return "it is a job"
         if restart and keeps_data(service["Spec"]["TaskTemplate"]):
             return HAS_DATA

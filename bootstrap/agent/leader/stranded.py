@@ -14,6 +14,7 @@ from functools import partial
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Attempts, log
 from bootstrap.agent.health import parse_time
+from bootstrap.agent.protocol.names import is_own_job
 from bootstrap.agent.stacks import record
 from bootstrap.agent.stacks.autoscaled import judge_labels
 from bootstrap.agent.stacks.moved import DONE, UNFINISHED, read_move, replicas_of, update_state
@@ -89,7 +90,7 @@ class Stranded:
 
     def _may_have_stranded(self, service: Service, *, is_counted: bool) -> bool:
         replicas = replicas_of(service["Spec"])
-        if not replicas or read_move(service["Spec"]) or update_state(service) in UNFINISHED:
+        if not replicas or is_own_job(service) or read_move(service["Spec"]) or update_state(service) in UNFINISHED:
             return False
         is_short = not is_counted or int((service.get("ServiceStatus") or {}).get("RunningTasks") or 0) < replicas
         is_quiet = self._context.clock.wall() - _read_change_time(service) >= _QUIET_TIME

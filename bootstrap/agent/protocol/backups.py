@@ -2,21 +2,29 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import TYPE_CHECKING, TypedDict
+
+if TYPE_CHECKING:
+    from typing import NotRequired
 
 VOLUME, DUMP = "volume", "dump"  # what a snapshot contains
 FULL, APPEND, READ = "full", "append", "read"  # what a cluster may do with its repository
-# The states of snapshots. A small one is much smaller than the last good one. A suspect one was made after an aborted
-# restore, and a saved one before a restore.
+# The states of snapshots. A small one is empty, or much smaller than the last good one. A suspect one was made after an
+# incomplete restore, and a saved one before a restore.
 GOOD, SMALL, SUSPECT, SAVED, INCOMPLETE = "good", "small", "suspect", "saved", "incomplete"
 DOUBTFUL = (SMALL, SUSPECT)  # a person must decide whether they are good
-BACKUP, RESTORE, FORGET, CHECK = "backup", "restore", "forget", "check"  # the kinds of runs
+BACKUP, RESTORE, TEST, FORGET, CHECK = "backup", "restore", "test", "forget", "check"  # the kinds of runs
+NOT_LOADED, NO_ROOM = (
+    "not_loaded",
+    "no_room",
+)  # the codes of trials that the database refuses, or that the node cannot hold
+TEST_INTERVAL = 7 * 86400  # seconds between two trials, by default
 PASSWORD = "RESTIC_PASSWORD"  # noqa: S105 - its key among the secrets
 FILE_VARIABLES = ("GOOGLE_APPLICATION_CREDENTIALS", "RESTIC_CACERT")  # restic expects the path of a file in these
 
 
 class Item(TypedDict):
-    """An entry of `backup.data`. Times are in seconds."""
+    """An entry of `backup.data`. Times are in seconds. The settings of 18db4261 lack the last two keys."""
 
     kind: str  # VOLUME or DUMP
     every: int | None
@@ -27,7 +35,9 @@ class Item(TypedDict):
     database: str  # empty for a volume, and with `dump` and `load`
     dump: str
     load: str
-    clients: list[str] | None  # None: the other services of its stack
+    clients: list[str] | None  # None: the other services of its stack and of its networks
+    test: NotRequired[int | None]  # the interval of trials
+    exclude: NotRequired[list[str]]
 
 
 class Summary(TypedDict):
@@ -67,6 +77,7 @@ class Snapshot(TypedDict):
     cluster: str
     uid: str  # of that cluster
     run: str
+    manual: NotRequired[bool]  # it was made besides the schedule; the ledger of 18db4261 lacks this
 
 
 class Listing(TypedDict):
@@ -74,18 +85,23 @@ class Listing(TypedDict):
 
     snapshots: list[Snapshot]
     uid: str  # of the cluster that has listed them; empty without one
+    loaded: NotRequired[dict[str, Loaded | None]]  # by the name of a database; only a cluster knows this
 
 
 class Request(TypedDict, total=False):
-    """A backup or a restore that the leader is asked for."""
+    """A backup, a trial or a restore that the leader is asked for."""
 
     kind: str
     name: str
     accept: bool  # a backup counts as good, however small it is
-    snapshot: str  # the ID of the one to restore
+    snapshot: str  # the ID of the one to load
+    size: int  # of that snapshot
+    made: float  # its time
     at: str  # the `--at` by which it was chosen
     into: str  # another volume
     save: bool  # make a backup before the restore
+    test: bool  # make a trial before the restore
+    keep_going: bool  # load the rest of a dump after an error
 
 
 class Result(TypedDict):
@@ -95,6 +111,7 @@ class Result(TypedDict):
     fix: str
     snapshot: Snapshot | None  # that it has made
     node: str  # the hostname of the node with its volume; empty for a dump
+    skipped: NotRequired[list[str]]  # the errors after which a load has kept going
 
 
 class Progress(TypedDict):
@@ -125,8 +142,25 @@ class Attempts(TypedDict):
     code: str
 
 
+class Trial(TypedDict):
+    """The last attempt to load the newest dump into a throwaway server."""
+
+    snapshot: str
+    tried: float
+    failures: int  # in a row
+    error: str  # empty after a success
+    code: str
+
+
+class Loaded(TypedDict):
+    """The last trial that has succeeded."""
+
+    snapshot: str
+    time: float
+
+
 class ItemReport(Attempts):
-    """The backups of one item."""
+    """The backups of one item. The agent of 18db4261 lacks the last two keys, and makes no trials."""
 
     kind: str
     every: int | None
@@ -134,6 +168,8 @@ class ItemReport(Attempts):
     good: Snapshot | None  # the newest
     doubtful: Snapshot | None  # if it is newer
     rival: Snapshot | None  # that another cluster has made between the last two
+    trial: NotRequired[Trial | None]  # None too if trials are off
+    loaded: NotRequired[Loaded | None]
 
 
 class BackupsReport(TypedDict):
@@ -148,4 +184,4 @@ class BackupsReport(TypedDict):
     unreported: Restoration | None  # it has succeeded after its command was interrupted
     at: str | None  # the `--at` of an unfinished `up --restore`
     missing: list[str] | None  # the items that `up --restore` has yet to restore; None unless it is unfinished
-    aborted: list[str]  # the items that an aborted restore has written to
+    aborted: list[str]  # the items that an aborted or incomplete restore has written to

@@ -81,6 +81,9 @@ class MachineState(TypedDict):
     # The services whose running tasks have lost a process to a shortage of memory in the last hour.
     killed_in: list[str]
     disk_contents: list[DiskPart]  # the largest first; empty unless the disk stays above the limit of the cleanup
+    # By service, the path of an anonymous volume with files in a running task. None if the agent is too old to know,
+    # and missing in the state from a manager of 18db4261.
+    anonymous: NotRequired[dict[str, str] | None]
 
 
 class TaskUsage(TypedDict):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 # Labels of nodes, which managers write
 LABEL_POOL = "bootstrap.pool"
@@ -13,6 +14,10 @@ LABEL_HOLD = "bootstrap.hold"  # the leader keeps the availability, since an ope
 LABEL_AGENT = "bootstrap.agent"  # the versions of its agent, the present one first
 # The value of LABEL_HOLD while the engine is upgraded. An availability that an operator had set follows: `upgrade:pause`.
 HOLD_FOR_UPGRADE = "upgrade"
+
+# The services that run backups of data once. They have the mode `replicated`, but must never be moved or restarted.
+LABEL_JOB = "bootstrap.backup-job"  # also of their configs and networks: the ID of the run
+JOB_PREFIX = "bootstrap-backup-"  # of their names
 
 # Files on a node
 AGENT_PROGRAM = "/usr/local/lib/bootstrap/agent.pyz"
@@ -49,6 +54,11 @@ def is_suspended(labels: Mapping[str, str]) -> bool:
 def recorded_versions(labels: Mapping[str, str]) -> list[str]:
     """The versions of the agent in a node's labels."""
     return [version for version in labels.get(LABEL_AGENT, "").split(",") if version]
+
+
+def is_own_job(service: Mapping[str, Any]) -> bool:
+    """Whether a service, as the engine describes it, is a job of the backups."""
+    return LABEL_JOB in ((service.get("Spec") or {}).get("Labels") or {})
 
 
 # Docker's own

@@ -42,12 +42,13 @@ FORM = {
     },
     "killed_in": [str],
     "disk_contents": [{"kind": str, "bytes": int, "largest": str}],
+    "anonymous": (None, _Each(str)),
     "engine_started": str,
     "tasks": _Each({"service": str, "cpus": float, "memory_bytes": float}),
     "endings": _Each({"code": str, "detail": str}),
     "pulls": _Each(str),
 }
-_DEFAULTS: dict[str, Any] = {"disk_contents": []}
+_DEFAULTS: dict[str, Any] = {"disk_contents": [], "anonymous": None}
 
 
 class Inbox:

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import math
 import os
+import re
+from itertools import islice
 from typing import Any
 
 from bootstrap.agent.context import Context
@@ -14,7 +16,7 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import redact_line
 from bootstrap.agent.files import read_file
 from bootstrap.agent.protocol.machine import Ending, TaskUsage
-from bootstrap.agent.protocol.names import SERVICE_LABEL
+from bootstrap.agent.protocol.names import JOB_PREFIX, SERVICE_LABEL
 from bootstrap.agent.this_node import read_task_stamp
 
 from .usage import GROUPS, read_group_bytes, read_group_seconds, read_numbers
@@ -28,6 +30,9 @@ _SAMPLES_PER_SECOND = 2  # tasks, which limits the cost if there are many
 _MIN_SAMPLE_INTERVAL = 4.0  # seconds
 _KILL_TTL = 3600.0  # seconds
 _DEFAULT_RETRIES = 3  # of a health check
+_ANONYMOUS = re.compile("[0-9a-f]{64}")  # the name that the engine gives to such a volume
+_MAX_FOLDERS = 50  # a volume with more folders counts as one with files
+_MAX_PATH = 80  # characters
 
 
 class _Container:
@@ -41,6 +46,14 @@ class _Container:
         self._last, self._kills = (read_group_seconds(context, self._cpu), context.clock.now()), 0
         self.usage: TaskUsage | None = None
         self.killed_at = -math.inf
+        volumes = (mount for mount in raw.get("Mounts") or () if _ANONYMOUS.fullmatch(mount.get("Name") or ""))
+        self._anonymous, self._filled = {mount["Destination"]: mount["Source"] for mount in volumes}, ""
+
+    def find_filled(self) -> str:
+        """The path of an anonymous volume that has had files, or ""."""
+        found = (path for path, source in self._anonymous.items() if _has_files(self._context.paths.at(source)))
+        self._filled = self._filled or next(found, "")
+        return self._filled
 
     def sample(self) -> None:
         context, (worked, began) = self._context, self._last
@@ -51,6 +64,11 @@ class _Container:
         self.usage = None if memory is None else {"service": self.service, "cpus": cpus, "memory_bytes": memory}
         if (kills := read_numbers(context, self._events).get("oom_kill", 0)) > self._kills:
             self._kills, self.killed_at = kills, now
+
+
+def _has_files(folder: str) -> bool:
+    walked = list(islice(os.walk(folder), _MAX_FOLDERS))
+    return len(walked) == _MAX_FOLDERS or any(files for _, _, files in walked)
 
 
 def _find_groups(context: Context, pid: int, container: str) -> dict[str, str]:
@@ -119,6 +137,11 @@ class TaskWatch:
     @property
     def endings(self) -> dict[str, Ending]:
         return dict([(task, ending) for task, ending in self._ended.items() if ending][:_MAX_ENDINGS])
+
+    @property
+    def anonymous(self) -> dict[str, str]:
+        others = (container for container in self._running.values() if not container.service.startswith(JOB_PREFIX))
+        return {container.service: path[:_MAX_PATH] for container in others if (path := container.find_filled())}
 
     @property
     def killed_in(self) -> list[str]:

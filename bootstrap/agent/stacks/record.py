@@ -11,6 +11,7 @@ from bootstrap.agent.context import Context, machine_lock
 from bootstrap.agent.engine.api import Engine, encode
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.health import parse_time
+from bootstrap.agent.protocol.names import is_own_job
 from bootstrap.agent.this_node import digest
 
 from .moved import as_deployed
@@ -95,8 +96,9 @@ def read_services(engine: Engine, stack: str) -> list[Service]:
 
 
 def read_deployed(engine: Engine) -> list[Service]:
-    """The same for all services of the swarm, with their ServiceStatus."""
-    return [as_deployed(service) for service in engine.request("GET", "/services", status="true") or ()]
+    """The same for all services of the swarm, with their ServiceStatus, but without the jobs of the backups."""
+    services = engine.request("GET", "/services", status="true") or ()
+    return [as_deployed(service) for service in services if not is_own_job(service)]
 
 
 def stack_of(service: Service) -> str:

@@ -10,6 +10,7 @@ from typing import Any
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import redact
 from bootstrap.agent.health import parse_time
+from bootstrap.agent.protocol.names import is_own_job
 from bootstrap.agent.protocol.report import Cause, LateService, Unplaced
 
 from .causes import blames_image, explain_failure, find_full_network
@@ -156,7 +157,7 @@ def is_unproven(engine: Engine, service: Service) -> bool:
 
 
 def _is_job(service: Service) -> bool:
-    return any(mode.endswith("Job") for mode in service["Spec"].get("Mode") or {})
+    return is_own_job(service) or any(mode.endswith("Job") for mode in service["Spec"].get("Mode") or {})
 
 
 def format_time(seconds: float) -> str:

@@ -41,7 +41,7 @@ def command(run: Run, file: Path, name: str | None, to: str | None, *, is_data: 
     meanwhile, so the command asks first. A backup contains the keys and secrets of the swarm.
 
     With --data, the leader backs up volumes and databases now, as it does on schedule. The exit code is 1 if one fails,
-    or is much smaller than the last one.
+    is empty, or is much smaller than the last one.
     """
     if is_data:
         if to:

@@ -6,7 +6,7 @@ import click
 
 from bootstrap.cli.options import file_and_optional, verb, words_argument
 from bootstrap.cli.run import Run
-from bootstrap.cli.show.backups import describe_snapshot, format_list
+from bootstrap.cli.show.backups import describe_loads, describe_snapshot, format_list, format_loads
 from bootstrap.cli.show.tables import width
 from bootstrap.core.operations.data import list_anywhere
 
@@ -18,13 +18,15 @@ def command(run: Run, words: tuple[str, ...]) -> None:
     """List the backups of volumes and databases.
 
     The cluster reads the repository. If it is gone or does not respond, this machine does, and needs restic for that.
+    For each database, the last lines show when a trial last loaded one of its backups.
     """
     file, name = file_and_optional(words, "NAME")
     session = run.open(file)
-    snapshots = sorted(list_anywhere(session), key=lambda snapshot: snapshot["name"])
+    listing = list_anywhere(session)
+    snapshots = sorted(listing["snapshots"], key=lambda snapshot: snapshot["name"])
     entries = [describe_snapshot(snapshot) for snapshot in snapshots if name in {None, snapshot["name"]}]
     others = ", ".join(dict.fromkeys(snapshot["name"] for snapshot in snapshots))
     nothing = "the repository has no backups" + f" of {name}, only of {others}" * bool(others)
-    run.emit(
-        {"cluster": session.cluster.name, "backups": entries}, format_list(entries, width()) if entries else nothing
-    )
+    loads = describe_loads(entries, listing)
+    text = format_list(entries, width()) + format_loads(loads) if entries else nothing
+    run.emit({"cluster": session.cluster.name, "backups": entries, "tests": loads}, text)

@@ -3,26 +3,40 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from typing import Any
 
 import click
 
 from bootstrap.agent.protocol import verbs
-from bootstrap.agent.protocol.backups import RESTORE, VOLUME, BackupsReport, Request, Restoration, Result, Snapshot
+from bootstrap.agent.protocol.backups import (
+    RESTORE,
+    TEST,
+    VOLUME,
+    BackupsReport,
+    Request,
+    Restoration,
+    Result,
+    Snapshot,
+)
 from bootstrap.cli.options import Moment, file_and, file_and_optional, option, verb, words_argument
 from bootstrap.cli.run import Run
-from bootstrap.cli.show.backups import describe_snapshot
+from bootstrap.cli.show.backups import describe_snapshot, format_skipped
 from bootstrap.cli.show.progress import Progress
-from bootstrap.core.operations import data
+from bootstrap.core.operations import data, download
 from bootstrap.core.operations.tasks import wait_for_tasks
 from bootstrap.core.session import Session
-from bootstrap.errors import BootstrapError
+from bootstrap.errors import EXIT_FAILED, BootstrapError, UsageError
 
 _VOLUME_NAME = re.compile("[a-zA-Z0-9][a-zA-Z0-9_.-]{1,199}")
+# The options that choose what the command does, each with the others that it accepts.
+_MODES = {"abort": (), "download": ("at", "only"), "only_test": ("at",), "into": ("at", "no_save", "skip_test")}
 EXAMPLES = [
     "bootstrap restore prod.yml shop_db",
     "bootstrap restore prod.yml shop_db --at 2026-12-24T03:00 --confirm prod",
+    "bootstrap restore prod.yml shop_db --only-test",
+    "bootstrap restore prod.yml shop_uploads --download logo.png --only images/logo.png",
     "bootstrap restore prod.yml shop_uploads --into old_uploads",
 ]
 
@@ -30,48 +44,114 @@ EXAMPLES = [
 @verb(examples=EXAMPLES)
 @words_argument("NAME")
 @option("--at", type=Moment(), help="Use the last backup up to this time in UTC, or the one with this ID.")
+@option("--only-test", is_flag=True, help="Only load the dump into a throwaway server, to see that it loads.")
+@option("--download", metavar="PATH", type=click.Path(readable=False),
+        help="Only save the dump or the files on this machine, which needs restic.")  # fmt: skip
+@option("--only", metavar="PATH", help="With --download: save only this file or folder of the volume.")
 @option("--into", metavar="VOLUME", help="Restore into a new volume, and leave the present data alone.")
 @option("--no-save", is_flag=True, help="Do not back up the present state first, as for a broken database.")
+@option("--skip-test", is_flag=True, help="Overwrite a database without loading the dump in a trial first.")
+@option("--keep-going", is_flag=True, help="Make no trial, load the rest of a dump after an error, and return 1.")
 @option("--abort", is_flag=True, help="Give up an unfinished restore, and start its services on the data as it is.")
 @option("--confirm", metavar="NAME", help="The cluster's name, to confirm in advance. --yes is not enough.")
 @click.pass_obj
-def command(
-    run: Run, words: tuple[str, ...], *, at: str | None, into: str | None, no_save: bool, abort: bool, confirm: str | None
-) -> None:  # fmt: skip
+def command(run: Run, /, words: tuple[str, ...], confirm: str | None, **given: Any) -> int:
     """Restore a volume or a database from a backup.
 
-    Stops the services that use the data, saves the present state, restores, and starts them again. The leader does this,
-    and continues if the command is interrupted. After a failure, the services stay stopped until the same command has
-    succeeded. A restore cancels running backups, and the schedule makes up for them.
+    A database's dump is first loaded into a throwaway server. If that succeeds, the leader stops the services that use the
+    data, saves the present state, restores, and starts them again. It continues if the command is interrupted. After a failure
+    while writing, the services stay stopped until the same command has succeeded. A restore cancels running backups, and
+    the schedule makes up for them.
 
     If restic cannot replace a folder with a link, remove the folder that the error names. After a failure with --into,
     remove that volume.
     """
-    if abort and (at or into or no_save):
-        raise click.UsageError("--abort cannot be combined with --at, --into or --no-save")
-    if into is not None and not _VOLUME_NAME.fullmatch(into):
-        raise click.UsageError("--into needs the name of a volume: use letters, digits and . _ -")
-    file, name = file_and_optional(words, "NAME") if abort else file_and(words, "NAME")
+    mode = _choose_mode(given)
+    file, name = file_and_optional(words, "NAME") if mode == "abort" else file_and(words, "NAME")
     session = run.open(file)
-    if not abort:
-        data.select_items(session.cluster, name)
+    if mode != "abort" and name is not None:
+        _require_suited(session, name, given)
     run.check_name(session.cluster.name, confirm)
-    if confirm is None and not into:
-        run.need_name(
-            session.cluster.name, "services may start on incomplete data" if abort else "this overwrites data"
-        )
-    run.resume_with("restore", file, *filter(None, [name]))
-    if abort or name is None:
+    if confirm is None and mode in {"", "abort"}:
+        run.need_name(session.cluster.name, "services may start on incomplete data" if mode else "this overwrites data")
+    if mode == "download" and name is not None:
+        _download(run, session, name, given)
+    elif mode == "only_test" and name is not None:
+        _test(run, session, name, given["at"])
+    elif mode == "abort" or name is None:
+        run.resume_with("restore", file, *filter(None, [name]))
         _abort(run, session, name, is_confirmed=confirm is not None)
     else:
-        request = Request(kind=RESTORE, name=name, at=at or "", into=into or "", save=not (no_save or into))
-        _restore(run, session, request, is_confirmed=confirm is not None)
+        run.resume_with("restore", file, name)
+        return _restore(run, session, _build_request(session, name, given), is_confirmed=confirm is not None)
+    return 0
 
 
-def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool) -> None:
+def _choose_mode(given: Mapping[str, Any]) -> str:
+    """A key of _MODES, or "" for a restore. Raises click.UsageError."""
+    used = [key for key, value in given.items() if value not in {None, False}]
+    mode = next((key for key in _MODES if key in used), "")
+    if mode and (others := [key for key in used if key not in {mode, *_MODES[mode]}]):
+        first, *rest = (f"--{key.replace('_', '-')}" for key in (mode, *others))
+        raise click.UsageError(f"{first} cannot be combined with {' or '.join(rest)}")
+    if "only" in used and mode != "download":
+        raise click.UsageError("--only needs --download")
+    if mode == "download" and not given["download"]:
+        raise click.UsageError("--download needs a path")
+    if mode == "into" and not _VOLUME_NAME.fullmatch(given["into"]):
+        raise click.UsageError("--into needs the name of a volume: use letters, digits and . _ -")
+    return mode
+
+
+def _require_suited(session: Session, name: str, given: Mapping[str, Any]) -> None:
+    item = data.select_items(session.cluster, name)[name]
+    if not item["database"] and (given["only_test"] or given["keep_going"]):
+        flag = "--only-test" if given["only_test"] else "--keep-going"
+        cause = "this is a volume" if item["kind"] == VOLUME else "this entry's own `load` names the real server"
+        fix = "to look at its backup, use --download or --into"
+        raise UsageError(f"{flag} needs an entry with `database`, but {cause}", where=name, fix=fix)
+
+
+def _build_request(session: Session, name: str, given: Mapping[str, Any]) -> Request:
+    has_trial = bool(data.select_items(session.cluster, name)[name]["database"])
+    return {
+        "kind": RESTORE, "name": name, "at": given["at"] or "", "into": given["into"] or "",
+        "save": not (given["no_save"] or given["into"]), "keep_going": given["keep_going"],
+        "test": has_trial and not (given["skip_test"] or given["keep_going"] or given["into"]),
+    }  # fmt: skip
+
+
+def _test(run: Run, session: Session, name: str, at: str | None) -> None:
+    agent, report = data.ask_manager(session, [name])
+    data.require_trials(session, report, name)
+    listing = data.list_in_cluster(agent)
+    snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], at)
+    run.say(f"testing backup {snapshot['id']} ({data.describe(snapshot, listing)}); the database is not changed")
+    with Progress(run) as progress:
+        progress.follow(data.load(session, agent, {**data.request_load(TEST, snapshot), "test": True}, lambda _: None))
+    document = {"cluster": session.cluster.name, "tested": describe_snapshot(snapshot)}
+    run.emit(document, f"{name}: backup {snapshot['id']} has loaded without an error")
+
+
+def _download(run: Run, session: Session, name: str, given: Mapping[str, Any]) -> None:
+    item, only = data.select_items(session.cluster, name)[name], given["only"]
+    source = download.find_source(name, item["kind"], only)
+    target = download.find_target(given["download"], source)
+    download.require_restic()
+    listing = data.list_anywhere(session)
+    snapshot = data.choose(listing, name, item, given["at"])
+    run.say(f"downloading from backup {snapshot['id']} ({data.describe(snapshot, listing)})")
+    download.download(session.cluster, snapshot, source, target)
+    document = {"cluster": session.cluster.name, "downloaded": describe_snapshot(snapshot), "file": str(target)}
+    run.emit(document, f"{name}: {only or 'the backup'} is saved as {target}")
+
+
+def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool) -> int:
     name, into, results = request["name"], request["into"], list[Result]()
     with session.locked(f"restore {name}", run.lock_timeout):
         agent, report = data.ask_manager(session, [name])
+        if request["test"] or request["keep_going"]:
+            data.require_trials(session, report, name, ", or add --skip-test" * request["test"])
         begun = _find_begun(report, request)
         continues = begun is not None and begun is report["restoration"]
         listing = data.list_in_cluster(agent)
@@ -80,7 +160,7 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
         is_done = begun is not None and not continues and begun["snapshot"] == snapshot["id"]
         request = {
             **request,
-            "snapshot": snapshot["id"],
+            **data.request_load(RESTORE, snapshot),
             "save": request["save"] and not (begun and continues and begun["touched"]),
         }
         services = [] if into else agent.call(verbs.LIST_USERS, name)["services"]
@@ -90,17 +170,26 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
             effect = _describe_effect(
                 request, snapshot, data.describe(snapshot, listing), services, continues=continues
             )
-            run.say(effect, level="info" if is_confirmed or into else "question")
+            lines = [effect, *_describe_anonymous(session, services)]
+            run.say("\n".join(lines), level="info" if is_confirmed or into else "question")
             if not (is_confirmed or into):
                 run.confirm_by_name(session.cluster.name)
         with Progress(run) as progress:
-            progress.follow(data.restore(session, agent, request, results.append))
+            progress.follow(data.load(session, agent, request, results.append))
         if services:
             _await_services(run, session)
         _report(run, session, request, snapshot, results[0], is_done=is_done)
         run.resume = ""
         with suppress(BootstrapError):  # then the next command only reports this restore, and says so
             agent.call(verbs.END_REPORT)
+    return EXIT_FAILED if results[0].get("skipped") else 0
+
+
+def _describe_anonymous(session: Session, services: Sequence[str]) -> list[str]:
+    """What stopping these services deletes, as a deployment would."""
+    states = session.ask().swarm["machines"].values() if services else ()
+    paths = {service: path for state in states for service, path in (state.get("anonymous") or {}).items()}
+    return [f"stopping {name} deletes its anonymous volume at {paths[name]}" for name in services if name in paths]
 
 
 def _find_begun(report: BackupsReport, request: Request) -> Restoration | None:
@@ -139,23 +228,26 @@ def _describe_effect(
     return "\n".join([
         *["continuing an unfinished restore"] * continues,
         f"{backup} will overwrite {target} {request['name']}",
+        *["nothing is changed unless it first loads in a trial"] * request["test"],
         f"these services are stopped meanwhile: {', '.join(services)}" if services else "no service is stopped",
         *([] if continues else ["the present state is saved first" if request["save"] else "the present state is not saved"]),
     ])  # fmt: skip
 
 
 def _report(run: Run, session: Session, request: Request, snapshot: Snapshot, result: Result, *, is_done: bool) -> None:
-    name, saved = request["name"], result["snapshot"]
+    name, saved, skipped = request["name"], result["snapshot"], result.get("skipped", [])
     document = {
         "cluster": session.cluster.name, "restored": describe_snapshot(snapshot), "into": request["into"] or None,
         "saved": saved and describe_snapshot(saved), "node": result["node"] or None, "done_before": is_done,
+        "errors": skipped,
     }  # fmt: skip
     text = f"{name} is restored" + (
         f" into the volume {request['into']} on {result['node']}" if request["into"] else ""
     )
+    text = format_skipped(name, skipped, session.cluster.file) if skipped else text
     if saved:
         undo = f"bootstrap restore {session.cluster.file} {name} --at {saved['id']}"
-        text += f"; the replaced data is in a new backup, which `{undo}` brings back"
+        text += ("\n" if skipped else "; ") + f"the replaced data is in a new backup, which `{undo}` brings back"
     run.emit(document, text)
 
 

@@ -41,12 +41,13 @@ _no_wait_option = option(
 @_no_wait_option
 @option("--restore", is_flag=True, help="Create a new cluster with the data of its backups.")
 @option("--at", type=Moment(), help="With --restore: use the last backups up to this time in UTC.")
+@option("--keep-going", is_flag=True, help="With --restore: load the rest of a dump after an error, and return 1.")
 @option("--inherit-backups", is_flag=True, help="Write to a repository that has the backups of an earlier cluster.")
 @click.pass_obj
 def command(
     run: Run, file: Path, foreign: str | None, *, use_disks: bool, new_disks: bool, roll: bool, no_wait: bool,
-    restore: bool, at: str | None, inherit_backups: bool,
-) -> None:  # fmt: skip
+    restore: bool, at: str | None, keep_going: bool, inherit_backups: bool,
+) -> int:  # fmt: skip
     """Create or update the cluster.
 
     Shows the plan, asks for confirmation, applies it, and waits until the cluster is healthy and its services run what the files say. After a failure, run it again
@@ -56,6 +57,8 @@ def command(
         raise UsageError("--roll needs to wait for each new machine", fix="remove --no-wait")
     if at and not restore:
         raise UsageError("--at chooses the backups for --restore", fix="add --restore, or remove --at")
+    if keep_going and not restore:
+        raise UsageError("--keep-going is for the dumps of --restore", fix="add --restore, or remove --keep-going")
     if restore and (roll or no_wait or use_disks):
         raise UsageError(
             "--restore creates an empty cluster, and waits for it", fix="remove --roll, --no-wait and --use-disks"
@@ -68,9 +71,9 @@ def command(
     if restore:
         from bootstrap.cli.restoring import up_with_data  # noqa: PLC0415 - not always needed
 
-        up_with_data(run, session, at)
-    else:
-        up(run, session, wait=not no_wait, roll=roll)
+        return up_with_data(run, session, at, keep_going=keep_going)
+    up(run, session, wait=not no_wait, roll=roll)
+    return 0
 
 
 def up(run: Run, session: Session, *, wait: bool, roll: bool = False) -> None:

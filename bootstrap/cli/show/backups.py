@@ -6,7 +6,8 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from bootstrap.agent.protocol.backups import DOUBTFUL, SMALL, Result, Snapshot
+from bootstrap.agent.health.repository import is_empty
+from bootstrap.agent.protocol.backups import DOUBTFUL, DUMP, SMALL, Listing, Result, Snapshot
 from bootstrap.agent.protocol.text import format_size, format_stamp
 from bootstrap.cli.run import complete_commands
 from bootstrap.cli.show.tables import Column, table
@@ -26,6 +27,7 @@ def describe_snapshot(snapshot: Snapshot) -> dict[str, Any]:
     return {
         "name": snapshot["name"], "kind": snapshot["kind"], "id": snapshot["id"], "time": format_stamp(snapshot["time"]),
         "size_bytes": snapshot["size"], "state": snapshot["state"], "cluster": snapshot["cluster"], "cluster_id": snapshot["uid"],
+        "manual": snapshot.get("manual", False),
     }  # fmt: skip
 
 
@@ -38,6 +40,33 @@ def format_list(entries: Sequence[Mapping[str, Any]], room: int) -> str:
     return table(COLUMNS, rows, room)
 
 
+def describe_loads(entries: Sequence[Mapping[str, Any]], listing: Listing) -> list[dict[str, Any]]:
+    """When a backup of each database last loaded. Empty if no cluster has answered, since only its managers know."""
+    known = listing.get("loaded", {})
+    names = dict.fromkeys(entry["name"] for entry in entries if entry["kind"] == DUMP and listing["uid"])
+    return [
+        {"name": name, "loaded": loaded and format_stamp(loaded["time"]), "id": loaded and loaded["snapshot"]}
+        for name, loaded in ((name, known.get(name)) for name in names)
+    ]
+
+
+def format_loads(loads: Sequence[Mapping[str, Any]]) -> str:
+    texts = (
+        f"last loaded at {load['loaded']}, from backup {load['id']}" if load["loaded"] else "not tested"
+        for load in loads
+    )
+    return "\n" * bool(loads) + "".join(f"\n{load['name']}: {text}" for load, text in zip(loads, texts, strict=True))
+
+
+def format_skipped(name: str, skipped: Sequence[str], file: str) -> str:
+    """The result of a load that has kept going."""
+    accept = f"bootstrap backup {file} --data {shlex.quote(name)} --accept-size"
+    return "\n".join([
+        f"{name} is only partly restored, because these statements have failed:", *(f"  {line}" for line in skipped),
+        f"its next backups count as suspect; when its data is as it should be, run `{accept}`",
+    ])  # fmt: skip
+
+
 def _format_size(entry: Mapping[str, Any]) -> str:
     return "" if entry["size_bytes"] is None else format_size(entry["size_bytes"])
 
@@ -47,7 +76,8 @@ def describe_result(name: str, result: Result, file: str) -> dict[str, Any]:
     snapshot, error, fix = result["snapshot"], result["error"], complete_commands(result["fix"], file)
     if snapshot and snapshot["state"] in DOUBTFUL:
         error = f"it has only {format_size(snapshot['size'] or 0)}, much less than the last good one, which is kept"
-        error = error if snapshot["state"] == SMALL else "it may be incomplete, because a restore was aborted"
+        error = "it is empty" if is_empty(snapshot["kind"], snapshot["size"]) else error
+        error = error if snapshot["state"] == SMALL else "it may be incomplete, because a restore was not completed"
         fix = f"if the data is as it should be, run `bootstrap backup {file} --data {shlex.quote(name)} --accept-size`"
     return {
         "name": name,

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from bootstrap.agent.protocol.backups import DUMP
 from bootstrap.agent.protocol.names import LABEL_INSTANCE
 from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status, StatusProblem
 from bootstrap.agent.protocol.text import format_size, format_stamp
@@ -30,7 +31,7 @@ COLUMNS = (
 DISKS = (Column("DISK"), Column("ZONE", 3), Column("SIZE"), Column("FREE", 2), Column("MACHINE"), Column("LAST SNAPSHOT", 1),
          Column("ID", 4, fold=False))  # fmt: skip
 SITES = (Column("SITE"), Column("SERVICES", 1), Column("TLS", 3), Column("CERTIFICATE"), Column("EXPIRES", 2))
-BACKUPS = (Column("BACKUP"), Column("KIND", 2), Column("AGE"), Column("SIZE"), Column("DUE", 1))
+BACKUPS = (Column("BACKUP"), Column("KIND", 2), Column("AGE"), Column("SIZE"), Column("DUE", 1), Column("LOADED", 1))
 MAX_NAMES = 6  # names in one line
 _COLOURS = {"ready": "green", "unknown": "yellow", "leader": "", "reachable": ""}  # else red
 _NORMAL_STATES = {"running", "pending", "terminating"}  # machine states that add nothing to the node's state
@@ -117,7 +118,9 @@ def _backup_row(backup: Mapping[str, Any]) -> list[str]:
     size = "" if backup["size_bytes"] is None else format_size(backup["size_bytes"])
     age = "none yet" if backup["age_s"] is None else _format_age(backup["age_s"])
     due = "now" if backup["due"] and backup["due"] <= format_stamp(time.time()) else backup["due"] or "none"
-    return [backup["name"], backup["kind"], age, size, "running" if backup["running"] else due]
+    untested = "not tested" if backup["kind"] == DUMP else ""
+    loaded = untested if backup["loaded"] is None else f"{_format_age(backup['loaded_age_s'])} ago"
+    return [backup["name"], backup["kind"], age, size, "running" if backup["running"] else due, loaded]
 
 
 def _format_age(seconds: int) -> str:

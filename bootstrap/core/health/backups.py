@@ -7,7 +7,7 @@ from typing import Any
 
 from bootstrap.agent.health import DURING_RUN, Note, Problem, shorten_list
 from bootstrap.agent.health.backups import find_problems
-from bootstrap.agent.protocol.backups import DUMP, BackupsReport
+from bootstrap.agent.protocol.backups import DUMP, NO_ROOM, BackupsReport
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.core.health import FeatureHealth, InventoryFacts
 from bootstrap.model.backups import DataBackups
@@ -34,7 +34,16 @@ def check_backups(facts: InventoryFacts, _: Provider) -> FeatureHealth | None:
         )
     if (restoration := report["restoration"]) and not restoration["error"]:
         notes.append(Note("restoring", None, f"{restoration['name']} is being restored", ""))
-    return FeatureHealth(problems, notes)
+    return FeatureHealth(problems, [*notes, *_note_untested(facts, report)])
+
+
+def _note_untested(facts: InventoryFacts, report: BackupsReport) -> Iterator[Note]:
+    for name, item in report["items"].items():
+        if (trial := item.get("trial")) and trial["code"] == NO_ROOM:
+            fix = (
+                f"make room and run `{facts.command('restore', name, '--only-test')}`, or set `test: off` in its entry"
+            )
+            yield Note("backup_not_tested", None, f"the backup of {name} is not tested: {trial['error']}", fix)
 
 
 def describe_backups(facts: InventoryFacts, _: Provider) -> FeatureHealth | None:
@@ -46,11 +55,12 @@ def describe_backups(facts: InventoryFacts, _: Provider) -> FeatureHealth | None
 
 def _describe(report: BackupsReport, name: str, now: float) -> dict[str, Any]:
     item = report["items"][name]
-    good = item["good"]
+    good, loaded = item["good"], item.get("loaded")
     return {
         "name": name, "kind": item["kind"], "last": good and format_stamp(good["time"]), "size_bytes": good and good["size"],
         "age_s": good and max(0, round(now - good["time"])), "due": item["due"] and format_stamp(item["due"]),
         "running": report["running"] == name, "error": item["error"] or None,
+        "loaded": loaded and format_stamp(loaded["time"]), "loaded_age_s": loaded and max(0, round(now - loaded["time"])),
     }  # fmt: skip
 
 

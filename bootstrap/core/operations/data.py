@@ -1,4 +1,4 @@
-"""Back up, list and restore volumes and databases. The leader does the work, and continues if this process ends."""
+"""Back up, list, test and restore volumes and databases. The leader does the work, and continues if this process ends."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from bootstrap.agent.protocol.backups import (
     GOOD,
     INCOMPLETE,
     SAVED,
+    TEST,
     BackupsReport,
     Item,
     Listing,
@@ -87,15 +88,27 @@ def back_up(session: Session, names: Sequence[str], results: dict[str, Result], 
         results[name] = yield from _await_run(session, agent, name, run)
 
 
-def restore(
-    session: Session, agent: Agent, request: Request, ended: Callable[[Result], None] = lambda _: None
-) -> Iterator[Event]:
-    """Raises BootstrapError if it fails."""
+def request_load(kind: str, snapshot: Snapshot) -> Request:
+    return Request(
+        kind=kind, name=snapshot["name"], snapshot=snapshot["id"], size=snapshot["size"] or 0, made=snapshot["time"]
+    )
+
+
+def require_trials(session: Session, report: BackupsReport, name: str, other_way: str = "") -> None:
+    """The agents of 18db4261 would ignore the request for a trial, or for keeping going."""
+    if "trial" not in report["items"][name]:
+        what, fix = "the managers' agents are too old to test a backup", f"run `bootstrap up {session.cluster.file}`"
+        raise BootstrapError(what, where=session.cluster.name, fix=fix + other_way, code="old_agent")
+
+
+def load(session: Session, agent: Agent, request: Request, ended: Callable[[Result], None]) -> Iterator[Event]:
+    """Carry out a restore or a trial. Raises BootstrapError if it fails."""
     name = request["name"]
     result = yield from _await_run(session, agent, name, agent.call(verbs.REQUEST_RUN, document=request)["run"])
     if result["error"]:
         fix = result["fix"] or "correct the cause, then run the same command again"
-        raise BootstrapError(f"the restore has failed: {result['error']}", where=name, fix=fix, code="restore_failed")
+        what, code = ("trial", "test_failed") if request["kind"] == TEST else ("restore", "restore_failed")
+        raise BootstrapError(f"the {what} has failed: {result['error']}", where=name, fix=fix, code=code)
     ended(result)
 
 
@@ -129,11 +142,11 @@ def list_in_cluster(agent: Agent) -> Listing:
     return agent.call(verbs.LIST_SNAPSHOTS, timeout=LIST_TIMEOUT)
 
 
-def list_anywhere(session: Session) -> list[Snapshot]:
+def list_anywhere(session: Session) -> Listing:
     """The snapshots, through the cluster, or else with this machine's restic."""
     wanted = require_backups(session.cluster)
     try:
-        listed = list_in_cluster(ask_manager(session)[0])["snapshots"]
+        listing = list_in_cluster(ask_manager(session)[0])
     except BootstrapError as error:
         if not restic.is_installed():
             fix = "install restic on this machine, which then needs no cluster"
@@ -142,7 +155,8 @@ def list_anywhere(session: Session) -> list[Snapshot]:
             ) from None
         session.say(f"using this machine's restic, because the cluster cannot list the backups: {error.what}")
         listed = parse_listing(restic.list_snapshots(wanted.to, read_values(session.cluster, wanted)))
-    return [snapshot for snapshot in listed if snapshot["kind"] != MARK]
+        listing = {"snapshots": listed, "uid": ""}
+    return {**listing, "snapshots": [snapshot for snapshot in listing["snapshots"] if snapshot["kind"] != MARK]}
 
 
 def choose(listing: Listing, name: str, item: Item, at: str | None) -> Snapshot:

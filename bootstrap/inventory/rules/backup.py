@@ -26,6 +26,8 @@ _DATA_FOLDERS = {  # of the official images
     "/var/lib/mysql": "`database: mysql` or `mariadb`",
     "/data/db": "`dump` and `load`",
 }
+# Up to PostgreSQL 17, a volume here stays empty. The data is in an anonymous volume below it, which a stop would delete.
+_ABOVE_DATA = "/var/lib/postgresql"
 
 
 def check_backup(draft: Draft) -> Iterator[Finding]:
@@ -81,6 +83,10 @@ def _check_item(loc: Loc, item: BackupItemBlock) -> Iterator[Finding]:
         yield Finding("E020", (*loc, missing), f"'{missing}' is missing", "write both `dump` and `load`")
     if item.is_dump and item.stop:
         yield Finding("E150", (*loc, "stop"), "a dump needs the running database", "remove `stop`")
+    if item.is_dump and item.exclude:
+        yield Finding("E150", (*loc, "exclude"), "only paths of a volume can be left out", "remove it", at_key=True)
+    if "test" in item.written and item.test and "database" not in item.written:
+        yield Finding("E150", (*loc, "test"), "only an entry with `database` can be tested", "remove it", at_key=True)
     if not item.is_dump and item.clients is not None and "database" not in item.written:
         yield Finding(
             "E150", (*loc, "clients"), "a restore stops all services that use a volume", "remove `clients`", at_key=True
@@ -133,7 +139,7 @@ def _describe_unknown(
 def _warn_of_database(loc: Loc, paths: Mapping[str, str]) -> Iterator[Finding]:
     for service, path in paths.items():
         for keys in (keys for folder, keys in _DATA_FOLDERS.items() if f"{path}/".startswith(f"{folder}/")):
-            hint = f"add `stop: true`, or back up {service} with {keys}"
+            hint = "add `stop: true`, or " * (path.rstrip("/") != _ABOVE_DATA) + f"back up {service} with {keys}"
             yield Finding("W150", loc, "a copy of the files of a running database can be unusable", hint, at_key=True)
 
 
@@ -161,4 +167,5 @@ def _build_item(block: BackupItemBlock) -> Item:
         "timeout": block.timeout or (_STOP_TIMEOUT if block.stop else _TIMEOUT),
         "database": block.database or "", "dump": block.dump or "", "load": block.load or "",
         "clients": None if block.clients is None else list(block.clients),
+        "test": block.test, "exclude": list(block.exclude),
     }  # fmt: skip

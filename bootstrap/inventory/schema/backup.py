@@ -3,6 +3,7 @@
 import re
 from typing import Annotated, Literal
 
+from bootstrap.agent.protocol.backups import TEST_INTERVAL
 from bootstrap.inventory.problems import InvalidValue
 from bootstrap.inventory.schema.blocks import Block, Within, field
 from bootstrap.inventory.schema.references import SecretReference
@@ -49,6 +50,13 @@ Image = Annotated[
 ShellCommand = Annotated[
     str, TextPattern("E022", "[^\\x00]*\\S[^\\x00]*", "command", "write a command for `sh -c`", 4096)
 ]
+Exclusion = Annotated[
+    str,
+    TextPattern(
+        "E022", r"(?!!)(?!(.*/)?\.\.(/|$))(?=.*[^./ ])[^\x00-\x1f]+", "path in a volume",
+        'use a value such as cache, /tmp or "*.log", without `..` or a leading `!`', 256,
+    ),
+]  # fmt: skip
 
 
 class BackupItemBlock(Block):
@@ -60,11 +68,18 @@ class BackupItemBlock(Block):
         "Default: 24h.",
     )
     at: TimeOfDay | None = field(default=None, description="Time of a backup in UTC, from which the intervals count.")
-    keep: Annotated[int, Within(1, 1000)] = field(default=Backup.keep, description="Number of backups to keep.")
+    keep: Annotated[int, Within(1, 1000)] = field(
+        default=Backup.keep, description="Number of scheduled backups to keep, and of those made by hand."
+    )
     timeout: Annotated[int, Duration("10s", "2d")] | None = field(
         default=None, description="Time after which a backup counts as failed. Default: 6h, or 1h with `stop`."
     )
     stop: bool = field(default=False, description="Stop the volume's services during the copy.")
+    exclude: Annotated[tuple[Exclusion, ...], Within(most=100)] = field(
+        default=(),
+        description="Paths of a volume to leave out, with `*`, `?` and `**`. As in .gitignore, one without a slash matches "
+        "in every folder. A restore leaves them as they are.",
+    )
     database: Literal["postgres", "mysql", "mariadb"] | None = field(
         default=None,
         description="Kind of the database. Its service must have the variables of the official image. postgres uses "
@@ -76,7 +91,13 @@ class BackupItemBlock(Block):
     )
     load: ShellCommand | None = field(default=None, description="A shell command that reads this dump from stdin.")
     clients: ListOf[DataName] | None = field(
-        default=None, description="Services to stop while a dump is restored. Default: the others of its stack."
+        default=None,
+        description="Services to stop while a dump is restored. Default: the others of its stack and of its networks.",
+    )
+    test: Annotated[int | None, Duration("15m", "365d", off=True)] = field(
+        default=TEST_INTERVAL,
+        description="With `database`: interval, 15m to 365d, or off, at which the newest dump is loaded into a throwaway "
+        "server. Default: 7d.",
     )
 
     @property

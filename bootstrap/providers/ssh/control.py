@@ -60,6 +60,7 @@ for node in $nodes; do
   [ $# = 0 ] || docker node update "$@" "$node" >/dev/null || exit 1
 done
 for one in $(docker service ls --quiet --filter label=bootstrap.backup-job); do docker service rm "$one" >/dev/null || exit 1; done
+for one in $(docker network ls --quiet --filter label=bootstrap.backup-job); do docker network rm "$one" >/dev/null 2>&1; done
 for one in $(docker secret ls --quiet --filter label=bootstrap.backups); do docker secret rm "$one" >/dev/null || exit 1; done
 for label in control health alerts backups; do
   for one in $(docker config ls --quiet --filter "label=bootstrap.$label"); do docker config rm "$one" >/dev/null || exit 1; done

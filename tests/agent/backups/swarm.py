@@ -11,11 +11,13 @@ from bootstrap.agent.backups.stored import CONFIGS
 from bootstrap.agent.commands import data
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.protocol.names import LABEL_JOB
+from bootstrap.agent.reports.inbox import Inbox
 from bootstrap.agent.stacks.record import NAMESPACE
 from tests.agent.fakes import FakeClock, MemoryStore
 
 HOUR, DAY, FILES, DB = 3600, 86400, "shop_files", "shop_db"
-HALF = "half restored"
+HALF, GIB = "half restored", 1 << 30
 VALUES = {"RESTIC_PASSWORD": "secret-password", "AWS_SECRET_ACCESS_KEY": "secret-key"}
 
 
@@ -61,7 +63,7 @@ class Swarm(Engine):
     def __init__(self, specs=SHOP, *, name="prod", uid="u1", after=None):
         """`after` is an earlier cluster whose repository this one gets."""
         self.clock, self.numbers, store = FakeClock(), count(1), MemoryStore()
-        self.objects = {"configs": {}, "secrets": {}, "services": {}}
+        self.objects = {"configs": {}, "secrets": {}, "services": {}, "networks": {}}
         self.members, self.leader = {key: node(key) for key in ("m1", "m2", "w1")}, "m1"
         self.task_of, self.output = {}, {}  # by the ID of the service
         self.data = {FILES: "files", DB: "rows"} if specs else {}
@@ -70,6 +72,8 @@ class Swarm(Engine):
         self.worker = "w1"  # gets all tasks
         self.failing = {}  # exit codes by script
         self.jobs, self.overlaps = [], set()  # all specifications; the data that was not safe while its clients ran
+        self.errors = "Fatal: restic's reason"  # of each job
+        self.inbox, self.machine = Inbox(self.clock.now), idle_machine()  # what each node reports; None: nothing
         self.is_busy = self.is_idle = False
         self.around = lambda method, call: call()  # replaced to cause faults
         self.clock.meanwhile, store.control = self._end_tasks, {**store.control, "phase": "FORMED", "uid": uid}
@@ -92,10 +96,13 @@ class Swarm(Engine):
         self.clock.sleep(seconds)
         self.is_idle = False
         for _ in range(50):
-            backup_loop.tick(self.context, self.leader)
+            self.tick()
             if self.is_idle:
                 return self
         raise AssertionError("the leader never becomes idle")
+
+    def tick(self):
+        return backup_loop.tick(self.context, self.leader, self.inbox)
 
     def ask(self, kind, name, **more):
         return data.request(self.context, {"kind": kind, "name": name, **more})
@@ -122,8 +129,9 @@ class Swarm(Engine):
         return self.around(method, lambda: self._answer(method, path.split("/")[1:], body, query))
 
     def read(self, path, **query):
-        line = self.output[path.split("/")[2]] if "stdout" in query else "Fatal: restic's reason"
-        return self.around("GET", f"2026-01-01T00:00:00.000000000Z {line}\n".encode)
+        text = self.output[path.split("/")[2]] if "stdout" in query else self.errors
+        lines = (f"2026-01-01T00:00:00.000000000Z {line}\n" for line in text.splitlines())
+        return self.around("GET", "".join(lines).encode)
 
     def events(self, kinds, since, until, *, first):
         self.is_idle = True
@@ -171,18 +179,20 @@ class Swarm(Engine):
         number = next(self.numbers)
         key, created = key or f"id{number:06}", stamp(self.clock.wall())
         self.objects[kind][key] = {"ID": key, "Spec": spec, "Version": {"Index": number}, "CreatedAt": created}
+        if kind == "networks":
+            self.objects[kind][key] |= {"Id": key, **spec}
         if kind == "services" and _wants_tasks(spec):
             self.task_of[key] = {
-                "ID": key, "Name": spec["Name"], "Spec": spec["TaskTemplate"], "NodeID": self.worker, "CreatedAt": created,
+                "ID": key, "ServiceID": key, "Name": spec["Name"], "Spec": spec["TaskTemplate"], "NodeID": self.worker, "CreatedAt": created,
                 "DesiredState": "running", "Status": {"State": "running", "ContainerStatus": {"ContainerID": key}},
             }  # fmt: skip
-            if "ReplicatedJob" in spec["Mode"]:
+            if _is_job(spec):
                 self.jobs.append(spec)
-                script, _, _, name = read_job(spec)
-                if script in (scripts.RESTORE_FILES, scripts.RESTORE_DUMP):
+                script, _, env, name = read_job(spec)
+                if _restores(script, env):
                     self.data[name] = HALF
             self._find_overlaps()
-        return {"ID": key}
+        return {"ID": key, "Id": key}
 
     def _find_overlaps(self):
         running = self.running()
@@ -192,9 +202,11 @@ class Swarm(Engine):
             self.overlaps |= {name for name in ITEMS if self.data.get(name) == HALF}
 
     def _end_tasks(self):
+        for key in self.members if self.machine else ():
+            self.inbox.put(key, json.dumps(self.machine))
         for key, task in self.task_of.items():
             spec = self.objects["services"][key]["Spec"]
-            if "ReplicatedJob" in spec["Mode"] and task["Status"]["State"] == "running":
+            if _is_job(spec) and task["Status"]["State"] == "running":
                 code = self._run_job(key, *read_job(spec))
                 status = {"ContainerID": key, "ExitCode": code}
                 self.task_of[key] = {
@@ -219,13 +231,33 @@ class Swarm(Engine):
                 "tags": env["TAGS"].split(","), "hostname": env["CLUSTER"], "content": self.data[name],
                 "summary": {"total_bytes_processed": len(self.data[name])},
             })  # fmt: skip
-        elif script in (scripts.RESTORE_FILES, scripts.RESTORE_DUMP):
+        elif _restores(script, env):
             (self.data[name],) = (snapshot["content"] for snapshot in self.snapshots if snapshot["id"] == arguments[0])
-        elif arguments[0] == "forget":
+        elif arguments[:1] == ["forget"]:
             self.snapshots[:] = [snapshot for snapshot in self.snapshots if snapshot["id"] not in arguments]
         selected = set(env.get("SELECTED", "").split(","))
         self.output[key] = json.dumps([snapshot for snapshot in self.snapshots if selected <= set(snapshot["tags"])])
         return 0
+
+
+def _is_job(spec):
+    """The server of a trial does not end by itself."""
+    return LABEL_JOB in spec["Labels"] and not spec["Name"].endswith("-server")
+
+
+def _restores(script, env):
+    return script == scripts.RESTORE_FILES or (script == scripts.RESTORE_DUMP and not env["RUN"].endswith("-trial"))
+
+
+def idle_machine():
+    """The report of a node with 50 GiB of free disk space and 3 GiB of free memory."""
+    shares = {"cpus": (0, 2), "memory_bytes": (GIB, 4 * GIB), "disk_bytes": (50 * GIB, 100 * GIB), "inodes": (0, 0)}
+    logs = {"running": False, "error": "", "failing_s": 0, "waiting_bytes": 0, "lost": None}
+    return {
+        "usage": {key: {"used": used, "total": total} for key, (used, total) in shares.items()}, "faults": [], "data_disk": None,
+        "logs": {**logs, "loss_causes": [], "collect_error": ""}, "killed_in": [], "anonymous": {}, "engine_started": "",
+        "tasks": {}, "endings": {}, "pulls": {},
+    }  # fmt: skip
 
 
 def _wants_tasks(spec):
@@ -237,6 +269,6 @@ def read_job(spec):
     """Its script, its arguments, its variables, and the name of its data."""
     container = spec["TaskTemplate"]["ContainerSpec"]
     _, _, script, _, *arguments = container["Command"]
-    name = container["Mounts"][-1]["Source"]
+    name = container["Mounts"][-1].get("Source") if container["Mounts"] else None
     env = dict(entry.split("=", 1) for entry in container["Env"])
     return script, arguments, env, DB if name == "bootstrap-backup-pipe" else name

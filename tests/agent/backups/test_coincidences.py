@@ -80,7 +80,7 @@ def test_old_backups_are_forgotten_although_a_backup_is_always_due():
 
     swarm._run_job, end = run_job, swarm.clock.wall() + 9 * DAY
     while swarm.clock.wall() < end:
-        backup_loop.tick(swarm.context, "m1")
+        swarm.tick()
     assert len(swarm.snapshots) < 60
 
 
@@ -289,7 +289,7 @@ def test_a_run_that_a_recovery_brings_back_does_not_condemn_its_own_backup(is_qu
     swarm.context.store.control["epoch"] += 1
     swarm.failing[scripts.BACK_UP_VOLUME] = 1
     swarm.settle(HOUR).settle(300)
-    assert states(swarm, FILES) == ["good"]
+    assert states(swarm, FILES) == ["good"] * (1 + is_queued)  # one that was made by hand is kept besides
 
 
 def abort_the_dump_of_a_volume():

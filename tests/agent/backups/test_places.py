@@ -14,10 +14,13 @@ def names(specs):
     return [spec["Name"] for spec in specs]
 
 
-def test_the_clients_of_a_database_are_the_named_services_or_the_others_of_its_stack():
+def test_the_clients_of_a_database_are_the_named_services_or_the_others_of_its_stack_and_networks():
     specs = [*SHOP, service("wiki_web", "wiki_{{.Task.Slot}}"), {**service("plain", FILES), "Labels": {}}]
+    specs += [service("shop_cron", "cron"), service("https_entry-proxy", "proxy")]
+    for apart in specs[-3:-1]:
+        apart["TaskTemplate"]["Networks"] = []
 
-    assert names(places.find_clients(specs, DB, None)) == ["shop_web", "shop_scan"]
+    assert names(places.find_clients(specs, DB, None)) == ["shop_web", "shop_scan", "wiki_web", "shop_cron"]
     assert names(places.find_clients(specs, DB, ["wiki_web"])) == ["wiki_web"]
     assert places.find_clients(specs, DB, []) == places.find_clients(specs, "plain", None) == []
     assert names(places.find_users(specs, FILES)) == ["shop_web", "shop_scan", "plain"]

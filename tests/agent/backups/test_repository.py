@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from bootstrap.agent.health.repository import build_tags, find_expired, parse_listing
+from bootstrap.agent.health.repository import NO_DATABASE, build_tags, find_expired, parse_listing
 from tests.agent.backups.swarm import stamp
 
 MIB = 1 << 20
@@ -28,11 +28,17 @@ def parse(*snapshots):
     ([raw(1, 9000, "accepted"), raw(2, 1), raw(3, 0)], "good good small"),
     ([raw(1, 0, "saved"), raw(2, 0), raw(3, 9 * MIB, "saved"), raw(4, MIB)], "saved small saved good"),
     ([raw(1, 9 * MIB), raw(2, 1, "mark", run=1), raw(3, MIB)], "incomplete incomplete good"),
-    ([raw(1, 0, name="b"), raw(2, 0, "later", uid="u2"), raw(3, None)], "good good good"),
+    ([raw(1, 1, name="b"), raw(2, 1, "later", uid="u2"), raw(3, None)], "good good good"),
+    ([raw(1, 0, name="b"), raw(2, 0, name="b"), raw(3, 0, "after=0", name="b")], "small small good"),
+    ([raw(1, 1, "after=2"), raw(2, 1, f"after={MIB}")], "good small"),
     ([raw(1, 0, uid="u2"), raw(2, MIB, uid="u2"), raw(3, 0)], "small good small"),
 ])  # fmt: skip
 def test_a_snapshot_is_compared_with_the_last_good_one_of_its_item_and_cluster(later, states):
     assert [snapshot["state"] for snapshot in parse(*reversed(later), raw(0, MIB))] == ["good", *states.split()]
+
+
+def test_the_dump_of_a_server_without_databases_is_empty():
+    assert parse({**raw(0, len(NO_DATABASE)), "paths": ["/a.dump"]})[0]["state"] == "small"
 
 
 def test_snapshots_of_other_programs_are_not_listed():

@@ -69,6 +69,52 @@ def test_an_empty_volume_does_not_replace_the_good_backups_until_it_is_accepted(
     assert swarm.report()["items"][FILES]["doubtful"] is None
 
 
+def test_each_job_is_a_replica_that_is_never_restarted(swarm):
+    restore(swarm, DB, save=True, test=True)
+    kinds = {(json.dumps(job["Mode"]), job["TaskTemplate"]["RestartPolicy"]["Condition"]) for job in swarm.jobs}
+    assert kinds == {('{"Replicated": {"Replicas": 1}}', "none")}
+
+
+def test_a_load_that_an_earlier_agent_has_begun_is_completed_without_another_job(swarm):
+    run, before = swarm.ask("restore", DB, snapshot=swarm.first_id(DB)), swarm.clock.meanwhile
+
+    def lose_the_lead():
+        if any(name.endswith("-load") for name in swarm.running()):
+            swarm.clock.meanwhile, swarm.leader = before, "m2"
+        else:
+            before()
+
+    swarm.clock.meanwhile = lose_the_lead
+    swarm.tick(), swarm.tick()
+    for key, raw in list(swarm.objects["services"].items()):
+        if raw["Spec"]["Name"].endswith("-probe"):
+            swarm.delete("services", key)
+        elif "-load" in raw["Spec"]["Name"]:
+            raw["Spec"]["Mode"] = {"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}}
+    created = len(swarm.jobs)
+
+    assert (swarm.data[DB], swarm.finish(run)["error"], swarm.data[DB], len(swarm.jobs)) == (HALF, "", "rows", created)
+
+
+@pytest.mark.parametrize(("machine", "error"), [
+    ({"anonymous": {"shop_scan": "/var/lib/scan"}}, "would delete its anonymous volume at /var/lib/scan"),
+    ({"anonymous": None}, "too old"), (None, "w1 sends no reports"),
+])  # fmt: skip
+def test_no_service_is_stopped_for_a_backup_if_it_may_have_an_anonymous_volume(swarm, machine, error):
+    swarm.machine, versions = machine and {**swarm.machine, **machine}, json.dumps(swarm.objects["services"])
+    assert error in swarm.finish(swarm.ask("backup", FILES))["error"]
+    assert json.dumps(swarm.objects["services"]) == versions
+
+
+def test_a_restore_keeps_the_paths_that_backups_leave_out(swarm):
+    swarm.configure({FILES: item(exclude=["cache/", "/tmp", "./a", "media/*.png"])}).finish(swarm.ask("backup", FILES))
+    restore(swarm), restore(swarm, into="copy")
+    paths = [f"--exclude=/volumes/{FILES}/{path}" for path in ("**/cache", "tmp", "a", "media/*.png")]
+
+    copies = [job[1] for job in map(read_job, swarm.jobs) if job[0] in (scripts.BACK_UP_VOLUME, scripts.RESTORE_FILES)]
+    assert [[word for word in words if "exclude" in word] for words in copies[-3:]] == [paths, paths, []]
+
+
 def test_a_failed_restore_keeps_its_services_stopped_until_it_is_repeated(swarm):
     swarm.failing[scripts.RESTORE_FILES] = 1
     assert "restic's reason" in restore(swarm, save=True)["error"]
@@ -161,10 +207,10 @@ def test_the_earlier_settings_and_secrets_stay_if_the_new_ones_fail(swarm):
 def test_removal_during_a_backup_starts_the_services_and_keeps_the_repository(swarm):
     made = list(swarm.snapshots)
     swarm.ask("backup", FILES)
-    backup_loop.tick(swarm.context, "m1")
+    swarm.tick()
     swarm.clock.meanwhile = lambda: setup.remove(swarm.context)  # while the leader waits for the end of the tasks
 
-    backup_loop.tick(swarm.context, "m1")
+    swarm.tick()
 
     assert (swarm.specs(), swarm.objects["configs"], swarm.objects["secrets"], swarm.snapshots) == (SHOP, {}, {}, made)
 

@@ -7,7 +7,7 @@ import pytest
 
 from bootstrap.agent.backups import schedule, scripts
 from bootstrap.agent.backups.stored import CONFIGS
-from bootstrap.agent.health import Facts
+from bootstrap.agent.health import Facts, parse_time
 from bootstrap.agent.health.backups import find_problems
 from bootstrap.swarm.view import View
 from tests.agent.backups.swarm import DAY, FILES, HOUR, SHOP, Swarm, item, read_job
@@ -88,7 +88,43 @@ def test_a_year_checks_all_data_and_keeps_the_ledger_and_the_repository_small(mo
 
     assert max(sizes) < 1.02 * sizes[5]
     assert len({arguments[-1] for arguments in upkeep(swarm) if arguments[0] == "check"}) == 20
-    assert (len(swarm.snapshots), swarm.specs(), len(swarm.objects["configs"])) == (3, SHOP, 2)
+    assert (len(swarm.snapshots), swarm.specs(), len(swarm.objects["configs"])) == (3 + 3, SHOP, 2)
+
+
+def test_backups_by_hand_neither_replace_nor_postpone_the_scheduled_ones():
+    swarm = started().settle()
+    for _ in range(4 * 6):
+        swarm.finish(swarm.settle(4 * HOUR).ask("backup", FILES))
+
+    scheduled = [
+        round((swarm.clock.wall() - parse_time(one["time"])) / DAY)
+        for one in swarm.snapshots
+        if "manual" not in one["tags"]
+    ]
+    assert (scheduled, len(swarm.snapshots)) == ([2, 1, 0], 3 + 3)
+
+
+def test_an_empty_backup_is_good_only_after_a_person_has_accepted_one():
+    swarm = started(keep=1)
+    swarm.data[FILES] = ""
+    assert problems(swarm.settle())["data_backup_small"].message == f"the last backup of {FILES} is empty"
+
+    swarm.finish(swarm.ask("backup", FILES, accept=True))
+    for _ in range(3):
+        assert not problems(swarm.settle(DAY))
+    assert ["accepted" in one["tags"] for one in swarm.snapshots] == [False]
+
+
+def test_an_empty_backup_that_18db4261_has_called_good_accepts_no_later_one():
+    swarm = started().settle()
+    swarm.data[FILES], swarm.snapshots[0]["summary"]["total_bytes_processed"] = "", 0
+
+    def as_stored_then(ledger):
+        good = {key: value for key, value in ledger["records"][FILES]["good"].items() if key != "manual"}
+        return {**ledger, "records": {FILES: {**ledger["records"][FILES], "good": {**good, "size": 0}}}}
+
+    CONFIGS.change(swarm, as_stored_then)
+    assert list(problems(swarm.settle(DAY))) == ["data_backup_small"]
 
 
 def test_a_backup_is_late_after_15_minutes_or_after_its_interval_behind_another_run():

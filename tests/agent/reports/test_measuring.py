@@ -212,6 +212,20 @@ def test_a_running_task_is_measured_without_the_engine(node, version):
     assert updated(watch).killed_in == []
 
 
+def test_an_anonymous_volume_is_reported_once_it_has_a_file(node):
+    node.set_task("t1", "running")
+    names = {"/data": "web_data", "/empty": "e" * 64, "/rows": "a" * 64}
+    node.containers["ct1"]["Mounts"] = [
+        {"Name": name, "Source": f"/v/{name}", "Destination": path} for path, name in names.items()
+    ]
+    node.write("v/web_data/file", "")
+    (node.root / "v" / names["/empty"] / "folder").mkdir(parents=True)
+    watch = updated(TaskWatch(node))
+    assert watch.anonymous == {}
+    node.write(f"v/{names['/rows']}/base/1", "")
+    assert watch.anonymous == {"web": "/rows"}
+
+
 def test_only_ends_with_a_cause_are_reported(node):
     checks = [
         {"ExitCode": 1, "Output": "curl: (7)\n refused http://app:pw@db/?token=1\n"},

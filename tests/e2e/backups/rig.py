@@ -1,6 +1,6 @@
-"""What tests of backups need outside a cluster: an S3 server, and a mirror with images of restic, PostgreSQL and MariaDB.
+"""What tests of backups need outside a cluster: an S3 server, and a mirror with images of restic and of databases.
 
-The images are made of Debian's packages, and read the variables of the official ones. Both servers listen on an address
+The images are made of Debian's packages, or for MySQL of conda-forge's, and read the variables of the official ones. Both servers listen on an address
 that is added to this machine's loopback device, since they must outlive a cluster and its network.
 """
 
@@ -18,18 +18,21 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from bootstrap.lab import image
+from bootstrap.model.backups import IMAGE
 from tests.e2e import overlay
 from tests.e2e.face import eventually
 from tests.e2e.image_folder import ImageFolder, RegistryHandler, pack
 from tests.lab.live import output_of
 
 SECRETS = {"BACKUP_PASSWORD": "canary-of-the-repository", "KEY_ID": "canary-key-id", "KEY": "canary-key-of-the-store"}
+RESTIC = IMAGE.partition("/")[2]  # the default name, although the program is Debian's
 MIRROR_PORT, STORE_PORT = 5041, 9000
 USERS = {
     "etc/passwd": "root:x:0:0::/root:/bin/sh\npostgres:x:70:70::/:/bin/sh\nmysql:x:71:71::/:/bin/sh\n",
     "etc/group": "root:x:0:\npostgres:x:70:\nmysql:x:71:\n",
 }
 PG_BIN = "usr/lib/postgresql/17/bin"
+MODULES = "btree_gist citext dict_snowball hstore pg_trgm pgcrypto plpgsql unaccent utf8_and_iso8859_1 uuid-ossp"
 START_POSTGRES = """\
 #!/bin/sh
 set -e
@@ -39,7 +42,7 @@ if [ ! -e "$PGDATA/PG_VERSION" ]; then
   echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
   [ -z "${POSTGRES_DB:-}" ] || echo "create database $POSTGRES_DB" | postgres --single postgres
 fi
-exec postgres -h '*' -c shared_buffers=16MB -c jit=off
+exec postgres -h '*' -c shared_buffers=16MB -c jit=off "$@"
 """
 START_MARIADB = """\
 #!/bin/sh
@@ -56,6 +59,19 @@ if [ ! -e /var/lib/mysql/mysql ]; then
   } | mariadbd $options --bootstrap
 fi
 exec mariadbd $options --skip-name-resolve
+"""
+START_MYSQL = """\
+#!/bin/sh
+set -e
+options='--basedir=/opt --datadir=/var/lib/mysql --lc-messages-dir=/opt/share/mysql --secure-file-priv=NULL --mysqlx=0'
+[ ! -e /var/lib/mysql/mysql ] || exec mysqld $options --skip-name-resolve
+{ echo "create user root@'%' identified by '${MYSQL_ROOT_PASSWORD:-$RANDOM$RANDOM}';"
+  echo "grant all on *.* to root@'%' with grant option;"
+  echo "create database $MYSQL_DATABASE;"
+  [ -z "${MYSQL_USER:-}" ] || echo "create user $MYSQL_USER identified by '$MYSQL_PASSWORD'; grant all on $MYSQL_DATABASE.* to $MYSQL_USER;"
+} >/tmp/init.sql
+mysqld $options --initialize-insecure
+exec mysqld $options --skip-name-resolve --init-file=/tmp/init.sql
 """
 
 
@@ -100,16 +116,17 @@ def build_images(root, images):
     path = f"PATH=/{PG_BIN}:/usr/bin:/usr/sbin:/bin"
     images.tag("busybox:1", [shell])
     images.tag(
-        "restic:0.18.1",
+        RESTIC,
         [shell, images.add_layer(pack(_with_libraries(root, "usr/bin/restic"), {}))],
         Env=[path],
         Entrypoint=["restic"],
     )
 
     programs = [f"{PG_BIN}/{name}" for name in ("postgres", "initdb", "psql", "pg_isready", "pg_dump", "pg_dumpall")]
-    modules = [f"{PG_BIN[:-4]}/lib/{name}.so" for name in ("dict_snowball", "plpgsql")]
-    files = _with_libraries(root, *programs, "usr/bin/bash", "usr/bin/dash", "usr/bin/sed")
-    files |= {name: root / name for name in (*modules, "usr/share/postgresql")}
+    modules = [f"{PG_BIN[:-4]}/lib/{name}.so" for name in MODULES.split()]
+    modules += [str(path.relative_to(root)) for path in root.glob(f"{PG_BIN[:-4]}/lib/timescaledb*.so")]
+    files = _with_libraries(root, *programs, *modules, "usr/bin/bash", "usr/bin/dash", "usr/bin/sed")
+    files |= {name: root / name for name in ["usr/share/postgresql"]}
     folders = (_entry(name, mode=0o700, owner=70) for name in ("var/lib/postgresql/data", "var/run/postgresql"))
     layer = pack(
         files, {"start": START_POSTGRES}, *folders, _entry("usr/share/zoneinfo"), _entry("usr/bin/sh", link="dash")
@@ -119,6 +136,7 @@ def build_images(root, images):
         "User": "postgres",
         "StopSignal": "SIGINT",
         "Cmd": ["/start"],
+        "Volumes": {"/var/lib/postgresql/data": {}},
     }
     images.tag("postgres:17", [shell, images.add_layer(layer)], **settings)
 
@@ -132,11 +150,26 @@ class Outside:
     """`env` has the secrets for the command line, and a PATH with restic."""
 
     def __init__(self, folder, address, server, rclone, images):
-        self.rclone, self.images = rclone, images
+        self.rclone, self.images, self._folder = rclone, images, folder
         self.address, self._files = address, Path(f"/proc/{server.pid}/root{folder}/store")
         self.env = {**SECRETS, "PATH": f"{folder / 'bin'}:{os.environ['PATH']}"}
         mirror = f"{address}:{MIRROR_PORT}"
         self.daemon = {"registry-mirrors": [f"http://{mirror}"], "insecure-registries": [mirror]}
+
+    def add_mysql(self):
+        """Build the image mysql:8. It is large, so only tests that need it do this."""
+        if "mysql:8" in self.images.tagged:
+            return
+        prefix = install_from_conda(self._folder, "mysql", "mysql-server=8.4", "mysql-client=8.4")
+        files = {"opt/share/mysql": prefix / "share/mysql"}
+        for name in ("mysqld", "mysql", "mysqladmin", "mysqldump"):
+            linked = subprocess.run(["ldd", prefix / "bin" / name], capture_output=True, text=True, check=True).stdout
+            for path in map(Path, re.findall(r"(?:^\s*|=> )(/\S+)", linked, re.MULTILINE)):
+                files[f"opt/lib/{path.name}" if path.is_relative_to(prefix) else str(path)[1:]] = path
+            files[f"opt/bin/{name}"] = prefix / "bin" / name
+        layer = self.images.add_layer(pack(files, {"start": START_MYSQL}, _entry("var/lib/mysql", owner=71)))
+        layers = [*self.images.tagged["busybox:1"][0], layer]
+        self.images.tag("mysql:8", layers, Env=["PATH=/opt/bin:/bin"], User="mysql", Cmd=["/start"])
 
     def repository(self, name):
         return f"s3:http://{self.address}:{STORE_PORT}/backups/{name}"
@@ -180,27 +213,26 @@ def find_rclone(folder):
         and subprocess.run([own, "serve", "s3", "--addr=", "--help"], capture_output=True, check=False).returncode == 0
     ):
         return own
-    assert shutil.which("micromamba"), "these tests need rclone from rclone.org, or micromamba to install it"
-    argv = [
-        "micromamba",
-        "create",
-        "--quiet",
-        "--yes",
-        "--root-prefix",
-        folder / "conda",
-        "--prefix",
-        folder / "rclone",
-    ]
-    subprocess.run(
-        [*argv, "--channel", "conda-forge", "rclone"], env={**os.environ, "HOME": str(folder)}, check=True, timeout=600
-    )
-    return folder / "rclone/bin/rclone"
+    return install_from_conda(folder, "rclone", "rclone") / "bin/rclone"
+
+
+def install_from_conda(folder, name, *packages):
+    """Returns the prefix."""
+    assert shutil.which("micromamba"), f"these tests need micromamba to install {name}"
+    argv = ["micromamba", "create", "--quiet", "--yes", "--root-prefix", folder / "conda", "--prefix", folder / name]
+    env = {**os.environ, "HOME": str(folder)}
+    subprocess.run([*argv, "--channel", "conda-forge", *packages], env=env, check=True, timeout=600)
+    return folder / name
 
 
 @contextmanager
 def outside(folder, size="512m"):
     """The store has `size` bytes in memory."""
-    programs = extract("trixie", "restic,postgresql-17,mariadb-server,busybox-static,bash,dash,sed", folder / "trixie")
+    programs = extract(
+        "trixie",
+        "restic,postgresql-17,postgresql-17-timescaledb,mariadb-server,busybox-static,bash,dash,sed",
+        folder / "trixie",
+    )
     images, files, rclone = ImageFolder(folder / "images"), folder / "store", find_rclone(folder)
     build_images(programs, images)
     (folder / "bin").mkdir()

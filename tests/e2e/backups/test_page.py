@@ -25,4 +25,7 @@ def test_a_table_and_a_cluster_come_back(outside, tmp_path):
         finally:
             Face(ROOT / "safe.yml").run("down", str(ROOT / "safe.yml"), "--yes", "--purge", code=None)
 
+    assert "has loaded without an error" in printed
+    assert "shop_db: last loaded at" in printed
+    assert "FROM stdin;\ntea\nmilk\n" in printed
     assert " ".join(printed.partition("DROP TABLE")[2].split()).count("tea milk (2 rows)") == 2

@@ -5,6 +5,7 @@ from collections import Counter
 import pytest
 
 from tests.e2e.background import repeating
+from tests.e2e.backups.rig import RESTIC
 from tests.e2e.face import eventually
 from tests.e2e.together import Together
 from tests.year.outside import BLOG
@@ -24,7 +25,7 @@ class BackedUp(Together):
         document = super().describe()
         daemon, mirror = document["docker"]["daemon"], self.outside.daemon["insecure-registries"][0]
         daemon["insecure-registries"].append(mirror)
-        backup = self.outside.describe(self.name, DATA, image=f"{mirror}/restic:0.18.1")
+        backup = self.outside.describe(self.name, DATA, image=f"{mirror}/{RESTIC}")
         return document | ({"backup": backup} if self.services else {})
 
 

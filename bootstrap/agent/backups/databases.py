@@ -1,0 +1,215 @@
+"""The shell commands that dump and load PostgreSQL, MySQL and MariaDB. They run in the database's own image.
+
+Dumps are stored as their programs print them, and corrected while they are loaded. No correction adds or removes a
+line, so an error has the number of the line in the stored dump.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from bootstrap.agent.health.repository import NO_DATABASE
+
+from .scripts import EXIT_NOT_LOADED, EXIT_REFUSED
+
+MAX_ERRORS = 20  # that a load lists
+ERROR_COUNT = "failed statements: "  # the last line of a load that has kept going
+
+
+class Database(NamedTuple):
+    """`probe` fails if `load` would. With BOOTSTRAP_KEEP_GOING, `load` prints its errors, and succeeds at the dump's end."""
+
+    dump: str
+    probe: str
+    load: str
+    memory: int  # the bytes that the server of a trial needs at least
+    settings: str = ""  # its file of options, with a field for the bytes of its `cache`
+
+
+# `value A B` prints the first of these variables that is set, or the file that A_FILE names, as the official images do.
+# These listen on the network only when they have initialised their data.
+_HELPERS = """\
+set -e
+value() {
+  for name; do
+    eval "text=\\${$name:-} file=\\${${name}_FILE:-}"
+    [ -z "$file" ] || { cat "$file"; return; }
+    [ -z "$text" ] || { printf %s "$text"; return; }
+  done
+}
+await() { n=0; until "$@" >/dev/null 2>&1 </dev/null || [ $((n += 1)) -ge "$BOOTSTRAP_PATIENCE" ]; do sleep 1; done; }
+"""
+_REFUSING = f"trap 'exit {EXIT_REFUSED}' EXIT\n"
+_ACCEPTED = "trap - EXIT\n"
+# `correct` edits the dump, `client` loads it, and `errors` selects the first line of each error: the others quote rows.
+# A query is repeated for two seconds, to find clients that connect for each request. A trial has none; only it has
+# BOOTSTRAP_FREE_KB.
+_LOAD = f"""\
+repeat() {{ n=0; while [ $((n += 1)) -le 400 ]; do echo "$1"; done; }}
+refuse() {{ [ -z "$1" ] || {{ echo "these clients could write during the load:" $(echo "$1" | sort -u | head -n 5) >&2; exit 1; }}; }}
+load() {{
+  {{ correct && printf '\\n%s\\n' "SELECT 'bootstrap-end';" || :; }} | {{ client 2>&1 || :; }} | {{ errors || :; }} | {{
+    count=0 code={EXIT_NOT_LOADED}
+    while IFS= read -r line; do
+      if [ "$line" = bootstrap-end ]; then code=0; elif [ $((count += 1)) -le {MAX_ERRORS} ]; then printf '%.1000s\\n' "$line" >&2; fi
+    done
+    [ -z "$BOOTSTRAP_KEEP_GOING" ] || [ $code != 0 ] || echo "{ERROR_COUNT}$count" >&2
+    exit $code
+  }}
+}}
+"""
+
+_POSTGRES = """\
+PGHOST=$BOOTSTRAP_HOST PGUSER=$(value POSTGRES_USER) PGPASSWORD=$(value POSTGRES_PASSWORD)
+export PGHOST PGPASSWORD PGCONNECT_TIMEOUT=10 PGAPPNAME=bootstrap-backup PGUSER="${PGUSER:-postgres}"
+await pg_isready
+"""
+# An interrupted load can have dropped the database postgres.
+_PROBE_POSTGRES = """\
+export PGOPTIONS='-c lc_messages=C -c default_transaction_read_only=off'
+sql() { psql -XqAtw -v ON_ERROR_STOP=1 "$@"; }
+sql -d postgres -c '' </dev/null 2>/dev/null || sql -d template1 -c 'CREATE DATABASE postgres' </dev/null
+used=$(sql -d postgres -c 'SELECT subname FROM pg_subscription
+  UNION SELECT slot_name FROM pg_replication_slots WHERE active AND database IS NOT NULL LIMIT 1' </dev/null)
+[ -z "$used" ] || { echo "first drop the subscription or replication slot $used" >&2; exit 1; }
+"""
+# The sessions are ended too, so that one whose machine has failed refuses only one restore. Health checks are local.
+_CLIENTS_POSTGRES = """\
+remote="FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()
+  AND client_addr <> inet_server_addr() AND NOT client_addr << '127/8' AND client_addr <> '::1'"
+others="SELECT usename || '@' || host(client_addr) $remote AND application_name <> '$PGAPPNAME';"
+if [ -z "$BOOTSTRAP_FREE_KB" ]; then
+  found=$({ repeat "$others SELECT pg_sleep(0.005);"; echo "SELECT NULLIF(count(pg_terminate_backend(pid)) >= 0, true) $remote;"; } | sql -d postgres)
+  refuse "$found"
+fi
+"""
+# Existing roles stay, and our own keeps its password. Templates and databases with connections must be dropped too, and
+# an interrupted load can have left one invalid, which ALTER refuses. A database's name must not be converted from its
+# own encoding. Functions in columns and indexes need the database's search path, which the dump empties. A server ends
+# a long statement only if it checks for its client. TimescaleDB needs a call before its tables, and one after them.
+#
+# To keep going, a database that cannot be created is created with the defaults. And psql would run the rows of a
+# missing table as statements, so these are in a comment too.
+_LOAD_POSTGRES = r"""
+own=$(sql -d postgres -c 'SELECT quote_ident(current_user)' </dev/null | sed 's/[][\/.*^$]/\\&/g')
+rows='/^COPY .* FROM stdin;$/,/^\\\.$/b' again= expected='^$' stop=1
+[ -z "$BOOTSTRAP_KEEP_GOING" ] || again=' \1;' expected='ERROR:  42P04:' stop=0 rows='/^COPY .* FROM stdin;$/{
+s,$, /*,
+:row
+n
+/^\\\.$/!{
+s/\*/\\052/g
+b row
+}
+n
+s,^,*/;,
+b
+}'
+correct() {
+  LC_ALL=C sed "$rows"'
+1,/^\\connect /{
+s/^DROP ROLE .*//
+s/^ALTER ROLE '"$own"' WITH .*//
+s/^CREATE ROLE .*;$/DO $role$BEGIN & EXCEPTION WHEN duplicate_object THEN NULL; END$role$;/
+s/^DROP DATABASE IF EXISTS \(.*\);$/UPDATE pg_database SET datistemplate = false WHERE datistemplate AND quote_ident(datname) = $name$\1$name$; DROP DATABASE IF EXISTS \1 WITH (FORCE);/
+}
+s/^DROP DATABASE template1;$/DROP DATABASE IF EXISTS template1 WITH (FORCE);/
+s/^DROP DATABASE postgres;$/DROP DATABASE IF EXISTS postgres WITH (FORCE);/
+s/^\(CREATE DATABASE .* WITH TEMPLATE = template0\) ENCODING .*;$/SET client_encoding = SQL_ASCII; &'"$again"'/
+s/^SELECT pg_catalog.set_config(.search_path., .., false);$/SELECT pg_catalog.set_config(name, CASE name WHEN $$search_path$$ THEN $$pg_catalog, $$ || reset_val ELSE $$1000$$ END, false) FROM pg_catalog.pg_settings WHERE name IN ($$search_path$$, $$client_connection_check_interval$$);/
+/^CREATE EXTENSION IF NOT EXISTS timescaledb WITH SCHEMA .*;$/{
+h
+s/.* SCHEMA \(.*\);$/SELECT \1.timescaledb_post_restore();/
+x
+s/ SCHEMA \(.*\);$/& SELECT \1.timescaledb_pre_restore();/
+}
+/^-- PostgreSQL database dump complete$/{
+s/.*//
+x
+}'
+}
+client() { sql -d postgres -v ON_ERROR_STOP=$stop -v VERBOSITY=verbose -f -; }
+errors() { LC_ALL=C grep -aE '^bootstrap-end$|^psql:(<stdin>:[0-9]+:)? (ERROR|FATAL|error):' | grep -av "$expected"; }
+"""
+
+# If root's password is not known, the image's other user reaches its own database.
+_MYSQL = """\
+MYSQL_PWD=$(value MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD) user=root
+if [ -z "$MYSQL_PWD$(value MARIADB_ALLOW_EMPTY_ROOT_PASSWORD MYSQL_ALLOW_EMPTY_PASSWORD)" ] && [ -n "$(value MARIADB_USER MYSQL_USER)" ]; then
+  user=$(value MARIADB_USER MYSQL_USER) MYSQL_PWD=$(value MARIADB_PASSWORD MYSQL_PASSWORD)
+fi
+export MYSQL_PWD
+if command -v mariadb-dump >/dev/null; then shell=mariadb admin=mariadb-admin dumper=mariadb-dump option=
+else shell=mysql admin=mysqladmin dumper=mysqldump option=--set-gtid-purged=OFF; fi
+as_user() { program=$1; shift; "$program" --protocol=tcp --host="$BOOTSTRAP_HOST" --user="$user" "$@"; }
+batch() { as_user $shell --batch --raw --skip-column-names "$@"; }
+sql() { batch -e "$1" </dev/null; }
+await as_user $admin ping
+"""
+# Only root could load the objects of another definer.
+_DUMP_MYSQL = f"""\
+system="('information_schema', 'mysql', 'performance_schema', 'sys')"
+names=$(sql "SELECT schema_name FROM information_schema.schemata WHERE schema_name NOT IN $system AND schema_name NOT LIKE '#%'")
+[ -n "$names" ] || {{ printf %s '{NO_DATABASE}'; exit; }}
+for kind in views:table triggers:trigger routines:routine events:event; do
+  [ "$user" != root ] || break
+  other=$(sql "SELECT definer FROM information_schema.${{kind%:*}} WHERE definer <> CURRENT_USER() AND ${{kind#*:}}_schema NOT IN $system LIMIT 1")
+  [ -z "$other" ] || {{ echo "$user could not restore the ${{kind%:*}} of $other: give the service root's password" >&2; exit 1; }}
+done
+set -f; IFS='
+'
+as_user $dumper $option --single-transaction --no-tablespaces --routines --events --max-allowed-packet=1G --add-drop-database --databases -- $names
+"""  # noqa: S608 - it has no values of users
+_PROBE_MYSQL = "sql 'DO 0'\n"
+# Only root sees the sessions of other users.
+_CLIENTS_MYSQL = """\
+remote="FROM information_schema.processlist WHERE id <> CONNECTION_ID() AND host LIKE '%:%' AND command NOT LIKE 'Binlog%'
+  AND user NOT IN ('unauthenticated user', 'system user') AND SUBSTRING_INDEX(host, ':', 1) NOT IN ('localhost', '127.0.0.1', '', '$BOOTSTRAP_HOST')"
+if [ -z "$BOOTSTRAP_FREE_KB" ]; then
+  found=$(repeat "SELECT CONCAT(user, '@', SUBSTRING_INDEX(host, ':', 1)) $remote; DO SLEEP(0.005);" | batch)
+  sql "SELECT CONCAT('KILL ', id, ';') $remote" | batch --force 2>/dev/null || :
+  refuse "$found"
+fi
+"""
+# A row can be twice as large in a dump. With a binary log, only a trusted user may create most functions (error 1418).
+# Dumps have no accounts, but a view, routine, trigger or event needs its definer. So a missing one is created, locked.
+# To keep going, a database that cannot be created is created with the defaults, and its tables never reach another one.
+_LOAD_MYSQL = r"""
+undo=
+for setting in max_allowed_packet=1073741824 log_bin_trust_function_creators=1; do
+  [ "$user" = root ] && before=$(sql "SELECT @@GLOBAL.${setting%=*} + 0" 2>/dev/null) || continue
+  sql "SET GLOBAL $setting"; undo="${undo}SET GLOBAL ${setting%=*} = $before; "
+done
+trap 'sql "${undo}DO 0" 2>/dev/null || :' EXIT
+name='`([^`'"'"'\\]+)`' account='`\2`@`\3`' run='PREPARE own FROM @statement; EXECUTE own;'
+define="SET @missing = NOT EXISTS (SELECT 1 FROM mysql.user WHERE user = '\\2' AND host = '\\3'); \
+SET @created = CONCAT_WS(',', @created, IF(@missing, HEX('$account'), NULL)); \
+SET @statement = IF(@missing, CONCAT('CREATE USER $account IDENTIFIED BY ''aA!', UUID(), ''' ACCOUNT LOCK'), 'DO 0'); $run \
+SET @statement = IF(FIND_IN_SET(HEX('$account'), @created), CONCAT('GRANT ALL ON \`', DATABASE(), '\`.* TO $account'), 'DO 0'); $run"
+edits=
+[ "$user" != root ] || edits="/^\/\*!50001 CREATE ALGORITHM=[A-Z]+ \*\/\$/N
+s#^(/\*!50001 CREATE ALGORITHM=[A-Z]+ \*/\n/\*!50013) DEFINER=$name@$name#$define &#
+s#^(CREATE|/\*![0-9]+ CREATE\*/ /\*![0-9]+) DEFINER=$name@$name#$define; &#"
+[ -z "$BOOTSTRAP_KEEP_GOING" ] || edits="$edits"'
+s#^CREATE DATABASE /\*!32312 IF NOT EXISTS\*/ (`[^`]+`).*;$#& CREATE DATABASE IF NOT EXISTS \1; USE information_schema;#'
+correct() { LC_ALL=C sed -E "$edits"; }
+client() { batch --binary-mode --max-allowed-packet=1G ${BOOTSTRAP_KEEP_GOING:+--force}; }
+errors() { LC_ALL=C grep -aE '^bootstrap-end$|^(ERROR [0-9]+|ERROR at line|'$shell': [^[])'; }
+"""
+
+
+def _assemble(login: str, dump: str, probe: str, clients: str, load: str) -> tuple[str, str, str]:
+    opening = _HELPERS + _REFUSING + login + probe
+    return _HELPERS + login + dump, opening + _ACCEPTED, opening + _LOAD + clients + _ACCEPTED + load + "load\n"
+
+
+# With its defaults, MySQL 8 needs 450 MiB while it is empty.
+_SMALL_MYSQL = "[mysqld]\nloose-performance_schema=OFF\ninnodb_buffer_pool_size={cache}\ninnodb_log_buffer_size=8M\n"
+_DUMP_POSTGRES = "pg_dumpall --no-password --clean --if-exists\n"
+_OF_POSTGRES = _assemble(_POSTGRES, _DUMP_POSTGRES, _PROBE_POSTGRES, _CLIENTS_POSTGRES, _LOAD_POSTGRES)
+_OF_MYSQL = _assemble(_MYSQL, _DUMP_MYSQL, _PROBE_MYSQL, _CLIENTS_MYSQL, _LOAD_MYSQL)
+DATABASES = {
+    "postgres": Database(*_OF_POSTGRES, memory=128 << 20),
+    "mysql": Database(*_OF_MYSQL, memory=192 << 20, settings=_SMALL_MYSQL),
+    "mariadb": Database(*_OF_MYSQL, memory=128 << 20, settings=_SMALL_MYSQL),
+}

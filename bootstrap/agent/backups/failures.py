@@ -1,0 +1,142 @@
+"""Explain why a job has failed, without the rows that a database quotes in its errors."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.errors import AgentError, redact_line
+from bootstrap.agent.logs import containers, messages
+from bootstrap.agent.protocol.backups import NO_ROOM, NOT_LOADED
+from bootstrap.agent.protocol.text import printable
+from bootstrap.agent.stacks.tasks import Task, error_of, is_unplaced, state_of
+from bootstrap.agent.swarm import nodes
+
+from . import scripts
+from .templates import LIST_TIMEOUT
+
+REFUSED = "load_refused"  # the code of a load that has changed nothing
+_MAX_LINES, _MAX_CHARS = 3, 500
+_SEARCHED_LINES = 200  # of a database's client, for its first error
+_RESTIC_CODES = {
+    10: ("no_repository", "check `backup.to`"),
+    scripts.EXIT_LOCKED: ("repository_locked", "wait: the lock of an interrupted restic expires after 30 minutes"),
+    12: ("wrong_password", "check `backup.password`, then run `bootstrap up FILE`"),
+    scripts.EXIT_NOT_EMPTY: ("not_empty", ""),
+    scripts.EXIT_STALLED: ("store_refuses", "check the store's free space, quota and permissions"),
+}
+_CLIENT_CODES = {scripts.EXIT_REFUSED: REFUSED, scripts.EXIT_NO_ROOM: NO_ROOM, scripts.EXIT_NOT_LOADED: NOT_LOADED}
+_ERROR = re.compile(r"(\S+ ){0,3}(ERROR|FATAL|[Ee]rror)\b")
+_DETAIL = re.compile(r"(\S+ )?(DETAIL|CONTEXT|LINE \d+|QUERY|STATEMENT|detail):|INSERT |\(")
+_PSQL_LINE = re.compile(r"^psql:<stdin>:(\d+): ")
+# A user's function has chosen the text of these errors: PostgreSQL's class P0, and MySQL's SIGNAL.
+_RAISED = re.compile(r"(ERROR: P0\w{3}|ERROR 164[34] [^:]*):.*")
+# Quotes have the name of an object if they follow its kind. Any other quote, and a document, can have a value.
+_NAMED = (
+    "at|collation:?|column|constraint|database|definer|domain|execute|extension|file|function|index|language|library|"
+    "on|parameter|relation|role|schema|sequence|table|tablespace|trigger|type|user|view"
+)
+_QUOTE = re.compile(rf"""(?i)(?P<name>\b(?:{_NAMED}) \(?(?:"[^"]*"|'[^']*'(?:@'[^']*')?))|(?<!\w)["'{{]""")
+_PLACE = re.compile(r" for (key|column) ['`][\w.`]+['`]( at row \d+)?$")  # follows the value in MySQL's errors
+
+
+def explain(engine: Engine, tasks: Sequence[Task], failed: Sequence[Task]) -> AgentError:
+    """A client's failure also closes restic's pipe. If restic has failed otherwise, the client got only a part of the dump."""
+    code, fix = _RESTIC_CODES.get(exit_code(tasks[0]) if _is_restic(tasks[0]) else 0, ("job_failed", ""))
+    first, last = tasks[0], tasks[-1]
+    if not _is_restic(last) and (first is last or exit_code(first) in (0, scripts.EXIT_PIPE_CLOSED)):
+        code = _CLIENT_CODES.get(exit_code(last), code)
+        failed = [last] if last in failed else failed
+    elif exit_code(last) == scripts.EXIT_REFUSED:
+        code, fix = REFUSED, ""
+    elif first in failed and code != "job_failed":
+        failed = [first]
+    if state_of(first) == "rejected" and _is_restic(first):
+        fix = "check that the node can pull `backup.image`, and can mount the volume"
+    names = read_hostnames(engine)
+    reasons = dict.fromkeys(describe_failure(engine, task, names) for task in reversed(failed))
+    return AgentError("; ".join(reasons), fix=fix, code=code)
+
+
+def explain_timeout(engine: Engine, tasks: Sequence[Task], timeout: float) -> AgentError:
+    reason = "; ".join(filter(None, (read_reason(engine, task) for task in tasks))) or error_of(tasks[0])
+    fix = "check the store, or increase `timeout` in the entry of `backup.data`"
+    return AgentError(f"it has not ended within {timeout:g} s: {reason}", fix=fix, code="timeout")
+
+
+def read_hostnames(engine: Engine) -> dict[str, str]:
+    """A node whose join has timed out has none."""
+    return {node.id: node.hostname or node.id for node in nodes.read(engine)}
+
+
+def exit_code(task: Task) -> int:
+    return int(((task.get("Status") or {}).get("ContainerStatus") or {}).get("ExitCode") or 0)
+
+
+def _is_restic(task: Task) -> bool:
+    variables = ((task.get("Spec") or {}).get("ContainerSpec") or {}).get("Env") or ()
+    return any(variable.startswith("LIST_TIMEOUT=") for variable in variables)
+
+
+def describe_failure(engine: Engine, task: Task, hostnames: Mapping[str, str]) -> str:
+    if is_unplaced(task):
+        node = task["Spec"]["Placement"]["Constraints"][0].partition("==")[2]
+        return f"node {hostnames.get(node, node)} accepts no tasks: it is down, paused or drained"
+    where = hostnames.get(task.get("NodeID", ""), "its node")
+    if state_of(task) not in ("failed", "rejected"):
+        return f"{where} has failed, or was drained"
+    reason = read_reason(engine, task)
+    if exit_code(task) == scripts.EXIT_NO_ANSWER:
+        return f"{where} gets no usable answer from the store within {LIST_TIMEOUT} s" + f": {reason}" * bool(reason)
+    if exit_code(task) == scripts.EXIT_STALLED:
+        return f"the store accepts no more data from {where}: {reason}"
+    return f"on {where}: {reason or error_of(task)}"
+
+
+def read_reason(engine: Engine, task: Task) -> str:
+    """restic's last lines, or the first error of another program."""
+    if _is_restic(task):
+        lines = [_describe_line(line) for line in read_output(engine, task, "stderr", 4 * _MAX_LINES)]
+    else:
+        lines = list_errors(engine, task)
+        lines = [line for line in lines if _ERROR.match(line) or line.startswith("line ")][:1] or lines
+    return "; ".join(list(dict.fromkeys(filter(None, lines)))[-_MAX_LINES:])[:_MAX_CHARS]
+
+
+def list_errors(engine: Engine, task: Task) -> list[str]:
+    """What a database's program has printed on stderr, without rows."""
+    lines = (line.strip() for line in read_output(engine, task, "stderr", _SEARCHED_LINES))
+    return [remove_values(line) for line in lines if line and not _DETAIL.match(line)]
+
+
+def remove_values(error: str) -> str:
+    """The line up to the first text that may be from a row."""
+    line = _PSQL_LINE.sub(r"line \1: ", _describe_line(error))
+    line = _RAISED.sub(r"\1: a function has raised an error", line)
+    value = next((found for found in _QUOTE.finditer(line) if not found["name"]), None)
+    place = _PLACE.search(line)
+    return f"{line[: value.start()]}…{place[0] if place else ''}" if value else line
+
+
+def _describe_line(line: str) -> str:
+    """With `--json`, restic prints its errors as documents."""
+    with suppress(ValueError, LookupError, TypeError, AttributeError):
+        document = json.loads(line)
+        line = str(document.get("error", document)["message"])
+    return printable(redact_line(line))[:_MAX_CHARS]
+
+
+def read_output(engine: Engine, task: Task, stream: str, tail: int | None = None) -> list[str]:
+    """The lines of a task's stdout or stderr; [] if they cannot be read."""
+    if not ((task.get("Status") or {}).get("ContainerStatus") or {}).get("ContainerID"):
+        return []
+    query: dict[str, Any] = {stream: 1, "timestamps": 1, "tail": tail}
+    try:
+        data = engine.read(f"/tasks/{task['ID']}/logs", **query)
+    except EngineError:
+        return []
+    return [messages.decode(line.parts) for line in containers.parse_output(data)]

@@ -1,0 +1,152 @@
+"""Prove a dump: load it into a throwaway server on the database's node, with the commands of a restore."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from bootstrap.agent.errors import RETRYABLE, AgentError, explain
+from bootstrap.agent.protocol.backups import NO_ROOM, NOT_LOADED, Trial
+from bootstrap.agent.protocol.machine import MachineReport
+from bootstrap.agent.protocol.text import format_size
+from bootstrap.agent.stacks.tasks import Task
+
+from . import cleanup, failures, places, scripts, templates
+from .databases import DATABASES
+from .places import Spec
+from .steps import LOAD_PATIENCE, Steps, is_transient
+from .stored import Ledger, Record, find_record
+
+_GROWTH = 3  # times the size of a dump that its tables, indexes and logs may need
+_EMPTY_SERVER = 256 << 20  # bytes on the disk
+_MAX_KEPT_FREE = 4 << 30  # bytes; with a fifth of a small disk, this is twice the space below which it counts as full
+_MAX_CACHE = 1 << 30  # bytes
+_EXIT_KILLED = 137
+
+
+def load(steps: Steps) -> None:
+    """Record the result, and remove the server. Raises AgentError if the run's snapshot is not known to load."""
+    try:
+        _load(steps)
+    except RETRYABLE as error:
+        if not is_transient(error):
+            known = error if isinstance(error, AgentError) else AgentError(explain(error))
+            steps.change(partial(_with_trial, steps, known))
+        raise
+    steps.run = {**steps.run, "test": False}
+    steps.change(lambda ledger: {**_with_trial(steps, None, ledger), "active": steps.run})
+    cleanup.remove_jobs(steps.context, steps.jobs.list_ids())
+
+
+def _load(steps: Steps) -> None:
+    if not steps.item["database"]:
+        raise AgentError("only an entry with `database` can be tested", code="no_item")
+    server = steps.jobs.start("server", partial(_describe_server, steps))
+    try:
+        with steps.watching(server):
+            steps.jobs.run("trial", partial(_describe_load, steps, server), steps.item["timeout"])
+    except AgentError as error:
+        if is_transient(error):
+            raise
+        raise _explain(steps, server, error) from None
+
+
+def _describe_server(steps: Steps) -> tuple[str, Spec]:
+    """An earlier trial may just have been removed, so a lack of room is checked again in the node's next report."""
+    database = places.find_last_database(steps.engine, steps.name)
+    node = database["NodeID"]
+    report = steps.inbox.get(node)
+    if report is None or _find_lack(steps, database, report):
+        report = steps.await_report(node, NO_ROOM)
+    if lack := _find_lack(steps, database, report):
+        raise AgentError(f"{_name_node(steps, node)} has {lack}", code=NO_ROOM)
+    memory, settings = _limit_memory(database, report), DATABASES[steps.item["database"]].settings
+    server = templates.describe_server(database, steps.jobs.create_network(), memory)
+    text = settings.format(cache=min(memory // 6, _MAX_CACHE))
+    return node, steps.jobs.add_file(server, f"{templates.OPTIONS}/my.cnf", text) if text else server
+
+
+def _find_lack(steps: Steps, database: Task, report: MachineReport) -> str:
+    free, kept = _measure_disk(report)
+    needed = kept + _EMPTY_SERVER + _GROWTH * steps.run.get("size", 0)
+    if free < needed:
+        return f"{format_size(free)} of free disk space, and the trial needs {format_size(needed)}"
+    least = DATABASES[steps.item["database"]].memory
+    if _limit_memory(database, report) < min(least, _read_limit(database) or least):
+        return (
+            f"{format_size(_measure_memory(report))} of free memory, and the trial needs {format_size(least * 3 // 2)}"
+        )
+    return ""
+
+
+def _measure_disk(report: MachineReport) -> tuple[int, int]:
+    """The free bytes on the disk with the volumes, and those that a trial leaves free."""
+    data, own = report["data_disk"] or {}, report["usage"]["disk_bytes"]
+    free, total = (data["free"], data["total"]) if "free" in data else (own["total"] - own["used"], own["total"])
+    return int(free), int(min(total // 5, _MAX_KEPT_FREE))
+
+
+def _measure_memory(report: MachineReport) -> int:
+    memory = report["usage"]["memory_bytes"]
+    return max(0, int(memory["total"] - memory["used"]))
+
+
+def _limit_memory(database: Task, report: MachineReport) -> int:
+    """Two thirds of the free memory. The rest is for restic, and for the database to grow."""
+    share = _measure_memory(report) * 2 // 3
+    return min(share, _read_limit(database) or share)
+
+
+def _read_limit(task: Task) -> int:
+    return int(((task["Spec"].get("Resources") or {}).get("Limits") or {}).get("MemoryBytes") or 0)
+
+
+def _describe_load(steps: Steps, server: Task) -> tuple[str, list[Spec]]:
+    node = server["NodeID"]
+    _, kept = _measure_disk(steps.inbox.get(node) or steps.await_report(node, NO_ROOM))
+    pipe, command = f"{steps.run['id']}-trial", DATABASES[steps.item["database"]].load
+    variables = {"PATIENCE": LOAD_PATIENCE, "FREE_KB": kept >> 10}
+    mounts: list[Spec] = [templates.PIPES, {"Type": "volume", "Target": scripts.ROOM}]
+    return node, [
+        steps.describe_reading(pipe),
+        templates.describe_beside(server, scripts.TRIAL, [command, pipe], variables, mounts),
+    ]
+
+
+def _explain(steps: Steps, started: Task, error: AgentError) -> AgentError:
+    """The end of the server, or of one of its processes, also fails the load, but says nothing about the dump."""
+    node = _name_node(steps, started["NodeID"])
+    if error.code == NO_ROOM:
+        return AgentError(f"the trial was ended before it filled the disk of {node}", code=NO_ROOM)
+    if error.code not in (NOT_LOADED, "no_database", failures.REFUSED):
+        return error
+    steps.await_report(started["NodeID"], "job_failed")  # this one can have an earlier count of killed processes
+    report, server = steps.await_report(started["NodeID"], "job_failed"), steps.read_again(started)
+    is_killed = failures.exit_code(server) == _EXIT_KILLED and server["ID"] in report["endings"]
+    if is_killed or steps.jobs.name("server") in report["killed_in"]:
+        limit = format_size(_read_limit(server))
+        return AgentError(f"the trial needs more than the {limit} of memory that {node} can spare", code=NO_ROOM)
+    if places.is_running(server):
+        return error
+    reason = failures.describe_failure(steps.engine, server, failures.read_hostnames(steps.engine))
+    return AgentError(f"the server of the trial has ended: {reason}", code="job_failed")
+
+
+def _name_node(steps: Steps, node: str) -> str:
+    return failures.read_hostnames(steps.engine).get(node, node)
+
+
+def _with_trial(steps: Steps, error: AgentError | None, ledger: Ledger) -> Ledger:
+    """The trial of an older backup says nothing about the newest one."""
+    record, now = find_record(steps.settings, ledger["records"], steps.name), steps.context.clock.wall()
+    snapshot, before = steps.run["snapshot"], record.get("trial")
+    failed = (before["failures"] if before else 0) + 1
+    trial: Trial = {
+        "snapshot": snapshot, "tried": now, "failures": failed if error else 0,
+        "error": error.what if error else "", "code": error.code if error else "",
+    }  # fmt: skip
+    changed: Record = {**record}
+    if not record["good"] or steps.run.get("made", now) >= record["good"]["time"]:
+        changed["trial"] = trial
+    if error is None:
+        changed["loaded"] = {"snapshot": snapshot, "time": now}
+    return {**ledger, "records": {**ledger["records"], steps.name: changed}}

@@ -1,0 +1,79 @@
+"""Save a dump, or files of a volume, on this machine. Its own restic reads the store, so no cluster is needed."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from pathlib import Path, PurePosixPath
+
+from bootstrap.agent.health.repository import VOLUMES
+from bootstrap.agent.protocol.backups import VOLUME, Snapshot
+from bootstrap.core.operations.data import require_backups
+from bootstrap.errors import BootstrapError, UsageError
+from bootstrap.model.cluster import Cluster
+from bootstrap.remote import restic
+from bootstrap.swarm.backups import read_values
+
+
+def find_source(name: str, kind: str, only: str | None) -> PurePosixPath:
+    """The path in a snapshot. Raises UsageError."""
+    if kind != VOLUME:
+        if only is not None:
+            raise UsageError("a dump is a single file", where=name, fix="remove --only")
+        return PurePosixPath(f"/{name}.dump")
+    inside = PurePosixPath((only or "").lstrip("/"))
+    if ".." in inside.parts:
+        raise UsageError("--only needs a path inside the volume", where=only or "", fix="remove the `..`")
+    return PurePosixPath(VOLUMES, name, inside)
+
+
+def find_target(path: str, source: PurePosixPath) -> Path:
+    """As with cp, a folder gets the source's name added. Raises UsageError unless the target is new and can be created."""
+    target = Path(path, source.name) if os.path.isdir(path) or path.endswith("/") else Path(path)  # noqa: PTH112
+    if os.path.lexists(target):
+        raise UsageError("this path already exists", where=str(target), fix="choose another one with --download")
+    if not os.path.isdir(target.parent) or not os.access(target.parent, os.W_OK | os.X_OK):  # noqa: PTH112
+        fix = "create it, or choose another one with --download"
+        raise UsageError("cannot write to this directory", where=str(target.parent), fix=fix)
+    return target
+
+
+def require_restic() -> None:
+    if not restic.is_installed():
+        fix = "install it from https://restic.net, or use --into, which restores into a volume of the cluster"
+        raise BootstrapError("--download needs restic", where="this machine", fix=fix, code="tool_missing")
+
+
+def download(cluster: Cluster, snapshot: Snapshot, source: PurePosixPath, target: Path) -> None:
+    """The target appears only when it is complete. Only its owner can read a dump."""
+    wanted = require_backups(cluster)
+    folder = Path(tempfile.mkdtemp(prefix=".bootstrap-download-", dir=target.parent))
+    try:
+        restic.restore(wanted.to, read_values(cluster, wanted), snapshot["id"], source, folder)
+        found = folder / source.relative_to("/")
+        if not os.path.lexists(found) or found.parent.resolve() != (
+            folder.resolve() / found.parent.relative_to(folder)
+        ):
+            what = f"backup {snapshot['id']} has no {'/'.join(source.parts[3:]) or source.name}"
+            fix = "write the path from the root of the volume, or choose an earlier backup with --at"
+            raise BootstrapError(what, where=snapshot["name"], fix=fix, code="no_file")
+        if snapshot["kind"] != VOLUME:
+            found.chmod(0o600)
+        _move(found, find_target(str(target), source))
+    finally:
+        for parent, folders, _ in os.walk(folder):  # they have the modes from the volume
+            for own in (Path(parent, name) for name in folders if not Path(parent, name).is_symlink()):
+                own.chmod(0o700)
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def _move(source: Path, target: Path) -> None:
+    """Only root can move a folder that it may not write to, or move anything out of one."""
+    mode = source.lstat().st_mode
+    is_folder = source.is_dir() and not source.is_symlink()
+    for folder in (source.parent, source) if is_folder else (source.parent,):
+        folder.chmod(0o700)
+    source.rename(target)
+    if is_folder:
+        target.chmod(mode & 0o7777)

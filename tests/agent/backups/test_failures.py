@@ -1,0 +1,35 @@
+"""The errors of databases keep the names of objects, and lose the values of rows."""
+
+import pytest
+
+from bootstrap.agent.backups import scripts
+from bootstrap.agent.backups.failures import remove_values
+from tests.agent.backups.swarm import DB, Swarm, item
+
+
+@pytest.mark.parametrize(("error", "shown"), [
+    ('psql:<stdin>:9: ERROR:  23514: new row for relation "a" violates check constraint "b"',
+     'line 9: ERROR: 23514: new row for relation "a" violates check constraint "b"'),
+    ('ERROR:  22P02: invalid input syntax for type integer: "a "b" table "c""', "ERROR: 22P02: invalid input syntax for type integer: …"),
+    ('ERROR:  22P02: invalid input value for enum role: "ann"', "ERROR: 22P02: invalid input value for enum role: …"),
+    ('ERROR:  42601: syntax error at or near "ann"', "ERROR: 42601: syntax error at or near …"),
+    ("ERROR:  P0001: no account for ann", "ERROR: P0001: a function has raised an error"),
+    ("ERROR 1644 (45000) at line 3: no account for ann", "ERROR 1644 (45000) at line 3: a function has raised an error"),
+    ("ERROR 1062 (23000) at line 5: Duplicate entry 'o'ann' for key 'users.email'",
+     "ERROR 1062 (23000) at line 5: Duplicate entry … for key 'users.email'"),
+    ("ERROR 1146 (42S02) at line 2: Table 'a.b' doesn't exist", None),
+    ("ERROR 1449 (HY000) at line 2: The user specified as a definer ('app'@'%') does not exist", None),
+    ("E11000 duplicate key error collection: a.b dup key: { _id: 7 }", "E11000 duplicate key error collection: a.b dup key: …"),
+])  # fmt: skip
+def test_an_error_ends_before_the_first_value(error, shown):
+    assert remove_values(error) == (shown or error)
+
+
+def test_of_a_users_own_load_only_the_first_error_is_reported():
+    swarm = Swarm().configure({DB: item(kind="dump", dump="a", load="psql")}).settle()
+    swarm.failing[scripts.LOAD] = 3
+    swarm.errors = "NOTICE:  skipping\nERROR:  a check has failed\nDETAIL:  Failing row contains (ann,\nERROR in her text).\nCONTEXT:  COPY"
+    assert (
+        swarm.finish(swarm.ask("restore", DB, snapshot=swarm.first_id(DB)))["error"]
+        == "on w1: ERROR: a check has failed"
+    )
