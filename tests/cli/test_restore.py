@@ -4,7 +4,7 @@ import pytest
 
 from bootstrap.agent.backups import scripts
 from bootstrap.agent.backups.databases import ERROR_COUNT
-from tests.agent.backups.swarm import DAY, DB, FILES, HALF, SHOP
+from tests.agent.backups.swarm import DAY, DB, FILES, HALF, SHOP, service
 from tests.cli.commands.test_backup import speaker
 from tests.cli.conftest import document
 from tests.core.backed_up import backed_up, with_backups
@@ -219,3 +219,17 @@ def test_keep_going_succeeds_only_if_the_load_is_known_to_have_no_errors(shop, e
     say, swarm = shop
     swarm.errors = errors
     assert restore(say, DB, "--keep-going").exit_code == code
+
+
+def test_a_restore_names_each_client_that_it_does_not_stop_and_each_volume_that_it_deletes(shop):
+    say, swarm = shop
+    swarm.deploy(service("app_web", "a"), service("app_import", "b", {"ReplicatedJob": {}}))
+    database = next(spec for spec in swarm.specs() if spec["Name"] == DB)
+    swarm.objects["services"]["id000003"]["Spec"] = {**database, "EndpointSpec": {"Ports": [{"TargetPort": 5432}]}}
+    swarm.machine["anonymous"] = {"app_web": "/sessions"}
+
+    shown = say("restore", "prod.yml", DB, answer="no\n", terminal=True).stderr
+
+    assert "stopped meanwhile: app_web, shop_scan, shop_web\n" in shown
+    assert "stopping app_web deletes its anonymous volume at /sessions\n" in shown
+    assert "must not write meanwhile: app_import, clients of its published port 5432\n" in shown

@@ -30,6 +30,7 @@ def backed_up(monkeypatch):
             answer = usual(runner, verb, rest, document)
             if verb == "status" and answer["swarm"]:
                 answer["swarm"]["backups"] = swarm.report()
+                answer["swarm"]["machines"] = {**answer["swarm"]["machines"], "w1": swarm.machine}
             return answer
         if rest[0] == "wait":
             swarm.settle()

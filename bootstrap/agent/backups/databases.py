@@ -88,21 +88,25 @@ fi
 # own encoding. Functions in columns and indexes need the database's search path, which the dump empties. A server ends
 # a long statement only if it checks for its client. TimescaleDB needs a call before its tables, and one after them.
 #
-# To keep going, a database that cannot be created is created with the defaults. And psql would run the rows of a
-# missing table as statements, so these are in a comment too.
+# To keep going, a database that cannot be created is created with the defaults. And many versions of psql would run
+# the rows of a missing table as statements, so a table of texts takes them, and is dropped.
 _LOAD_POSTGRES = r"""
 own=$(sql -d postgres -c 'SELECT quote_ident(current_user)' </dev/null | sed 's/[][\/.*^$]/\\&/g')
+resume='DO $do$DECLARE own text = (SELECT extnamespace::regnamespace FROM pg_extension WHERE extname = $$timescaledb$$); BEGIN IF own IS NOT NULL THEN EXECUTE format($$SELECT %s.timescaledb_post_restore()$$, own); END IF; END$do$;'
 rows='/^COPY .* FROM stdin;$/,/^\\\.$/b' again= expected='^$' stop=1
 [ -z "$BOOTSTRAP_KEEP_GOING" ] || again=' \1;' expected='ERROR:  42P04:' stop=0 rows='/^COPY .* FROM stdin;$/{
-s,$, /*,
+/) FROM stdin;$/!b row
+h
+s/^COPY [^ ]*\( [^(][^ ]*\)* (\(.*\)) FROM stdin;$/\2,/
+s/,/ text,/g
+s/,$//
+G
+s/^\(.*\)\n\(COPY \([^ ]*\( [^(][^ ]*\)*\) (.*\)$/DO $do$DECLARE name text = $name$\3$name$; BEGIN IF to_regclass(name) IS NULL THEN EXECUTE format($$CREATE SCHEMA IF NOT EXISTS %I$$, (parse_ident(name))[1]); CREATE UNLOGGED TABLE \3 (\1); PERFORM set_config($$bootstrap.undo$$, $$DROP TABLE $$ || name, false); END IF; END$do$; \2/
 :row
 n
-/^\\\.$/!{
-s/\*/\\052/g
-b row
-}
+/^\\\.$/!b row
 n
-s,^,*/;,
+s/^/DO $do$BEGIN EXECUTE coalesce(current_setting($$bootstrap.undo$$, true), $$$$); SET bootstrap.undo = $$$$; END$do$;/
 b
 }'
 correct() {
@@ -117,16 +121,8 @@ s/^DROP DATABASE template1;$/DROP DATABASE IF EXISTS template1 WITH (FORCE);/
 s/^DROP DATABASE postgres;$/DROP DATABASE IF EXISTS postgres WITH (FORCE);/
 s/^\(CREATE DATABASE .* WITH TEMPLATE = template0\) ENCODING .*;$/SET client_encoding = SQL_ASCII; &'"$again"'/
 s/^SELECT pg_catalog.set_config(.search_path., .., false);$/SELECT pg_catalog.set_config(name, CASE name WHEN $$search_path$$ THEN $$pg_catalog, $$ || reset_val ELSE $$1000$$ END, false) FROM pg_catalog.pg_settings WHERE name IN ($$search_path$$, $$client_connection_check_interval$$);/
-/^CREATE EXTENSION IF NOT EXISTS timescaledb WITH SCHEMA .*;$/{
-h
-s/.* SCHEMA \(.*\);$/SELECT \1.timescaledb_post_restore();/
-x
-s/ SCHEMA \(.*\);$/& SELECT \1.timescaledb_pre_restore();/
-}
-/^-- PostgreSQL database dump complete$/{
-s/.*//
-x
-}'
+s/^CREATE EXTENSION IF NOT EXISTS timescaledb WITH SCHEMA \(.*\);$/& SELECT \1.timescaledb_pre_restore();/
+s/^-- PostgreSQL database dump complete$/'"$resume"'/'
 }
 client() { sql -d postgres -v ON_ERROR_STOP=$stop -v VERBOSITY=verbose -f -; }
 errors() { LC_ALL=C grep -aE '^bootstrap-end$|^psql:(<stdin>:[0-9]+:)? (ERROR|FATAL|error):' | grep -av "$expected"; }

@@ -35,6 +35,7 @@ from bootstrap.agent.protocol.backups import (
     Request,
     Restoration,
     Result,
+    Users,
 )
 from bootstrap.agent.protocol.names import LABEL_JOB
 from bootstrap.agent.stacks.tasks import list_tasks
@@ -62,7 +63,7 @@ def run(context: Context, args: SimpleNamespace) -> Any:
     if args.action == "wait":
         return wait(context, args.name)
     if args.action == "users":
-        return {"services": list_users(context, args.name)}
+        return list_users(context, args.name)
     actions = {
         "configure": lambda: setup.configure(context, read_document(args.input)),
         "prepare": lambda: setup.prepare_volumes(context, read_document(args.input)),
@@ -87,13 +88,17 @@ def list_backups(context: Context) -> Listing:
     return {"snapshots": snapshots, "uid": settings["uid"], "loaded": loaded}
 
 
-def list_users(context: Context, name: str) -> list[str]:
-    """The services that a restore stops."""
+def list_users(context: Context, name: str) -> Users:
     item, specs = CONFIGS.read_existing(context.engine).settings["items"][name], places.read_specs(context.engine)
-    users = (
-        places.find_users(specs, name) if item["kind"] == VOLUME else places.find_clients(specs, name, item["clients"])
-    )
-    return sorted(spec["Name"] for spec in users if spec["Mode"].keys() & {"Replicated", "Global"})
+    if item["kind"] == VOLUME:
+        users = reaching = places.find_users(specs, name)
+    else:
+        users, reaching = places.find_clients(specs, name, item["clients"]), places.find_clients(specs, name, None)
+    stopped = sorted(spec["Name"] for spec in users if spec["Mode"].keys() & {"Replicated", "Global"})
+    others = sorted({spec["Name"] for spec in (*users, *reaching)}.difference(stopped))
+    own = (spec for spec in specs if spec["Name"] == name and item["kind"] != VOLUME)
+    ports = [port["TargetPort"] for spec in own for port in (spec.get("EndpointSpec") or {}).get("Ports") or ()]
+    return {"services": stopped, "others": others, "ports": ports}
 
 
 def request(context: Context, wanted: Request) -> str:

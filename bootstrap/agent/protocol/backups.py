@@ -88,6 +88,14 @@ class Listing(TypedDict):
     loaded: NotRequired[dict[str, Loaded | None]]  # by the name of a database; only a cluster knows this
 
 
+class Users(TypedDict):
+    """What can write to a volume or a database."""
+
+    services: list[str]  # those that a restore stops
+    others: list[str]  # jobs, and the services that `clients` leaves out
+    ports: list[int]  # of the database, which are published
+
+
 class Request(TypedDict, total=False):
     """A backup, a trial or a restore that the leader is asked for."""
 

@@ -19,6 +19,7 @@ from bootstrap.agent.protocol.backups import (
     Restoration,
     Result,
     Snapshot,
+    Users,
 )
 from bootstrap.cli.options import Moment, file_and, file_and_optional, option, verb, words_argument
 from bootstrap.cli.run import Run
@@ -158,25 +159,20 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
         at = request["at"] or _find_earlier_choice(begun, listing["snapshots"], continues=continues)
         snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], at)
         is_done = begun is not None and not continues and begun["snapshot"] == snapshot["id"]
-        request = {
-            **request,
-            **data.request_load(RESTORE, snapshot),
-            "save": request["save"] and not (begun and continues and begun["touched"]),
-        }
-        services = [] if into else agent.call(verbs.LIST_USERS, name)["services"]
+        saves = request["save"] and not (begun and continues and begun["touched"])
+        request = {**request, **data.request_load(RESTORE, snapshot), "save": saves}
+        users = Users(services=[], others=[], ports=[]) if into else agent.call(verbs.LIST_USERS, name)
         if is_done:
             run.say("this restore has succeeded after its command was interrupted; run the command again to repeat it")
         else:
-            effect = _describe_effect(
-                request, snapshot, data.describe(snapshot, listing), services, continues=continues
-            )
-            lines = [effect, *_describe_anonymous(session, services)]
-            run.say("\n".join(lines), level="info" if is_confirmed or into else "question")
+            described, stops = data.describe(snapshot, listing), _describe_users(session, users)
+            effect = _describe_effect(request, snapshot, described, stops, continues=continues)
+            run.say(effect, level="info" if is_confirmed or into else "question")
             if not (is_confirmed or into):
                 run.confirm_by_name(session.cluster.name)
         with Progress(run) as progress:
             progress.follow(data.load(session, agent, request, results.append))
-        if services:
+        if users["services"]:
             _await_services(run, session)
         _report(run, session, request, snapshot, results[0], is_done=is_done)
         run.resume = ""
@@ -185,11 +181,17 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
     return EXIT_FAILED if results[0].get("skipped") else 0
 
 
-def _describe_anonymous(session: Session, services: Sequence[str]) -> list[str]:
-    """What stopping these services deletes, as a deployment would."""
+def _describe_users(session: Session, users: Users) -> list[str]:
+    """Stopping a service deletes its anonymous volumes, as a deployment would."""
+    services = users["services"]
     states = session.ask().swarm["machines"].values() if services else ()
     paths = {service: path for state in states for service, path in (state.get("anonymous") or {}).items()}
-    return [f"stopping {name} deletes its anonymous volume at {paths[name]}" for name in services if name in paths]
+    others = [*users["others"], *(f"clients of its published port {port}" for port in users["ports"])]
+    return [
+        f"these services are stopped meanwhile: {', '.join(services)}" if services else "no service is stopped",
+        *(f"stopping {name} deletes its anonymous volume at {paths[name]}" for name in services if name in paths),
+        *[f"these are not stopped, and must not write meanwhile: {', '.join(others)}"] * bool(others),
+    ]
 
 
 def _find_begun(report: BackupsReport, request: Request) -> Restoration | None:
@@ -219,7 +221,7 @@ def _await_services(run: Run, session: Session) -> None:
 
 
 def _describe_effect(
-    request: Request, snapshot: Snapshot, described: str, services: Sequence[str], *, continues: bool
+    request: Request, snapshot: Snapshot, described: str, stops: Sequence[str], *, continues: bool
 ) -> str:
     backup = f"backup {snapshot['id']} ({described}, {snapshot['state']})"
     if request["into"]:
@@ -229,7 +231,7 @@ def _describe_effect(
         *["continuing an unfinished restore"] * continues,
         f"{backup} will overwrite {target} {request['name']}",
         *["nothing is changed unless it first loads in a trial"] * request["test"],
-        f"these services are stopped meanwhile: {', '.join(services)}" if services else "no service is stopped",
+        *stops,
         *([] if continues else ["the present state is saved first" if request["save"] else "the present state is not saved"]),
     ])  # fmt: skip
 

@@ -194,6 +194,11 @@ class Outside:
             ["restic", "--no-cache", *argv], env=env, capture_output=True, text=True, check=True, timeout=120
         ).stdout
 
+    def empty(self, name):
+        """Delete the data of a repository, but not its keys."""
+        for file in (self._files / "backups" / name / "data").glob("*/*"):
+            file.unlink()
+
     @contextmanager
     def full(self):
         subprocess.run(

@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from contextlib import contextmanager
 
 import pytest
@@ -179,6 +180,70 @@ def test_an_emptied_or_missing_volume_replaces_no_good_backup(create):
         ).stdout
         == ""
     )
+
+
+def test_files_that_vanish_or_are_excluded_and_downloads(create, tmp_path):
+    cluster = create("bk-files", {"notes_files": {"every": "off", "exclude": ["/cache", "*.tmp"]}})
+    face, odd = cluster.face, "a [1]*/é \\?.txt"
+    cluster.in_volume(
+        "notes_files",
+        f"mkdir -p cache deep/cache 'a [1]*' busy; echo x | tee cache/a deep/cache/b deep/c.tmp '{odd}' 'a [1]*/é \\x.txt'",
+    )
+    churn = "cd /files/busy; for n in $(seq 9999); do mkdir $n; (cd $n; touch $(seq 30)); rm -rf $((n - 2)); done"
+    overlay.on(
+        cluster.node,
+        "docker",
+        "run",
+        "-d",
+        "--rm",
+        "--name=churn",
+        "-v",
+        "notes_files:/files",
+        "busybox:1",
+        "sh",
+        "-c",
+        churn,
+    )
+    assert [cluster.back_up("notes_files")["backup"]["state"] for _ in range(8)] == ["good"] * 8
+    overlay.on(cluster.node, "docker", "rm", "-f", "churn")
+
+    face.json("restore", "notes_files", "--download", str(tmp_path / "all"))
+    face.json("restore", "notes_files", "--download", str(tmp_path / "one"), "--only", odd)
+    face.json("restore", "notes_files", "--download", str(tmp_path), "--only", "/deep/")
+    assert (
+        face.json("restore", "notes_files", "--download", str(tmp_path), "--only", "cache", code=1)["error"]["code"]
+        == "no_file"
+    )
+    assert sorted(path.name for path in (tmp_path / "all").iterdir()) == ["a [1]*", "busy", "deep"]
+    assert ((tmp_path / "one").read_text(), [path.name for path in (tmp_path / "deep").rglob("*")]) == (
+        "x\n",
+        ["cache", "b"],
+    )
+    assert not list(tmp_path.glob(".bootstrap-*"))
+
+    cluster.in_volume("notes_files", "rm -r deep/cache; touch later")
+    cluster.restore("notes_files")
+    assert cluster.in_volume("notes_files", "ls -d cache/* deep/cache/* deep/*.tmp later || :").split() == [
+        "cache/a",
+        "deep/c.tmp",
+        "deep/cache/b",
+    ]
+
+
+def test_a_full_store_ends_a_dump_and_a_stop_deletes_no_anonymous_volume(create, outside):
+    endless = {"dump": "cat /dev/urandom", "load": "cat", "every": "off"}
+    cluster = create("bk-full", {"notes_db": endless, "notes_files": {"every": "off", "stop": True}})
+    began = time.monotonic()
+    assert "the store accepts no more data" in cluster.back_up("notes_db", code=1)["error"]
+    assert time.monotonic() - began < 120 + 60  # the first minute is for filling the store
+    outside.empty("bk-full")
+
+    cluster.face.run(
+        "docker", str(cluster.face.file), "--", "service", "update", "--mount-add", "target=/scratch", "notes_web"
+    )
+    overlay.on(cluster.node, "sh", "-c", "docker exec $(docker ps -lqf name=notes_web) touch /scratch/file")
+    assert "would delete its anonymous volume at /scratch" in cluster.back_up("notes_files", code=1)["error"]
+    assert output_of(cluster.node, "ls /var/lib/docker/volumes/*/_data/file")
 
 
 def test_no_service_runs_on_half_of_its_data(create):

@@ -1,0 +1,53 @@
+"""The backups that 18db4261 has made restore in its own cluster after an upgrade, and in a new one."""
+
+import pytest
+
+from tests.compatibility.releases import extract_release
+from tests.e2e.backups import rig
+from tests.e2e.backups.shop import Shop
+from tests.e2e.face import Face, eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+
+RELEASE = "18db4261"
+SCHEMAS = {"pg": ("photos", "forum", "legacy"), "maria": ("blog", "rental")}
+
+
+@pytest.fixture
+def outside(tmp_path_factory):
+    with rig.outside(tmp_path_factory.mktemp("outside")) as servers:
+        layers, settings = servers.images.tagged[rig.RESTIC]
+        servers.images.tag("restic:0.18.1", layers, **settings)
+        yield servers
+
+
+def test_its_dumps_and_volumes_restore(outside, tmp_path):
+    shop = Shop("older-backups", tmp_path, outside, SCHEMAS)
+    shop.document["backup"]["data"] |= {"notes_files": {"every": "off"}, "notes_text": {"every": "off"}}
+    shop.write(stacks={**shop.document["stacks"], "notes": "notes.yml"})
+    face = shop.face
+    shop.face = Face(face.file, env={**face.env, **extract_release(RELEASE, tmp_path / RELEASE)})
+    try:
+        shop.face.up()
+        shop.in_volume("notes_files", "echo tea >file")
+        for key, schemas in SCHEMAS.items():
+            shop.fill(key, *schemas)
+        dumps = {key: shop.dump(key) for key in SCHEMAS}
+        assert {one["backup"]["state"] for one in shop.face.json("backup", "--data")["backups"]} == {"good"}
+
+        shop.face = face
+        assert shop.restore("pg_db", code=1)["error"]["code"] == "old_agent"
+        face.up()
+        eventually("the leader's trials", lambda: all(one["loaded"] for one in face.json("backups")["tests"]), 300)
+        shop.sql("pg", "drop database forum")
+        shop.sql("maria", "drop table wp_posts")
+        shop.in_volume("notes_files", "rm file")
+        for name in shop.document["backup"]["data"]:
+            shop.restore(name, "--no-save")
+        assert ({key: shop.dump(key) for key in SCHEMAS}, shop.in_volume("notes_files", "cat file")) == (dumps, "tea")
+
+        face.json("down", "--yes", "--purge")
+        face.up("--restore")
+        assert ({key: shop.dump(key) for key in SCHEMAS}, shop.in_volume("notes_files", "cat file")) == (dumps, "tea")
+    finally:
+        face.json("down", "--yes", "--purge", "--lock-timeout", "2m")
