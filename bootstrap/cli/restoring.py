@@ -126,6 +126,8 @@ def _restore_all(session: Session, loading: _Loading) -> Iterator[Event]:
     for _ in range(MAX_ROUNDS):
         data.ask_manager(session)[0].call(verbs.PREPARE_VOLUMES, document=stacks, timeout=PREPARE_TIMEOUT)
         agent, report = data.ask_manager(session)
+        for name in report["aborted"]:  # the leader has completed the load of an interrupted command
+            loading.skipped.setdefault(name, ["`bootstrap events FILE` shows the first one"])
         if not report["missing"]:
             return
         yield from _restore_missing(session, agent, report["missing"], replace(loading, at=report["at"]))

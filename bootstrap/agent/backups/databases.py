@@ -12,6 +12,7 @@ from bootstrap.agent.health.repository import NO_DATABASE
 
 from .scripts import EXIT_NOT_LOADED, EXIT_REFUSED
 
+RAISED = "LOCATION:  exec_stmt_raise"  # follows a message of PostgreSQL whose text is from a user's function
 MAX_ERRORS = 20  # that a load lists
 ERROR_COUNT = "failed statements: "  # the last line of a load that has kept going
 
@@ -51,7 +52,8 @@ load() {{
   {{ correct && printf '\\n%s\\n' "SELECT 'bootstrap-end';" || :; }} | {{ client 2>&1 || :; }} | {{ errors || :; }} | {{
     count=0 code={EXIT_NOT_LOADED}
     while IFS= read -r line; do
-      if [ "$line" = bootstrap-end ]; then code=0; elif [ $((count += 1)) -le {MAX_ERRORS} ]; then printf '%.1000s\\n' "$line" >&2; fi
+      case $line in bootstrap-end) code=0; continue ;; "{RAISED}"*) ;; *) count=$((count + 1)) ;; esac
+      [ $count -gt {MAX_ERRORS} ] || printf '%.1000s\\n' "$line" >&2
     done
     [ -z "$BOOTSTRAP_KEEP_GOING" ] || [ $code != 0 ] || echo "{ERROR_COUNT}$count" >&2
     exit $code
@@ -97,11 +99,11 @@ rows='/^COPY .* FROM stdin;$/,/^\\\.$/b' again= expected='^$' stop=1
 [ -z "$BOOTSTRAP_KEEP_GOING" ] || again=' \1;' expected='ERROR:  42P04:' stop=0 rows='/^COPY .* FROM stdin;$/{
 /) FROM stdin;$/!b row
 h
-s/^COPY [^ ]*\( [^(][^ ]*\)* (\(.*\)) FROM stdin;$/\2,/
+s/^COPY \([^ "]*"[^"]*"\)*[^ "]* (\(.*\)) FROM stdin;$/\2,/
 s/,/ text,/g
 s/,$//
 G
-s/^\(.*\)\n\(COPY \([^ ]*\( [^(][^ ]*\)*\) (.*\)$/DO $do$DECLARE name text = $name$\3$name$; BEGIN IF to_regclass(name) IS NULL THEN EXECUTE format($$CREATE SCHEMA IF NOT EXISTS %I$$, (parse_ident(name))[1]); CREATE UNLOGGED TABLE \3 (\1); PERFORM set_config($$bootstrap.undo$$, $$DROP TABLE $$ || name, false); END IF; END$do$; \2/
+s/^\(.*\)\n\(COPY \(\([^ "]*"[^"]*"\)*[^ "]*\) (.*\)$/DO $do$DECLARE name text = $name$\3$name$; BEGIN IF to_regclass(name) IS NULL THEN EXECUTE format($$CREATE SCHEMA IF NOT EXISTS %I$$, (parse_ident(name))[1]); CREATE UNLOGGED TABLE \3 (\1); PERFORM set_config($$bootstrap.undo$$, $$DROP TABLE $$ || name, false); END IF; END$do$; \2/
 :row
 n
 /^\\\.$/!b row
@@ -125,7 +127,7 @@ s/^CREATE EXTENSION IF NOT EXISTS timescaledb WITH SCHEMA \(.*\);$/& SELECT \1.t
 s/^-- PostgreSQL database dump complete$/'"$resume"'/'
 }
 client() { sql -d postgres -v ON_ERROR_STOP=$stop -v VERBOSITY=verbose -f -; }
-errors() { LC_ALL=C grep -aE '^bootstrap-end$|^psql:(<stdin>:[0-9]+:)? (ERROR|FATAL|error):' | grep -av "$expected"; }
+errors() { LC_ALL=C grep -aE '^bootstrap-end$|^LOCATION:  exec_stmt_raise|^psql:(<stdin>:[0-9]+:)? (ERROR|FATAL|error):' | grep -av "$expected"; }
 """
 
 # If root's password is not known, the image's other user reaches its own database.

@@ -17,6 +17,7 @@ from bootstrap.agent.stacks.tasks import Task, error_of, is_unplaced, state_of
 from bootstrap.agent.swarm import nodes
 
 from . import scripts
+from .databases import RAISED
 from .templates import LIST_TIMEOUT
 
 REFUSED = "load_refused"  # the code of a load that has changed nothing
@@ -30,11 +31,13 @@ _RESTIC_CODES = {
     scripts.EXIT_STALLED: ("store_refuses", "check the store's free space, quota and permissions"),
 }
 _CLIENT_CODES = {scripts.EXIT_REFUSED: REFUSED, scripts.EXIT_NO_ROOM: NO_ROOM, scripts.EXIT_NOT_LOADED: NOT_LOADED}
-_ERROR = re.compile(r"(\S+ ){0,3}(ERROR|FATAL|[Ee]rror)\b")
-_DETAIL = re.compile(r"(\S+ )?(DETAIL|CONTEXT|LINE \d+|QUERY|STATEMENT|detail):|INSERT |\(")
+_ERROR = re.compile(r"(\S+ ){0,5}\[?(ERROR|FATAL|[Ee]rror)\b")  # a server begins its lines with the time
+_DETAIL = re.compile(r"(\S+ ){0,5}(DETAIL|CONTEXT|LINE \d+|QUERY|STATEMENT|detail):|INSERT |[(\t]")
 _PSQL_LINE = re.compile(r"^psql:<stdin>:(\d+): ")
-# A user's function has chosen the text of these errors: PostgreSQL's class P0, and MySQL's SIGNAL.
+# A user's function has chosen the text of these errors: PostgreSQL's class P0, and MySQL's SIGNAL. See also RAISED.
+_TEXT = re.compile(r"(ERROR: \w{5}):.*")
 _RAISED = re.compile(r"(ERROR: P0\w{3}|ERROR 164[34] [^:]*):.*")
+_HIDDEN = r"\1: a function has raised an error"
 # Quotes have the name of an object if they follow its kind. Any other quote, and a document, can have a value.
 _NAMED = (
     "at|collation:?|column|constraint|database|definer|domain|execute|extension|file|function|index|language|library|"
@@ -109,14 +112,19 @@ def read_reason(engine: Engine, task: Task) -> str:
 
 def list_errors(engine: Engine, task: Task) -> list[str]:
     """What a database's program has printed on stderr, without rows."""
-    lines = (line.strip() for line in read_output(engine, task, "stderr", _SEARCHED_LINES))
-    return [remove_values(line) for line in lines if line and not _DETAIL.match(line)]
+    errors: list[str] = []
+    for line in read_output(engine, task, "stderr", _SEARCHED_LINES):
+        if line.startswith(RAISED):
+            errors[-1:] = [_TEXT.sub(_HIDDEN, error) for error in errors[-1:]]
+        elif line.strip() and not _DETAIL.match(line):
+            errors.append(remove_values(line))
+    return errors
 
 
 def remove_values(error: str) -> str:
     """The line up to the first text that may be from a row."""
     line = _PSQL_LINE.sub(r"line \1: ", _describe_line(error))
-    line = _RAISED.sub(r"\1: a function has raised an error", line)
+    line = _RAISED.sub(_HIDDEN, line)
     value = next((found for found in _QUOTE.finditer(line) if not found["name"]), None)
     place = _PLACE.search(line)
     return f"{line[: value.start()]}…{place[0] if place else ''}" if value else line

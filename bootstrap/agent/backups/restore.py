@@ -8,6 +8,7 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, Unavailable
 from bootstrap.agent.health import repository
 from bootstrap.agent.protocol.backups import NO_ROOM, NOT_LOADED, SAVED, VOLUME, Restoration, Result, Snapshot
+from bootstrap.agent.stacks.record import NAMESPACE
 from bootstrap.agent.stacks.tasks import Task
 
 from . import failures, jobs, places, scripts, templates, trial
@@ -35,6 +36,7 @@ def restore(steps: Steps) -> Snapshot | None:
     is_loaded = steps.item["kind"] != VOLUME and not steps.run.get("into")
     if is_loaded and not steps.jobs.has_begun("load"):
         _require_database(steps)
+        _spare_other_stacks(steps)
     if steps.run.get("test"):
         _require_trial(steps)
     specs = places.read_specs(steps.engine)
@@ -88,6 +90,18 @@ def _require_database(steps: Steps) -> None:
         raise
 
 
+def _spare_other_stacks(steps: Steps) -> None:
+    """A service that only shares a network with the database may be no client at all, and can be another database."""
+    if steps.item["clients"] is None and not _is_new(steps):
+        specs = places.read_specs(steps.engine)
+        stacks = {spec["Name"]: (spec.get("Labels") or {}).get(NAMESPACE) for spec in specs}
+        clients = places.find_clients(specs, steps.name, None)
+        fix = (
+            "it shares a network with the database; list the services to stop in `clients`, and run `bootstrap up FILE`"
+        )
+        steps.refuse_anonymous([spec for spec in clients if stacks[spec["Name"]] != stacks[steps.name]], fix)
+
+
 def _require_trial(steps: Steps) -> None:
     try:
         trial.load(steps)
@@ -137,7 +151,7 @@ def _save_present_state(steps: Steps) -> Snapshot | None:
 def _describe_files(steps: Steps) -> tuple[str, list[Spec]]:
     """The volume is mounted where restic restores its folder, so that this gets its owner and mode too.
 
-    Excluded paths are in no saved state, so restic must not delete them.
+    restic would delete the excluded paths, since the snapshot lacks them.
     """
     place, inside = steps.run["place"], f"{repository.VOLUMES}/{steps.name}" if steps.item["kind"] == VOLUME else ""
     kept = [] if steps.run.get("into") or _is_new(steps) else steps.list_exclusions()

@@ -21,7 +21,6 @@ from bootstrap.agent.protocol.backups import (
     Result,
     Snapshot,
 )
-from bootstrap.agent.stacks.tasks import list_tasks
 
 from . import failures, jobs, places, restore, scripts, templates, trial
 from .places import Spec
@@ -89,7 +88,7 @@ def _list_tags(steps: Steps) -> list[str]:
     is_compared = good and good["kind"] == steps.item["kind"] and good["size"] is not None
     is_proven = good and ("manual" in good or not repository.is_empty(good["kind"], good["size"]))
     tags = {
-        repository.ACCEPTED: accepts, repository.MANUAL: _is_extra(steps) and not accepts,
+        repository.ACCEPTED: accepts, repository.MANUAL: _is_extra(steps),
         f"{repository.AFTER}={good and good['size']}": is_compared and is_proven,
         SUSPECT: _list_causes(steps)[steps.name] and not accepts,
     }  # fmt: skip
@@ -170,24 +169,9 @@ def _prepare_volume(steps: Steps) -> None:
         return
     place = steps.fix_place(lambda: places.find_pinned(steps.engine, users, steps.name))
     steps.jobs.list_snapshots(lambda: place["node"])  # no service is stopped if the store cannot be reached
-    _refuse_anonymous(steps, users)
+    fix = "remove `stop`, or mount a named volume there; a deployment deletes these files too, so copy them first"
+    steps.refuse_anonymous(users, fix)
     steps.stop(users)
-
-
-def _refuse_anonymous(steps: Steps, users: list[Spec]) -> None:
-    """Swarm deletes the anonymous volumes of a task that it stops. An image can declare them, so only its node knows."""
-    tasks = {spec["Name"]: list_tasks(steps.engine, spec["Name"]) for spec in users}
-    for node in sorted({task["NodeID"] for own in tasks.values() for task in own if places.is_running(task)}):
-        anonymous = steps.await_report(node, "not_stopped").get("anonymous")
-        if anonymous is None:
-            what = "no service is stopped, because the agent of its node is too old to find anonymous volumes"
-            raise AgentError(what, fix="run `bootstrap up FILE`", code="not_stopped")
-        for service in sorted(tasks.keys() & anonymous.keys()):
-            what = f"service {service} is not stopped, because that would delete its anonymous volume at {anonymous[service]}"
-            fix = (
-                "remove `stop`, or mount a named volume there; a deployment deletes these files too, so copy them first"
-            )
-            raise AgentError(what, fix=fix, code="anonymous_volume")
 
 
 def _test(steps: Steps) -> Snapshot | None:

@@ -33,19 +33,23 @@ LIST = f"""{_PRELUDE}list; code=$?
 briefly init --quiet >&2 && list
 """
 # restic retries a refused upload for 15 minutes, and before 0.19 it then waits for a dump for ever (restic/restic#5683).
-# Meanwhile the dump keeps its locks, or services stay stopped. So `watch` ends restic if it has reported errors, and
-# reads nothing more. A slow store reports none.
+# Meanwhile the dump keeps its locks, or services stay stopped. So `watch` ends a restic that has stopped reading, if it
+# reports errors again and again, or sends nothing more after one. With a slow store, it also stops reading, but sends.
 # restic exits with 3 if it could not read a file. It gives the reason only as the text of the system's error number.
 _SAVE = f"""\
 notes=$(mktemp -d) || exit
-errors() {{ grep -v -e ': no such file or directory"' -e ': stale [NFS ]*file handle"' "$notes/errors"; }}
+errors() {{ grep -v ': no such file or directory"' "$notes/errors"; }}
 watch() {{
-  idle=0 calm=0 size= said=0
+  idle=0 silent=0 calm=0 repeats=0 size= sent=0 said=0
   while sleep 1; do
-    now=$(tail -n 1 "$notes/status" | grep -o '"bytes_done":[0-9]*') count=$(errors | grep -c .)
-    [ "$now" = "$size" ] && idle=$((idle + 1)) || idle=0 size=$now
-    [ $count = $said ] && calm=$((calm + 1)) || {{ calm=0 said=$count; errors | tail -n 1 >&2; }}
-    [ $idle -lt $STALL_TIMEOUT ] || [ $said = 0 ] || [ $calm -gt $((idle + STALL_TIMEOUT)) ] || break
+    now=$(tail -n 1 "$notes/status" | grep -o '"bytes_done":[0-9]*')
+    [ "$now" = "$size" ] && idle=$((idle + 1)) || idle=0 repeats=0 size=$now
+    now=$(cat /sys/class/net/eth0/statistics/tx_bytes 2>/dev/null || echo 0)
+    [ $((now - sent)) -lt 10000 ] && silent=$((silent + 1)) || silent=0 sent=$now
+    now=$(errors | grep -c .)
+    [ $now = $said ] && calm=$((calm + 1)) || {{ calm=0 repeats=$((repeats + 1)) said=$now; errors | tail -n 1 >&2; }}
+    [ $idle -ge $STALL_TIMEOUT ] && [ $said != 0 ] && [ $calm -le $((idle + STALL_TIMEOUT)) ] || continue
+    [ $repeats -lt 4 ] && [ $silent -lt $((STALL_TIMEOUT / 2)) ] || break
   done
   : >"$notes/stalled"; kill $child; sleep 5; kill -9 $child
 }}

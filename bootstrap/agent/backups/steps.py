@@ -110,8 +110,23 @@ class Steps:
         services.stop(self.context, names, self.name, self.check, is_urgent=self.run["kind"] == RESTORE)
         self._kept_stopped = names
 
+    def refuse_anonymous(self, specs: list[Spec], fix: str) -> None:
+        """Swarm deletes the anonymous volumes of a task that it stops. An image can declare them, so only its node knows."""
+        tasks = {spec["Name"]: list_tasks(self.engine, spec["Name"]) for spec in specs}
+        for node in sorted({task["NodeID"] for own in tasks.values() for task in own if places.is_running(task)}):
+            anonymous = self.await_report(node, "not_stopped").get("anonymous")
+            if anonymous is None:
+                what = "no service is stopped, because the agent of its node is too old to find anonymous volumes"
+                raise AgentError(what, fix="run `bootstrap up FILE`", code="not_stopped")
+            for name in sorted(tasks.keys() & anonymous.keys()):
+                what = f"service {name} is not stopped, because that would delete its anonymous volume at {anonymous[name]}"
+                raise AgentError(what, fix=fix, code="anonymous_volume")
+
     def save(self, *tags: str) -> tuple[Snapshot, list[Snapshot]]:
-        """Make a snapshot. Returns it, and all that the repository has of the item."""
+        """Make a snapshot. Returns it, and all that the repository has of the item.
+
+        The state before a restore has the excluded paths too, since restic deletes those in folders that it deletes.
+        """
         tagged = repository.build_tags(self.name, self.settings["uid"], self.run["id"], *tags)
         variables = {"TAGS": tagged, "SELECTED": f"data={self.name}"}
         task = self.jobs.run("save", lambda: self._describe_saving(variables), self.item["timeout"])[0]
@@ -125,7 +140,8 @@ class Steps:
     def _describe_saving(self, variables: dict[str, str]) -> tuple[str, list[Spec]]:
         if self.item["kind"] == VOLUME:
             path, place = f"{repository.VOLUMES}/{self.name}", self.run["place"]
-            arguments, mount = [*self.list_exclusions(), path], {**place["mount"], "Target": path, "ReadOnly": True}
+            excluded = [] if self.run["kind"] == RESTORE else self.list_exclusions()
+            arguments, mount = [*excluded, path], {**place["mount"], "Target": path, "ReadOnly": True}
             restic = templates.describe_restic(self.settings, scripts.BACK_UP_VOLUME, arguments, variables, [mount])
             return place["node"], [restic]
         database, pipe = self.await_database(DUMP_PATIENCE), f"{self.run['id']}-dump"

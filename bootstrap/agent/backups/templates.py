@@ -81,8 +81,16 @@ def describe_server(database: Task, network: str, memory: int) -> Spec:
     memory, the kernel ends it first.
     """
     own = database["Spec"]["ContainerSpec"]
+    mounts = [mount for mount in own.get("Mounts") or () if not _is_socket(mount)]
+    # Such a `user` owns the node's folder, but not a new volume. As root, the official images give that to their own user.
+    has_folder = any(mount.get("Type") == "bind" and "Source" not in _replace_mount(mount) for mount in mounts)
+    user = (
+        {"User": "0"}
+        if has_folder and own.get("User") and not (own.get("Command") or own.get("CapabilityDrop"))
+        else {}
+    )
     container = {
-        **own, "Labels": {}, "Mounts": [_replace_mount(mount) for mount in own.get("Mounts") or () if not _is_socket(mount)],
+        **own, **user, "Labels": {}, "Mounts": [_replace_mount(mount) for mount in mounts],
         "Env": [*(own.get("Env") or ()), f"MYSQL_HOME={OPTIONS}"], "StopSignal": "SIGKILL", "OomScoreAdj": 1000,
     }  # fmt: skip
     return {

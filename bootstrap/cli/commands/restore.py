@@ -177,7 +177,7 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
         _report(run, session, request, snapshot, results[0], is_done=is_done)
         run.resume = ""
         with suppress(BootstrapError):  # then the next command only reports this restore, and says so
-            agent.call(verbs.END_REPORT)
+            data.ask_manager(session)[0].call(verbs.END_REPORT)  # the first one may have failed meanwhile
     return EXIT_FAILED if results[0].get("skipped") else 0
 
 

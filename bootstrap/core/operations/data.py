@@ -95,9 +95,20 @@ def request_load(kind: str, snapshot: Snapshot) -> Request:
 
 
 def require_trials(session: Session, report: BackupsReport, name: str, other_way: str = "") -> None:
-    """The agents of 18db4261 would ignore the request for a trial, or for keeping going."""
-    if "trial" not in report["items"][name]:
-        what, fix = "the managers' agents are too old to test a backup", f"run `bootstrap up {session.cluster.file}`"
+    """The agents of 18db4261 would ignore the request for a trial, or for keeping going.
+
+    The report is from one manager, but any other can become the leader.
+    """
+    with session.managers_only():
+        managers = [node for node in session.ask().nodes if node["role"] == "manager" and node["state"] == "ready"]
+    if (
+        "trial" not in report["items"][name]
+        or len({version for node in managers for version in node["agents"][:1]}) > 1
+    ):
+        what, fix = (
+            "not all managers have an agent that can test a backup",
+            f"run `bootstrap up {session.cluster.file}`",
+        )
         raise BootstrapError(what, where=session.cluster.name, fix=fix + other_way, code="old_agent")
 
 

@@ -78,7 +78,7 @@ class BackupItemBlock(Block):
     exclude: Annotated[tuple[Exclusion, ...], Within(most=100)] = field(
         default=(),
         description="Paths of a volume to leave out, with `*`, `?` and `**`. As in .gitignore, one without a slash matches "
-        "in every folder. A restore leaves them as they are.",
+        "in every folder.",
     )
     database: Literal["postgres", "mysql", "mariadb"] | None = field(
         default=None,

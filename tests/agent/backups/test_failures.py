@@ -25,11 +25,12 @@ def test_an_error_ends_before_the_first_value(error, shown):
     assert remove_values(error) == (shown or error)
 
 
-def test_of_a_users_own_load_only_the_first_error_is_reported():
+@pytest.mark.parametrize(("printed", "shown"), [
+    ("NOTICE:  skipping\nERROR:  a check\nDETAIL:  Failing row contains (ann,\nERROR in her text).\nCONTEXT:  COPY", "ERROR: a check"),
+    ("2026-01-01 00:00:00.000 UTC [57] DETAIL:  Failing row contains (ann,\n\tbob)\nended", "ended"),
+    ("ERROR:  23514: ann has expired\nLOCATION:  exec_stmt_raise, pl_exec.c:3911", "ERROR: 23514: a function has raised an error"),
+])  # fmt: skip
+def test_only_the_first_error_is_reported_without_its_details(printed, shown):
     swarm = Swarm().configure({DB: item(kind="dump", dump="a", load="psql")}).settle()
-    swarm.failing[scripts.LOAD] = 3
-    swarm.errors = "NOTICE:  skipping\nERROR:  a check has failed\nDETAIL:  Failing row contains (ann,\nERROR in her text).\nCONTEXT:  COPY"
-    assert (
-        swarm.finish(swarm.ask("restore", DB, snapshot=swarm.first_id(DB)))["error"]
-        == "on w1: ERROR: a check has failed"
-    )
+    swarm.failing[scripts.LOAD], swarm.errors = 3, printed
+    assert swarm.finish(swarm.ask("restore", DB, snapshot=swarm.first_id(DB)))["error"] == f"on w1: {shown}"

@@ -11,7 +11,7 @@ from bootstrap.agent.backups.stored import CONFIGS
 from bootstrap.agent.commands import data
 from bootstrap.agent.engine.api import encode
 from bootstrap.agent.errors import AgentError
-from tests.agent.backups.swarm import DAY, DB, FILES, HALF, ITEMS, SHOP, VALUES, Swarm, item, read_job
+from tests.agent.backups.swarm import DAY, DB, FILES, HALF, ITEMS, SHOP, VALUES, Swarm, item, read_job, service
 
 
 @pytest.fixture
@@ -106,13 +106,20 @@ def test_no_service_is_stopped_for_a_backup_if_it_may_have_an_anonymous_volume(s
     assert json.dumps(swarm.objects["services"]) == versions
 
 
+def test_a_restore_deletes_no_anonymous_volume_of_a_service_that_only_shares_a_network(swarm):
+    swarm.deploy(service("wiki_db", "wiki_rows"))
+    swarm.machine["anonymous"], swarm.data[DB] = {"wiki_db": "/rows", "shop_web": "/sessions"}, "newer"
+    assert ("`clients`" in restore(swarm, DB)["fix"], swarm.data[DB]) == (True, "newer")
+    assert not restore(swarm.configure({DB: {**ITEMS[DB], "clients": ["shop_web"]}}), DB)["error"]
+
+
 def test_a_restore_keeps_the_paths_that_backups_leave_out(swarm):
     swarm.configure({FILES: item(exclude=["cache/", "/tmp", "./a", "media/*.png"])}).finish(swarm.ask("backup", FILES))
-    restore(swarm), restore(swarm, into="copy")
+    restore(swarm, save=True), restore(swarm, into="copy")
     paths = [f"--exclude=/volumes/{FILES}/{path}" for path in ("**/cache", "tmp", "a", "media/*.png")]
 
     copies = [job[1] for job in map(read_job, swarm.jobs) if job[0] in (scripts.BACK_UP_VOLUME, scripts.RESTORE_FILES)]
-    assert [[word for word in words if "exclude" in word] for words in copies[-3:]] == [paths, paths, []]
+    assert [[word for word in words if "exclude" in word] for words in copies[-4:]] == [paths, [], paths, []]
 
 
 def test_a_failed_restore_keeps_its_services_stopped_until_it_is_repeated(swarm):

@@ -94,7 +94,7 @@ def test_a_year_checks_all_data_and_keeps_the_ledger_and_the_repository_small(mo
 def test_backups_by_hand_neither_replace_nor_postpone_the_scheduled_ones():
     swarm = started().settle()
     for _ in range(4 * 6):
-        swarm.finish(swarm.settle(4 * HOUR).ask("backup", FILES))
+        swarm.finish(swarm.settle(4 * HOUR).ask("backup", FILES, accept=True))
 
     scheduled = [
         round((swarm.clock.wall() - parse_time(one["time"])) / DAY)
@@ -112,7 +112,8 @@ def test_an_empty_backup_is_good_only_after_a_person_has_accepted_one():
     swarm.finish(swarm.ask("backup", FILES, accept=True))
     for _ in range(3):
         assert not problems(swarm.settle(DAY))
-    assert ["accepted" in one["tags"] for one in swarm.snapshots] == [False]
+    swarm.snapshots[:] = [one for one in swarm.snapshots if "accepted" not in one["tags"]]
+    assert not problems(swarm.settle(DAY))
 
 
 def test_an_empty_backup_that_18db4261_has_called_good_accepts_no_later_one():

@@ -67,6 +67,7 @@ def test_the_server_has_neither_the_data_nor_the_networks_nor_the_labels_of_the_
         (None, None), ("/etc/my.cnf", True), ("/certs", True), (None, None),
     ]  # fmt: skip
     assert (server["Labels"], server["Args"], server["Secrets"]) == ({}, container["Args"], container["Secrets"])
+    assert server["User"] == "0"  # the database's own user owns only the node's folder
     assert specs["server"]["Resources"] == {"Limits": {"MemoryBytes": 2 * GIB}}
     assert DATABASES["postgres"].load in specs["trial-1"]["ContainerSpec"]["Command"]
 

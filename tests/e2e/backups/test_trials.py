@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 
+from bootstrap.agent.protocol.names import SERVICE_LABEL
 from tests.e2e import overlay
 from tests.e2e.backups import rig
 from tests.e2e.backups.shop import PASSWORD, Shop
@@ -21,6 +22,11 @@ UNLOADABLE = {
         insert into expired values ('{ROW}', now() + '1s');
         create extension citext; create table missing (text citext);
         insert into missing values (E'{ROW}''s */ drop table public.a_first; /*');
+        create function valid(text, timestamptz) returns boolean language plpgsql as $$begin
+          if $2 < now() then raise '% has expired', $1 using errcode = 'check_violation'; end if; return true;
+        end$$;
+        create table "raising (1)" as select '{ROW}' as token, now() + '1s' as until;
+        alter table "raising (1)" add check (valid(token, until));
         create table z_last as select 'a*b' as item;
         update pg_extension set extname = 'gone' where extname = 'citext'; select pg_sleep(1);
     """,
@@ -146,7 +152,8 @@ def test_a_database_that_does_not_start_is_restored_as_the_manual_says(shop):
 
     face.json("restore", "pg_db", "--only-test")
     face.run("docker", file, "--", "service", "scale", "pg_db=0")
-    eventually("a removed volume", lambda: face.ssh(shop.node.hostname, "docker", "volume", "rm", "pg_rows", code=None))
+    face.ssh(shop.node.hostname, "docker", "container", "prune", "-f", "--filter", f"label={SERVICE_LABEL}=pg_db")
+    face.ssh(shop.node.hostname, "docker", "volume", "rm", "pg_rows")
     face.run("docker", file, "--", "service", "scale", "pg_db=1")
     shop.restore("pg_db", "--no-save")
     assert shop.sql("pg", "table orders") == "1"
