@@ -101,11 +101,11 @@ def summarize(cluster: Cluster, wanted: DataBackups, secrets: str) -> Summary:
     return {
         "to": wanted.to, "image": wanted.image, "access": wanted.access, "sources": _digest_sources(cluster, wanted),
         "secrets": secrets, "network": digest(_list_proxies(cluster)),
-        "data": {name: _describe_item(item) for name, item in wanted.items.items()},
+        "data": {name: describe_item(item) for name, item in wanted.items.items()},
     }  # fmt: skip
 
 
-def _describe_item(item: Item) -> str:
+def describe_item(item: Item) -> str:
     """Commands can contain passwords, so only their digest is shown."""
     every = f"every {units.spell(item['every'], units.SECONDS)}" if item["every"] else "no schedule"
     at = "" if item["at"] is None else f" at {item['at'] // 3600:02}:{item['at'] % 3600 // 60:02}"

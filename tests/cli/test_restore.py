@@ -209,6 +209,7 @@ def test_a_dump_that_does_not_load_fails_no_up_and_keep_going_loads_the_rest(sho
 
     assert "--keep-going" in document(restore(say, DB))["error"]["fix"]
     assert (swarm.data[DB], say("up", str(file), "--yes").exit_code) == ("newer", 0)
+    assert "does not load: on w1: line 7" in say("backups", "prod.yml").output
     result = restore(say, DB, "--keep-going")
     assert (result.exit_code, document(result)["errors"]) == (1, ["line 7: ERROR: 42883: function f() does not exist"])
     assert (swarm.data[DB], swarm.settle().specs(), swarm.report()["aborted"]) == ("rows", SHOP, [DB])

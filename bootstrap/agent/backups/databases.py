@@ -86,17 +86,40 @@ if [ -z "$BOOTSTRAP_FREE_KB" ]; then
 fi
 """
 # Existing roles stay, and our own keeps its password. Templates and databases with connections must be dropped too, and
-# an interrupted load can have left one invalid, which ALTER refuses. A database's name must not be converted from its
-# own encoding. Functions in columns and indexes need the database's search path, which the dump empties. A server ends
-# a long statement only if it checks for its client. TimescaleDB needs a call before its tables, and one after them.
-#
-# To keep going, a database that cannot be created is created with the defaults. And many versions of psql would run
-# the rows of a missing table as statements, so a table of texts takes them, and is dropped.
-_LOAD_POSTGRES = r"""
-own=$(sql -d postgres -c 'SELECT quote_ident(current_user)' </dev/null | sed 's/[][\/.*^$]/\\&/g')
-resume='DO $do$DECLARE own text = (SELECT extnamespace::regnamespace FROM pg_extension WHERE extname = $$timescaledb$$); BEGIN IF own IS NOT NULL THEN EXECUTE format($$SELECT %s.timescaledb_post_restore()$$, own); END IF; END$do$;'
-rows='/^COPY .* FROM stdin;$/,/^\\\.$/b' again= expected='^$' stop=1
-[ -z "$BOOTSTRAP_KEEP_GOING" ] || again=' \1;' expected='ERROR:  42P04:' stop=0 rows='/^COPY .* FROM stdin;$/{
+# an interrupted load can have left one invalid, which ALTER refuses.
+_REPLACE = r"""
+1,/^\\connect /{
+s/^DROP ROLE .*//
+s/^ALTER ROLE '"$own"' WITH .*//
+s/^CREATE ROLE .*;$/DO $role$BEGIN & EXCEPTION WHEN duplicate_object THEN NULL; END$role$;/
+s/^DROP DATABASE IF EXISTS \(.*\);$/UPDATE pg_database SET datistemplate = false WHERE datistemplate AND quote_ident(datname) = $name$\1$name$; DROP DATABASE IF EXISTS \1 WITH (FORCE);/
+}
+s/^DROP DATABASE template1;$/DROP DATABASE IF EXISTS template1 WITH (FORCE);/
+s/^DROP DATABASE postgres;$/DROP DATABASE IF EXISTS postgres WITH (FORCE);/
+"""
+# The dump sets a database's encoding while it is still connected to the previous one, which would convert its name.
+_KEEP_NAMES = r"""
+/^-- PostgreSQL database dump$/,/^\\connect /s/^SET client_encoding = .*/SET client_encoding = SQL_ASCII;/
+"""
+# Functions in columns, checks and indexes need the database's search path, which the dump empties. A server ends a long
+# statement of a load that was killed only if it checks for its client.
+_SET_UP_SESSION = r"""
+/^SET standard_conforming_strings = /{
+n
+s/^SELECT pg_catalog.set_config(.search_path., .., false);$/SELECT pg_catalog.set_config(name, CASE name WHEN $$search_path$$ THEN $$pg_catalog, $$ || reset_val ELSE $$1000$$ END, false) FROM pg_catalog.pg_settings WHERE name IN ($$search_path$$, $$client_connection_check_interval$$);/
+}
+"""
+# TimescaleDB's manual requires a call before its tables, and one after them.
+_TIMESCALE = r"""
+s/^CREATE EXTENSION IF NOT EXISTS timescaledb WITH SCHEMA \(.*\);$/& SELECT \1.timescaledb_pre_restore();/
+s/^-- PostgreSQL database dump complete$/DO $do$DECLARE own text = (SELECT extnamespace::regnamespace FROM pg_extension WHERE extname = $$timescaledb$$); BEGIN IF own IS NOT NULL THEN EXECUTE format($$SELECT %s.timescaledb_post_restore()$$, own); END IF; END$do$;/
+"""
+_SKIP_ROWS = r"/^COPY .* FROM stdin;$/,/^\\\.$/b"
+# A database that cannot be created is created with the defaults. Many versions of psql would run the rows of a missing
+# table as statements, so a table of texts takes them, and is dropped.
+_KEEP_GOING = r"""
+s/^\(CREATE DATABASE .* WITH TEMPLATE = template0\) ENCODING .*;$/& \1;/
+/^COPY .* FROM stdin;$/{
 /) FROM stdin;$/!b row
 h
 s/^COPY \([^ "]*"[^"]*"\)*[^ "]* (\(.*\)) FROM stdin;$/\2,/
@@ -110,24 +133,16 @@ n
 n
 s/^/DO $do$BEGIN EXECUTE coalesce(current_setting($$bootstrap.undo$$, true), $$$$); SET bootstrap.undo = $$$$; END$do$;/
 b
-}'
-correct() {
-  LC_ALL=C sed "$rows"'
-1,/^\\connect /{
-s/^DROP ROLE .*//
-s/^ALTER ROLE '"$own"' WITH .*//
-s/^CREATE ROLE .*;$/DO $role$BEGIN & EXCEPTION WHEN duplicate_object THEN NULL; END$role$;/
-s/^DROP DATABASE IF EXISTS \(.*\);$/UPDATE pg_database SET datistemplate = false WHERE datistemplate AND quote_ident(datname) = $name$\1$name$; DROP DATABASE IF EXISTS \1 WITH (FORCE);/
 }
-s/^DROP DATABASE template1;$/DROP DATABASE IF EXISTS template1 WITH (FORCE);/
-s/^DROP DATABASE postgres;$/DROP DATABASE IF EXISTS postgres WITH (FORCE);/
-s/^\(CREATE DATABASE .* WITH TEMPLATE = template0\) ENCODING .*;$/SET client_encoding = SQL_ASCII; &'"$again"'/
-s/^SELECT pg_catalog.set_config(.search_path., .., false);$/SELECT pg_catalog.set_config(name, CASE name WHEN $$search_path$$ THEN $$pg_catalog, $$ || reset_val ELSE $$1000$$ END, false) FROM pg_catalog.pg_settings WHERE name IN ($$search_path$$, $$client_connection_check_interval$$);/
-s/^CREATE EXTENSION IF NOT EXISTS timescaledb WITH SCHEMA \(.*\);$/& SELECT \1.timescaledb_pre_restore();/
-s/^-- PostgreSQL database dump complete$/'"$resume"'/'
-}
-client() { sql -d postgres -v ON_ERROR_STOP=$stop -v VERBOSITY=verbose -f -; }
-errors() { LC_ALL=C grep -aE '^bootstrap-end$|^LOCATION:  exec_stmt_raise|^psql:(<stdin>:[0-9]+:)? (ERROR|FATAL|error):' | grep -av "$expected"; }
+"""
+# 42P04 is the error of creating a database twice.
+_LOAD_POSTGRES = rf"""
+own=$(sql -d postgres -c 'SELECT quote_ident(current_user)' </dev/null | sed 's/[][\/.*^$]/\\&/g')
+rows='{_SKIP_ROWS}' expected='^$' stop=1
+[ -z "$BOOTSTRAP_KEEP_GOING" ] || rows='{_KEEP_GOING}' expected='ERROR:  42P04:' stop=0
+correct() {{ LC_ALL=C sed "$rows"'{_REPLACE}{_KEEP_NAMES}{_TIMESCALE}{_SET_UP_SESSION}'; }}
+client() {{ sql -d postgres -v ON_ERROR_STOP=$stop -v VERBOSITY=verbose -f -; }}
+errors() {{ LC_ALL=C grep -aE '^bootstrap-end$|^{RAISED}|^psql:(<stdin>:[0-9]+:)? (ERROR|FATAL|error):' | grep -av "$expected"; }}
 """
 
 # If root's password is not known, the image's other user reaches its own database.

@@ -96,7 +96,7 @@ def describe_failure(engine: Engine, task: Task, hostnames: Mapping[str, str]) -
     if exit_code(task) == scripts.EXIT_NO_ANSWER:
         return f"{where} gets no usable answer from the store within {LIST_TIMEOUT} s" + f": {reason}" * bool(reason)
     if exit_code(task) == scripts.EXIT_STALLED:
-        return f"the store accepts no more data from {where}: {reason}"
+        return f"the store accepts no more data from {where}: {reason.rpartition('; ')[2]}"
     return f"on {where}: {reason or error_of(task)}"
 
 

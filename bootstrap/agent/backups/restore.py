@@ -167,9 +167,12 @@ def _load(steps: Steps) -> None:
         client = steps.jobs.run("load", partial(_describe_load, steps), _TIMEOUT)[-1]
     except AgentError as error:
         if error.code == failures.REFUSED and steps.item["database"]:
-            error.fix = "nothing was overwritten; stop such clients, or list their services in `clients`"
+            error.fix = "nothing was overwritten; stop such clients, or list their services in `clients` and run `bootstrap up FILE`"
         elif error.code == NOT_LOADED and steps.item["database"]:
-            error.fix = "its services stay stopped; correct the cause and run the same command again, or add --keep-going, or choose another backup with --at"
+            error.fix = "its services stay stopped; correct the cause, such as a client that has written, and run the same command again"
+            error.fix += "; --at chooses another backup" + ", and --keep-going loads the rest" * (
+                not steps.run.get("keep_going")
+            )
         raise
     if steps.run.get("keep_going"):
         steps.skipped = _read_skipped(steps, client)

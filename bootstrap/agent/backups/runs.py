@@ -14,6 +14,7 @@ from bootstrap.agent.protocol.backups import (
     GOOD,
     INCOMPLETE,
     NO_ROOM,
+    NOT_LOADED,
     RESTORE,
     SUSPECT,
     TEST,
@@ -43,6 +44,10 @@ _CHECKED_PARTS = 20  # each check reads another one
 _MAX_EXPIRED = 50  # of one item at a time, since the ledger is a label
 _MAX_UNMARKED = 5  # a run saves only after it has marked the earlier ones, so the first are enough
 _RECOVERED = "recovered"  # the run is from a backup of the swarm, and may have succeeded after that was made
+_AFTER_TRIAL = {
+    NOT_LOADED: "correct the cause in the database, and make a new backup; --download gets this dump",
+    NO_ROOM: "make room on that node, then run the same command again",
+}
 
 
 def carry_out(steps: Steps) -> None:
@@ -175,8 +180,12 @@ def _prepare_volume(steps: Steps) -> None:
 
 
 def _test(steps: Steps) -> Snapshot | None:
-    if steps.run.get("test"):  # else an earlier leader has completed it
-        trial.load(steps)
+    try:
+        if steps.run.get("test"):  # else an earlier leader has completed it
+            trial.load(steps)
+    except AgentError as error:
+        error.fix = _AFTER_TRIAL.get(error.code, error.fix)
+        raise
     return None
 
 

@@ -140,9 +140,12 @@ def _with_trial(steps: Steps, error: AgentError | None, ledger: Ledger) -> Ledge
     record, now = find_record(steps.settings, ledger["records"], steps.name), steps.context.clock.wall()
     snapshot, before = steps.run["snapshot"], record.get("trial")
     failed = (before["failures"] if before else 0) + 1
+    refusal = before["refusal"] if before and error else None
+    if error and error.code == NOT_LOADED:
+        refusal = {"snapshot": snapshot, "error": error.what}
     trial: Trial = {
         "snapshot": snapshot, "tried": now, "failures": failed if error else 0,
-        "error": error.what if error else "", "code": error.code if error else "",
+        "error": error.what if error else "", "code": error.code if error else "", "refusal": refusal,
     }  # fmt: skip
     changed: Record = {**record}
     if not record["good"] or steps.run.get("made", now) >= record["good"]["time"]:

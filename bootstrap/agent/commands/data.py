@@ -85,7 +85,8 @@ def list_backups(context: Context) -> Listing:
     for snapshot in (failed for record in own.values() for failed in list_failed(record, snapshots)):
         snapshot["state"] = INCOMPLETE
     loaded = {name: own[name].get("loaded") for name, item in settings["items"].items() if item["database"]}
-    return {"snapshots": snapshots, "uid": settings["uid"], "loaded": loaded}
+    refusals = {name: record["trial"]["refusal"] for name, record in own.items() if "trial" in record}
+    return {"snapshots": snapshots, "uid": settings["uid"], "loaded": loaded, "refusals": refusals}
 
 
 def list_users(context: Context, name: str) -> Users:

@@ -11,7 +11,6 @@ from bootstrap.agent.health.repository import is_empty
 from bootstrap.agent.protocol.backups import (
     CHECK,
     NO_ROOM,
-    NOT_LOADED,
     READ,
     SUSPECT,
     BackupsReport,
@@ -79,17 +78,15 @@ def _judge_item(facts: Facts, name: str, item: ItemReport, now: float, *, is_bus
 def _judge_trial(facts: Facts, name: str, item: ItemReport) -> Iterator[Problem]:
     """Unless the database has refused the dump, the leader tries again first."""
     trial, test = item.get("trial"), facts.command("restore", name, "--only-test")
-    if (
-        not trial
-        or trial["code"] == NO_ROOM
-        or trial["failures"] < (1 if trial["code"] == NOT_LOADED else _TRIAL_TRIES)
-    ):
-        return
-    message = f"the trial restore of {name} from backup {trial['snapshot']} has failed: {trial['error']}"
-    if trial["code"] == NOT_LOADED:
+    if trial and (refusal := trial["refusal"]):
+        snapshot, error = refusal["snapshot"], refusal["error"]
         fix = f"correct the cause in the database, then run `{facts.command('backup', '--data', name)}` and `{test}`"
-    else:
+    elif trial and trial["code"] != NO_ROOM and trial["failures"] >= _TRIAL_TRIES:
+        snapshot, error = trial["snapshot"], trial["error"]
         fix = f"correct the cause, then run `{test}`; `test: off` in its entry of `backup.data` ends the trials"
+    else:
+        return
+    message = f"the trial restore of {name} from backup {snapshot} has failed: {error}"
     yield Problem("data_backup_not_loaded", None, message, fix, subject=f"trial {name}")
 
 

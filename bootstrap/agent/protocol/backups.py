@@ -86,6 +86,7 @@ class Listing(TypedDict):
     snapshots: list[Snapshot]
     uid: str  # of the cluster that has listed them; empty without one
     loaded: NotRequired[dict[str, Loaded | None]]  # by the name of a database; only a cluster knows this
+    refusals: NotRequired[dict[str, Refusal | None]]  # likewise
 
 
 class Users(TypedDict):
@@ -150,6 +151,13 @@ class Attempts(TypedDict):
     code: str
 
 
+class Refusal(TypedDict):
+    """A dump that a database has refused."""
+
+    snapshot: str
+    error: str
+
+
 class Trial(TypedDict):
     """The last attempt to load the newest dump into a throwaway server."""
 
@@ -158,6 +166,7 @@ class Trial(TypedDict):
     failures: int  # in a row
     error: str  # empty after a success
     code: str
+    refusal: Refusal | None  # the last one; only a success ends it
 
 
 class Loaded(TypedDict):

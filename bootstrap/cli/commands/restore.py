@@ -47,7 +47,7 @@ EXAMPLES = [
 @option("--at", type=Moment(), help="Use the last backup up to this time in UTC, or the one with this ID.")
 @option("--only-test", is_flag=True, help="Only load the dump into a throwaway server, to see that it loads.")
 @option("--download", metavar="PATH", type=click.Path(readable=False),
-        help="Only save the dump or the files on this machine, which needs restic.")  # fmt: skip
+        help="Only save the dump or the files at this new path, or in this folder. It needs restic.")  # fmt: skip
 @option("--only", metavar="PATH", help="With --download: save only this file or folder of the volume.")
 @option("--into", metavar="VOLUME", help="Restore into a new volume, and leave the present data alone.")
 @option("--no-save", is_flag=True, help="Do not back up the present state first, as for a broken database.")
@@ -97,8 +97,8 @@ def _choose_mode(given: Mapping[str, Any]) -> str:
         raise click.UsageError(f"{first} cannot be combined with {' or '.join(rest)}")
     if "only" in used and mode != "download":
         raise click.UsageError("--only needs --download")
-    if mode == "download" and not given["download"]:
-        raise click.UsageError("--download needs a path")
+    if mode == "download" and given["download"] in {"", "-"}:
+        raise click.UsageError("--download needs the path of a file or folder")
     if mode == "into" and not _VOLUME_NAME.fullmatch(given["into"]):
         raise click.UsageError("--into needs the name of a volume: use letters, digits and . _ -")
     return mode
@@ -153,6 +153,8 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
         agent, report = data.ask_manager(session, [name])
         if request["test"] or request["keep_going"]:
             data.require_trials(session, report, name, ", or add --skip-test" * request["test"])
+        if not data.has_same_entry(session.cluster, report, name):
+            run.say(f"the inventory's changes to {name} have no effect until `bootstrap up FILE`", level="warning")
         begun = _find_begun(report, request)
         continues = begun is not None and begun is report["restoration"]
         listing = data.list_in_cluster(agent)
@@ -249,7 +251,7 @@ def _report(run: Run, session: Session, request: Request, snapshot: Snapshot, re
     text = format_skipped(name, skipped, session.cluster.file) if skipped else text
     if saved:
         undo = f"bootstrap restore {session.cluster.file} {name} --at {saved['id']}"
-        text += ("\n" if skipped else "; ") + f"the replaced data is in a new backup, which `{undo}` brings back"
+        text += ("\n" if skipped else "; ") + f"the replaced data is in a new backup, which `{undo}` restores"
     run.emit(document, text)
 
 

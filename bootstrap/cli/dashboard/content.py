@@ -205,7 +205,8 @@ def _describe_disks(document: Status) -> list[dict[str, Any]]:
 
 def _describe_backup(backup: _Document) -> dict[str, Any]:
     size = None if backup["size_bytes"] is None else format_size(backup["size_bytes"])
-    return {**backup, "size": size, "mark": PERSON if backup["error"] else "ok" if backup["last"] else "old"}
+    has_failed = backup["error"] or backup["load_error"]
+    return {**backup, "size": size, "mark": PERSON if has_failed else "ok" if backup["last"] else "old"}
 
 
 def _describe_outdated(outdated: Sequence[_Document]) -> Iterator[_Document]:

@@ -273,7 +273,7 @@ function drawDisks(cluster) {
 
 function drawBackup(backup) {
   return h("li", { class: "item", "data-key": backup.name }, icon(backup.mark), h("span", { class: "name" }, backup.name),
-    h("small", null, joined([backup.last ? `${ageOf(backup.last)} old` : "none yet", backup.size, backup.running && "running", backup.error && "the last attempt has failed"], ", ")));
+    h("small", null, joined([backup.last ? `${ageOf(backup.last)} old` : "none yet", backup.size, backup.running && "running", backup.error && "the last attempt has failed", backup.load_error && "it does not load"], ", ")));
 }
 
 function drawBackups(cluster) {

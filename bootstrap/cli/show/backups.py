@@ -42,20 +42,23 @@ def format_list(entries: Sequence[Mapping[str, Any]], room: int) -> str:
 
 def describe_loads(entries: Sequence[Mapping[str, Any]], listing: Listing) -> list[dict[str, Any]]:
     """When a backup of each database last loaded. Empty if no cluster has answered, since only its managers know."""
-    known = listing.get("loaded", {})
-    names = dict.fromkeys(entry["name"] for entry in entries if entry["kind"] == DUMP and listing["uid"])
-    return [
-        {"name": name, "loaded": loaded and format_stamp(loaded["time"]), "id": loaded and loaded["snapshot"]}
-        for name, loaded in ((name, known.get(name)) for name in names)
-    ]
+    loads = []
+    for name in dict.fromkeys(entry["name"] for entry in entries if entry["kind"] == DUMP and listing["uid"]):
+        loaded, refusal = listing.get("loaded", {}).get(name), listing.get("refusals", {}).get(name)
+        loads.append({
+            "name": name, "loaded": loaded and format_stamp(loaded["time"]), "id": loaded and loaded["snapshot"],
+            "failed_id": refusal and refusal["snapshot"], "error": refusal and refusal["error"],
+        })  # fmt: skip
+    return loads
 
 
 def format_loads(loads: Sequence[Mapping[str, Any]]) -> str:
-    texts = (
-        f"last loaded at {load['loaded']}, from backup {load['id']}" if load["loaded"] else "not tested"
-        for load in loads
-    )
-    return "\n" * bool(loads) + "".join(f"\n{load['name']}: {text}" for load, text in zip(loads, texts, strict=True))
+    lines = [""] * bool(loads)
+    for load in loads:
+        texts = [f"last loaded at {load['loaded']}, from backup {load['id']}"] * bool(load["loaded"])
+        texts += [f"backup {load['failed_id']} does not load: {load['error']}"] * bool(load["error"])
+        lines += [f"{load['name']}: {text}" for text in texts or ["not tested"]]
+    return "".join(f"\n{line}" for line in lines)
 
 
 def format_skipped(name: str, skipped: Sequence[str], file: str) -> str:

@@ -120,6 +120,7 @@ def _backup_row(backup: Mapping[str, Any]) -> list[str]:
     due = "now" if backup["due"] and backup["due"] <= format_stamp(time.time()) else backup["due"] or "none"
     untested = "not tested" if backup["kind"] == DUMP else ""
     loaded = untested if backup["loaded"] is None else f"{_format_age(backup['loaded_age_s'])} ago"
+    loaded = "failed" if backup["load_error"] else loaded
     return [backup["name"], backup["kind"], age, size, "running" if backup["running"] else due, loaded]
 
 

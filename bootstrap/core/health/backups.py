@@ -55,12 +55,13 @@ def describe_backups(facts: InventoryFacts, _: Provider) -> FeatureHealth | None
 
 def _describe(report: BackupsReport, name: str, now: float) -> dict[str, Any]:
     item = report["items"][name]
-    good, loaded = item["good"], item.get("loaded")
+    good, loaded, trial = item["good"], item.get("loaded"), item.get("trial")
     return {
         "name": name, "kind": item["kind"], "last": good and format_stamp(good["time"]), "size_bytes": good and good["size"],
         "age_s": good and max(0, round(now - good["time"])), "due": item["due"] and format_stamp(item["due"]),
         "running": report["running"] == name, "error": item["error"] or None,
         "loaded": loaded and format_stamp(loaded["time"]), "loaded_age_s": loaded and max(0, round(now - loaded["time"])),
+        "load_error": trial["refusal"]["error"] if trial and trial["refusal"] else None,
     }  # fmt: skip
 
 

@@ -29,7 +29,7 @@ from bootstrap.model.backups import DataBackups, parse_moment
 from bootstrap.model.cluster import Cluster
 from bootstrap.remote import restic
 from bootstrap.remote.agent import Agent
-from bootstrap.swarm.backups import LIST_TIMEOUT, read_values
+from bootstrap.swarm.backups import LIST_TIMEOUT, describe_item, read_values
 
 SILENCE_TIMEOUT = 300.0  # seconds without an answer of a manager, or without a leader that works
 _RETRY_INTERVAL = 3.0  # seconds
@@ -77,6 +77,10 @@ def ask_manager(session: Session, names: Sequence[str] = ()) -> tuple[Agent, Bac
             code="no_backups",
         )
     return view.current_agent, report
+
+
+def has_same_entry(cluster: Cluster, report: BackupsReport, name: str) -> bool:
+    return report["summary"]["data"][name] == describe_item(require_backups(cluster).items[name])
 
 
 def back_up(session: Session, names: Sequence[str], results: dict[str, Result], *, accept: bool) -> Iterator[Event]:

@@ -79,7 +79,10 @@ def test_a_refused_dump_is_a_problem_until_a_later_backup_loads():
     assert count(swarm.settle(12 * HOUR)) == 1
 
     swarm.failing.clear()
-    assert (problems(swarm.settle(12 * HOUR)), count(swarm)) == ({}, 2)
+    swarm.machine["usage"]["disk_bytes"]["used"] = 99 * GIB
+    assert (list(problems(swarm.settle(12 * HOUR))), trial(swarm)["code"]) == (["data_backup_not_loaded"], "no_room")
+    swarm.machine["usage"]["disk_bytes"]["used"] = 0
+    assert (problems(swarm.settle(HOUR)), count(swarm)) == ({}, 2)
 
 
 def test_a_failure_of_the_store_does_not_count_against_the_dump_and_is_retried():

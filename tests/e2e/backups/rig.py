@@ -32,7 +32,9 @@ USERS = {
     "etc/group": "root:x:0:\npostgres:x:70:\nmysql:x:71:\n",
 }
 PG_BIN = "usr/lib/postgresql/17/bin"
-MODULES = "btree_gist citext dict_snowball hstore pg_trgm pgcrypto plpgsql unaccent utf8_and_iso8859_1 uuid-ossp"
+MODULES = (
+    "btree_gist citext dict_snowball hstore pg_trgm pgcrypto plpgsql unaccent utf8_and_iso8859_1 utf8_and_win uuid-ossp"
+)
 START_POSTGRES = """\
 #!/bin/sh
 set -e

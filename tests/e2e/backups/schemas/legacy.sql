@@ -1,5 +1,6 @@
--- PostgreSQL, as old shops and wikis have it: LATIN1 with a name that is not ASCII, and bytes of no encoding.
+-- PostgreSQL, as old shops and wikis have it: LATIN1 with a name that is not ASCII, another encoding after it, and bytes of no encoding.
 create database "café" encoding 'LATIN1' template template0;
+create database dos encoding 'WIN1252' template template0;
 create database raw encoding 'SQL_ASCII' template template0;
 alter database raw set default_transaction_read_only = on;
 \c "café"
