@@ -23,6 +23,11 @@ _AFTER_TRIAL = {
     NOT_LOADED: "choose another backup with --at, or add --keep-going to load the rest of this one, or get it with --download",
     NO_ROOM: "make room, or add --skip-test to restore without a trial",
 }
+_AFTER_LOAD = {
+    failures.REFUSED: "nothing was overwritten; stop such clients, or list their services in `clients` and run `bootstrap up FILE`",
+    NOT_LOADED: "its services stay stopped; correct the cause, such as a client that has written, then run the same "
+    "command again, or choose another backup with --at",
+}
 _NOT_RUNNING = (
     "`bootstrap status FILE --services` shows the cause; if its files are damaged, start it with an empty volume, as "
     "the manual's page on backups describes, and add --no-save"
@@ -155,10 +160,8 @@ def _describe_files(steps: Steps) -> tuple[str, list[Spec]]:
     """
     place, inside = steps.run["place"], f"{repository.VOLUMES}/{steps.name}" if steps.item["kind"] == VOLUME else ""
     kept = [] if steps.run.get("into") or _is_new(steps) else steps.list_exclusions()
-    arguments, mount = (
-        [steps.run["snapshot"], f"--target={_TARGET}", *kept],
-        {**place["mount"], "Target": _TARGET + inside},
-    )
+    arguments = [steps.run["snapshot"], f"--target={_TARGET}", *kept]
+    mount = {**place["mount"], "Target": _TARGET + inside}
     return place["node"], [templates.describe_restic(steps.settings, scripts.RESTORE_FILES, arguments, {}, [mount])]
 
 
@@ -166,13 +169,7 @@ def _load(steps: Steps) -> None:
     try:
         client = steps.jobs.run("load", partial(_describe_load, steps), _TIMEOUT)[-1]
     except AgentError as error:
-        if error.code == failures.REFUSED and steps.item["database"]:
-            error.fix = "nothing was overwritten; stop such clients, or list their services in `clients` and run `bootstrap up FILE`"
-        elif error.code == NOT_LOADED and steps.item["database"]:
-            error.fix = "its services stay stopped; correct the cause, such as a client that has written, and run the same command again"
-            error.fix += "; --at chooses another backup" + ", and --keep-going loads the rest" * (
-                not steps.run.get("keep_going")
-            )
+        error.fix = _AFTER_LOAD.get(error.code, error.fix) if steps.item["database"] else error.fix
         raise
     if steps.run.get("keep_going"):
         steps.skipped = _read_skipped(steps, client)

@@ -145,6 +145,24 @@ def test_the_server_of_a_trial_reaches_nothing_and_never_fills_the_disk(shop, ou
     shop.back_up("pg_db")
 
 
+def test_a_trial_that_runs_out_of_memory_leaves_the_database_alone(shop):
+    shop.sql("pg", """
+        create function grow() returns boolean language plpgsql as $$begin return true; end$$;
+        create table greedy (id int check (grow())); insert into greedy values (1);
+        create or replace function grow() returns boolean language plpgsql as $$
+          declare held text = repeat('x', 100000000); begin return grow();
+        end$$;
+    """)  # fmt: skip
+    started = shop.sql("pg", "select pg_postmaster_start_time()")
+    shop.back_up("pg_db")
+
+    assert "of memory" in shop.face.json("restore", "pg_db", "--only-test", code=1)["error"]["what"]
+    assert shop.sql("pg", "select pg_postmaster_start_time()") == started
+    assert "process_killed" not in [note["code"] for note in shop.face.status()["notes"]]
+    shop.sql("pg", "drop table greedy")
+    shop.back_up("pg_db")
+
+
 def test_a_database_that_does_not_start_is_restored_as_the_manual_says(shop):
     face, file = shop.face, str(shop.face.file)
     shop.in_volume("pg_rows", "rm global/pg_control; docker kill $(docker ps -qf name=pg_db)")
