@@ -6,7 +6,6 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any
 
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, redact_line
@@ -142,9 +141,8 @@ def read_output(engine: Engine, task: Task, stream: str, tail: int | None = None
     """The lines of a task's stdout or stderr; [] if they cannot be read."""
     if not ((task.get("Status") or {}).get("ContainerStatus") or {}).get("ContainerID"):
         return []
-    query: dict[str, Any] = {stream: 1, "timestamps": 1, "tail": tail}
     try:
-        data = engine.read(f"/tasks/{task['ID']}/logs", **query)
+        lines = containers.read_task_log(engine, task["ID"], tail=tail, **{stream: 1})
     except EngineError:
         return []
-    return [messages.decode(line.parts) for line in containers.parse_output(data)]
+    return [messages.decode(line.parts) for line in lines]

@@ -57,10 +57,10 @@ def _container(task: Task) -> str:
 
 def _read_log(engine: Engine, task: Task, secrets: list[str]) -> list[str] | None:
     try:
-        data = engine.read(f"/tasks/{task['ID']}/logs", stdout=1, stderr=1, timestamps=1, tail=MAX_LINES)
+        lines = containers.read_task_log(engine, task["ID"], stdout=1, stderr=1, tail=MAX_LINES)
     except EngineError:
         return None
-    lines = sorted(containers.parse_output(data), key=lambda line: line.stamp)
+    lines.sort(key=lambda line: line.stamp)
     text = "\n".join(messages.decode(line.parts).rstrip("\r") for line in lines)
     hidden = _hide(text, task["Spec"]["ContainerSpec"].get("Env") or [], secrets)
     return [line[:MAX_LINE_CHARS] for line in hidden.split("\n")[-MAX_LINES:]] if lines else []

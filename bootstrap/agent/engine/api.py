@@ -104,6 +104,17 @@ class Engine:
         """GET an answer that is not one JSON document."""
         return self._send("GET", self._versioned(path) + _encode_query(query), None)[0]
 
+    def follow(self, path: str, quiet: float, **query: Any) -> bytes:
+        """GET a log that stays open, until nothing has arrived for `quiet` seconds."""
+        url = self._versioned(path) + _encode_query({**query, "follow": 1})
+        try:
+            answer = unix_http.read_until_quiet(self._path, url, self.deadline, quiet)
+        except OSError as error:
+            raise _unanswered(error, self.deadline) from None
+        if answer.status >= 400:
+            raise EngineError(_message(answer.body), status=answer.status)
+        return answer.body
+
     def _versioned(self, path: str) -> str:
         if not self._version:
             self._version = _negotiated(self._send("GET", "/_ping", None)[1].get("api-version", ""))

@@ -128,10 +128,10 @@ def _accepts_tasks(node: nodes.Node) -> bool:
 
 def _read_last_line(engine: Engine, task: Task) -> str:
     try:
-        data = engine.read(f"/tasks/{task['ID']}/logs", stdout=1, stderr=1, timestamps=1, tail=1)
+        lines = containers.read_task_log(engine, task["ID"], stdout=1, stderr=1, tail=1)
     except EngineError:
         return ""
-    return " ".join(messages.decode(line.parts) for line in containers.parse_output(data))
+    return " ".join(messages.decode(line.parts) for line in lines)
 
 
 def _refuse(hostname: str, reason: str, cure: str) -> AgentError:

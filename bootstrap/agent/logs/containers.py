@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.log_entry import format_time, parse_time
 from bootstrap.agent.protocol.answers import LogPage
 from bootstrap.agent.protocol.requests import LogQuery
@@ -18,6 +18,8 @@ from .drivers import PART_BYTES
 
 MAX_LINES = 20_000  # the last records of each container: the answer must fit into memory
 _MAX_OPEN_MICROS = 600_000_000  # microseconds for which the next query reads an unfinished line again
+_ENGINE_ERRORS = 3  # the number of the stream in which the engine says that a log is incomplete
+_QUIET_TIME = 1.5  # seconds without data after which a followed log counts as complete
 _STREAMS = {1: "stdout", 2: "stderr"}
 # With a terminal, only its time shows where the next part of a line begins. An invalid byte can have become three.
 _UNFRAMED = re.compile(rb"\S+ (?:.{%d,%d}?(?=\d{4}-\d\d-\d\dT[\d:]{8}\.\d{9}Z )|.*\n?)" % (PART_BYTES, 3 * PART_BYTES))
@@ -62,6 +64,19 @@ def _read_output(context: Context, container: str, since: str) -> bytes:
         return b""
 
 
+def read_task_log(engine: Engine, task_id: str, **query: Any) -> list[Line]:
+    """The log of a task on any node, through a manager. Raises EngineError.
+
+    If a node restarts before the leader has closed its old connection, the leader calls it "not available" until the
+    next election. It still passes on the log to a client that follows it (moby/swarmkit, manager/logbroker).
+    """
+    path = f"/tasks/{task_id}/logs"
+    data = engine.read(path, timestamps=1, **query)
+    if not data[:1].isdigit() and any(number == _ENGINE_ERRORS for number, _ in _split_records(data)):
+        data = engine.follow(path, _QUIET_TIME, timestamps=1, **query)
+    return parse_output(data)
+
+
 def parse_output(output: bytes) -> list[Line]:
     """The lines in the engine's answer for the log of a container or a task, which must have timestamps.
 
@@ -102,10 +117,13 @@ def _split_streams(data: bytes) -> Iterator[tuple[str, bytes]]:
     """(stream, record). Each record has a header of eight bytes, except if the container has a terminal."""
     if data[:1].isdigit():
         yield from (("stdout", match[0]) for match in _UNFRAMED.finditer(data))
-        return
+    else:
+        yield from ((_STREAMS[number], record) for number, record in _split_records(data) if number in _STREAMS)
+
+
+def _split_records(data: bytes) -> Iterator[tuple[int, bytes]]:
     at = 0
     while at + 8 <= len(data):
         end = at + 8 + int.from_bytes(data[at + 4 : at + 8], "big")
-        if data[at] in _STREAMS:
-            yield _STREAMS[data[at]], data[at + 8 : end]
+        yield data[at], data[at + 8 : end]
         at = end

@@ -74,6 +74,7 @@ class Swarm(Engine):
         self.jobs, self.overlaps = [], set()  # all specifications; the data that was not safe while its clients ran
         self.errors = "Fatal: restic's reason"  # of each job
         self.inbox, self.machine = Inbox(self.clock.now), idle_machine()  # what each node reports; None: nothing
+        self.has_restarted = False  # then the leader passes on the node's logs only to a client that follows them
         self.is_busy = self.is_idle = False
         self.around = lambda method, call: call()  # replaced to cause faults
         self.clock.meanwhile, store.control = self._end_tasks, {**store.control, "phase": "FORMED", "uid": uid}
@@ -129,6 +130,9 @@ class Swarm(Engine):
         return self.around(method, lambda: self._answer(method, path.split("/")[1:], body, query))
 
     def read(self, path, **query):
+        return b"\3\0\0\0\0\0\0\x0dnot available" if self.has_restarted else self.follow(path, 0, **query)
+
+    def follow(self, path, quiet, **query):
         text = self.output[path.split("/")[2]] if "stdout" in query else self.errors
         lines = (f"2026-01-01T00:00:00.000000000Z {line}\n" for line in text.splitlines())
         return self.around("GET", "".join(lines).encode)

@@ -69,6 +69,11 @@ def test_an_empty_volume_does_not_replace_the_good_backups_until_it_is_accepted(
     assert swarm.report()["items"][FILES]["doubtful"] is None
 
 
+def test_backups_and_restores_work_after_a_restart_that_the_leaders_log_broker_has_missed(swarm):
+    swarm.has_restarted = True
+    assert restore(swarm, DB, save=True)["snapshot"]["state"] == "saved"
+
+
 def test_each_job_is_a_replica_that_is_never_restarted(swarm):
     restore(swarm, DB, save=True, test=True)
     kinds = {(json.dumps(job["Mode"]), job["TaskTemplate"]["RestartPolicy"]["Condition"]) for job in swarm.jobs}

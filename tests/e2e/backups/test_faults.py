@@ -74,7 +74,9 @@ class Cluster:
         return sorted(name.removeprefix("notes_") for name in names if name.startswith("notes_"))
 
     def await_job(self):
-        eventually("both jobs", lambda: len(output_of(self.node, "docker ps -qf name=bootstrap-backup").split()) == 2)
+        """That of the database's image waits for the test. restic's is created after it, and can end within a second."""
+        started = "docker ps -aqf 'name=bootstrap-backup-.*-(save|load)'"
+        eventually("both jobs", lambda: len(output_of(self.node, started).split()) == 2)
 
     def problems(self):
         return {problem["code"]: problem["message"] for problem in self.face.status()["problems"]}
