@@ -27,6 +27,7 @@ def machine_state(**changed):
         "logs": QUIET_LOGS,
         "killed_in": [],
         "disk_contents": [],
+        "anonymous": {},
         **changed,
     }
 

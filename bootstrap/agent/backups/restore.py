@@ -147,7 +147,7 @@ def _save_present_state(steps: Steps) -> Snapshot | None:
         except (EngineError, Unavailable):
             raise
         except AgentError as error:
-            fix = "nothing was overwritten; add --no-save to restore without it"
+            fix = "nothing was overwritten; correct the cause, or add --no-save to restore without it"
             raise AgentError(f"cannot save the present state: {error.what}", fix=fix, code=error.code) from None
     steps.change(lambda ledger: {**ledger, "restoration": {**restoration, "saved": saved, "touched": True}})
     return saved

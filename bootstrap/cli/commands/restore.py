@@ -63,9 +63,6 @@ def command(run: Run, /, words: tuple[str, ...], confirm: str | None, **given: A
     data, saves the present state, restores, and starts them again. It continues if the command is interrupted. After a failure
     while writing, the services stay stopped until the same command has succeeded. A restore cancels running backups, and
     the schedule makes up for them.
-
-    If restic cannot replace a folder with a link, remove the folder that the error names. After a failure with --into,
-    remove that volume.
     """
     mode = _choose_mode(given)
     file, name = file_and_optional(words, "NAME") if mode == "abort" else file_and(words, "NAME")
@@ -75,13 +72,11 @@ def command(run: Run, /, words: tuple[str, ...], confirm: str | None, **given: A
     run.check_name(session.cluster.name, confirm)
     if confirm is None and mode in {"", "abort"}:
         run.need_name(session.cluster.name, "services may start on incomplete data" if mode else "this overwrites data")
-    if mode == "download" and name is not None:
-        _download(run, session, name, given)
-    elif mode == "only_test" and name is not None:
-        _test(run, session, name, given["at"])
-    elif mode == "abort" or name is None:
+    if mode == "abort" or name is None:
         run.resume_with("restore", file, *filter(None, [name]))
         _abort(run, session, name, is_confirmed=confirm is not None)
+    elif mode in {"download", "only_test"}:
+        (_download if mode == "download" else _test)(run, session, name, given)
     else:
         run.resume_with("restore", file, name)
         return _restore(run, session, _build_request(session, name, given), is_confirmed=confirm is not None)
@@ -122,11 +117,11 @@ def _build_request(session: Session, name: str, given: Mapping[str, Any]) -> Req
     }  # fmt: skip
 
 
-def _test(run: Run, session: Session, name: str, at: str | None) -> None:
+def _test(run: Run, session: Session, name: str, given: Mapping[str, Any]) -> None:
     agent, report = data.ask_manager(session, [name])
     data.require_trials(session, report, name)
     listing = data.list_in_cluster(agent)
-    snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], at)
+    snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], given["at"])
     run.say(f"testing backup {snapshot['id']} ({data.describe(snapshot, listing)}); the database is not changed")
     with Progress(run) as progress:
         progress.follow(data.load(session, agent, {**data.request_load(TEST, snapshot), "test": True}, lambda _: None))

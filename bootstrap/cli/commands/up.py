@@ -55,10 +55,9 @@ def command(
     """
     if roll and no_wait:
         raise UsageError("--roll needs to wait for each new machine", fix="remove --no-wait")
-    if at and not restore:
-        raise UsageError("--at chooses the backups for --restore", fix="add --restore, or remove --at")
-    if keep_going and not restore:
-        raise UsageError("--keep-going is for the dumps of --restore", fix="add --restore, or remove --keep-going")
+    if (at or keep_going) and not restore:
+        name = "--at" if at else "--keep-going"
+        raise UsageError(f"{name} is only for --restore", fix=f"add --restore, or remove {name}")
     if restore and (roll or no_wait or use_disks):
         raise UsageError(
             "--restore creates an empty cluster, and waits for it", fix="remove --roll, --no-wait and --use-disks"

@@ -248,4 +248,4 @@ def test_wait_does_not_repeat_a_refused_login(invoke: Invoke, running: World, fi
 def test_a_backup_whose_time_has_passed_is_due_now(due: str | None, running: bool, shown: str) -> None:
     backup = {"name": "shop_db", "kind": "dump", "age_s": None, "size_bytes": None, "due": due, "running": running}
 
-    assert status._backup_row(backup)[-1] == shown
+    assert status._backup_row({**backup, "loaded": None, "load_error": None})[-2:] == [shown, "not tested"]

@@ -85,7 +85,8 @@ class Shop(Cluster):
         in_swarm = "for kind in service network config; do docker $kind ls -f label=bootstrap.backup-job --format '{{.Name}}'; done"
 
         def look():
-            assert (output_of(self.node, on_node), self.face.ssh(self.face.leader(), "sh", "-c", in_swarm)) == ("", "")
+            left = output_of(self.node, on_node) + self.face.ssh(self.face.leader(), "sh", "-c", in_swarm)
+            assert not left, left
             return True
 
         eventually("no leftovers", look)

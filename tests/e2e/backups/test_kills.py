@@ -18,6 +18,7 @@ create table a_first as select 0 as version;
 create table middle (id int check (slow())); insert into middle values (1);
 create table z_last as select 0 as version;
 """
+STARTED = "select pg_postmaster_start_time()"
 VERSIONS = "\\c shop\nselect version from a_first union all select version from z_last"
 
 
@@ -36,6 +37,7 @@ def shop(outside, tmp_path_factory):
 def test_the_old_or_the_new_data_is_complete_or_the_same_command_completes_it(shop, victim, step):
     face, host = shop.face, {"leader": shop.face.leader(), "node": shop.node.hostname}.get(victim)
     shop.sql("pg", "\\c shop\nupdate a_first set version = 1; update z_last set version = 1")
+    started, code = shop.sql("pg", STARTED), None
     with shop.starting("restore", "pg_db", "--confirm", shop.name, "--lock-timeout", "2m") as command:
         wait = f"for _ in $(seq 1000); do docker ps -aqf 'name=bootstrap-backup-.*-{step}\\.' | grep . && break; sleep 0.05; done"
         assert output_of(shop.node, wait + "; sleep 2" * (step in {"trial", "load"}))
@@ -43,14 +45,12 @@ def test_the_old_or_the_new_data_is_complete_or_the_same_command_completes_it(sh
             face.run("local", "kill", str(face.file), host)
             code = command.wait(600)
             face.run("local", "start", str(face.file), host)
-    if victim == "leader":
-        assert code == 0
-    elif victim == "node":
-        assert code == 1
-        eventually("the database", lambda: shop.sql("pg", "select 1"), 300)
+    assert code == 1 or victim != "node"
+    if code:  # a worker can also miss its heartbeats after its manager has failed; swarm then replaces all its tasks
+        assert eventually("the database", lambda: shop.sql("pg", STARTED), 300) != started
         assert step == "load" or shop.sql("pg", VERSIONS).split() == ["1", "1"]
         assert ("restore_unfinished" in shop.problems()) == (step == "load")
-    if victim != "leader":
+    if code != 0:
         shop.restore("pg_db")
 
     assert shop.sql("pg", VERSIONS).split() == ["0", "0"]

@@ -105,7 +105,7 @@ def check_expiry(face, old):
 
     face.json("backup", "--data", "shop_uploads")
     last = face.json("backup", "--data", "shop_uploads")["backups"][0]["backup"]["id"]
-    eventually("only its own backups expire", lambda: list_own() == [last])
+    eventually("only its own backups expire", lambda: list_own()[1:] == [last])  # the first is the scheduled one
     assert [one for one in old if one not in face.json("backups")["backups"]] == []
 
 
