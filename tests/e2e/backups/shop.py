@@ -80,8 +80,11 @@ class Shop(Cluster):
         return re.sub(r"(?m)^\\(un)?restrict .*", "", self._inside(key, f"{DUMPERS[key]} | cat -v"))
 
     def await_no_leftovers(self):
-        """Containers and anonymous volumes on the node, and services, networks and configs of jobs."""
-        on_node = "docker ps -af name=bootstrap-backup --format '{{.Names}}'; docker volume ls -qf label=com.docker.volume.anonymous"
+        """Running containers and anonymous volumes on the node, and services, networks and configs of jobs.
+
+        A power failure can bring back the record of a container that the engine has just removed.
+        """
+        on_node = "docker ps -f name=bootstrap-backup --format '{{.Names}}'; docker volume ls -qf label=com.docker.volume.anonymous"
         in_swarm = "for kind in service network config; do docker $kind ls -f label=bootstrap.backup-job --format '{{.Name}}'; done"
 
         def look():
