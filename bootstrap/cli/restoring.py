@@ -10,7 +10,7 @@ from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.backups import DUMP, READ, RESTORE, VOLUME, Request, Result
 from bootstrap.checkpoint import reach
 from bootstrap.cli.run import Run
-from bootstrap.cli.show.backups import format_skipped
+from bootstrap.cli.show.backups import format_accounts, format_skipped
 from bootstrap.cli.show.progress import Progress
 from bootstrap.cli.stages import (
     apply_inside_swarm,
@@ -48,8 +48,10 @@ class _Loading:
     at: str | None
     keep_going: bool
     skipped: dict[str, list[str]] = field(default_factory=dict)
+    accounts: dict[str, list[str]] = field(default_factory=dict)
 
     def note(self, name: str, result: Result) -> None:
+        self.accounts.update({name: accounts} if (accounts := result.get("accounts")) else {})
         self.skipped.update({name: skipped} if (skipped := result.get("skipped")) else {})
 
 
@@ -59,6 +61,8 @@ def up_with_data(run: Run, session: Session, at: str | None, *, keep_going: bool
     try:
         _up(run, session, loading)
     finally:
+        for name, accounts in loading.accounts.items():
+            run.say(format_accounts(name, accounts), level="warning")
         for name, skipped in loading.skipped.items():
             run.say(format_skipped(name, skipped, session.cluster.file), level="error")
     return EXIT_FAILED if loading.skipped else 0
@@ -124,8 +128,8 @@ def _restore_all(session: Session, loading: _Loading) -> Iterator[Event]:
         settings.create(restoring=True, at=loading.at)
     stacks = {stack.name: deployment(stack) for stack in cluster.stacks if stack.mounts}
     for _ in range(MAX_ROUNDS):
-        data.ask_manager(session)[0].call(verbs.PREPARE_VOLUMES, document=stacks, timeout=PREPARE_TIMEOUT)
-        agent, report = data.ask_manager(session)
+        data.ask_manager(session).agent.call(verbs.PREPARE_VOLUMES, document=stacks, timeout=PREPARE_TIMEOUT)
+        agent, report, _ = data.ask_manager(session)
         for name in report["aborted"]:  # the leader has completed the load of an interrupted command
             loading.skipped.setdefault(name, ["`bootstrap events FILE` shows the first one"])
         if not report["missing"]:

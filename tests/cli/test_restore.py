@@ -3,7 +3,7 @@
 import pytest
 
 from bootstrap.agent.backups import scripts
-from bootstrap.agent.backups.databases import ERROR_COUNT
+from bootstrap.agent.backups.databases import ACCOUNT, ERROR_COUNT
 from tests.agent.backups.swarm import DAY, DB, FILES, HALF, SHOP, service
 from tests.cli.commands.test_backup import speaker
 from tests.cli.conftest import document
@@ -222,6 +222,14 @@ def test_keep_going_succeeds_only_if_the_load_is_known_to_have_no_errors(shop, e
     assert restore(say, DB, "--keep-going").exit_code == code
 
 
+@pytest.mark.parametrize("words", [[], ["--keep-going"]])
+def test_a_restore_names_the_definers_that_it_has_created(shop, words):
+    say, swarm = shop
+    swarm.errors = f"{ERROR_COUNT}0\n{ACCOUNT}clerk@%"
+    result = restore(say, DB, *words)
+    assert (result.exit_code, document(result)["locked_accounts"], "clerk@%" in result.stderr) == (0, ["clerk@%"], True)
+
+
 def test_a_restore_names_each_client_that_it_does_not_stop_and_each_volume_that_it_deletes(shop):
     say, swarm = shop
     swarm.deploy(service("app_web", "a"), service("app_import", "b", {"ReplicatedJob": {}}))
@@ -229,8 +237,13 @@ def test_a_restore_names_each_client_that_it_does_not_stop_and_each_volume_that_
     swarm.objects["services"]["id000003"]["Spec"] = {**database, "EndpointSpec": {"Ports": [{"TargetPort": 5432}]}}
     swarm.machine["anonymous"] = {"app_web": "/sessions"}
 
-    shown = say("restore", "prod.yml", DB, answer="no\n", terminal=True).stderr
+    jobs, refused = len(swarm.jobs), document(restore(say, DB))["error"]
+    shown = say("restore", "prod.yml", DB, "--delete-anonymous", answer="no\n", terminal=True).stderr
 
+    assert (refused["code"], [job for job in swarm.jobs[jobs:] if "-list" not in job["Name"]]) == (
+        "anonymous_volume",
+        [],
+    )
     assert "stopped meanwhile: app_web, shop_scan, shop_web\n" in shown
     assert "stopping app_web deletes its anonymous volume at /sessions\n" in shown
     assert "must not write meanwhile: app_import, clients of its published port 5432\n" in shown

@@ -70,7 +70,7 @@ def test_the_wait_continues_with_another_manager_and_times_out_without_any(monke
             world.unreachable = set(sorted(world.machines, key=lambda name: name != asked)[:failing])
         return call()
 
-    asked, swarm.around = data.ask_manager(session)[0].where, fail_after_the_request
+    asked, swarm.around = data.ask_manager(session).agent.where, fail_after_the_request
     events = data.back_up(session, [FILES], results, accept=False)
     if failing == 1:
         list(events)

@@ -16,10 +16,10 @@ volumes: {files: {}, rows: {}, shared: {name: common}}
 """
 
 
-def read(folder, provider=LOCAL, /, **changed):
+def read(folder, provider=LOCAL, stack=STACK, /, **changed):
     keys = {"to": "s3:https://s3.test/b", "password": "{env: P}", "data": "{shop_files: {}}", **changed}
     block = "".join(f"  {key}: {value}\n" for key, value in keys.items() if value)
-    (folder / "shop.yml").write_text(STACK)
+    (folder / "shop.yml").write_text(stack)
     (folder / "c.yml").write_text(f"version: 1\ncluster: c\n{provider}\nstacks: {{shop: shop.yml}}\nbackup:\n{block}")
     return inventory.read(folder / "c.yml", environ={})
 
@@ -55,6 +55,13 @@ def test_a_problem_of_the_repository_is_reported_without_a_secret(tmp_path, key,
 ])  # fmt: skip
 def test_a_problem_of_an_entry_is_reported_at_its_place(tmp_path, name, keys, code, below):
     assert found(read(tmp_path, data=f"{{{name}: {{{keys}}}}}")) == [(code, f"backup.data.{name}{below}")]
+
+
+@pytest.mark.parametrize(("path", "advises_stop"), [("/var/lib/postgresql/data", True), ("/var/lib/postgresql", False)])
+def test_no_stop_is_advised_that_would_delete_the_anonymous_volume_of_a_database(tmp_path, path, advises_stop):
+    reading = read(tmp_path, LOCAL, STACK.replace("/var/lib/postgresql/data", path), data="{shop_rows: {}}")
+    (hint,) = (problem.hint for problem in reading.problems if problem.code == "W150")
+    assert ("stop: true" in hint, "`database: postgres`" in hint) == (advises_stop, True)
 
 
 @pytest.mark.parametrize(

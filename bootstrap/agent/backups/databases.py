@@ -15,6 +15,7 @@ from .scripts import EXIT_NOT_LOADED, EXIT_REFUSED
 RAISED = "LOCATION:  exec_stmt_raise"  # follows a message of PostgreSQL whose text is from a user's function
 MAX_ERRORS = 20  # that a load lists
 ERROR_COUNT = "failed statements: "  # the last line of a load that has kept going
+ACCOUNT = "locked account: "  # begins the lines that follow the load of MySQL
 
 
 class Database(NamedTuple):
@@ -143,6 +144,7 @@ rows='{_SKIP_ROWS}' expected='^$' stop=1
 correct() {{ LC_ALL=C sed "$rows"'{_REPLACE}{_KEEP_NAMES}{_TIMESCALE}{_SET_UP_SESSION}'; }}
 client() {{ sql -d postgres -v ON_ERROR_STOP=$stop -v VERBOSITY=verbose -f -; }}
 errors() {{ LC_ALL=C grep -aE '^bootstrap-end$|^{RAISED}|^psql:(<stdin>:[0-9]+:)? (ERROR|FATAL|error):' | grep -av "$expected"; }}
+load
 """
 
 # If root's password is not known, the image's other user reaches its own database.
@@ -186,9 +188,10 @@ fi
 """
 # A row can be twice as large in a dump. With a binary log, only a trusted user may create most functions (error 1418).
 # Dumps have no accounts, but a view, routine, trigger or event needs its definer. So a missing one is created, locked.
+# A limit that nobody reaches marks it, so that the repetition of an interrupted load also gives it rights and names it.
 # To keep going, a database that cannot be created is created with the defaults, and its tables never reach another one.
 _LOAD_MYSQL = r"""
-undo=
+undo= mark=2147483640
 for setting in max_allowed_packet=1073741824 log_bin_trust_function_creators=1; do
   [ "$user" = root ] && before=$(sql "SELECT @@GLOBAL.${setting%=*} + 0" 2>/dev/null) || continue
   sql "SET GLOBAL $setting"; undo="${undo}SET GLOBAL ${setting%=*} = $before; "
@@ -196,9 +199,9 @@ done
 trap 'sql "${undo}DO 0" 2>/dev/null || :' EXIT
 name='`([^`'"'"'\\]+)`' account='`\2`@`\3`' run='PREPARE own FROM @statement; EXECUTE own;'
 define="SET @missing = NOT EXISTS (SELECT 1 FROM mysql.user WHERE user = '\\2' AND host = '\\3'); \
-SET @created = CONCAT_WS(',', @created, IF(@missing, HEX('$account'), NULL)); \
-SET @statement = IF(@missing, CONCAT('CREATE USER $account IDENTIFIED BY ''aA!', UUID(), ''' ACCOUNT LOCK'), 'DO 0'); $run \
-SET @statement = IF(FIND_IN_SET(HEX('$account'), @created), CONCAT('GRANT ALL ON \`', DATABASE(), '\`.* TO $account'), 'DO 0'); $run"
+SET @statement = IF(@missing, CONCAT('CREATE USER $account IDENTIFIED BY ''aA!', UUID(), ''' WITH MAX_CONNECTIONS_PER_HOUR $mark ACCOUNT LOCK'), 'DO 0'); $run \
+SET @marked = EXISTS (SELECT 1 FROM mysql.user WHERE user = '\\2' AND host = '\\3' AND max_connections = $mark); \
+SET @statement = IF(@marked, CONCAT('GRANT ALL ON \`', DATABASE(), '\`.* TO $account'), 'DO 0'); $run"
 edits=
 [ "$user" != root ] || edits="/^\/\*!50001 CREATE ALGORITHM=[A-Z]+ \*\/\$/N
 s#^(/\*!50001 CREATE ALGORITHM=[A-Z]+ \*/\n/\*!50013) DEFINER=$name@$name#$define &#
@@ -208,19 +211,23 @@ s#^CREATE DATABASE /\*!32312 IF NOT EXISTS\*/ (`[^`]+`).*;$#& CREATE DATABASE IF
 correct() { LC_ALL=C sed -E "$edits"; }
 client() { batch --binary-mode --max-allowed-packet=1G ${BOOTSTRAP_KEEP_GOING:+--force}; }
 errors() { LC_ALL=C grep -aE '^bootstrap-end$|^(ERROR [0-9]+|ERROR at line|'$shell': [^[])'; }
+load
 """
+_NAME_ACCOUNTS = f"""\
+[ "$user" != root ] || sql "SELECT CONCAT('{ACCOUNT}', user, '@', host) FROM mysql.user WHERE max_connections = $mark LIMIT {MAX_ERRORS}" >&2
+"""  # noqa: S608 - it has no values of users
 
 
 def _assemble(login: str, dump: str, probe: str, clients: str, load: str) -> tuple[str, str, str]:
     opening = _HELPERS + _REFUSING + login + probe
-    return _HELPERS + login + dump, opening + _ACCEPTED, opening + _LOAD + clients + _ACCEPTED + load + "load\n"
+    return _HELPERS + login + dump, opening + _ACCEPTED, opening + _LOAD + clients + _ACCEPTED + load
 
 
 # With its defaults, MySQL 8 needs 450 MiB while it is empty.
 _SMALL_MYSQL = "[mysqld]\nloose-performance_schema=OFF\ninnodb_buffer_pool_size={cache}\ninnodb_log_buffer_size=8M\n"
 _DUMP_POSTGRES = "pg_dumpall --no-password --clean --if-exists\n"
 _OF_POSTGRES = _assemble(_POSTGRES, _DUMP_POSTGRES, _PROBE_POSTGRES, _CLIENTS_POSTGRES, _LOAD_POSTGRES)
-_OF_MYSQL = _assemble(_MYSQL, _DUMP_MYSQL, _PROBE_MYSQL, _CLIENTS_MYSQL, _LOAD_MYSQL)
+_OF_MYSQL = _assemble(_MYSQL, _DUMP_MYSQL, _PROBE_MYSQL, _CLIENTS_MYSQL, _LOAD_MYSQL + _NAME_ACCOUNTS)
 DATABASES = {
     "postgres": Database(*_OF_POSTGRES, memory=128 << 20),
     "mysql": Database(*_OF_MYSQL, memory=192 << 20, settings=_SMALL_MYSQL),

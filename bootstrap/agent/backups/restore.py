@@ -7,19 +7,26 @@ from functools import partial
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, Unavailable
 from bootstrap.agent.health import repository
-from bootstrap.agent.protocol.backups import NO_ROOM, NOT_LOADED, SAVED, VOLUME, Restoration, Result, Snapshot
-from bootstrap.agent.stacks.record import NAMESPACE
-from bootstrap.agent.stacks.tasks import Task
+from bootstrap.agent.protocol.backups import (
+    KEEP_ANONYMOUS,
+    NO_ROOM,
+    NOT_LOADED,
+    SAVED,
+    VOLUME,
+    Restoration,
+    Result,
+    Snapshot,
+)
 
 from . import failures, jobs, places, scripts, templates, trial
-from .databases import DATABASES, ERROR_COUNT, MAX_ERRORS
+from .databases import ACCOUNT, DATABASES, ERROR_COUNT, MAX_ERRORS
 from .places import Spec
 from .steps import DUMP_PATIENCE, LOAD_PATIENCE, Steps, Superseded, is_transient
 from .stored import CONFIGS, Ledger, list_missing
 
 _TIMEOUT = 48 * 3600  # seconds; a person watches it, and can abort it
 _TARGET = "/restore"
-_AFTER_TRIAL = {
+_BEFORE_LOAD = {
     NOT_LOADED: "choose another backup with --at, or add --keep-going to load the rest of this one, or get it with --download",
     NO_ROOM: "make room, or add --skip-test to restore without a trial",
 }
@@ -41,7 +48,6 @@ def restore(steps: Steps) -> Snapshot | None:
     is_loaded = steps.item["kind"] != VOLUME and not steps.run.get("into")
     if is_loaded and not steps.jobs.has_begun("load"):
         _require_database(steps)
-        _spare_other_stacks(steps)
     if steps.run.get("test"):
         _require_trial(steps)
     specs = places.read_specs(steps.engine)
@@ -50,7 +56,7 @@ def restore(steps: Steps) -> Snapshot | None:
     elif steps.item["kind"] == VOLUME:
         _stop_users(steps, specs)
     elif not _is_new(steps):  # in a new cluster, only databases run
-        steps.stop(places.find_clients(specs, steps.name, steps.item["clients"]))
+        _stop(steps, places.find_clients(specs, steps.name, steps.item["clients"]))
     saved = _save_present_state(steps)
     if is_loaded:
         _load(steps)
@@ -74,7 +80,19 @@ def _stop_users(steps: Steps, specs: list[Spec]) -> None:
     users = places.find_users(specs, steps.name)
     prepared = steps.stored.ledger["places"].get(steps.name) if _is_new(steps) else None
     steps.fix_place(lambda: prepared or places.find_pinned(steps.engine, users, steps.name))
-    steps.stop(users)
+    _stop(steps, users)
+
+
+def _stop(steps: Steps, specs: list[Spec]) -> None:
+    """The saved state has no anonymous volume, so nothing could bring one back."""
+    if not steps.run.get("delete_anonymous"):
+        try:
+            steps.refuse_anonymous(specs, KEEP_ANONYMOUS)
+        except AgentError as error:
+            if error.code == "not_stopped":
+                error.fix += "; with --delete-anonymous, services are stopped without a look at their anonymous volumes"
+            raise
+    steps.stop(specs)
 
 
 def _require_database(steps: Steps) -> None:
@@ -95,18 +113,6 @@ def _require_database(steps: Steps) -> None:
         raise
 
 
-def _spare_other_stacks(steps: Steps) -> None:
-    """A service that only shares a network with the database may be no client at all, and can be another database."""
-    if steps.item["clients"] is None and not _is_new(steps):
-        specs = places.read_specs(steps.engine)
-        stacks = {spec["Name"]: (spec.get("Labels") or {}).get(NAMESPACE) for spec in specs}
-        clients = places.find_clients(specs, steps.name, None)
-        fix = (
-            "it shares a network with the database; list the services to stop in `clients`, and run `bootstrap up FILE`"
-        )
-        steps.refuse_anonymous([spec for spec in clients if stacks[spec["Name"]] != stacks[steps.name]], fix)
-
-
 def _require_trial(steps: Steps) -> None:
     try:
         trial.load(steps)
@@ -114,7 +120,7 @@ def _require_trial(steps: Steps) -> None:
         if is_transient(error):
             raise
         cause = "the backup does not load in a trial" if error.code == NOT_LOADED else "the backup cannot be tested"
-        fix = _AFTER_TRIAL.get(error.code, f"{error.fix or 'correct the cause'}; --skip-test restores without a trial")
+        fix = _BEFORE_LOAD.get(error.code, f"{error.fix or 'correct the cause'}; --skip-test restores without a trial")
         raise AgentError(f"{cause}, so nothing was changed: {error.what}", fix=fix, code="not_tested") from None
 
 
@@ -171,8 +177,10 @@ def _load(steps: Steps) -> None:
     except AgentError as error:
         error.fix = _AFTER_LOAD.get(error.code, error.fix) if steps.item["database"] else error.fix
         raise
+    lines = failures.list_errors(steps.engine, client) if steps.item["database"] else []
+    steps.accounts = [line.removeprefix(ACCOUNT) for line in lines if line.startswith(ACCOUNT)]
     if steps.run.get("keep_going"):
-        steps.skipped = _read_skipped(steps, client)
+        steps.skipped = _find_skipped([line for line in lines if not line.startswith(ACCOUNT)])
 
 
 def _describe_load(steps: Steps) -> tuple[str, list[Spec]]:
@@ -183,9 +191,8 @@ def _describe_load(steps: Steps) -> tuple[str, list[Spec]]:
     return database["NodeID"], [steps.describe_reading(pipe), client]
 
 
-def _read_skipped(steps: Steps, client: Task) -> list[str]:
+def _find_skipped(lines: list[str]) -> list[str]:
     """A log that cannot be read must not look like one without errors."""
-    lines = failures.list_errors(steps.engine, client)
     if not lines or not lines[-1].startswith(ERROR_COUNT):
         return ["the errors of the load cannot be read from its node"]
     count, listed = int(lines[-1].removeprefix(ERROR_COUNT)), lines[-1 - MAX_ERRORS : -1]

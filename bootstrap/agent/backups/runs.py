@@ -64,7 +64,8 @@ def carry_out(steps: Steps) -> None:
         _end(steps, {"error": known.what, "fix": known.fix, "snapshot": None, "node": ""}, known.code)
     else:
         node = failures.read_hostnames(steps.engine).get(steps.run["place"]["node"], "") if "place" in steps.run else ""
-        _end(steps, {"error": "", "fix": "", "snapshot": snapshot, "node": node, "skipped": steps.skipped}, "")
+        result = Result(error="", fix="", snapshot=snapshot, node=node, skipped=steps.skipped, accounts=steps.accounts)
+        _end(steps, result, "")
 
 
 def _back_up(steps: Steps) -> Snapshot | None:

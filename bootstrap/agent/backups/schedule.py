@@ -16,6 +16,7 @@ from bootstrap.agent.protocol.backups import (
     BackupsReport,
     Item,
     ItemReport,
+    Snapshot,
     Trial,
 )
 
@@ -59,7 +60,7 @@ def _list_planned(stored: Stored) -> Iterator[tuple[float, Run]]:
         if when is not None and name != overwritten:
             yield when, {"kind": BACKUP, "name": name}
         good = records[name]["good"]
-        if good and name != overwritten and (when := _find_trial(item, records[name])) is not None:
+        if good and name != overwritten and (when := _find_trial(item, good, records[name].get("trial"))) is not None:
             tested: Run = {"snapshot": good["id"], "size": good["size"] or 0, "made": good["time"], "test": True}
             yield when, {**tested, "kind": TEST, "name": name}
     forgetting, checking = (
@@ -81,10 +82,10 @@ def _find_attempt(item: Item, record: Record, since: float) -> float | None:
     return _find_retry(record, min(_MAX_RETRY, item["every"])) or _find_due(item, record, since)
 
 
-def _find_trial(item: Item, record: Record) -> float | None:
+def _find_trial(item: Item, good: Snapshot, trial: Trial | None) -> float | None:
     """A dump that the database has refused would fail again, so the next one is tested instead."""
-    every, good, trial = item.get("test", TEST_INTERVAL), record["good"], record.get("trial")
-    if every is None or not item["database"] or good is None or good["kind"] != item["kind"]:
+    every = item.get("test", TEST_INTERVAL)
+    if every is None or not item["database"] or good["kind"] != item["kind"]:
         return None
     if trial is None or (trial["error"] and good["time"] > trial["tried"]):
         return good["time"]

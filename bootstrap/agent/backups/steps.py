@@ -45,6 +45,7 @@ class Steps:
         self._kept_stopped: list[str] = []
         self._watched: Task | None = None
         self.skipped: list[str] = []  # the errors after which a load has kept going
+        self.accounts: list[str] = []  # see Result
 
     @property
     def item(self) -> Item:
@@ -78,7 +79,10 @@ class Steps:
 
     def await_report(self, node: str, code: str) -> MachineReport:
         """The next report of a node. Raises AgentError with this code if none arrives."""
-        last, end = self.inbox.get(node), self.context.clock.now() + _REPORT_TIMEOUT
+        return self._await_later(node, self.inbox.get(node), code)
+
+    def _await_later(self, node: str, last: MachineReport | None, code: str) -> MachineReport:
+        end = self.context.clock.now() + _REPORT_TIMEOUT
         while (report := self.inbox.get(node)) is None or report is last:
             if self.context.clock.now() >= end:
                 what = f"{failures.read_hostnames(self.engine).get(node, node)} sends no reports to the leader"
@@ -113,8 +117,9 @@ class Steps:
     def refuse_anonymous(self, specs: list[Spec], fix: str) -> None:
         """Swarm deletes the anonymous volumes of a task that it stops. An image can declare them, so only its node knows."""
         tasks = {spec["Name"]: list_tasks(self.engine, spec["Name"]) for spec in specs}
-        for node in sorted({task["NodeID"] for own in tasks.values() for task in own if places.is_running(task)}):
-            anonymous = self.await_report(node, "not_stopped").get("anonymous")
+        nodes = sorted({task["NodeID"] for own in tasks.values() for task in own if places.is_running(task)})
+        for node, last in [(node, self.inbox.get(node)) for node in nodes]:
+            anonymous = self._await_later(node, last, "not_stopped").get("anonymous")
             if anonymous is None:
                 what = "no service is stopped, because the agent of its node is too old to find anonymous volumes"
                 raise AgentError(what, fix="run `bootstrap up FILE`", code="not_stopped")

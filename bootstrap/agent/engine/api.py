@@ -8,7 +8,8 @@ import re
 import socket
 import time
 from collections.abc import Sequence
-from typing import Any
+from functools import partial
+from typing import Any, Callable
 
 from bootstrap.agent.errors import AgentError
 
@@ -107,10 +108,13 @@ class Engine:
     def follow(self, path: str, quiet: float, **query: Any) -> bytes:
         """GET a log that stays open, until nothing has arrived for `quiet` seconds."""
         url = self._versioned(path) + _encode_query({**query, "follow": 1})
+        return self._stream(partial(unix_http.read_until_quiet, quiet=quiet), url, self.deadline)
+
+    def _stream(self, read: Callable[[str, str, float], unix_http.Answer], url: str, deadline: float) -> bytes:
         try:
-            answer = unix_http.read_until_quiet(self._path, url, self.deadline, quiet)
+            answer = read(self._path, url, deadline)
         except OSError as error:
-            raise _unanswered(error, self.deadline) from None
+            raise _unanswered(error, deadline) from None
         if answer.status >= 400:
             raise EngineError(_message(answer.body), status=answer.status)
         return answer.body
@@ -142,13 +146,8 @@ class Engine:
         """
         query = f"since={since:.6f}&until={until:.6f}&filters={_quoted(json.dumps({'type': list(kinds)}))}"
         url, deadline = self._versioned(f"/events?{query}"), max(0.0, until - time.time()) + _EVENTS_GRACE
-        try:
-            answer = unix_http.read_lines(self._path, url, deadline, first=first)
-        except OSError as error:
-            raise _unanswered(error, deadline) from None
-        if answer.status >= 400:
-            raise EngineError(_message(answer.body), status=answer.status)
-        return [_dict(json.loads(line)) for line in answer.body.splitlines()]
+        body = self._stream(partial(unix_http.read_lines, first=first), url, deadline)
+        return [_dict(json.loads(line)) for line in body.splitlines()]
 
     def info(self) -> dict[str, Any]:
         return _dict(self.request("GET", "/info"))

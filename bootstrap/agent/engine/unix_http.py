@@ -5,7 +5,8 @@ from __future__ import annotations
 import errno
 import socket
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 
@@ -46,10 +47,7 @@ def read_lines(path: str, url: str, deadline: float, *, first: bool) -> Answer:
     The body has only complete lines. Raises OSError like `send`.
     """
     until, raw = time.monotonic() + deadline, b""
-    with socket.socket(socket.AF_UNIX) as peer:
-        peer.settimeout(deadline)
-        peer.connect(path)
-        peer.sendall(f"GET {url} HTTP/1.0\r\nHost: docker\r\n\r\n".encode())  # this version has no chunks
+    with _streaming(path, url, deadline) as peer:
         while not (first and b"\n" in raw.partition(b"\r\n\r\n")[2]) and (part := _receive(peer, until)):
             raw += part
     return _parse(raw[: raw.rfind(b"\n") + 1])
@@ -58,14 +56,19 @@ def read_lines(path: str, url: str, deadline: float, *, first: bool) -> Answer:
 def read_until_quiet(path: str, url: str, deadline: float, quiet: float) -> Answer:
     """GET an answer that never ends, until nothing has arrived for `quiet` seconds. Raises OSError like `send`."""
     until, parts = time.monotonic() + deadline, []
+    with _streaming(path, url, deadline) as peer, suppress(TimeoutError, socket.timeout):
+        while part := _receive(peer, min(until, time.monotonic() + quiet)):
+            parts.append(part)
+    return _parse(b"".join(parts))
+
+
+@contextmanager
+def _streaming(path: str, url: str, deadline: float) -> Iterator[socket.socket]:
     with socket.socket(socket.AF_UNIX) as peer:
         peer.settimeout(deadline)
         peer.connect(path)
-        peer.sendall(f"GET {url} HTTP/1.0\r\nHost: docker\r\n\r\n".encode())
-        with suppress(TimeoutError, socket.timeout):
-            while part := _receive(peer, min(until, time.monotonic() + quiet)):
-                parts.append(part)
-    return _parse(b"".join(parts))
+        peer.sendall(f"GET {url} HTTP/1.0\r\nHost: docker\r\n\r\n".encode())  # this version has no chunks
+        yield peer
 
 
 def _read(peer: socket.socket, until: float) -> bytes:

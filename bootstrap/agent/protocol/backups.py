@@ -14,10 +14,12 @@ FULL, APPEND, READ = "full", "append", "read"  # what a cluster may do with its 
 GOOD, SMALL, SUSPECT, SAVED, INCOMPLETE = "good", "small", "suspect", "saved", "incomplete"
 DOUBTFUL = (SMALL, SUSPECT)  # a person must decide whether they are good
 BACKUP, RESTORE, TEST, FORGET, CHECK = "backup", "restore", "test", "forget", "check"  # the kinds of runs
-NOT_LOADED, NO_ROOM = (
-    "not_loaded",
-    "no_room",
-)  # the codes of trials that the database refuses, or that the node cannot hold
+# The codes of trials that the database refuses, or that the node cannot hold.
+NOT_LOADED, NO_ROOM = "not_loaded", "no_room"
+KEEP_ANONYMOUS = (
+    "copy these files if you need them, then add --delete-anonymous; "
+    "for a database, you can instead list the services to stop in `clients`, and run `bootstrap up FILE`"
+)
 TEST_INTERVAL = 7 * 86400  # seconds between two trials, by default
 PASSWORD = "RESTIC_PASSWORD"  # noqa: S105 - its key among the secrets
 FILE_VARIABLES = ("GOOGLE_APPLICATION_CREDENTIALS", "RESTIC_CACERT")  # restic expects the path of a file in these
@@ -111,6 +113,7 @@ class Request(TypedDict, total=False):
     save: bool  # make a backup before the restore
     test: bool  # make a trial before the restore
     keep_going: bool  # load the rest of a dump after an error
+    delete_anonymous: bool  # stop services although that deletes their anonymous volumes
 
 
 class Result(TypedDict):
@@ -121,6 +124,7 @@ class Result(TypedDict):
     snapshot: Snapshot | None  # that it has made
     node: str  # the hostname of the node with its volume; empty for a dump
     skipped: NotRequired[list[str]]  # the errors after which a load has kept going
+    accounts: NotRequired[list[str]]  # the locked ones that loads have created for missing definers
 
 
 class Progress(TypedDict):

@@ -11,6 +11,7 @@ import click
 
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.backups import (
+    KEEP_ANONYMOUS,
     RESTORE,
     TEST,
     VOLUME,
@@ -23,12 +24,13 @@ from bootstrap.agent.protocol.backups import (
 )
 from bootstrap.cli.options import Moment, file_and, file_and_optional, option, verb, words_argument
 from bootstrap.cli.run import Run
-from bootstrap.cli.show.backups import describe_snapshot, format_skipped
+from bootstrap.cli.show.backups import describe_snapshot, format_accounts, format_skipped
 from bootstrap.cli.show.progress import Progress
 from bootstrap.core.operations import data, download
 from bootstrap.core.operations.tasks import wait_for_tasks
 from bootstrap.core.session import Session
 from bootstrap.errors import EXIT_FAILED, BootstrapError, UsageError
+from bootstrap.swarm.view import View
 
 _VOLUME_NAME = re.compile("[a-zA-Z0-9][a-zA-Z0-9_.-]{1,199}")
 # The options that choose what the command does, each with the others that it accepts.
@@ -53,6 +55,7 @@ EXAMPLES = [
 @option("--no-save", is_flag=True, help="Do not back up the present state first, as for a broken database.")
 @option("--skip-test", is_flag=True, help="Overwrite a database without loading the dump in a trial first.")
 @option("--keep-going", is_flag=True, help="Make no trial, load the rest of a dump after an error, and return 1.")
+@option("--delete-anonymous", is_flag=True, help="Stop services even if that deletes files in anonymous volumes.")
 @option("--abort", is_flag=True, help="Give up an unfinished restore, and start its services on the data as it is.")
 @option("--confirm", metavar="NAME", help="The cluster's name, to confirm in advance. --yes is not enough.")
 @click.pass_obj
@@ -114,12 +117,13 @@ def _build_request(session: Session, name: str, given: Mapping[str, Any]) -> Req
         "kind": RESTORE, "name": name, "at": given["at"] or "", "into": given["into"] or "",
         "save": not (given["no_save"] or given["into"]), "keep_going": given["keep_going"],
         "test": has_trial and not (given["skip_test"] or given["keep_going"] or given["into"]),
+        "delete_anonymous": given["delete_anonymous"],
     }  # fmt: skip
 
 
 def _test(run: Run, session: Session, name: str, given: Mapping[str, Any]) -> None:
-    agent, report = data.ask_manager(session, [name])
-    data.require_trials(session, report, name)
+    agent, _, _ = asked = data.ask_manager(session, [name])
+    data.require_trials(session.cluster, asked, name)
     listing = data.list_in_cluster(agent)
     snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], given["at"])
     run.say(f"testing backup {snapshot['id']} ({data.describe(snapshot, listing)}); the database is not changed")
@@ -145,9 +149,9 @@ def _download(run: Run, session: Session, name: str, given: Mapping[str, Any]) -
 def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool) -> int:
     name, into, results = request["name"], request["into"], list[Result]()
     with session.locked(f"restore {name}", run.lock_timeout):
-        agent, report = data.ask_manager(session, [name])
+        agent, report, view = asked = data.ask_manager(session, [name])
         if request["test"] or request["keep_going"]:
-            data.require_trials(session, report, name, ", or add --skip-test" * request["test"])
+            data.require_trials(session.cluster, asked, name, ", or add --skip-test" * request["test"])
         if not data.has_same_entry(session.cluster, report, name):
             run.say(f"the inventory's changes to {name} have no effect until `bootstrap up FILE`", level="warning")
         begun = _find_begun(report, request)
@@ -162,7 +166,7 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
         if is_done:
             run.say("this restore has succeeded after its command was interrupted; run the command again to repeat it")
         else:
-            described, stops = data.describe(snapshot, listing), _describe_users(session, users)
+            described, stops = data.describe(snapshot, listing), _describe_users(view, users, request)
             effect = _describe_effect(request, snapshot, described, stops, continues=continues)
             run.say(effect, level="info" if is_confirmed or into else "question")
             if not (is_confirmed or into):
@@ -174,19 +178,22 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
         _report(run, session, request, snapshot, results[0], is_done=is_done)
         run.resume = ""
         with suppress(BootstrapError):  # then the next command only reports this restore, and says so
-            data.ask_manager(session)[0].call(verbs.END_REPORT)  # the first one may have failed meanwhile
+            data.ask_manager(session).agent.call(verbs.END_REPORT)  # the first one may have failed meanwhile
     return EXIT_FAILED if results[0].get("skipped") else 0
 
 
-def _describe_users(session: Session, users: Users) -> list[str]:
-    """Stopping a service deletes its anonymous volumes, as a deployment would."""
-    services = users["services"]
-    states = session.ask().swarm["machines"].values() if services else ()
+def _describe_users(view: View, users: Users, request: Request) -> list[str]:
+    """Raises BootstrapError if a stop would delete an anonymous volume. The leader checks that again after the trial."""
+    services, states = users["services"], view.swarm["machines"].values()
     paths = {service: path for state in states for service, path in (state.get("anonymous") or {}).items()}
+    losses = [f"stopping {name} deletes its anonymous volume at {paths[name]}" for name in services if name in paths]
+    if losses and not request["delete_anonymous"]:
+        what = f"nothing is restored, because {', and '.join(losses)}"
+        raise BootstrapError(what, where=request["name"], fix=KEEP_ANONYMOUS, code="anonymous_volume")
     others = [*users["others"], *(f"clients of its published port {port}" for port in users["ports"])]
     return [
         f"these services are stopped meanwhile: {', '.join(services)}" if services else "no service is stopped",
-        *(f"stopping {name} deletes its anonymous volume at {paths[name]}" for name in services if name in paths),
+        *losses,
         *[f"these are not stopped, and must not write meanwhile: {', '.join(others)}"] * bool(others),
     ]
 
@@ -235,11 +242,14 @@ def _describe_effect(
 
 def _report(run: Run, session: Session, request: Request, snapshot: Snapshot, result: Result, *, is_done: bool) -> None:
     name, saved, skipped = request["name"], result["snapshot"], result.get("skipped", [])
+    accounts = result.get("accounts", [])
     document = {
         "cluster": session.cluster.name, "restored": describe_snapshot(snapshot), "into": request["into"] or None,
         "saved": saved and describe_snapshot(saved), "node": result["node"] or None, "done_before": is_done,
-        "errors": skipped,
+        "errors": skipped, "locked_accounts": accounts,
     }  # fmt: skip
+    if accounts:
+        run.say(format_accounts(name, accounts), level="warning")
     text = f"{name} is restored" + (
         f" into the volume {request['into']} on {result['node']}" if request["into"] else ""
     )

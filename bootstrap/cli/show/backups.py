@@ -70,6 +70,15 @@ def format_skipped(name: str, skipped: Sequence[str], file: str) -> str:
     ])  # fmt: skip
 
 
+def format_accounts(name: str, accounts: Sequence[str]) -> str:
+    """The definers that a dump of MySQL needs, but does not contain."""
+    return (
+        f"{name}: dumps have no accounts, so these definers were created as locked ones: {', '.join(accounts)}; "
+        "each has rights only to the databases with its objects. Views and routines that need others fail until you "
+        "drop the account and create it again, with its password and its grants"
+    )
+
+
 def _format_size(entry: Mapping[str, Any]) -> str:
     return "" if entry["size_bytes"] is None else format_size(entry["size_bytes"])
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import NamedTuple
 
 from bootstrap.agent.health.repository import MARK, parse_listing
 from bootstrap.agent.protocol import verbs
@@ -30,10 +30,18 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.remote import restic
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.backups import LIST_TIMEOUT, describe_item, read_values
+from bootstrap.swarm.view import View
 
 SILENCE_TIMEOUT = 300.0  # seconds without an answer of a manager, or without a leader that works
 _RETRY_INTERVAL = 3.0  # seconds
-_Answer = TypeVar("_Answer", bound=Any)
+
+
+class Asked(NamedTuple):
+    """A manager that has answered, and what it has reported."""
+
+    agent: Agent
+    report: BackupsReport
+    view: View
 
 
 def require_backups(cluster: Cluster) -> DataBackups:
@@ -58,7 +66,7 @@ def select_items(cluster: Cluster, name: str | None) -> Mapping[str, Item]:
     return {name: items[name]}
 
 
-def ask_manager(session: Session, names: Sequence[str] = ()) -> tuple[Agent, BackupsReport]:
+def ask_manager(session: Session, names: Sequence[str] = ()) -> Asked:
     """Raises BootstrapError unless the cluster has the inventory's repository, and these items."""
     with session.managers_only():
         view = session.ask()
@@ -76,7 +84,7 @@ def ask_manager(session: Session, names: Sequence[str] = ()) -> tuple[Agent, Bac
             fix=fix,
             code="no_backups",
         )
-    return view.current_agent, report
+    return Asked(view.current_agent, report, view)
 
 
 def has_same_entry(cluster: Cluster, report: BackupsReport, name: str) -> bool:
@@ -85,7 +93,7 @@ def has_same_entry(cluster: Cluster, report: BackupsReport, name: str) -> bool:
 
 def back_up(session: Session, names: Sequence[str], results: dict[str, Result], *, accept: bool) -> Iterator[Event]:
     """Fills `results`. A failure of one does not stop the others."""
-    agent, _ = ask_manager(session, names)
+    agent = ask_manager(session, names).agent
     requests = {name: Request(kind=BACKUP, name=name, accept=accept) for name in names}
     runs = {name: agent.call(verbs.REQUEST_RUN, document=request)["run"] for name, request in requests.items()}
     for name, run in runs.items():
@@ -98,22 +106,16 @@ def request_load(kind: str, snapshot: Snapshot) -> Request:
     )
 
 
-def require_trials(session: Session, report: BackupsReport, name: str, other_way: str = "") -> None:
+def require_trials(cluster: Cluster, asked: Asked, name: str, other_way: str = "") -> None:
     """The agents of 18db4261 would ignore the request for a trial, or for keeping going.
 
     The report is from one manager, but any other can become the leader.
     """
-    with session.managers_only():
-        managers = [node for node in session.ask().nodes if node["role"] == "manager" and node["state"] == "ready"]
-    if (
-        "trial" not in report["items"][name]
-        or len({version for node in managers for version in node["agents"][:1]}) > 1
-    ):
-        what, fix = (
-            "not all managers have an agent that can test a backup",
-            f"run `bootstrap up {session.cluster.file}`",
-        )
-        raise BootstrapError(what, where=session.cluster.name, fix=fix + other_way, code="old_agent")
+    managers = [node for node in asked.view.nodes if node["role"] == "manager" and node["state"] == "ready"]
+    versions = {version for node in managers for version in node["agents"][:1]}
+    if "trial" not in asked.report["items"][name] or len(versions) > 1:
+        what, fix = "not all managers have an agent that can test a backup", f"run `bootstrap up {cluster.file}`"
+        raise BootstrapError(what, where=cluster.name, fix=fix + other_way, code="old_agent")
 
 
 def load(session: Session, agent: Agent, request: Request, ended: Callable[[Result], None]) -> Iterator[Event]:
@@ -134,7 +136,7 @@ def _await_run(session: Session, first: Agent, name: str, run: str) -> Generator
     while True:
         trouble = "the leader has not begun it"
         try:
-            agent = agent or ask_manager(session)[0]
+            agent = agent or ask_manager(session).agent
             progress = agent.call(verbs.AWAIT_RUN, run)
         except BootstrapError as error:
             if error.code in {"unknown_run", "no_backups", "lock_lost"}:
@@ -161,7 +163,7 @@ def list_anywhere(session: Session) -> Listing:
     """The snapshots, through the cluster, or else with this machine's restic."""
     wanted = require_backups(session.cluster)
     try:
-        listing = list_in_cluster(ask_manager(session)[0])
+        listing = list_in_cluster(ask_manager(session).agent)
     except BootstrapError as error:
         if not restic.is_installed():
             fix = "install restic on this machine, which then needs no cluster"

@@ -111,10 +111,21 @@ def test_no_service_is_stopped_for_a_backup_if_it_may_have_an_anonymous_volume(s
     assert json.dumps(swarm.objects["services"]) == versions
 
 
-def test_a_restore_deletes_no_anonymous_volume_of_a_service_that_only_shares_a_network(swarm):
+@pytest.mark.parametrize("name", [FILES, DB])
+@pytest.mark.parametrize("machine", [{"anonymous": {"shop_web": "/sessions"}}, {"anonymous": None}, None])
+def test_a_restore_deletes_no_anonymous_volume_unless_that_is_accepted(swarm, name, machine):
+    swarm.machine, versions = machine and {**swarm.machine, **machine}, json.dumps(swarm.objects["services"])
+    swarm.data[name] = "newer"
+
+    assert "--delete-anonymous" in restore(swarm, name)["fix"]
+    assert (swarm.data[name], json.dumps(swarm.objects["services"])) == ("newer", versions)
+    assert (restore(swarm, name, delete_anonymous=True)["error"], swarm.data[name] == "newer") == ("", False)
+
+
+def test_the_anonymous_volume_of_a_service_that_is_no_client_refuses_no_restore(swarm):
     swarm.deploy(service("wiki_db", "wiki_rows"))
-    swarm.machine["anonymous"], swarm.data[DB] = {"wiki_db": "/rows", "shop_web": "/sessions"}, "newer"
-    assert ("`clients`" in restore(swarm, DB)["fix"], swarm.data[DB]) == (True, "newer")
+    swarm.machine["anonymous"] = {"wiki_db": "/rows"}
+    assert "`clients`" in restore(swarm, DB)["fix"]
     assert not restore(swarm.configure({DB: {**ITEMS[DB], "clients": ["shop_web"]}}), DB)["error"]
 
 

@@ -39,12 +39,13 @@ def test_all_objects_and_rows_come_back(outside, tmp_path):
         for key, damage in DAMAGE.items():
             shop.sql(key, damage)
             assert shop.dump(key) != dumps[key]
-            shop.restore(f"{key}_db")
+            assert shop.restore(f"{key}_db")["locked_accounts"] == []
             assert shop.dump(key) == dumps[key]
         shop.await_no_leftovers()
 
         face.json("down", "--yes", "--purge")
         face.up("--restore")
+        assert "".join(face.printed).count("created as locked ones: clerk@%") == 2
         for key, (query, answer) in IN_USE.items():
             assert shop.dump(key) == dumps[key]
             assert shop.sql(key, query) == answer

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import subprocess
 import sys
 import time
@@ -193,18 +194,7 @@ def test_files_that_vanish_or_are_excluded_and_downloads(create, tmp_path):
     )
     churn = "cd /files/busy; for n in $(seq 9999); do mkdir $n; (cd $n; touch $(seq 30)); rm -rf $((n - 2)); done"
     overlay.on(
-        cluster.node,
-        "docker",
-        "run",
-        "-d",
-        "--rm",
-        "--name=churn",
-        "-v",
-        "notes_files:/files",
-        "busybox:1",
-        "sh",
-        "-c",
-        churn,
+        cluster.node, *shlex.split("docker run -d --rm --name=churn -v notes_files:/files busybox:1 sh -c"), churn
     )
     assert [cluster.back_up("notes_files")["backup"]["state"] for _ in range(8)] == ["good"] * 8
     overlay.on(cluster.node, "docker", "rm", "-f", "churn")
@@ -232,7 +222,7 @@ def test_files_that_vanish_or_are_excluded_and_downloads(create, tmp_path):
     ]
 
 
-def test_a_full_store_ends_a_dump_and_a_stop_deletes_no_anonymous_volume(create, outside):
+def test_a_full_store_ends_a_dump_and_no_stop_deletes_an_anonymous_volume_unasked(create, outside):
     endless = {"dump": "cat /dev/urandom", "load": "cat", "every": "off"}
     cluster = create("bk-full", {"notes_db": endless, "notes_files": {"every": "off", "stop": True}})
     began = time.monotonic()
@@ -246,6 +236,22 @@ def test_a_full_store_ends_a_dump_and_a_stop_deletes_no_anonymous_volume(create,
     overlay.on(cluster.node, "sh", "-c", "docker exec $(docker ps -lqf name=notes_web) touch /scratch/file")
     assert "would delete its anonymous volume at /scratch" in cluster.back_up("notes_files", code=1)["error"]
     assert output_of(cluster.node, "ls /var/lib/docker/volumes/*/_data/file")
+
+
+def test_a_restore_deletes_an_anonymous_volume_only_if_that_is_accepted(create):
+    cluster = create("bk-anon", {"notes_files": {"every": "off"}})
+    cluster.in_volume("notes_files", "echo one >text")
+    cluster.back_up("notes_files")
+    cluster.in_volume("notes_files", "echo two >text")
+    update = "service update --mount-add target=/scratch notes_web"
+    cluster.face.run("docker", str(cluster.face.file), "--", *update.split())
+    output_of(cluster.node, "docker exec $(docker ps -lqf name=notes_web) touch /scratch/file")
+
+    assert "--delete-anonymous" in cluster.restore("notes_files", code=1)["error"]["fix"]
+    assert output_of(cluster.node, "ls /var/lib/docker/volumes/*/_data/file")
+    assert cluster.in_volume("notes_files", "cat text") == "two"
+    cluster.restore("notes_files", "--delete-anonymous")
+    assert cluster.in_volume("notes_files", "cat text") == "one"
 
 
 def test_no_service_runs_on_half_of_its_data(create):

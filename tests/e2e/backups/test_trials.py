@@ -175,3 +175,16 @@ def test_a_database_that_does_not_start_is_restored_as_the_manual_says(shop):
     face.run("docker", file, "--", "service", "scale", "pg_db=1")
     shop.restore("pg_db", "--no-save")
     assert shop.sql("pg", "table orders") == "1"
+
+
+def test_a_new_cluster_keeps_going_after_the_errors_of_its_dumps(shop):
+    for key, schema in UNLOADABLE.items():
+        shop.sql(key, schema)
+        shop.back_up(f"{key}_db")
+    shop.face.json("down", "--yes", "--purge")
+
+    shop.face.run("up", str(shop.face.file), "--yes", "--restore", "--keep-going", code=1)
+
+    for key in UNLOADABLE:
+        assert f"{key}_db is only partly restored" in "".join(shop.face.printed)
+        assert shop.sql(key, "select item from a_first union all select item from z_last").split() == ["tea", "a*b"]
