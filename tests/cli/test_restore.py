@@ -225,7 +225,7 @@ def test_keep_going_succeeds_only_if_the_load_is_known_to_have_no_errors(shop, e
 @pytest.mark.parametrize("words", [[], ["--keep-going"]])
 def test_a_restore_names_the_definers_that_it_has_created(shop, words):
     say, swarm = shop
-    swarm.errors = f"{ERROR_COUNT}0\n{ACCOUNT}clerk@%"
+    swarm.errors = f"{ERROR_COUNT}0\nWARNING: a client's own remark\n{ACCOUNT}clerk@%"
     result = restore(say, DB, *words)
     assert (result.exit_code, document(result)["locked_accounts"], "clerk@%" in result.stderr) == (0, ["clerk@%"], True)
 

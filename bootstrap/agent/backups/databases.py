@@ -14,7 +14,7 @@ from .scripts import EXIT_NOT_LOADED, EXIT_REFUSED
 
 RAISED = "LOCATION:  exec_stmt_raise"  # follows a message of PostgreSQL whose text is from a user's function
 MAX_ERRORS = 20  # that a load lists
-ERROR_COUNT = "failed statements: "  # the last line of a load that has kept going
+ERROR_COUNT = "failed statements: "  # follows the errors of a load that has kept going
 ACCOUNT = "locked account: "  # begins the lines that follow the load of MySQL
 
 

@@ -180,7 +180,7 @@ def _load(steps: Steps) -> None:
     lines = failures.list_errors(steps.engine, client) if steps.item["database"] else []
     steps.accounts = [line.removeprefix(ACCOUNT) for line in lines if line.startswith(ACCOUNT)]
     if steps.run.get("keep_going"):
-        steps.skipped = _find_skipped([line for line in lines if not line.startswith(ACCOUNT)])
+        steps.skipped = _find_skipped(lines)
 
 
 def _describe_load(steps: Steps) -> tuple[str, list[Spec]]:
@@ -193,9 +193,10 @@ def _describe_load(steps: Steps) -> tuple[str, list[Spec]]:
 
 def _find_skipped(lines: list[str]) -> list[str]:
     """A log that cannot be read must not look like one without errors."""
-    if not lines or not lines[-1].startswith(ERROR_COUNT):
+    ends = [index for index, line in enumerate(lines) if line.startswith(ERROR_COUNT)]
+    if not ends:
         return ["the errors of the load cannot be read from its node"]
-    count, listed = int(lines[-1].removeprefix(ERROR_COUNT)), lines[-1 - MAX_ERRORS : -1]
+    count, listed = int(lines[ends[-1]].removeprefix(ERROR_COUNT)), lines[: ends[-1]][-MAX_ERRORS:]
     return (listed[-count:] if count else []) + [f"and {count - MAX_ERRORS} more"] * (count > MAX_ERRORS)
 
 
