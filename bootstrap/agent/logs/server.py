@@ -7,17 +7,15 @@ has read it to the end and closed the connection.
 from __future__ import annotations
 
 import base64
-import contextlib
 import fcntl
 import json
 import os
-import select
 import socket
 import ssl
 import sys
 import termios
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, Callable
 
 from bootstrap.agent.engine.identity import load_identity
 from bootstrap.agent.files import read_file
@@ -25,6 +23,7 @@ from bootstrap.agent.log_entry import Batch, format_time
 
 MAX_APP_NAME = 48  # characters: the limit of syslog
 _SOCKET_TIMEOUT = 10.0  # seconds for each step of a connection
+_PART, _MAX_READS = 1 << 16, 64  # the bytes of one call, and the reads for the handshake or the end
 _PRIORITY = {"stdout": 6, "stderr": 3}  # info and error, as with the engine's own drivers
 _DAEMON = 3 * 8  # syslog's facility
 
@@ -66,13 +65,12 @@ class Server:
 
     def send(self, batch: Batch) -> int:
         trust, data = self._load_trust(), b"".join(self._encode(batch))
-        with socket.create_connection(self._address, _SOCKET_TIMEOUT) as plain, plain.dup() as raw:
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            with trust.wrap_socket(plain, server_hostname=self._address[0]) as peer:
-                for start in range(0, len(data), 1 << 16):  # the timeout applies to a whole call
-                    peer.sendall(data[start : start + (1 << 16)])
-                _end_output(peer, raw)
-                _wait_until_read(raw)
+        with socket.create_connection(self._address, _SOCKET_TIMEOUT) as peer:
+            peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            connection = _Connection(peer, trust, self._address[0])
+            connection.begin()
+            connection.send(data)
+            connection.end()
         return 0
 
     def _load_trust(self) -> ssl.SSLContext:
@@ -100,41 +98,64 @@ class Server:
         return trust
 
 
-def _end_output(peer: ssl.SSLSocket, raw: socket.socket) -> None:
-    """End the output in TLS and in TCP, and wait for the server's answer. Raises OSError if that is an alert.
+class _Connection:
+    """TLS that never sees the socket. Its methods raise OSError.
 
-    Netty, which Graylog uses, closes the connection only after the end in TCP.
+    Many servers only close the socket, without the end in TLS. OpenSSL reports that in another way with each of its versions
+    and Python's, and in some like a reset, which means that lines are lost.
     """
-    with contextlib.suppress(ssl.SSLEOFError, ssl.SSLSyscallError):  # many servers only close the socket
-        is_answered = _send_close_notify(peer)
-        raw.shutdown(socket.SHUT_WR)
-        if not is_answered:
-            peer.settimeout(_SOCKET_TIMEOUT)
-            peer.unwrap()
 
+    def __init__(self, peer: socket.socket, trust: ssl.SSLContext, host: str) -> None:
+        self._peer, self._incoming, self._outgoing = peer, ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = trust.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
 
-def _send_close_notify(peer: ssl.SSLSocket) -> bool:
-    """Returns whether the server has already answered it."""
-    peer.setblocking(False)
-    while True:
+    def begin(self) -> None:
+        for _ in range(_MAX_READS):
+            is_done = _advance(self._tls.do_handshake)
+            self._peer.sendall(self._outgoing.read())
+            if is_done:
+                return
+            if not self._receive():
+                break
+        raise ConnectionResetError("the server has not completed the TLS handshake")
+
+    def send(self, data: bytes) -> None:
+        for start in range(0, len(data), _PART):  # the timeout applies to a whole call
+            self._tls.write(data[start : start + _PART])
+            self._peer.sendall(self._outgoing.read())
+
+    def end(self) -> None:
+        """End the output, and wait until the server has read everything and closed the connection.
+
+        Netty, which Graylog uses, closes only after the end in TCP. A server that closes with unread data resets the
+        connection, and data that arrives later is not acknowledged.
+        """
+        is_answered = _advance(self._tls.unwrap)
         try:
-            peer.unwrap()
-        except ssl.SSLWantReadError:  # noqa: PERF203 - it is repeated only if the socket's buffer is full
-            return False
-        except ssl.SSLWantWriteError:
-            if not select.select([], [peer], [], _SOCKET_TIMEOUT)[1]:
-                raise TimeoutError("timed out") from None
-        else:
-            return True
+            self._peer.sendall(self._outgoing.read())
+            self._peer.shutdown(socket.SHUT_WR)
+        finally:  # after a reset too, since the server's alert has the reason
+            has_ended = self._read_to_end(is_answered=is_answered)
+        unacknowledged = int.from_bytes(fcntl.ioctl(self._peer, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+        # Our own end counts as one byte, and the server may have closed before it arrived.
+        if not has_ended or unacknowledged > 1 or self._peer.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            raise ConnectionResetError("the server closed the connection before it had read all lines")
+
+    def _read_to_end(self, *, is_answered: bool) -> bool:
+        for _ in range(_MAX_READS):
+            if not self._receive():
+                return True
+            is_answered = is_answered or _advance(self._tls.unwrap)
+        return False
+
+    def _receive(self) -> int:
+        return self._incoming.write(self._peer.recv(_PART))
 
 
-def _wait_until_read(raw: socket.socket) -> None:
-    """Wait until the server closes the connection. Raises OSError if it has not read everything.
-
-    A server that closes with unread data resets the connection, and data that arrives later is not acknowledged.
-    """
-    ended = any(not raw.recv(1 << 16) for _ in range(16))
-    unacknowledged = int.from_bytes(fcntl.ioctl(raw, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
-    # Our own end counts as one byte, and the server may have closed before it arrived.
-    if not ended or unacknowledged > 1 or raw.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-        raise ConnectionResetError("the server closed the connection before it had read all lines")
+def _advance(step: Callable[[], object]) -> bool:
+    """Whether this step of TLS is complete, or else needs more input."""
+    try:
+        step()
+    except ssl.SSLWantReadError:
+        return False
+    return True
