@@ -15,6 +15,7 @@ import ssl
 import sys
 import termios
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any, Callable
 
 from bootstrap.agent.engine.identity import load_identity
@@ -130,22 +131,22 @@ class _Connection:
         Netty, which Graylog uses, closes only after the end in TCP. A server that closes with unread data resets the
         connection, and data that arrives later is not acknowledged.
         """
-        is_answered = _advance(self._tls.unwrap)
-        try:
-            self._peer.sendall(self._outgoing.read())
-            self._peer.shutdown(socket.SHUT_WR)
-        finally:  # after a reset too, since the server's alert has the reason
-            has_ended = self._read_to_end(is_answered=is_answered)
+        _advance(self._tls.unwrap)
+        self._peer.sendall(self._outgoing.read())
+        self._peer.shutdown(socket.SHUT_WR)
+        has_ended = self._read_to_end()
         unacknowledged = int.from_bytes(fcntl.ioctl(self._peer, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
         # Our own end counts as one byte, and the server may have closed before it arrived.
         if not has_ended or unacknowledged > 1 or self._peer.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             raise ConnectionResetError("the server closed the connection before it had read all lines")
 
-    def _read_to_end(self, *, is_answered: bool) -> bool:
+    def _read_to_end(self) -> bool:
+        """`read` raises the alert of a server that has refused the node's certificate. `unwrap` would ignore it."""
         for _ in range(_MAX_READS):
             if not self._receive():
                 return True
-            is_answered = is_answered or _advance(self._tls.unwrap)
+            with suppress(ssl.SSLZeroReturnError):  # the server's end in TLS
+                _advance(self._tls.read)
         return False
 
     def _receive(self) -> int:
