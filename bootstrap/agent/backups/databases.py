@@ -188,10 +188,13 @@ fi
 """
 # A row can be twice as large in a dump. With a binary log, only a trusted user may create most functions (error 1418).
 # Dumps have no accounts, but a view, routine, trigger or event needs its definer. So a missing one is created, locked.
-# A limit that nobody reaches marks it, so that the repetition of an interrupted load also gives it rights and names it.
+# A huge limit marks it while it is locked, so that the repetition of an interrupted load also gives it rights and names it.
 # To keep going, a database that cannot be created is created with the defaults, and its tables never reach another one.
 _LOAD_MYSQL = r"""
-undo= mark=2147483640
+undo= mark=2147483640 locked="account_locked = 'Y'"
+! sql 'SELECT 1 FROM mysql.global_priv LIMIT 0' 2>/dev/null ||
+  locked="(user, host) IN (SELECT user, host FROM mysql.global_priv WHERE priv LIKE '%account_locked_:true%')"
+ours="FROM mysql.user WHERE max_connections = $mark AND $locked"
 for setting in max_allowed_packet=1073741824 log_bin_trust_function_creators=1; do
   [ "$user" = root ] && before=$(sql "SELECT @@GLOBAL.${setting%=*} + 0" 2>/dev/null) || continue
   sql "SET GLOBAL $setting"; undo="${undo}SET GLOBAL ${setting%=*} = $before; "
@@ -200,7 +203,7 @@ trap 'sql "${undo}DO 0" 2>/dev/null || :' EXIT
 name='`([^`'"'"'\\]+)`' account='`\2`@`\3`' run='PREPARE own FROM @statement; EXECUTE own;'
 define="SET @missing = NOT EXISTS (SELECT 1 FROM mysql.user WHERE user = '\\2' AND host = '\\3'); \
 SET @statement = IF(@missing, CONCAT('CREATE USER $account IDENTIFIED BY ''aA!', UUID(), ''' WITH MAX_CONNECTIONS_PER_HOUR $mark ACCOUNT LOCK'), 'DO 0'); $run \
-SET @marked = EXISTS (SELECT 1 FROM mysql.user WHERE user = '\\2' AND host = '\\3' AND max_connections = $mark); \
+SET @marked = EXISTS (SELECT 1 $ours AND user = '\\2' AND host = '\\3'); \
 SET @statement = IF(@marked, CONCAT('GRANT ALL ON \`', DATABASE(), '\`.* TO $account'), 'DO 0'); $run"
 edits=
 [ "$user" != root ] || edits="/^\/\*!50001 CREATE ALGORITHM=[A-Z]+ \*\/\$/N
@@ -214,8 +217,8 @@ errors() { LC_ALL=C grep -aE '^bootstrap-end$|^(ERROR [0-9]+|ERROR at line|'$she
 load
 """
 _NAME_ACCOUNTS = f"""\
-[ "$user" != root ] || sql "SELECT CONCAT('{ACCOUNT}', user, '@', host) FROM mysql.user WHERE max_connections = $mark LIMIT {MAX_ERRORS}" >&2
-"""  # noqa: S608 - it has no values of users
+[ "$user" != root ] || sql "SELECT CONCAT('{ACCOUNT}', user, '@', host) $ours LIMIT {MAX_ERRORS}" >&2 || :
+"""
 
 
 def _assemble(login: str, dump: str, probe: str, clients: str, load: str) -> tuple[str, str, str]:

@@ -84,13 +84,13 @@ def _stop_users(steps: Steps, specs: list[Spec]) -> None:
 
 
 def _stop(steps: Steps, specs: list[Spec]) -> None:
-    """The saved state has no anonymous volume, so nothing could bring one back."""
+    """The saved state has no anonymous volume, so it could not be restored."""
     if not steps.run.get("delete_anonymous"):
         try:
             steps.refuse_anonymous(specs, KEEP_ANONYMOUS)
         except AgentError as error:
             if error.code == "not_stopped":
-                error.fix += "; with --delete-anonymous, services are stopped without a look at their anonymous volumes"
+                error.fix += "; with --delete-anonymous, services are stopped without checking their anonymous volumes"
             raise
     steps.stop(specs)
 

@@ -124,7 +124,7 @@ class Result(TypedDict):
     snapshot: Snapshot | None  # that it has made
     node: str  # the hostname of the node with its volume; empty for a dump
     skipped: NotRequired[list[str]]  # the errors after which a load has kept going
-    accounts: NotRequired[list[str]]  # the locked ones that loads have created for missing definers
+    accounts: NotRequired[list[str]]  # the locked accounts that loads have created for missing definers
 
 
 class Progress(TypedDict):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import click
@@ -123,7 +124,7 @@ def _build_request(session: Session, name: str, given: Mapping[str, Any]) -> Req
 
 def _test(run: Run, session: Session, name: str, given: Mapping[str, Any]) -> None:
     agent, _, _ = asked = data.ask_manager(session, [name])
-    data.require_trials(session.cluster, asked, name)
+    data.require_new_agents(session.cluster, asked, name, "test a backup")
     listing = data.list_in_cluster(agent)
     snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], given["at"])
     run.say(f"testing backup {snapshot['id']} ({data.describe(snapshot, listing)}); the database is not changed")
@@ -150,8 +151,8 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
     name, into, results = request["name"], request["into"], list[Result]()
     with session.locked(f"restore {name}", run.lock_timeout):
         agent, report, view = asked = data.ask_manager(session, [name])
-        if request["test"] or request["keep_going"]:
-            data.require_trials(session.cluster, asked, name, ", or add --skip-test" * request["test"])
+        users = Users(services=[], others=[], ports=[]) if into else agent.call(verbs.LIST_USERS, name)
+        _require_agents(session, asked, request, users)
         if not data.has_same_entry(session.cluster, report, name):
             run.say(f"the inventory's changes to {name} have no effect until `bootstrap up FILE`", level="warning")
         begun = _find_begun(report, request)
@@ -162,7 +163,6 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
         is_done = begun is not None and not continues and begun["snapshot"] == snapshot["id"]
         saves = request["save"] and not (begun and continues and begun["touched"])
         request = {**request, **data.request_load(RESTORE, snapshot), "save": saves}
-        users = Users(services=[], others=[], ports=[]) if into else agent.call(verbs.LIST_USERS, name)
         if is_done:
             run.say("this restore has succeeded after its command was interrupted; run the command again to repeat it")
         else:
@@ -180,6 +180,14 @@ def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool
         with suppress(BootstrapError):  # then the next command only reports this restore, and says so
             data.ask_manager(session).agent.call(verbs.END_REPORT)  # the first one may have failed meanwhile
     return EXIT_FAILED if results[0].get("skipped") else 0
+
+
+def _require_agents(session: Session, asked: data.Asked, request: Request, users: Users) -> None:
+    require = partial(data.require_new_agents, session.cluster, asked, request["name"])
+    if request["test"] or request["keep_going"]:
+        require("test a backup", ", or add --skip-test" * request["test"])
+    if users["services"] and not request["delete_anonymous"]:
+        require("find the anonymous volumes that a stop would delete", ", or add --delete-anonymous")
 
 
 def _describe_users(view: View, users: Users, request: Request) -> list[str]:

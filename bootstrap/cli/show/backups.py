@@ -75,7 +75,7 @@ def format_accounts(name: str, accounts: Sequence[str]) -> str:
     return (
         f"{name}: dumps have no accounts, so these definers were created as locked ones: {', '.join(accounts)}; "
         "each has rights only to the databases with its objects. Views and routines that need others fail until you "
-        "drop the account and create it again, with its password and its grants"
+        "grant them. To use such an account for logins, set its password and unlock it"
     )
 
 

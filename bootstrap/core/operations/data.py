@@ -106,15 +106,15 @@ def request_load(kind: str, snapshot: Snapshot) -> Request:
     )
 
 
-def require_trials(cluster: Cluster, asked: Asked, name: str, other_way: str = "") -> None:
-    """The agents of 18db4261 would ignore the request for a trial, or for keeping going.
+def require_new_agents(cluster: Cluster, asked: Asked, name: str, ability: str, other_way: str = "") -> None:
+    """The agents of 18db4261 would ignore the request for a trial or for keeping going, and delete anonymous volumes.
 
     The report is from one manager, but any other can become the leader.
     """
     managers = [node for node in asked.view.nodes if node["role"] == "manager" and node["state"] == "ready"]
     versions = {version for node in managers for version in node["agents"][:1]}
     if "trial" not in asked.report["items"][name] or len(versions) > 1:
-        what, fix = "not all managers have an agent that can test a backup", f"run `bootstrap up {cluster.file}`"
+        what, fix = f"not all managers have an agent that can {ability}", f"run `bootstrap up {cluster.file}`"
         raise BootstrapError(what, where=cluster.name, fix=fix + other_way, code="old_agent")
 
 
