@@ -20,8 +20,9 @@ from bootstrap.lab.state import folder, group, handles_signal, init_pid, off_err
 Bind = tuple[str | Path, str, bool]  # path on this machine, path on the host, read-only
 
 HERE = Path(__file__).parent
-POWER_OFF = signal.SIGRTMIN + 4  # starts poweroff.target, see systemd(1)
-REBOOT = signal.SIGRTMIN + 5  # starts reboot.target
+_SIGRTMIN = getattr(signal, "SIGRTMIN", 0)  # macOS lacks it, but must be able to import this module
+POWER_OFF = _SIGRTMIN + 4  # starts poweroff.target, see systemd(1)
+REBOOT = _SIGRTMIN + 5  # starts reboot.target
 SIGNAL_INTERVAL = 1.0  # seconds between two power-off signals; repeating them is harmless
 START_TIMEOUT = 30.0  # seconds for a host's systemd to start; 0.1 on an idle machine
 
