@@ -1,4 +1,4 @@
-"""Fixtures for every test. Unit tests cannot use processes, the network, simulated clouds or credentials."""
+"""Fixtures for every test. Unit tests cannot use processes, the network or credentials."""
 
 from __future__ import annotations
 
@@ -13,16 +13,13 @@ import time
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 from typing import Any, NoReturn
-from unittest.mock import patch
 
 import pytest
 from hypothesis import settings
 
+from tests import witnesses
 from tests.agent import shortcuts
-from tests.e2e.aws import terraform
-from tests.samples import shuffled
-from tests.simulators import gate
-from tests.simulators.gcp import gcloud
+from tests.resuming import Resumption
 
 # No deadline, because the machine may be busy. No database, because it would be a folder in the checkout.
 settings.register_profile("default", deadline=None, database=None, derandomize=True)  # the same examples in every run
@@ -30,37 +27,37 @@ settings.register_profile("fuzz", deadline=None, database=None, max_examples=500
 settings.load_profile("default")
 
 LAB_TIMEOUT = 1800  # seconds, including the time to create the cluster and its image
-GRACE = 240  # seconds after `--minutes` in which tests still start if their cluster may exist already
 UNRESTRICTED = ("process", "lab")  # markers of tests that may use processes and the network
-CLOUD_FOLDERS = ("tests/simulators/", "tests/providers/aws/", "tests/providers/gcp/", "tests/agent/aws/")
-CLOUD_SUBJECTS = ("aws", "gcp")  # parameters of the fixture `subject` in tests/providers/test_contract.py
 SETTINGS = ("AWS_", "AMAZON_", "GOOGLE_", "GCLOUD_", "CLOUDSDK_", "GCE_", "DOCKER_", "BOOTSTRAP_", "STORAGE_EMULATOR_")
 TERMINAL = ("NO_COLOR", "FORCE_COLOR", "COLUMNS", "LINES", "SSH_AUTH_SOCK")
 LAB_KEEPS = ("BOOTSTRAP_CACHE_DIR", "BOOTSTRAP_LOCAL_DIR")  # shared, because an image takes a minute to build
 MEMORY = "/dev/shm"  # has the temporary folders of most tests
 MIN_FREE_BYTES = 4 << 30  # there, since agents look at the free space
-_STARTED = time.monotonic()
-_CLUSTERS: set[str] = set()  # of the tests on real hosts that this process has started
+IS_LINUX = Path("/proc/self/mountinfo").exists()
+
+collect_ignore = [] if IS_LINUX else ["agent", "lab"]  # this code runs only on Linux
 
 
 class ForbiddenCallError(BaseException):
-    """A unit test used a process, the network, `sleep` or a cloud. `except Exception` does not catch this."""
+    """A unit test used a process, the network, or `sleep`. `except Exception` does not catch this."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--update-golden", action="store_true", help="update the golden files; then review the diff")
-    parser.addoption(
-        "--minutes", type=float, help="start tests only for this time, in an order that the commit selects"
-    )
+    parser.addoption("--resume", type=Path, help="record results here, and leave out the files that have passed")
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
     """Add this environment's tools, such as shellcheck, to the PATH, and enable Ctrl-C.
 
     A shell starts background processes with Ctrl-C ignored, and their children inherit this. Some tests interrupt children.
     """
     signal.signal(signal.SIGINT, signal.default_int_handler)
     os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
+    if not IS_LINUX:  # the default of macOS is too long for the path of a socket
+        os.environ["TMPDIR"] = tempfile.tempdir = os.path.realpath("/tmp")
+    if record := config.getoption("--resume"):
+        config.pluginmanager.register(Resumption(record, _cluster_of, writes=not hasattr(config, "workerinput")))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -76,27 +73,25 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_report_header() -> list[str]:
-    """Name the missing programs that could verify the cloud resources of tests."""
-    witnesses = {"terraform": terraform.is_there(), "gcloud": gcloud.is_there()}
-    return [f"witness absent: {name}" for name, there in witnesses.items() if not there]
+    """Name what this machine leaves out, and the missing programs that could verify the cloud resources of tests."""
+    absent = [f"witness absent: {name}" for name in witnesses.NAMES if not witnesses.is_there(name)]
+    return absent + ["left out: tests/agent, tests/lab, and the tests with the marker `linux`"] * (not IS_LINUX)
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, None, None]:
-    """Mark the tests of clouds. Give those on real hosts a longer timeout, and one process for each file and cloud.
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Give the tests on real hosts a longer timeout, and one process for each file and cloud.
 
     Before version 3.9, xdist reads the groups in its own hook, so they are set before it.
     """
     for item in items:
-        if item.nodeid.startswith(CLOUD_FOLDERS) or _parameter(item, "subject") in CLOUD_SUBJECTS:
-            item.add_marker(pytest.mark.cloud)
         if item.get_closest_marker("lab"):
             item.add_marker(pytest.mark.xdist_group(_cluster_of(item)))
             if not item.get_closest_marker("timeout"):
                 item.add_marker(pytest.mark.timeout(LAB_TIMEOUT))
-    yield
-    if config.getoption("--minutes"):
-        items[:] = shuffled(items, _cluster_of)
+    if not IS_LINUX:
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("linux")])
+        items[:] = [item for item in items if not item.get_closest_marker("linux")]
 
 
 def _cluster_of(item: pytest.Item) -> str:
@@ -110,42 +105,21 @@ def _parameter(item: pytest.Item, name: str) -> object:
     return parameters.params.get(name, "") if parameters else ""
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_protocol(item: pytest.Item) -> bool | None:
-    """Leave out a test if the time of `--minutes` is over. A file that has begun gets a little more."""
-    minutes = item.config.getoption("--minutes")
-    cluster = _cluster_of(item) if item.get_closest_marker("lab") else ""
-    if minutes and time.monotonic() - _STARTED >= 60 * minutes + (GRACE if cluster in _CLUSTERS else 0):
-        return True
-    if cluster:
-        _CLUSTERS.add(cluster)
-    return None
-
-
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Fail a lab test that cannot run, because a skipped one would look like a success."""
     if item.get_closest_marker("lab") and os.geteuid() != 0:
-        pytest.fail("lab tests need root: run `make test`, or leave them out with -m 'not lab'", pytrace=False)
-
-
-@pytest.hookimpl(wrapper=True, specname="pytest_runtest_protocol")
-def pytest_runtest_protocol_without_clouds(item: pytest.Item) -> Generator[None, object, object]:
-    """Forbid simulated clouds in a unit test. A fixture would come too late for those that a module's tests share."""
-    if item.get_closest_marker("cloud") or _is_unrestricted(item):
-        return (yield)
-    with patch.object(gate, "check", _forbid("a simulated cloud", "`cloud`")):
-        return (yield)
+        pytest.fail("lab tests need root: run `make e2e`, or leave them out with -m 'not lab'", pytrace=False)
 
 
 def _is_unrestricted(item: pytest.Item) -> bool:
     return any(item.get_closest_marker(marker) for marker in UNRESTRICTED)
 
 
-def _forbid(what: str, markers: str = "`process` or `lab`") -> Callable[..., NoReturn]:
+def _forbid(what: str) -> Callable[..., NoReturn]:
     """A replacement for a function that raises ForbiddenCallError."""
 
     def fail(*args: Any, **kwargs: Any) -> NoReturn:
-        raise ForbiddenCallError(f"{what} in a unit test: inject it, or mark the test {markers}")
+        raise ForbiddenCallError(f"{what} in a unit test: inject it, or mark the test `process` or `lab`")
 
     return fail
 

@@ -1,4 +1,4 @@
-"""tests/conftest.py keeps unit tests from using processes, the network, simulated clouds and credentials."""
+"""tests/conftest.py keeps unit tests from using processes, the network and credentials."""
 
 from __future__ import annotations
 
@@ -15,8 +15,6 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import ForbiddenCallError
-from tests.simulators.aws.overlay import install
-from tests.simulators.gcp.project import FakeGcp
 
 
 def connect(family: int, address: str | tuple[str, int]) -> None:
@@ -48,30 +46,6 @@ def test_unit_tests_cannot_start_processes_or_open_connections(call: Callable[[]
     """Even if the code ignores every Exception."""
     with pytest.raises(ForbiddenCallError, match="mark the test"):
         call_and_ignore_errors(call)
-
-
-@pytest.mark.parametrize("simulator", [install, FakeGcp])
-def test_unit_tests_cannot_start_a_simulated_cloud(simulator) -> None:
-    with pytest.raises(ForbiddenCallError, match="mark the test `cloud`"), simulator():
-        pass
-
-
-@pytest.fixture(scope="module")
-def refusal_of_a_shared_cloud() -> str:
-    with pytest.raises(ForbiddenCallError) as caught:
-        FakeGcp()
-    return str(caught.value)
-
-
-def test_fixtures_that_unit_tests_share_cannot_start_one_either(refusal_of_a_shared_cloud: str) -> None:
-    assert "mark the test `cloud`" in refusal_of_a_shared_cloud
-
-
-@pytest.mark.cloud
-def test_tests_marked_cloud_may_start_a_simulated_cloud_but_no_process() -> None:
-    assert FakeGcp().machines() == {}
-    with pytest.raises(ForbiddenCallError, match="a process"):
-        subprocess.run(["true"], check=True)
 
 
 def test_unix_sockets_in_a_temporary_folder_are_allowed(tmp_path: Path) -> None:

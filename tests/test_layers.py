@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import ast
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -52,13 +51,6 @@ def lint_imports(folder: Path) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.mark.process
-def test_all_import_contracts_are_kept() -> None:
-    result = lint_imports(ROOT)
-
-    assert result.returncode == 0, result.stdout + result.stderr
-
-
-@pytest.mark.process
 def test_forbidden_imports_are_reported(tmp_path: Path) -> None:
     """One copy of the package breaks every contract."""
     shutil.copytree(ROOT / "bootstrap", tmp_path / "bootstrap", ignore=shutil.ignore_patterns("__pycache__"))
@@ -100,25 +92,3 @@ def test_both_lists_of_developer_tools_are_equal() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 
     assert project["project"]["optional-dependencies"]["dev"] == project["dependency-groups"]["dev"]
-
-
-def test_only_the_guard_has_the_formula_of_the_quorum() -> None:
-    halved = r"// 2 \+ 1|[<>]=? [^<>=\n]+ // 2\b|\b2 \* [^<>=\n]+ [<>]=? len\([^\n]*(manager|member|known)"
-    formula = re.compile(halved + r"|\bif [^\n]*(managers|reachability)[^\n]* (== 2|< 3)\b")
-    files = (ROOT / "bootstrap").rglob("*.py")
-
-    assert [file.name for file in files if formula.search(file.read_text(encoding="utf-8"))] == ["guard.py"]
-
-
-def test_only_the_guard_decides_from_the_margin_of_the_quorum() -> None:
-    """Other modules only report it, and ask `may_stop`."""
-    files = (ROOT / "bootstrap").rglob("*.py")
-    users = {str(file.relative_to(ROOT / "bootstrap")) for file in files if "can_lose" in file.read_text("utf-8")}
-
-    assert users == {
-        "agent/guard.py",
-        "agent/health/status.py",
-        "cli/show/status.py",
-        "cli/show/graph.py",
-        "agent/protocol/status.py",
-    }

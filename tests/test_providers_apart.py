@@ -87,6 +87,7 @@ def test_templates_name_a_cloud_only_in_comments() -> None:
 
 def test_the_tables_agree_and_contributing_lists_them() -> None:
     promise = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8").partition("Only three existing modules")[2]
+    promise = promise.partition("\n\n")[0]
 
     assert set(CLOUDS) < set(NAMES) == set(PROVIDERS)
     assert tuple(re.findall(r"`(bootstrap/\S+\.py)`", promise)) == TABLES

@@ -172,7 +172,6 @@ def checkout(tmp_path: Path) -> Iterator[Path]:
 
 
 @pytest.mark.lab
-@pytest.mark.long
 @pytest.mark.timeout(1800)  # on a fresh machine the first command installs what lacks and makes the hosts' image
 def test_the_pages_about_local_work_as_written(checkout: Path) -> None:
     """Every block, in its order, typed into a shell at the top of a checkout; the output is the one that is shown."""

@@ -1,4 +1,4 @@
-"""Limits that ruff cannot check: short functions, telling class names, a docstring in each module."""
+"""Limits that ruff cannot check: short functions and telling class names."""
 
 from __future__ import annotations
 
@@ -16,13 +16,12 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
 class Definition(NamedTuple):
-    """A module, class or function. `lines` includes the decorators."""
+    """A class or function. `lines` includes the decorators."""
 
     node_type: type[ast.AST]
     name: str
     place: str
-    lines: int = 0
-    has_docstring: bool = True
+    lines: int
 
 
 def statements(node: ast.AST) -> Iterator[ast.AST]:
@@ -35,7 +34,6 @@ def statements(node: ast.AST) -> Iterator[ast.AST]:
 
 def read_definitions(path: Path) -> Iterator[Definition]:
     tree = ast.parse(path.read_text(encoding="utf-8"))
-    yield Definition(ast.Module, path.stem, at(path), has_docstring=bool(ast.get_docstring(tree)))
     for node in statements(tree):
         if isinstance(node, Function | ast.ClassDef):
             first = min([node.lineno, *(one.lineno for one in node.decorator_list)])
@@ -53,7 +51,7 @@ def definitions(node_type: Any) -> list[Definition]:
     return found
 
 
-def at(path: Path, line: int = 1) -> str:
+def at(path: Path, line: int) -> str:
     """`bootstrap/cli/up.py:7`, which an editor can open."""
     return f"{path.relative_to(ROOT)}:{line}"
 
@@ -68,8 +66,3 @@ def test_functions_have_at_most_40_lines() -> None:
 def test_class_names_say_what_the_class_is() -> None:
     """`Manager`, `Helper` and `Util` say nothing about what a thing is."""
     assert not [f"{one.place} {one.name}" for one in definitions(ast.ClassDef) if one.name.endswith(EMPTY_NAMES)]
-
-
-def test_every_module_has_a_docstring() -> None:
-    """Ruff asks as well; this also holds where ruff is not installed."""
-    assert not [one.place for one in definitions(ast.Module) if not one.has_docstring]

@@ -25,7 +25,7 @@ def test_short_run_finds_nothing(name: str) -> None:
     machines.run(name, EXAMPLES[name] // SHARE, 1)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "seed"), [(name, seed + 1) for name in PARTS for seed in range(PARTS[name])])
 def test_long_run_finds_nothing(name: str, seed: int) -> None:
     """With as many examples as the mutants need."""
@@ -45,7 +45,7 @@ def test_every_mutant_is_caught_by_its_steps(mutant: str, monkeypatch: pytest.Mo
         CAUGHT[mutant].play()
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @EACH_MUTANT
 def test_every_mutant_is_caught_by_random_steps(mutant: str, monkeypatch: pytest.MonkeyPatch) -> None:
     name = CAUGHT[mutant].machine
@@ -55,7 +55,7 @@ def test_every_mutant_is_caught_by_random_steps(mutant: str, monkeypatch: pytest
     assert re.search(CAUGHT[mutant].reason, str(caught.value)), caught.value
 
 
-FEW = pytest.mark.parametrize("examples", [5, pytest.param(100, marks=pytest.mark.sweep)])
+FEW = pytest.mark.parametrize("examples", [5, pytest.param(100, marks=pytest.mark.slow)])
 
 
 @FEW

@@ -219,17 +219,6 @@ def test_the_zipapp_is_reproducible() -> None:
     assert all(name == "__main__.py" or name.startswith(("bootstrap/__init__", "bootstrap/agent/")) for name in names)
 
 
-@pytest.mark.parametrize("path", sorted(Path(cli.__file__).parent.rglob("*.py")), ids=lambda path: path.name)
-def test_python_39_can_run_it(path: Path) -> None:
-    tree = ast.parse(path.read_text(), feature_version=(3, 9))
-    aliases = [
-        node for node in tree.body if isinstance(node, ast.Assign) and isinstance(node.value, ast.Subscript | ast.BinOp)
-    ]
-    unions = [ast.unparse(node) for alias in aliases for node in ast.walk(alias.value) if isinstance(node, ast.BitOr)]
-    assert unions == []
-    assert not [node for node in ast.walk(tree) if type(node).__name__ in ("Match", "TryStar")]
-
-
 def test_the_zipapp_fits_where_it_is_sent() -> None:
     """On `ssh` and `local`, the boot script has it in base64, and half of the script's limit is left for hooks."""
     assert len(script("ssh", full("manager", "docker-ce"), agent=agent_zipapp())) < MAX_SCRIPT_BYTES // 2

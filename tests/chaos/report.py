@@ -1,4 +1,4 @@
-"""Print the results of `make chaos` and write them to FOLDER/report.md.
+"""Print the results of `make -f tests/Makefile chaos` and write them to FOLDER/report.md.
 
 python -m tests.chaos.report --results FOLDER
 """

@@ -21,6 +21,8 @@ from tests.chaos.fake_machine import INTERRUPT, KILL, Kernel, Machine
 from tests.chaos.local_state import differences
 from tests.samples import some
 
+pytestmark = pytest.mark.linux
+
 INVENTORY = """\
 version: 1
 cluster: prod
@@ -42,7 +44,7 @@ COMPOSE = "services: {web: {image: nginx, networks: [app]}}\nnetworks: {app: {ex
 ELSEWHERE = {
     **dict.fromkeys(checkpoints.applied(checkpoints.AWS), "tests/chaos/crashes_aws.py"),
     **dict.fromkeys(checkpoints.applied(checkpoints.GCP), "tests/providers/gcp/test_interrupted.py"),
-    **dict.fromkeys(("host.left", "host.leaving", "host.prepared", "host.pushing"), "tests/e2e/ssh/test_racks.py"),
+    **dict.fromkeys(("host.left", "host.leaving", "host.prepared", "host.pushing"), "tests/e2e/test_crash.py"),
     **dict.fromkeys(checkpoints.applied(["disk"]), "tests/core/test_disks.py"),
     **dict.fromkeys(checkpoints.applied(["snapshot", "snapshot-schedule"]), "tests/providers/gcp/test_disks.py"),
     **dict.fromkeys(checkpoints.applied(["logs"]), "tests/providers/aws/test_logs.py"),
@@ -153,7 +155,7 @@ def interrupted(name, checkpoint, mode):
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("mode", "every"),
-    [(KILL, 20), pytest.param(KILL, 1, marks=pytest.mark.sweep), pytest.param(INTERRUPT, 1, marks=pytest.mark.sweep)],
+    [(KILL, 20), pytest.param(KILL, 1, marks=pytest.mark.slow), pytest.param(INTERRUPT, 1, marks=pytest.mark.slow)],
 )
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_repeated_command_completes_an_interrupted_run(name, mode, every):

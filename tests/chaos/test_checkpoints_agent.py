@@ -227,7 +227,7 @@ def undisturbed(folder, history):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("every", [EVERY, pytest.param(1, marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("every", [EVERY, pytest.param(1, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("history", HISTORIES)
 def test_a_cluster_is_complete_after_an_agent_was_killed(tmp_path, history, every):
     reached, wanted = undisturbed(tmp_path, history)

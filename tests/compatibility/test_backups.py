@@ -7,7 +7,7 @@ from tests.e2e.backups import rig
 from tests.e2e.backups.shop import Shop
 from tests.e2e.face import Face, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 RELEASE = "18db4261"
 SCHEMAS = {"pg": ("photos", "forum", "legacy"), "maria": ("blog", "rental")}
@@ -36,7 +36,7 @@ def test_its_dumps_and_volumes_restore(outside, tmp_path):
         assert {one["backup"]["state"] for one in shop.face.json("backup", "--data")["backups"]} == {"good"}
 
         shop.face = face
-        assert shop.restore("pg_db", code=1)["error"]["code"] == "old_agent"
+        assert {shop.restore(name, code=1)["error"]["code"] for name in ("pg_db", "notes_files")} == {"old_agent"}
         face.up()
         eventually("the leader's trials", lambda: all(one["loaded"] for one in face.json("backups")["tests"]), 300)
         shop.sql("pg", "drop database forum")

@@ -55,6 +55,7 @@ def kept(machine: Machine) -> Machine:
     return machine
 
 
+@pytest.mark.linux
 def test_a_local_cluster_created_by_48faf95_has_an_empty_plan(kept: Machine) -> None:
     one = provider(OLDER)
 

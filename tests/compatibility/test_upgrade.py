@@ -10,10 +10,10 @@ import pytest
 from tests.compatibility.releases import SCRIPT_DIFFERS, extract_release
 from tests.e2e.face import GUARDED, MOMENT, Face, by_role, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 FIRST_RELEASE = "48faf95"  # its agents report no version
-RELEASES = [FIRST_RELEASE, *(pytest.param(commit, marks=pytest.mark.sweep) for commit in ("0b4ac13", "a64756f"))]
+RELEASES = [FIRST_RELEASE, "0b4ac13", "a64756f", "18db4261"]
 INVENTORY = """\
 version: 1
 cluster: older

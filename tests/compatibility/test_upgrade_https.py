@@ -7,7 +7,7 @@ import pytest
 from tests.compatibility.releases import extract_release
 from tests.e2e.https.rig import ask, connect, local_sites
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 SHOP, BLOG, NEW = "shop.example.test", "blog.example.test", "new.example.test"
 

@@ -16,7 +16,7 @@ from tests.e2e import logs, overlay, rows
 from tests.e2e.face import Face, eventually
 from tests.e2e.https import rig
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 RELEASE = "a64756f"
 CLUSTER = "older-data"

@@ -20,7 +20,7 @@ from bootstrap.model.resource import Plan
 from tests.fakes.world import Thing, World, refusal, world_of
 
 NAMES = "abcdefgh"
-EXAMPLES = pytest.mark.parametrize("examples", [15, pytest.param(100, marks=pytest.mark.sweep)])
+EXAMPLES = pytest.mark.parametrize("examples", [15, pytest.param(100, marks=pytest.mark.slow)])
 
 
 @st.composite

@@ -386,6 +386,7 @@ def test_a_node_that_lacks_names_is_named_unless_their_tasks_have_ended() -> Non
     assert f"{NAMES[3]} -- systemctl restart docker" in found["names", NAMES[3]].fix
 
 
+@pytest.mark.linux
 @pytest.mark.parametrize("lost", ["front", "back"])
 def test_a_name_that_is_lost_in_one_of_two_shared_networks_is_missing(
     lost: str, monkeypatch: pytest.MonkeyPatch

@@ -70,7 +70,7 @@ class Browser(webdriver.Chrome):
 def open_chromium() -> Iterator[Browser]:
     """With the paths of both programs, Selenium downloads nothing."""
     chromium, driver = shutil.which("chromium"), shutil.which("chromedriver")
-    assert chromium and driver, "install Debian's chromium and chromium-driver, as `make sweep` does"  # noqa: PT018
+    assert chromium and driver, "install Debian's chromium and chromium-driver, as `make e2e` does"  # noqa: PT018
     options = webdriver.ChromeOptions()
     options.binary_location = chromium
     for flag in (*FLAGS, *(["--no-sandbox"] if os.geteuid() == 0 else [])):

@@ -17,7 +17,7 @@ from tests.dashboard.browser import SCREENS, open_chromium
 from tests.dashboard.cluster import autoscale, break_image, create, deploy_shop, serve, set_node, with_reports
 from tests.dashboard.engine import CANARY, GIB
 
-pytestmark = [pytest.mark.sweep, pytest.mark.process]
+pytestmark = [pytest.mark.slow, pytest.mark.process]
 
 # Elements that extend beyond the window, or tiles whose content is wider than they are.
 OVERFLOWING = """return [...document.querySelectorAll("header *, main *")].filter((one) =>

@@ -127,7 +127,7 @@ def test_without_a_desktop_no_browser_is_started(monkeypatch):
     assert not browser.open_browser("http://127.0.0.1/")
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_the_browser_runs_as_the_user_of_sudo_without_the_variables_of_root(monkeypatch):
     user = pwd.getpwnam("nobody")
     folder = Path(subprocess.check_output(["mktemp", "-d"], text=True).strip())

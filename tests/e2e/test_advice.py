@@ -11,7 +11,7 @@ from tests.e2e import logs, moves, rows
 from tests.e2e.face import Face, eventually
 from tests.e2e.https import rig
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 INVENTORY = """\
 version: 1
@@ -132,7 +132,6 @@ def _is_spread(observer):
     return sum(any(task["service"] == "shop_web" for task in node["tasks"] or ()) for node in nodes) == 2
 
 
-@pytest.mark.sweep
 def test_advice_during_a_roll(tmp_path):
     with observed(tmp_path, "advice-roll") as observer:
         file = observer.face.file

@@ -62,7 +62,7 @@ def announced(face, chat, code, node=None):
     assert chat.next("resolved")["resolved"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_faults_of_a_worker(tmp_path):
     worker = "alerted-web-1"
     with watched(tmp_path, "alerted", "managers: {count: 1}\npools: {web: {count: 1}}\n", idle=service()) as (
@@ -98,7 +98,7 @@ def test_faults_of_a_worker(tmp_path):
         assert face.plan()["changes"] == []
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_faults_of_services_and_of_a_data_disk(tmp_path):
     machines, worker = "managers: {count: 1}\npools: {db: {count: 1, data: 1GiB}}\n", "sick-db-1"
     with watched(tmp_path, "sick", machines, idle=service()) as (face, chat):
@@ -141,7 +141,7 @@ def test_faults_of_services_and_of_a_data_disk(tmp_path):
         )
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_faults_of_managers(tmp_path):
     with watched(
         tmp_path,
@@ -183,7 +183,7 @@ def test_faults_of_managers(tmp_path):
         assert len(chat.beats) == beats > 2
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_planned_work_sends_nothing(tmp_path):
     machines = "managers: {count: 3}\npools: {web: {min: 1, max: 3, autoscale: {tasks: true}}}\n"
     with watched(tmp_path, "planned", machines, idle=service()) as (face, chat):
@@ -202,7 +202,6 @@ def test_planned_work_sends_nothing(tmp_path):
         eventually("a heartbeat of the new leader", lambda: time.monotonic() - chat.beats[-1] < 5, 90)
 
 
-@pytest.mark.sweep
 def test_the_page_runs_as_written(tmp_path):
     (block,) = quick_start("alerts")
     try:

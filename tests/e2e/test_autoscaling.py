@@ -9,7 +9,7 @@ import pytest
 
 from tests.e2e.face import Face, by_role, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 LIMIT = 900.0  # seconds; on an idle machine it takes one minute
 INVENTORY = """\

@@ -1,4 +1,4 @@
-"""The requirements in the README are enough: Debian 12, a checkout, `make` and `sudo`."""
+"""The requirements in the README are enough: Debian 12, a checkout, `make` and `sudo`. `make test` needs `python3-venv` instead."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ from pathlib import Path
 import pytest
 
 from bootstrap.lab import command, image
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
 HOME = Path("/home/dev")
@@ -35,7 +37,7 @@ def run(*argv: str, env: Mapping[str, str] = command.ENVIRONMENT) -> str:
     """Return the output of a program, which must succeed."""
     done = subprocess.run(
         argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
-        timeout=900, env=env, cwd="/",
+        timeout=1500, env=env, cwd="/",
     )  # fmt: skip
     assert done.returncode == 0, f"{argv}\n{done.stdout}"
     return done.stdout
@@ -62,11 +64,11 @@ def folders(settings: Mapping[str, str]) -> Iterator[str]:
             yield str(path.parent if path.name == "simple" else path)
 
 
-def install(root: Path) -> None:
-    """Install a minimal Debian 12 with a user who may use sudo."""
+def install(root: Path, packages: str) -> None:
+    """Install a minimal Debian 12 with a user, who may use sudo if it is among the packages."""
     options = [f"--aptopt={one}" for one in (*image.apt_options(), 'Acquire::Languages "none"')]
     run(
-        *image.IN_NAMESPACES, "mmdebstrap", "--mode=root", "--variant=minbase", "--include=make,git,sudo", *options,
+        *image.IN_NAMESPACES, "mmdebstrap", "--mode=root", "--variant=minbase", f"--include={packages}", *options,
         "--dpkgopt=force-unsafe-io", *(f"--dpkgopt=path-exclude=/usr/share/{one}/*" for one in image.SLIM),
         SUITE, str(root), *image.apt_lines(SUITE, image.apt_sources(), updates=False),
     )  # fmt: skip
@@ -78,12 +80,15 @@ def install(root: Path) -> None:
         elif source.exists():
             shutil.copyfile(source, target)
     run("chroot", str(root), "useradd", "--create-home", "dev")
-    (root / "etc/sudoers.d/dev").write_text("dev ALL=(ALL) NOPASSWD:ALL\n")
+    if (root / "etc/sudoers.d").exists():
+        (root / "etc/sudoers.d/dev").write_text("dev ALL=(ALL) NOPASSWD:ALL\n")
 
 
 def check_out(target: Path) -> None:
-    """Copy the files of this checkout that belong to git."""
-    git = ("git", "-C", str(ROOT), "-c", f"safe.directory={ROOT}")
+    """Copy the history of this checkout, and its files that belong to git."""
+    git = ("git", "-C", str(ROOT), "-c", "safe.directory=*")
+    run(*git, "clone", "--quiet", "--no-hardlinks", "--no-checkout", ".", str(target))
+    run(*git, "-C", str(target), "reset", "--quiet")
     names = run(*git, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
     for name in filter(None, names.split("\0")):
         if (ROOT / name).is_file():  # deleted files are listed until they are committed
@@ -114,11 +119,11 @@ class Bare:
 
 
 @pytest.fixture
-def bare(tmp_path: Path) -> Iterator[Bare]:
+def bare(tmp_path: Path, packages: str) -> Iterator[Bare]:
     """A minimal Debian 12 with this checkout, which is deleted afterwards."""
     root = tmp_path / "debian"
     try:
-        install(root)
+        install(root, packages)
         check_out(root / HOME.relative_to("/") / "checkout")
         run("chroot", str(root), "chown", "-R", "dev:dev", str(HOME))
         yield Bare(root)
@@ -126,9 +131,7 @@ def bare(tmp_path: Path) -> Iterator[Bare]:
         shutil.rmtree(root, ignore_errors=True)
 
 
-@pytest.mark.lab
-@pytest.mark.long
-@pytest.mark.timeout(1800)  # installs Debian and the packages of `setup` from the network
+@pytest.mark.parametrize("packages", ["make,git,sudo"])
 def test_make_setup_installs_everything_once(bare: Bare) -> None:
     first = bare.run("make setup")
 
@@ -137,3 +140,8 @@ def test_make_setup_installs_everything_once(bare: Bare) -> None:
     assert bare.run(".venv/bin/bootstrap validate inventories/local.yml") == "inventories/local.yml: valid\n"
     assert bare.run("make setup") == ""
     assert bare.run("find . ! -user dev") == ""
+
+
+@pytest.mark.parametrize("packages", ["make,git,python3-venv"])
+def test_make_test_passes_without_root_and_further_packages(bare: Bare) -> None:
+    assert re.search(r"^=+ \d{4,} passed", bare.run("make test"), re.MULTILINE)

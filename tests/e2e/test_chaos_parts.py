@@ -1,4 +1,4 @@
-"""A trial of each part of `make chaos` that no other test runs. The commit selects the trial."""
+"""A trial of each part of the target `chaos` that no other test runs. CHAOS_SEED selects the trial."""
 
 import random
 
@@ -9,7 +9,7 @@ from tests.chaos.crashes import judge
 from tests.chaos.crashes_changes import CHANGES, changes_target
 from tests.samples import SEED
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 
 def choose(values):

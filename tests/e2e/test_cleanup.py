@@ -30,7 +30,6 @@ managers: {{count: 1}}
 pools:
   app: {{count: 1, disk: {{size: 8GiB}}}}
 """
-LONG, SWEEP = pytest.mark.long, pytest.mark.sweep
 OVERLAY2, CONTAINERD, NEWEST = ("debian-13", "false"), ("debian-13", "true"), ("debian-sid", "true")
 
 
@@ -110,9 +109,9 @@ def shop(request, tmp_path):
 @pytest.mark.parametrize(
     ("shop", "count", "mebibytes"),
     [
-        pytest.param(OVERLAY2, 18, 500, marks=LONG, id="short"),
-        pytest.param(OVERLAY2, 100, 200, marks=SWEEP, id="overlay2"),
-        pytest.param(NEWEST, 100, 200, marks=SWEEP, id="newest"),
+        pytest.param(OVERLAY2, 18, 500, id="short"),
+        pytest.param(OVERLAY2, 100, 200, marks=pytest.mark.slow, id="overlay2"),
+        pytest.param(NEWEST, 100, 200, marks=pytest.mark.slow, id="newest"),
     ],
     indirect=["shop"],
 )
@@ -134,14 +133,9 @@ def test_all_deployments_succeed_and_the_previous_version_needs_no_pull(shop, co
     assert shop.face.healthy()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    "shop",
-    [
-        pytest.param(CONTAINERD, marks=LONG, id="containerd"),
-        pytest.param(OVERLAY2, marks=SWEEP, id="overlay2"),
-        pytest.param(NEWEST, marks=SWEEP, id="newest"),
-    ],
-    indirect=True,
+    "shop", [CONTAINERD, OVERLAY2, NEWEST], ids=["containerd", "overlay2", "newest"], indirect=True
 )
 def test_a_disk_that_stays_full_loses_only_what_tasks_can_pull_again(shop):
     face, inventory = shop.face, shop.face.file.read_text()

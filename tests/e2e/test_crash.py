@@ -1,6 +1,6 @@
 """Interrupt commands, and run them again: the result is the same as without an interruption.
 
-Each commit tests other checkpoints; `make chaos` tests all of them.
+CHAOS_SEED selects the checkpoints; the target `chaos` of tests/Makefile tests all of them.
 """
 
 import random
@@ -23,10 +23,10 @@ AWS = [("up", KILL), ("down", UNANSWERED), ("up", EXPIRED), ("change", UNANSWERE
 @pytest.mark.parametrize(
     ("provider", "trials"),
     [
-        pytest.param("local", LOCAL, marks=[pytest.mark.lab, pytest.mark.long], id="local"),
-        pytest.param("local", DISK, marks=[pytest.mark.lab, pytest.mark.sweep], id="full-disk"),
-        pytest.param("ssh", SSH, marks=[pytest.mark.lab, pytest.mark.sweep], id="ssh"),
-        pytest.param("aws", AWS, marks=[pytest.mark.process, pytest.mark.sweep, pytest.mark.timeout(900)], id="aws"),
+        pytest.param("local", LOCAL, marks=[pytest.mark.lab, pytest.mark.slow], id="local"),
+        pytest.param("local", DISK, marks=[pytest.mark.lab, pytest.mark.slow], id="full-disk"),
+        pytest.param("ssh", SSH, marks=[pytest.mark.lab, pytest.mark.slow], id="ssh"),
+        pytest.param("aws", AWS, marks=[pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(900)], id="aws"),
     ],
 )
 def test_repeated_commands_complete_interrupted_runs(tmp_path, provider, trials):
@@ -39,3 +39,14 @@ def test_repeated_commands_complete_interrupted_runs(tmp_path, provider, trials)
             wrong[case.name] = judge(case, target)["wrong"]
 
     assert {name: found for name, found in wrong.items() if found} == {}
+
+
+@pytest.mark.lab
+@pytest.mark.slow
+def test_runs_over_ssh_are_killed_at_each_step_of_a_host(tmp_path):
+    """The life cycle in ssh/test_racks.py has only two of these."""
+    steps = {"apply.control.create.end", "host.pushing", "host.prepared", "up.formed", "host.leaving", "host.left"}
+    with TARGETS["ssh"](tmp_path, "crash-steps") as target:
+        cases = {one.checkpoint: one for one in target.cases() if one.checkpoint in steps and one.mode == KILL}
+
+        assert {step: judge(case, target)["wrong"] for step, case in cases.items()} == {step: {} for step in steps}

@@ -6,7 +6,7 @@ from tests.dashboard.browser import open_chromium
 from tests.e2e.dashboard import dashboard
 from tests.e2e.face import MOMENT, Face
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = pytest.mark.lab
 
 CANARY = "canary-variable-of-a-service"
 INVENTORY = """\
@@ -98,6 +98,7 @@ def test_tasks_without_room(browser, face):
     service(face, "scale", "--detach", "shop_web=2")
 
 
+@pytest.mark.slow
 def test_an_image_that_cannot_be_pulled(browser, face):
     service(face, "create", "--detach", "--no-resolve-image", "--name", "mail", "127.0.0.1:1/mail:1")
 
@@ -106,6 +107,7 @@ def test_an_image_that_cannot_be_pulled(browser, face):
     service(face, "rm", "mail")
 
 
+@pytest.mark.slow
 def test_a_full_disk(browser, face):
     fault(face, "fill", "shown-web-1")
 
@@ -115,6 +117,7 @@ def test_a_full_disk(browser, face):
     fault(face, "heal", "shown-web-1")
 
 
+@pytest.mark.slow
 def test_a_killed_manager_and_then_a_lost_quorum(browser, face):
     fault(face, "kill", MANAGERS[0])  # the one that the page asks
     browser.wait_for(f"{MANAGERS[0]}: its machine is off", "#entries-person", MOMENT)

@@ -10,7 +10,7 @@ from bootstrap.lab import data_disks, paths
 from tests.e2e import rows
 from tests.e2e.face import Face, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 CLUSTER, HOST = "disks", "disks-db-1"
 INVENTORY = f"""\
@@ -107,7 +107,6 @@ def test_a_damaged_disk_is_not_formatted(face):
         face.ssh(HOST, *error["fix"].split("`")[-2].split(), "-y", code=None)
 
 
-@pytest.mark.sweep
 def test_a_hanging_machine_has_ended_before_its_successor_gets_the_disk(face):
     with rows.kept(face):
         image = image_of(face)
@@ -118,7 +117,6 @@ def test_a_hanging_machine_has_ended_before_its_successor_gets_the_disk(face):
     assert len(devices.splitlines()) == 1
 
 
-@pytest.mark.sweep
 def test_a_disk_that_is_in_use_is_not_attached(face):
     with rows.kept(face):
         image = image_of(face)
@@ -132,7 +130,6 @@ def test_a_disk_that_is_in_use_is_not_attached(face):
         face.up()
 
 
-@pytest.mark.sweep
 def test_a_full_disk_is_enlarged_while_the_engine_is_off(face):
     with rows.kept(face):
         face.ssh(HOST, "systemctl", "stop", "docker.socket", "docker.service")
@@ -148,7 +145,6 @@ def test_a_full_disk_is_enlarged_while_the_engine_is_off(face):
     assert "cannot shrink" in face.json("plan", code=1)["error"]["what"]
 
 
-@pytest.mark.sweep
 def test_a_disk_grows_while_its_service_runs(face):
     """Without CAP_SYS_RESOURCE, as in a container, the kernel refuses that; then `status` says what helps."""
     with rows.kept(face):
@@ -165,7 +161,6 @@ def test_a_disk_grows_while_its_service_runs(face):
     assert rows.disk_of(face.healthy())["free_bytes"] > 1 << 30
 
 
-@pytest.mark.sweep
 def test_a_copy_is_restored_as_a_new_disk(face, tmp_path):
     with rows.kept(face):
         face.ssh(HOST, "fsfreeze", "--freeze", "/var/lib/docker/volumes")
@@ -183,7 +178,6 @@ def test_a_copy_is_restored_as_a_new_disk(face, tmp_path):
     assert face.plan()["changes"] == []
 
 
-@pytest.mark.sweep
 def test_a_smaller_count_keeps_the_last_disk(face):
     write(face, count=2)
     face.up()
@@ -199,7 +193,6 @@ def test_a_smaller_count_keeps_the_last_disk(face):
     assert face.ssh("disks-db-2", "docker", "volume", "ls", "--quiet").split() == ["second"]
 
 
-@pytest.mark.sweep
 def test_rows_survive_a_restored_swarm(face, tmp_path):
     with rows.kept(face):
         face.insist("backup", "--to", str(tmp_path / "swarm.tar"), "--yes")
@@ -207,7 +200,6 @@ def test_rows_survive_a_restored_swarm(face, tmp_path):
         face.json("recover", "--from", os.fspath(tmp_path / "swarm.tar"), "--confirm", CLUSTER)
 
 
-@pytest.mark.sweep
 def test_rows_survive_an_upgrade_in_place_with_a_reboot(face):
     with rows.kept(face) as old:
         face.ssh(HOST, "touch", "/run/reboot-required")
@@ -216,7 +208,6 @@ def test_rows_survive_an_upgrade_in_place_with_a_reboot(face):
     assert ([one["node"] for one in upgraded], rows.node_of(face)["instance"]) == ([HOST], old["instance"])
 
 
-@pytest.mark.sweep
 def test_the_command_in_the_refusal_copies_a_volume(face):
     face.file.write_text(face.file.read_text().replace("pools: {", "pools: {old: {count: 1}, "))
     face.up()

@@ -7,7 +7,7 @@ from tests.e2e.face import Face
 from tests.e2e.manual import inventory, quick_start, typed
 from tests.test_readme import ROOT
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = pytest.mark.lab
 
 HOOK = "shop-image.sh"
 # No registry is reachable, so the database's host makes the image from Debian's package of the same version.

@@ -12,7 +12,7 @@ from bootstrap.lab.records import HostRecord
 from tests.chaos.election import CLAIM, COUNT, INIT, PUBLISH, Candidates, candidates, election
 from tests.chaos.history import root_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 ROUNDS = 2
 TAKEOVER = 30  # seconds, as on `local`; creating a swarm takes less even on a busy machine
@@ -57,7 +57,6 @@ def lose(five: Candidates, holder: HostRecord) -> None:
     five.settle()
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("step", [INIT, PUBLISH], ids=["before init", "after init"])
 def test_a_killed_holder_is_replaced(five: Candidates, step: str) -> None:
     """Later it deletes its own swarm and joins."""
@@ -70,7 +69,6 @@ def test_a_killed_holder_is_replaced(five: Candidates, step: str) -> None:
     assert five.control["epoch"] >= 2  # a slow host may lose its claim too
 
 
-@pytest.mark.sweep
 def test_a_holder_that_is_killed_during_init_continues(five: Candidates) -> None:
     five.restart(INIT, takeover=2 * PATIENCE)  # longer than the host needs to return
     holder = holder_at(five, INIT)

@@ -17,7 +17,7 @@ from tests.chaos.cluster import Chaos
 from tests.chaos.schedules import cluster, disturb, judge
 from tests.e2e.face import Face, by_role
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 BOUND = 300  # seconds to healthy
 ELECTED = 180  # seconds until another manager is the leader; ten to twenty on an idle machine
@@ -62,7 +62,6 @@ def test_a_killed_leader(three: Chaos) -> None:
     ends_well(three, "`up` began to switch a killed leader on", swarm)
 
 
-@pytest.mark.sweep
 def test_a_paused_leader(three: Chaos) -> None:
     """It returns on its own."""
     swarm, victim = three.status()["swarm_id"], three.leader()
@@ -74,7 +73,6 @@ def test_a_paused_leader(three: Chaos) -> None:
     ends_well(three, "a paused leader was let go on", swarm)
 
 
-@pytest.mark.sweep
 def test_a_disconnected_leader(three: Chaos) -> None:
     swarm, victim = three.status()["swarm_id"], three.leader()
 
@@ -85,7 +83,6 @@ def test_a_disconnected_leader(three: Chaos) -> None:
     ends_well(three, "the cable of the leader was put back", swarm)
 
 
-@pytest.mark.sweep
 def test_a_wiped_leader(three: Chaos) -> None:
     """It joins on its own, and its old node is removed."""
     swarm, victim = three.status()["swarm_id"], three.leader()
@@ -107,7 +104,6 @@ def only_in(three: Chaos, zone: str) -> Face:
     return Face(file)
 
 
-@pytest.mark.sweep
 def test_a_leader_with_a_full_disk(three: Chaos) -> None:
     """Demoting another manager is refused, because only one healthy manager would remain."""
     before, victim = three.face.healthy(BOUND), three.leader()
@@ -131,7 +127,6 @@ def others(document: Any, victim: str) -> set[tuple[str, str]]:
     return {(one["hostname"], one["id"]) for one in by_role(document, "manager") if one["hostname"] != victim}
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_random_schedule(three: Chaos, seed: int) -> None:
     """Random faults for 60 s."""

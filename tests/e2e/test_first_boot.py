@@ -16,7 +16,7 @@ from bootstrap.lab.records import HostRecord
 from tests.e2e.face import Face, eventually
 from tests.e2e.test_local_clusters import small
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 CLUSTER = "firstboot"
 KILLS = {"firstboot-web-1": "boot", "firstboot-managers-a-1": "engine"}  # the progress at which the host is killed
@@ -95,7 +95,6 @@ def test_hosts_that_were_killed_in_their_first_boot_join_later(face: Face, tmp_p
         assert (root / PREPARED).exists()
 
 
-@pytest.mark.sweep
 def test_a_failed_first_boot_is_repeated(face: Face, tmp_path: Path) -> None:
     hook = "#!/bin/sh\n[ -e /var/tmp/tried ] || { touch /var/tmp/tried; exit 1; }\n"
     (tmp_path / "fails-once.sh").write_text(hook)

@@ -18,7 +18,7 @@ from bootstrap.providers.local.host import switch_on
 from tests.e2e.certificates import EXPIRE, NEW_CA
 from tests.e2e.face import Face, by_role, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 NAME = "healing"
 INVENTORY = f"""\

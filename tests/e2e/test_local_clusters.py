@@ -15,7 +15,7 @@ from bootstrap.lab import network, paths, records
 from tests.e2e.face import Face, by_role
 from tests.e2e.machine import left, snapshot
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 SMALL = """\
 version: 1
@@ -84,7 +84,6 @@ def test_clusters_with_a_common_prefix_are_independent(pair: tuple[Face, Face]) 
     assert left(before, lambda one: any(word in one for word in ours)) == {}
 
 
-@pytest.mark.sweep
 def test_a_used_address_range_is_skipped(tmp_path: Path) -> None:
     face = small(tmp_path, "taken")
     subprocess.run(["ip", "link", "add", "bs-test0", "type", "bridge"], check=True)
@@ -100,7 +99,6 @@ def test_a_used_address_range_is_skipped(tmp_path: Path) -> None:
     assert all(not address.startswith("10.91.") for address in addresses)
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize(("image", "majors"), [("debian-12", [20]), ("debian-sid", range(28, 100))], ids=["12", "sid"])
 def test_images_with_other_engines(tmp_path: Path, image: str, majors) -> None:
     """Debian's unstable release gets new engines at any time."""

@@ -80,7 +80,7 @@ def test_up_ends_healthy(created: Any) -> None:
     assert document["epoch"] >= 1  # increased by each takeover of a claim, for example from a slow manager
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_docker_shows_the_same_nodes_as_status(face: Face) -> None:
 
     def agree() -> bool:
@@ -116,7 +116,7 @@ def test_nodes_have_their_labels(face: Face) -> None:
     eventually("all have them", labels)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_hosts_are_real_machines(face: Face) -> None:
     node = MANAGERS[0]
 
@@ -127,7 +127,7 @@ def test_hosts_are_real_machines(face: Face) -> None:
     assert face.ssh(node, "cat", "/var/lib/cloud/instance/user-data.txt").startswith("#!/bin/sh")
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_render_prints_the_hosts_user_data(face: Face) -> None:
     booted = face.ssh("e2e-web-1", "cat", "/var/lib/cloud/instance/user-data.txt")
 
@@ -177,7 +177,7 @@ def test_a_stack_is_deployed_repaired_and_removed(face: Face) -> None:
     eventually("the service is gone", lambda: services(face, node) == [])
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_network_that_was_removed_by_hand_is_created_again(face: Face) -> None:
     remove(face, face.leader(), "network", "app")  # after the service's tasks have ended
 
@@ -210,7 +210,7 @@ def test_rotated_tokens_are_published(face: Face) -> None:
     assert face.status()["tokens"] != before
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_manual_drain_is_kept(face: Face) -> None:
     node = face.leader()
     face.output(node, "docker", "node", "update", "--availability", "drain", "e2e-jobs-1")
@@ -249,7 +249,7 @@ def test_a_wiped_manager_joins_the_same_swarm(face: Face) -> None:
     )
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_managers_from_three_to_five_and_back(face: Face) -> None:
     face.insist("scale", "managers=5", "--write", "--yes")
 
@@ -267,7 +267,7 @@ def test_managers_from_three_to_five_and_back(face: Face) -> None:
     assert sorted(node["hostname"] for node in by_role(back, "manager")) == MANAGERS
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_exec_and_boot_logs(face: Face) -> None:
     shown = face.run("exec", str(face.file), "--role", "manager", "--", "hostname").stdout
 
@@ -388,7 +388,7 @@ def secret_files(folder: Path) -> list[str]:
     return found
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_interrupted_commands_can_be_repeated(face: Face) -> None:
     face.run("down", str(face.file), "--yes")
     running = subprocess.Popen(

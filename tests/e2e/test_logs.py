@@ -9,7 +9,7 @@ from tests.e2e.logs import COUNTER, HOOK, HOOKS, IMAGES, RSYSLOG, by_task, examp
 from tests.e2e.manual import inventory, quick_start, typed
 from tests.test_readme import ROOT
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = pytest.mark.lab
 
 WRITER = (
     "docker service create -d --name {} --endpoint-mode dnsrr --constraint node.labels.bootstrap.pool==app busybox:1.37"
@@ -51,6 +51,7 @@ def notes(face):
     return {one["code"]: one for one in face.status()["notes"]}
 
 
+@pytest.mark.slow
 def test_every_line_is_there_once_after_moves_a_new_store_and_a_dead_leader(face):
     (face.file.parent / "count.yml").write_text(COUNTER)
     edit(face, "stacks:\n", "stacks:\n  shop: count.yml\n")
@@ -80,6 +81,7 @@ def all_ended(face):
     return tasks
 
 
+@pytest.mark.slow
 def test_it_is_turned_on_reports_a_store_that_hangs_and_is_turned_off(face):
     app, store, manager = "e2e-logs-app-1", "e2e-logs-store-1", "e2e-logs-managers-a-1"
     edit(face, "  keep: 30d", "  enabled: false\n  buffer: 1MiB")
@@ -135,6 +137,7 @@ def check(face, name, expected, tasks=1):
     assert sorted((one["stream"], one["message"]) for one in read(face, name)) == sorted([*expected.items()] * tasks)
 
 
+@pytest.mark.slow
 def test_long_lines_truncation_another_mount_and_changes_of_the_settings(face):
     edit(face, "  app: {count: 1}\n", "")
     edit(face, "managers: {count: 1}", "managers: {count: 1, availability: active}")

@@ -9,7 +9,7 @@ import pytest
 from tests.e2e import overlay
 from tests.e2e.face import Face
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 MANAGER, WORKER = "unpushed-managers-a-1", "unpushed-web-1"
 APP = "localhost:5000/app"  # see registry.py, which runs on the manager

@@ -15,7 +15,7 @@ from tests.e2e import images, overlay
 from tests.e2e.face import GUARDED, Face, by_role, eventually
 from tests.e2e.machine import left, snapshot
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 CLUSTER = "newest"
 SUITES = ("stable", "testing", "sid")

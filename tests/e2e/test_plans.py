@@ -7,7 +7,7 @@ import pytest
 from tests.e2e.face import Face
 from tests.e2e.images import REGISTRY
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 MANAGER, WORKER = "plans-managers-a-1", "plans-web-1"
 CANARY = "canary-of-a-plan"

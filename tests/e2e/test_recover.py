@@ -13,7 +13,7 @@ from tests.e2e import overlay
 from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.manual import type_emergency
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = pytest.mark.lab
 
 NAME = "survivor"
 INVENTORY = f"""\
@@ -95,6 +95,7 @@ def test_a_lost_quorum_is_restored_without_a_second_swarm(face: Face) -> None:
         )
 
 
+@pytest.mark.slow
 def test_a_recovery_during_a_partition_ends_with_one_swarm(face: Face) -> None:
     """The larger side has lost its quorum too, but one of its managers still runs. `--lost` gives it up."""
     before, file = face.status(), str(face.file)
@@ -121,6 +122,7 @@ def leader_of(hostname: str) -> str:
     return str(eventually("a leader", lambda: overlay.on(host(hostname), "sh", "-c", script, timeout=300)))
 
 
+@pytest.mark.slow
 def test_the_others_keep_their_data_until_one_has_joined_the_chosen_manager(face: Face) -> None:
     """The chosen one loses its disk right after the others were fenced."""
     before, file = face.status(), str(face.file)

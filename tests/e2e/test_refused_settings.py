@@ -9,7 +9,7 @@ import pytest
 
 from tests.e2e.face import Face
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 FILE = """\
 version: 1

@@ -10,7 +10,7 @@ import pytest
 
 from tests.e2e.face import Face, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 TIMEOUT = 30  # `timeouts.healthy`, in seconds
 NODE = "releases-managers-a-1"

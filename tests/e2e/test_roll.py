@@ -15,7 +15,7 @@ from tests.e2e import overlay
 from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.machine import Watcher
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 NAME = "rolling"
 PORT = 8080

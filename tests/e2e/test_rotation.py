@@ -19,7 +19,7 @@ from bootstrap.lab import paths
 from tests.e2e.face import Face, by_role, eventually, leader
 from tests.e2e.machine import SECRETS, Sampler
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 CLUSTER = """\
 version: 1

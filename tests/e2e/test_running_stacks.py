@@ -8,7 +8,7 @@ import pytest
 
 from tests.e2e.face import Face, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 MANAGER, WORKER = "running-managers-a-1", "running-web-1"
 INVENTORY = """\

@@ -81,7 +81,7 @@ def cluster(tmp_path_factory):
         yield Cluster(sites)
 
 
-@pytest.mark.parametrize("rest", [pytest.param(10, marks=pytest.mark.long), pytest.param(600, marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("rest", [10, pytest.param(600, marks=pytest.mark.slow)])
 def test_a_pool_that_grows_gets_two_of_six_tasks_on_each_machine(cluster, rest):
     cluster.face.json("scale", "app=1")
     cluster.face.healthy()
@@ -99,7 +99,6 @@ def test_a_pool_that_grows_gets_two_of_six_tasks_on_each_machine(cluster, rest):
     assert (cluster.specs(), cluster.face.plan()["changes"]) == (specs, [])
 
 
-@pytest.mark.long
 def test_a_drain_keeps_the_other_tasks_and_the_previous_version(cluster):
     write_stack(cluster.sites.folder, "2")
     cluster.face.up()
@@ -123,7 +122,7 @@ def test_a_drain_keeps_the_other_tasks_and_the_previous_version(cluster):
     cluster.face.up()
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["move.begin", "move.begun", "move.stepped", "move.end", "move.ended"])
 def test_the_leader_is_killed_while_it_spreads(cluster, step):
     cluster.face.json("scale", "app=1")
@@ -142,7 +141,7 @@ def test_the_leader_is_killed_while_it_spreads(cluster, step):
     assert (cluster.specs(), cluster.face.plan()["changes"]) == (specs, [])
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["move.paused", "move.begin", "move.begun", "move.emptied"])
 def test_a_drain_is_killed(cluster, step):
     cluster.grow()
@@ -159,7 +158,7 @@ def test_a_drain_is_killed(cluster, step):
     assert not any(node["hold"] for node in cluster.face.healthy()["nodes"])
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [4, 5])
 def test_a_number_that_a_person_sets_during_a_move_stays(cluster, number):
     cluster.face.json("scale", "app=1")

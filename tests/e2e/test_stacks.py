@@ -17,7 +17,7 @@ from tests.e2e import images, overlay
 from tests.e2e.conftest import EXAMPLE
 from tests.e2e.face import Face, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 CANARIES = ("canary-secret-file", "canary-env-file", "canary-environment", images.LOGIN[1])
 MANAGER = "stacks-managers-a-1"

@@ -16,7 +16,7 @@ import pytest
 from bootstrap.checkpoint import FOLDER_VARIABLE, VARIABLE
 from tests.e2e.face import DEADLINE, Face, by_role, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 INVENTORY = """\
 version: 1
@@ -95,8 +95,8 @@ def test_two_parallel_runs(face: Face) -> None:
     one_cluster(face, "0s", "10m")
 
 
-@pytest.mark.sweep
 def test_five_parallel_runs(face: Face) -> None:
+    face.run("down", str(face.file), "--yes")
     one_cluster(face, "0s", "0s", "0s", "10m", "10m")
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 from cryptography import x509
@@ -37,7 +37,7 @@ def _name(text: str) -> x509.Name:
 def _builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, signer: ec.EllipticCurvePrivateKey
 ) -> x509.CertificateBuilder:
-    now = datetime.now(UTC)
+    now = datetime.now(timezone.utc)
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -63,7 +63,7 @@ class SwarmAuthority:
 
     def begin_rotation(self) -> None:
         """Nodes then get certificates of a new CA, which the old one has signed. Go names no key IDs if the names are equal."""
-        key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+        key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(timezone.utc)
         builder = x509.CertificateBuilder(
             self._name, self._name, key.public_key(), 2, now - timedelta(1), now + timedelta(1)
         )

@@ -7,7 +7,7 @@ import pytest
 from tests.inventory.fuzz import corpus, failures, furnished, mutate
 
 
-@pytest.mark.parametrize("first", [0, *(pytest.param(one, marks=pytest.mark.sweep) for one in range(50, 300, 50))])
+@pytest.mark.parametrize("first", [0, *(pytest.param(one, marks=pytest.mark.slow) for one in range(50, 300, 50))])
 def test_a_mutated_inventory_never_causes_an_exception(first: int, tmp_path: Path):
     """`python -m tests.inventory.fuzz` tries more mutations."""
     assert list(failures(range(first, first + 50), furnished(tmp_path))) == []

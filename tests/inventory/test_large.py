@@ -55,7 +55,7 @@ def test_the_work_grows_linearly_with_the_number_of_hosts(tmp_path: Path, broken
 
 
 @pytest.mark.process
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_process_that_reads_a_thousand_hosts_needs_less_than_200_mb(tmp_path: Path):
     """This includes the memory of libraries."""
     path = _inventory(tmp_path / "thousand.yml", 1000)

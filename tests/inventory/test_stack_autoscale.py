@@ -82,7 +82,6 @@ def test_labels_of_the_containers_are_pointed_to_the_right_place(tmp_path):
     assert (error.code, error.line, error.hint) == ("E160", 4, "move it to `deploy.labels`")
 
 
-@pytest.mark.cloud
 def test_no_machine_type_of_aws_has_more_cpus_than_its_name_says():
     from moto.ec2.models.instance_types import INSTANCE_TYPES
 

@@ -44,7 +44,7 @@ def test_the_environment_is_not_passed_on(monkeypatch: pytest.MonkeyPatch) -> No
     assert "LC_ALL=C.UTF-8" in command.run(["env"])
 
 
-@pytest.mark.process
+@pytest.mark.lab
 def test_a_detached_process_is_independent(tmp_path: Path) -> None:
     """It has its own session and none of our terminal, directory, pipes and environment."""
     log, done = tmp_path / "log", tmp_path / "done"

@@ -28,7 +28,7 @@ from tests.lab.live import (
     until,
 )
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")
@@ -137,7 +137,6 @@ def test_a_partition_lasts_until_it_is_healed(live: Live, faults: Faults) -> Non
     assert network.current_partition(live.cluster) == []
 
 
-@pytest.mark.sweep
 def test_a_partition_is_restored_with_the_lan(live: Live, faults: Faults) -> None:
     one, two = live.hosts[:2]
     until(lambda: reaches(one, two))
@@ -205,7 +204,6 @@ def test_a_wiped_host_boots_as_a_new_machine(live: Live, faults: Faults) -> None
     assert sh(fresh, "test -e /root/mine").code != 0
 
 
-@pytest.mark.sweep
 def test_a_host_without_its_supervisor_is_not_on(live: Live, faults: Faults) -> None:
     """Its systemd still runs, but it has no network. Starting it boots it again."""
     one, two = live.hosts[:2]
@@ -246,7 +244,6 @@ def test_faults_need_an_existing_and_running_host(live: Live, faults: Faults) ->
     faults.strike("start", one.hostname)
 
 
-@pytest.mark.sweep
 def test_a_host_without_a_disk_still_works(live: Live, faults: Faults) -> None:
     """Older versions created such hosts. A wipe gives them a disk."""
     size, live.disk = live.disk, 0

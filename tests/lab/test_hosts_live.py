@@ -30,10 +30,10 @@ from tests.lab.live import (
     until,
 )
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 ENGINES = {"debian-13": "26.1", "debian-12": "20.10", "debian-sid": "2"}
-IMAGES = ["debian-13", *(pytest.param(name, marks=pytest.mark.sweep) for name in ("debian-12", "debian-sid"))]
+IMAGES = ["debian-13", "debian-12", "debian-sid"]
 
 
 @pytest.fixture(scope="module", params=IMAGES)
@@ -116,7 +116,6 @@ def test_a_command_is_killed_after_its_timeout(live: Live) -> None:
     until(lambda: sh(one, "ps ax -o args= | grep -c '[s]leep 4711'").stdout.strip() == "0")
 
 
-@pytest.mark.sweep
 def test_a_reboot(live: Live) -> None:
     one = live.hosts[0]
     before = boot_id(one)
@@ -131,7 +130,6 @@ def test_a_reboot(live: Live) -> None:
     until(greets, one)
 
 
-@pytest.mark.sweep
 def test_commands_do_not_block_a_reboot(live: Live) -> None:
     one = live.hosts[0]
     for _ in range(5):
@@ -142,7 +140,6 @@ def test_commands_do_not_block_a_reboot(live: Live) -> None:
     until(engine, one)
 
 
-@pytest.mark.sweep
 def test_a_host_can_be_stopped_and_started(live: Live) -> None:
     one = live.hosts[0]
 
@@ -159,7 +156,6 @@ def test_a_host_can_be_stopped_and_started(live: Live) -> None:
     until(engine, one)
 
 
-@pytest.mark.sweep
 def test_a_host_shuts_down_if_its_supervisor_gets_sigterm(live: Live) -> None:
     one = live.hosts[0]
     until(engine, one)
@@ -172,7 +168,6 @@ def test_a_host_shuts_down_if_its_supervisor_gets_sigterm(live: Live) -> None:
     until(engine, one)
 
 
-@pytest.mark.sweep
 def test_a_host_can_be_paused_resumed_and_killed(live: Live) -> None:
     one = live.hosts[0]
 
@@ -190,7 +185,6 @@ def test_a_host_can_be_paused_resumed_and_killed(live: Live) -> None:
     until(engine, one)
 
 
-@pytest.mark.sweep
 def test_a_disconnected_host_stays_disconnected_after_a_reboot(live: Live) -> None:
     one, two = live.hosts
     reach = f"ping -c1 -W1 {one.address}"
@@ -228,7 +222,6 @@ def test_binds_are_mounted_on_the_host(live: Live, tmp_path: Path) -> None:
     until(engine, one)
 
 
-@pytest.mark.sweep
 def test_engines_form_a_swarm_that_survives_power_cuts(live: Live) -> None:
     one, two = live.hosts
     for each in live.hosts:
@@ -287,7 +280,6 @@ def leaves(record: HostRecord) -> bool:
     return membership(record) == "inactive"
 
 
-@pytest.mark.sweep
 def test_a_wiped_host_is_a_new_machine(live: Live) -> None:
     one = live.hosts[0]
     output_of(one, "touch /root/mine")

@@ -22,7 +22,7 @@ from tests.lab import test_dhcp
 from tests.lab.folders import MANAGER, WORKER, cluster
 from tests.lab.test_dns import question, result
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]  # seconds; two are enough on an idle machine
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(600)]  # seconds; two are enough on an idle machine
 ROOT = Path(__file__).parents[2]
 MEMORY = 25 * 1024  # KiB
 HEAVY = {"click", "rich", "ssl", "email", "asyncio", "subprocess", "jinja2"}

@@ -9,7 +9,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.lab import cgroups, command, lan, network, paths, power, state, sysctl
 from tests.lab.live import Live, booted, greets, output_of, slay, stays, traces, until
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 
 @pytest.fixture

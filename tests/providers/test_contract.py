@@ -131,7 +131,12 @@ def gcp(project: FakeGcp) -> Subject:
 
 
 @pytest.fixture(
-    params=["fake", "local", "aws", pytest.param("gcp", marks=[pytest.mark.process, pytest.mark.timeout(300)])]
+    params=[
+        "fake",
+        pytest.param("local", marks=pytest.mark.linux),
+        "aws",
+        pytest.param("gcp", marks=pytest.mark.process),
+    ]
 )
 def subject(request: pytest.FixtureRequest, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Iterator[Subject]:
     """Each provider in turn."""

@@ -26,6 +26,8 @@ from tests.fakes.cluster import cluster, pool
 from tests.lab.test_preflight import GOOD
 from tests.providers.machine import Machine
 
+pytestmark = pytest.mark.linux
+
 MADE = cluster(pool("web", Size(1, 6, 2), labels={"tier": "web"}))
 
 
@@ -360,7 +362,9 @@ def test_a_running_host_without_any_record_is_not_replaced(machine: Machine, mon
     up(one)
     for name in ("host.json", "host.copy.json"):
         (paths.host_dir("prod", "prod-managers-a-1") / name).unlink()
-    monkeypatch.setattr(cgroups.Group, "pids", lambda group: {1} if group.name == "prod-managers-a-1" else set())
+    monkeypatch.setattr(
+        cgroups.Group, "pids", lambda group, half="": {1} if group.name == "prod-managers-a-1" else set()
+    )
 
     with pytest.raises(FailedTogether) as caught:
         up(one)

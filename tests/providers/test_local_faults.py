@@ -14,6 +14,8 @@ from tests.fakes.cluster import cluster
 from tests.providers.machine import Machine
 from tests.providers.test_local import up
 
+pytestmark = pytest.mark.linux
+
 
 @pytest.fixture
 def paused(monkeypatch: pytest.MonkeyPatch) -> set[str]:

@@ -27,6 +27,8 @@ from tests.fakes.cluster import cluster, pool
 from tests.providers.machine import Machine
 from tests.providers.test_local import MADE, plan_of, provider, shown, up
 
+pytestmark = pytest.mark.linux
+
 WEB = Size(1, 6, 2)
 
 

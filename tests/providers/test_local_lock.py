@@ -15,6 +15,8 @@ from bootstrap.providers.base import LockInfo
 from bootstrap.providers.local.lock import force, holder, lock_path, locked
 from bootstrap.providers.locking import started
 
+pytestmark = pytest.mark.linux
+
 
 @pytest.fixture(autouse=True)
 def _own_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -67,7 +67,6 @@ def test_a_variable_must_be_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     assert read_secret({"env": "CI_TOKEN"}, tmp_path, where=WHERE).reveal() == "s3"
 
 
-@pytest.mark.cloud
 def test_a_parameter_of_systems_manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It is in the cluster's region. On other providers, AWS's own variables name the region."""
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "testing")

@@ -140,7 +140,8 @@ def test_a_machine_that_an_autoscaler_adds_during_a_replacement_stays(web, step)
     site.assert_replaced(3)
 
 
-@pytest.mark.parametrize("step", sampled(["remove.marked", "replace.shrinking", "apply.host.delete.end"], 3))
+@pytest.mark.slow
+@pytest.mark.parametrize("step", ["remove.marked", "replace.shrinking", "apply.host.delete.end"])
 @pytest.mark.parametrize("then", ["replace", "end"])
 def test_a_machine_that_an_autoscaler_adds_stays_if_the_old_one_was_already_leaving(web, step, then):
     site = web(Size(1, 9, 2))
@@ -168,6 +169,7 @@ def test_an_interrupted_up_does_not_shrink_the_pool_twice(web, step):
     assert (len(ids(site.provider, "web")), site.provider.sizes()["web"]) == (3, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["apply.host.delete.begin", "replace.shrinking"])
 @pytest.mark.parametrize("grows", [True, False], ids=["grown", "not grown"])
 def test_replace_keeps_the_other_machines_after_an_interrupted_up(web, step, grows):
@@ -229,7 +231,7 @@ def test_with_the_record_of_an_earlier_release_only_a_machine_beyond_the_limit_i
     assert (site.before - now, len(now), site.provider.control()["enlarged"]) == (set(), left, {})
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_pool_that_has_grown_meanwhile_stays_large(web):
     one = web(Size(1, 9, 2))
     one.interrupt("replace.enlarged")
@@ -238,7 +240,7 @@ def test_a_pool_that_has_grown_meanwhile_stays_large(web):
     one.assert_replaced(4)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_changes_of_the_inventory_are_not_applied(web):
     one = web(Size(1, 6, 3))
     one.open(Size(1, 2, 2))
@@ -246,7 +248,7 @@ def test_changes_of_the_inventory_are_not_applied(web):
     one.assert_replaced(3)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_the_old_machine_stays_until_its_successor_is_in_service(web):
     one = web(Size.of(1))
     one.joins = False

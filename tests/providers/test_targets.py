@@ -103,7 +103,7 @@ def test_a_new_node_counts_as_a_target_while_it_is_drained_until_the_leader_labe
     assert list(wait_for_targets(site.session, [last])) == []
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_roll_stops_if_a_successor_never_gets_traffic(site, subject):  # noqa: F811
     subject.clock.sleep(10 * SLOW)
     subject.delay_targets(10 * SLOW)

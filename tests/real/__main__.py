@@ -1,4 +1,4 @@
-"""Run a provider's page of the manual in your own account: `make real PROVIDER=aws`.
+"""Run a provider's page of the manual in your own account: `make -f tests/Makefile real PROVIDER=aws`.
 
 It asks first, deletes everything at the end, also after a failure, and writes a report for an issue.
 """
@@ -49,7 +49,7 @@ def main(argv: list[str] | None = None) -> int:
 
 
 def _arguments(argv: list[str] | None) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="make real", description=__doc__)
+    parser = argparse.ArgumentParser(prog="make -f tests/Makefile real", description=__doc__)
     parser.add_argument("provider", choices=sorted(COST))
     parser.add_argument("--project", default=os.environ.get("GOOGLE_CLOUD_PROJECT", ""), help="project ID, for gcp")
     parser.add_argument("--page", type=Path, help="another page than docs/providers/PROVIDER.md")

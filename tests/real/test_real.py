@@ -1,4 +1,4 @@
-"""`make real` with the commands of docs/providers/gcp.md, in the fake Google Cloud without hosts."""
+"""`make -f tests/Makefile real` with the commands of docs/providers/gcp.md, in the fake Google Cloud without hosts."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def gcp() -> Iterator[FakeGcp]:
 
 @contextmanager
 def started(gcp: FakeGcp, folder: Path, last: str) -> Iterator[subprocess.Popen[str]]:
-    """`make real` with the page's commands until `up`, without waiting for machines, and then this command."""
+    """`make -f tests/Makefile real` with the page's commands until `up`, without waiting for machines, and then this command."""
     first = next(block.text for block in blocks(PAGE, "sh") if "bootstrap up" in block.text)
     lines = [line for line in first.splitlines() if "bootstrap " in line or line.startswith("sed")]
     page = folder / "page.md"
@@ -75,6 +75,7 @@ def test_nothing_is_contacted_without_a_yes(gcp: FakeGcp, tmp_path: Path) -> Non
     assert "bootstrap up trial-" in printed
 
 
+@pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(600)  # several commands, each a process of its own
 def test_everything_is_deleted_after_a_failure(gcp: FakeGcp, tmp_path: Path) -> None:
@@ -99,7 +100,7 @@ def test_everything_is_deleted_after_a_failure(gcp: FakeGcp, tmp_path: Path) -> 
     assert "prod: 20 to create" in plan
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(600)
 def test_everything_is_deleted_after_an_interruption(gcp: FakeGcp, tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ from bootstrap.remote.target import LoginKeys, SshTarget
 from tests.remote.sshd import Sshd, make_key
 from tests.remote.test_ssh import ends
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.lab
 
 
 @pytest.fixture

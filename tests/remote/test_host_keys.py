@@ -13,7 +13,7 @@ from bootstrap.remote.known_hosts import read_host_keys
 from bootstrap.remote.target import known_hosts_name
 from tests.remote.sshd import Sshd, make_key
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.lab
 
 
 def certified(tmp_path: Path, *options: str) -> tuple[Sshd, str]:

@@ -27,7 +27,7 @@ def test_a_jump_host_has_its_own_entry() -> None:
     assert render_known_hosts("i-1", INNER) == "i-1 ssh-ed25519 INNER\ni-1-jump ssh-ed25519 GATE\n"
 
 
-@pytest.mark.process
+@pytest.mark.lab
 def test_ssh_works_with_the_written_configuration(tmp_path: Path) -> None:
     """Arguments and exit code are kept, and a wrong host key is refused, also that of a jump host."""
     with Sshd(tmp_path / "gate") as gate, Sshd(tmp_path / "inner") as inner:

@@ -18,7 +18,7 @@ from tests.remote.sshd import make_key
 from tests.remote.test_client import agent
 
 
-@pytest.mark.process
+@pytest.mark.lab
 def test_the_agent_at_a_socket_lists_its_keys_and_signs(tmp_path: Path) -> None:
     public_key = make_key(tmp_path / "key")
 

@@ -37,7 +37,7 @@ from bootstrap.remote.ssh import RunningScript, SshRunner
 from bootstrap.remote.target import SshTarget
 from tests.remote.sshd import Sshd, make_key
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.lab
 SUDO = """\
 #!/bin/sh
 [ "$1 $2 $3" = "-n -H --" ] || exit 9
@@ -352,7 +352,7 @@ def test_an_unreachable_machine_is_an_error(server: Sshd) -> None:
     assert "Connect failed" in behind.what
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_timeout_ends_the_command_on_the_machine(server: Sshd) -> None:
     """With its child processes; the connection stays open."""
     connections, pid = Connections(), server.folder / "pid"
@@ -637,6 +637,8 @@ def test_a_connection_that_is_lost_while_a_channel_is_closed(server: Sshd, monke
 
     def broken(channel: paramiko.Channel) -> None:
         close(channel)
+        if isinstance(threading.current_thread(), paramiko.Transport):  # an earlier test's, behind a jump host
+            return
         raise EOFError
 
     monkeypatch.setattr(paramiko.Channel, "close", broken)

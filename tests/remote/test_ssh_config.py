@@ -102,7 +102,7 @@ def test_ssh_is_only_started_for_settings_that_matter(
     assert ssh_config.SshConfigReader().files.affects_connections is matter
 
 
-@pytest.mark.process
+@pytest.mark.lab
 @pytest.mark.parametrize(
     ("config", "runs"),
     [

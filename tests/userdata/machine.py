@@ -13,7 +13,7 @@ STUBBED = (
     *("rpm", "sleep", "sync", "sysctl", "systemctl"),
 )
 # /bin/sh is dash on Debian and Ubuntu, and bash in the family of Red Hat.
-SHELLS = ["dash", pytest.param("bash", marks=pytest.mark.sweep)]
+SHELLS = ["dash", pytest.param("bash", marks=pytest.mark.slow)]
 REAL = ("base64", "cat", "chmod", "cut", "env", "flock", "grep", "mkdir", "mv", "rm", "sh", "sha256sum", "sort", "tail")
 
 DEBIAN = 'ID=debian\nVERSION_ID="13"\nVERSION_CODENAME=trixie\n'

@@ -12,7 +12,7 @@ from bootstrap.userdata import agent_units
 from tests.userdata.cases import pool, script
 from tests.userdata.machine import SHELLS, Machine
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.linux, pytest.mark.process]
 
 SCRIPT = script("local", pool("worker", "image"))
 COPY = "/var/lib/bootstrap/node.sh"

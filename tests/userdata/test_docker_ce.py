@@ -11,7 +11,7 @@ from bootstrap.model.cluster import Pool
 from tests.userdata.cases import pool, script
 from tests.userdata.machine import DEB_KEY, DEBIAN, FEDORA, ROCKY, RPM_KEY, UBUNTU, Machine
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.linux, pytest.mark.process]
 
 SCRIPT = script("local", pool("worker", "docker-ce"))
 OTHER_KEY = "F" * 40

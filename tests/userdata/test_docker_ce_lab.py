@@ -15,7 +15,7 @@ from bootstrap.userdata import render, render_upgrade
 from tests.userdata.apt_repository import Key, Repository, run
 from tests.userdata.cases import AGENT, TARGETS, cluster, pool
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 SUITE = "trixie"
 MIRROR = "http://deb.debian.org/debian"

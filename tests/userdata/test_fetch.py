@@ -17,7 +17,7 @@ from bootstrap.model.cluster import Docker, Packages, Proxy
 from tests.userdata.cases import AGENT, pool, script
 from tests.userdata.machine import Machine
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.linux, pytest.mark.process]
 
 DIGEST = hashlib.sha256(AGENT).hexdigest()
 OBJECTS = {  # the agent's address, and how a request for it is authorized

@@ -19,7 +19,7 @@ from bootstrap.userdata import NodeTarget, render
 from tests.userdata.cases import cluster, pool
 from tests.userdata.machine import Machine
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.linux, pytest.mark.process]
 
 CANARY = "/tmp/bootstrap-canary"  # written with a shell's own means: no command is needed
 WRITE = f": >{CANARY}"
@@ -84,7 +84,7 @@ def test_texts_of_users_reach_the_machine_unchanged(shell, **texts):
     check_boot(shell, **texts)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("shell", ["dash", "bash"])
 @settings(max_examples=100)

@@ -15,7 +15,7 @@ from bootstrap.userdata import agent_units
 from tests.userdata.cases import AGENT, FULL_OS, full, pool, script
 from tests.userdata.machine import AL2023, DEBIAN, ROCKY, SHELLS, UBUNTU, Machine
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.linux, pytest.mark.process]
 
 WORK = ("apt-get", "dnf", "curl", "sysctl", "chown", "systemctl enable", "systemctl restart", "systemctl daemon-reload")
 

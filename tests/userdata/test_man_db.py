@@ -7,7 +7,7 @@ import pytest
 from tests.userdata.cases import pool, script
 from tests.userdata.machine import Machine
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.linux, pytest.mark.process]
 
 
 def switch_on(machine):

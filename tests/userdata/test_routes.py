@@ -54,7 +54,7 @@ def test_only_machines_on_gcp_get_settings_for_networkd():
 
 
 @pytest.mark.lab
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_route_survives_systemd_networkd(host):
     restart(host)
     assert not has_route(host)

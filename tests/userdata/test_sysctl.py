@@ -12,6 +12,7 @@ from tests.userdata.cases import pool, script
 from tests.userdata.machine import Machine
 
 
+@pytest.mark.linux
 @pytest.mark.process
 def test_a_sysctl_that_cannot_be_set_is_a_warning(tmp_path: Path):
     """In a container, most keys are read-only."""

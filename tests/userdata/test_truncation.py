@@ -33,6 +33,7 @@ def touched(machine: Machine) -> list[str]:
     return [*left, *machine.files(), *(calls.read_text().splitlines() if calls.exists() else [])]
 
 
+@pytest.mark.linux
 @pytest.mark.process
 @pytest.mark.parametrize("shell", SHELLS)
 def test_an_incomplete_script_does_nothing(shell: str, tmp_path: Path):
@@ -44,6 +45,7 @@ def test_an_incomplete_script_does_nothing(shell: str, tmp_path: Path):
     assert touched(machine) == ["etc/os-release"]
 
 
+@pytest.mark.linux
 @pytest.mark.process
 def test_an_incomplete_script_that_fetches_its_agent_does_nothing(tmp_path: Path):
     machine = Machine(tmp_path)
@@ -54,8 +56,9 @@ def test_an_incomplete_script_that_fetches_its_agent_does_nothing(tmp_path: Path
     assert touched(machine) == ["etc/os-release"]
 
 
+@pytest.mark.linux
 @pytest.mark.process
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_an_end_at_any_byte_does_nothing(tmp_path: Path):
     machine = Machine(tmp_path)

@@ -13,7 +13,7 @@ from bootstrap.remote.agent import UPGRADE_SCRIPT
 from tests.userdata.cases import upgrades
 from tests.userdata.machine import AL2023, DEBIAN, FEDORA, ROCKY, Machine
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.linux, pytest.mark.process]
 
 # Runs a unit, and then its ExecStopPost, however the unit ended.
 SYSTEMD_RUN = """\

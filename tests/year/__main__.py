@@ -1,4 +1,4 @@
-"""`make year`: run or continue a year of a `local` cluster, and write its report. Exits with 1 if it has not passed."""
+"""`make -f tests/Makefile year`: run or continue a year of a `local` cluster, and write its report. Exits with 1 if it has not passed."""
 
 from __future__ import annotations
 
@@ -36,7 +36,9 @@ def main() -> int:
     except StoppedError as error:
         print_line(str(error))
     except KeyboardInterrupt:
-        print_line("the cluster is kept: `make year` continues, and `make year ARGS=--down` deletes it")
+        print_line(
+            "the cluster is kept: `make -f tests/Makefile year` continues, and `make -f tests/Makefile year ARGS=--down` deletes it"
+        )
         return 130
     recorded = read_recorded(journal)
     (folder / "report.md").write_text(render_report(FULL, recorded))

@@ -1,7 +1,7 @@
 """A swarm in memory with the stack `shop`. Its jobs copy `data` to a simulated repository and back."""
 
 import json
-from datetime import UTC, datetime
+from datetime import datetime, timezone
 from itertools import count
 from types import SimpleNamespace
 
@@ -47,7 +47,7 @@ SHOP = (
 
 
 def stamp(time):
-    return datetime.fromtimestamp(time, UTC).isoformat()
+    return datetime.fromtimestamp(time, timezone.utc).isoformat()
 
 
 def node(name):

@@ -26,7 +26,7 @@ SERVERS = {
     },
     "srv1": {"listen": [":80"], "routes": [{"match": [{"host": ["plain.test"]}]}]},
 }
-OWN = {"own.test": dict(zip(("certificate", "key"), PAIRS["own"], strict=True))}
+OWN = {"own.test": dict(zip(("certificate", "key"), PAIRS["own"]))}
 GIVEN = Given(SETTINGS, {"apps": {"http": {"servers": SERVERS}}}, OWN, "secret")
 
 
@@ -34,7 +34,7 @@ def storage(*paths):
     """Caddy's storage with a certificate for each ISSUER/NAME."""
     with tarfile.open(fileobj=(archive := io.BytesIO()), mode="w:gz") as tar:
         for issuer, name in (path.split("/") for path in paths):
-            for suffix, text in zip(("crt", "key"), PAIRS[issuer], strict=True):
+            for suffix, text in zip(("crt", "key"), PAIRS[issuer]):
                 member = tarfile.TarInfo(f"certificates/{issuer}/{name}/{name}.{suffix}")
                 member.size, member.mtime = len(text), 100
                 tar.addfile(member, io.BytesIO(text.encode()))
@@ -94,7 +94,7 @@ def test_a_damaged_archive_is_not_taken_for_an_empty_one():
 
 
 def test_own_certificates_and_plain_sites_are_not_ordered():
-    first = json.loads((files("bootstrap.inventory.https") / "files" / "certs.json").read_text())
+    first = json.loads((files("bootstrap") / "inventory/https/files/certs.json").read_text())
 
     apps = add_orders(first, GIVEN)["apps"]
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +17,6 @@ from bootstrap.agent.leader import scaling, unjoined
 from bootstrap.agent.metadata import Machine, MetadataUnavailable
 from bootstrap.agent.protocol.names import LABEL_POOL
 from tests.agent.fakes import Cluster, FakeClock, formed_cluster
-from tests.agent.gcp_group import GcpGroup
 from tests.agent.interruption import KilledError
 
 GIB = 1 << 30  # the memory of each node
@@ -54,6 +52,8 @@ class OnGcp:
     """The same with a group of the fake project, which the leader changes over Google's API."""
 
     def __init__(self, cluster: Cluster, patched: pytest.MonkeyPatch) -> None:
+        from tests.agent.gcp_group import GcpGroup  # here, since the other tests also run on Python 3.9
+
         self.cluster = cluster
         (first,) = workers(cluster)
         self.group = GcpGroup(cluster.clock.now, BOOT, first, patched)
@@ -184,7 +184,7 @@ def workers(cluster: Cluster) -> list[str]:
     return [one.instance for one in cluster.machines.values() if one.pool == "web" and one.state == "running"]
 
 
-@pytest.fixture(params=["memory", pytest.param("gcp", marks=[pytest.mark.cloud, pytest.mark.sweep])])
+@pytest.fixture(params=["memory", pytest.param("gcp", marks=pytest.mark.slow)])
 def cloud(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cloud]:
     """Three managers that run no tasks, and a pool with one worker."""
     cluster = formed_cluster(tmp_path, managers=3, workers=1)
@@ -481,7 +481,7 @@ def test_idle_machines_are_removed_in_groups(cloud: Cloud, monkeypatch: pytest.M
     cloud.run(BOOT + 2 * IDLE)
 
     assert cloud.size == LIMITS["min"]
-    assert max(before - after for before, after in pairwise(cloud.sizes_seen)) == 2
+    assert max(before - after for before, after in zip(cloud.sizes_seen, cloud.sizes_seen[1:])) == 2
 
 
 def test_a_frozen_leader_does_not_remove_a_machine_that_is_used_again(cloud: Cloud) -> None:

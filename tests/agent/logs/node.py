@@ -77,7 +77,7 @@ class Container:
             field_of(4, 1) + field_of(5, field_of(1, data.endswith(b"\n")) + field_of(3, ordinal)) if ordinal else b""
         )
         body = field_of(1, stream.encode()) + field_of(2, micros * 1000) + field_of(3, data.removesuffix(b"\n")) + part
-        return len(body).to_bytes(4) + body + len(body).to_bytes(4)
+        return len(body).to_bytes(4, "big") + body + len(body).to_bytes(4, "big")
 
     def rotate(self):
         """With three files."""

@@ -39,7 +39,15 @@ def server(pem, manner="polite", scheme="syslog", *, certified=False):
     context.load_verify_locations(pem)
     context.verify_mode = ssl.CERT_REQUIRED if certified else ssl.CERT_NONE
 
+    def refuse_and_discard():
+        with listener.accept()[0] as plain, plain.dup() as raw:
+            with pytest.raises(ssl.SSLError):
+                context.wrap_socket(plain, server_side=True)
+            return b"".join(iter(lambda: raw.recv(4096), b""))
+
     def serve():
+        if manner == "discarding":
+            return refuse_and_discard()
         with suppress(OSError), context.wrap_socket(listener.accept()[0], server_side=True) as peer:
             if manner == "partly":
                 return peer.recv(10)
@@ -87,6 +95,12 @@ def test_a_server_that_closes_early_refuses_the_node_or_is_not_trusted_confirms_
 ):
     with server(pem, manner, certified=certified) as (settings, _), pytest.raises(OSError):
         Server({**settings, **changed}, "").send(BATCH)
+
+
+def test_a_server_that_refuses_the_node_but_discards_its_data_confirms_nothing(pem):
+    """A proxy in front of the server does so."""
+    with server(pem, "discarding", certified=True) as (settings, _), pytest.raises(ssl.SSLError):
+        Server(settings, "").send(BATCH)
 
 
 def test_a_server_that_reads_only_a_part_confirms_nothing(pem):

@@ -65,7 +65,6 @@ class TestObjectStore(StoreContract):
         return ObjectStore(MemoryDoors(), CLUSTER)
 
 
-@pytest.mark.cloud
 class TestNodeStore(StoreContract):
     """A node's own calls, signed with its role."""
 

@@ -109,7 +109,7 @@ def play(scene: Scene, first: int, second: int, third: int) -> None:
         one.kill()
 
 
-@pytest.mark.parametrize("step", [11, pytest.param(1, marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("step", [11, pytest.param(1, marks=pytest.mark.slow)])
 def test_no_interleaving_allows_a_late_demotion(scene: Scene, step: int) -> None:
     """The normal run plays every eleventh one."""
     wrong = []

@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -34,11 +33,6 @@ UNTOLD = {
     ],
     "aws_autoscaling_group": ["capacity_reservation_specification", "tag"],
 }  # fmt: skip
-
-
-def is_there() -> bool:
-    """Whether it is installed and configured with a local mirror of its AWS provider, so that it downloads nothing."""
-    return shutil.which("terraform") is not None and Path(os.environ.get("TF_CLI_CONFIG_FILE", "-")).is_file()
 
 
 def read(folder: Path, region: str, things: Things, ids: Ids, env: Mapping[str, str]) -> dict[str, dict[str, Any]]:

@@ -6,13 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from tests import witnesses
 from tests.chaos.cli import CommandLine
 from tests.e2e.aws import terraform
 from tests.e2e.aws.test_witnesses import query
 from tests.simulators.aws.hostless import hostless
 from tests.simulators.aws.permissions import key_of
 
-pytestmark = [pytest.mark.process, pytest.mark.sweep, pytest.mark.timeout(480)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(480)]
 INVENTORY = """\
 version: 1
 cluster: {name}
@@ -56,7 +57,7 @@ def test_the_witnesses_find_the_load_balancer_of_the_plan(tmp_path: Path) -> Non
         plain, secure = (ids["target-group", f"bootstrap-prod-{port}"] for port in (80, 443))
         assert sorted(listeners) == [[80, "TCP", plain], [443, "TCP_UDP", secure]]
         assert sorted(attached) == sorted([plain, secure])
-        if terraform.is_there():
+        if witnesses.is_there("terraform"):
             assert list(terraform.read(tmp_path, region.name, planned, ids, region.env).values()) == [{}] * 3
 
         assert face.run("down", str(face.file), "--yes").code == 0

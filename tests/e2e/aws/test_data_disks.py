@@ -12,7 +12,7 @@ from tests.e2e.face import eventually
 from tests.simulators.aws.cloud import Fault
 from tests.simulators.aws.hotplug import image_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 POOLS = "pools: {db: {count: 1, data: {size: 1GiB, snapshots: {every: 1h}}}}\n"
 ATTACH = "ec2:AttachVolume"

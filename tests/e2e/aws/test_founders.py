@@ -21,7 +21,7 @@ from tests.lab.live import output_of, sh
 from tests.simulators.aws.cloud import Fault
 from tests.simulators.aws.lab import LabCloud
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]  # the same elections run on `local` with each change
+pytestmark = [pytest.mark.lab, pytest.mark.slow]  # the same elections run on `local` with each change
 
 COUNT = 5
 PATIENCE = 300  # seconds for what takes a few, where each host has a processor

@@ -7,7 +7,7 @@ import pytest
 from tests.chaos.crashes_aws import aws_target
 from tests.simulators.aws.cloud import Fault
 
-pytestmark = [pytest.mark.process, pytest.mark.sweep, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(900)]
 THROTTLED = {"RequestLimitExceeded", "SlowDown", "Throttling", "ThrottlingException"}
 
 

@@ -25,7 +25,7 @@ rm prod.yml
 """
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_quick_start_works_as_written(tmp_path: Path) -> None:
     """All blocks in order. The output of `up` is that on the page."""
     with (
@@ -49,7 +49,7 @@ def _renamed(line: str) -> str:
     return re.sub(r"(?<=managers-)[cd]$|(?<=  )[cd](?=  )", lambda zone: ZONES[zone[0]], line)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_the_quick_start_works_with_the_production_example(tmp_path: Path) -> None:
     """It has `protect`, so `down` needs the cluster's name."""
     init, example = "bootstrap init --provider aws prod.yml", "cp inventories/aws-prod.yml prod.yml"

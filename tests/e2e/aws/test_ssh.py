@@ -13,7 +13,7 @@ from tests.e2e.face import Face, by_role
 from tests.remote.sshd import make_key
 from tests.simulators.aws.lab import LabCloud
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 # This machine reaches the hosts as through a VPN. Debian's own image has another login name than Amazon's.
 FILE = """\

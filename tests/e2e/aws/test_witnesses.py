@@ -14,11 +14,12 @@ from typing import Any
 
 import pytest
 
+from tests import witnesses
 from tests.chaos.cli import CommandLine
 from tests.e2e.aws import terraform
 from tests.simulators.aws.hostless import Region, hostless
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
 INVENTORY = """\
 version: 1
 cluster: {name}
@@ -138,7 +139,7 @@ def test_a_plan_needs_few_calls(cluster: Made) -> None:
     assert names.total() - sum(names[one] for one in asking) <= 45
 
 
-if terraform.is_there():  # otherwise pytest's header says that it is absent: see tests/conftest.py
+if witnesses.is_there("terraform"):  # otherwise pytest's header says that it is absent: see tests/conftest.py
 
     def test_terraform_would_change_nothing(cluster: Made, tmp_path: Path) -> None:
         """It imports network, security groups, templates and groups with the fields of our plan."""

@@ -5,7 +5,7 @@ import pytest
 from tests.e2e.backups.shop import Shop
 from tests.e2e.face import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 SCHEMAS = {
     "pg": ("photos", "forum", "legacy", "metrics"),
@@ -49,3 +49,7 @@ def test_all_objects_and_rows_come_back(outside, tmp_path):
         for key, (query, answer) in IN_USE.items():
             assert shop.dump(key) == dumps[key]
             assert shop.sql(key, query) == answer
+        for key in ("maria", "my"):
+            shop.sql(key, "alter user clerk account unlock; revoke all on orders.* from clerk")
+            assert shop.restore(f"{key}_db", "--skip-test", "--no-save")["locked_accounts"] == []
+            assert "orders" not in shop.sql(key, "show grants for clerk")

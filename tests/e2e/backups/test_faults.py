@@ -16,7 +16,7 @@ from tests.e2e.chat import chat_for
 from tests.e2e.face import Face, eventually
 from tests.lab.live import output_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 PINNED = "node.labels.bootstrap.disk == db-1"
 # Both commands wait while the file `hold` exists in the volume, and fail halfway while `fail` does.

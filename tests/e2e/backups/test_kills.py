@@ -6,7 +6,7 @@ from tests.e2e.backups.shop import Shop
 from tests.e2e.face import eventually
 from tests.lab.live import output_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 STEPS = ("probe", "server", "trial", "save", "load")
 # A load takes four seconds between its first table and its last one.
@@ -39,7 +39,10 @@ def test_the_old_or_the_new_data_is_complete_or_the_same_command_completes_it(sh
     shop.sql("pg", "\\c shop\nupdate a_first set version = 1; update z_last set version = 1")
     started, code = shop.sql("pg", STARTED), None
     with shop.starting("restore", "pg_db", "--confirm", shop.name, "--lock-timeout", "2m") as command:
-        wait = f"for _ in $(seq 1000); do docker ps -aqf 'name=bootstrap-backup-.*-{step}\\.' | grep . && break; sleep 0.05; done"
+        find = f"docker ps -aqf 'name=bootstrap-backup-.*-{step}\\.'"
+        if (victim, step) == ("node", "save"):  # or the load could begin before the power is cut
+            find += " | xargs -r docker pause 2>/dev/null"
+        wait = f"for _ in $(seq 1000); do {find} | grep . && break; sleep 0.05; done"
         assert output_of(shop.node, wait + "; sleep 2" * (step in {"trial", "load"}))
         if host:
             face.run("local", "kill", str(face.file), host)

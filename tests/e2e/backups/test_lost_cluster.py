@@ -10,7 +10,7 @@ from tests.e2e.face import Face, eventually
 from tests.e2e.ssh.bare import ROOT, Bare
 from tests.lab.live import output_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 DATA = {"shop_uploads": {"keep": 1}, "shop_db": {"database": "postgres"}, "shop_maria": {"database": "mariadb"}}
 FILES = "cd $(docker volume inspect -f '{{.Mountpoint}}' shop_uploads) && stat -c '%n %u %g %a' . *"

@@ -8,7 +8,7 @@ from tests.e2e.face import Face
 from tests.e2e.manual import inventory, quick_start, typed
 from tests.test_readme import ROOT
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 
 def test_a_table_and_a_cluster_come_back(outside, tmp_path):

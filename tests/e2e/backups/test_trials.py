@@ -11,7 +11,7 @@ from tests.e2e.backups.shop import PASSWORD, Shop
 from tests.e2e.face import eventually
 from tests.lab.live import output_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 ROW = "canary-of-a-row"
 # The function is wrong for a stored row. `missing` is not created, since its default needs an extension that is gone.

@@ -17,7 +17,7 @@ from tests.e2e.image_folder import pack
 from tests.e2e.manual import missing, quick_start, typed
 from tests.wheel import build, install
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
 END = "end of the block"
 HOSTS_LINE = 'echo "$address shop.test"\n'

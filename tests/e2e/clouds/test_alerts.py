@@ -6,7 +6,7 @@ from tests.e2e.chat import KEYS, chat_for
 from tests.e2e.clouds.simulated import ready
 from tests.e2e.face import by_role, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 POOLS = "pools: {web: {min: 1, max: 2}}\n"
 QUIET = 20  # seconds in which a message would be sent

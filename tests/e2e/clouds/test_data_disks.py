@@ -9,7 +9,7 @@ from bootstrap.lab import power
 from tests.e2e import rows
 from tests.e2e.face import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")

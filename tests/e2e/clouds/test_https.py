@@ -17,7 +17,7 @@ from tests.e2e.face import eventually
 from tests.e2e.https.rig import AWAIT_IMAGE, build_image, importing
 from tests.simulators.aws.balancers import LAG
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 SITES = """\
 hooks: {pre_join: [image.sh]}

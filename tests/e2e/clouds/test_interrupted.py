@@ -17,7 +17,7 @@ from tests.e2e.clouds.simulated import Simulated
 from tests.e2e.face import Face, by_role, eventually
 from tests.lab.live import output_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 COUNT = 5
 JOURNAL = "journalctl --no-pager --output=short-iso-precise --unit=docker-swarm-join"

@@ -8,7 +8,7 @@ from tests.e2e.logs import COUNTER, HOOK, HOOKS, IMAGES, by_task
 from tests.simulators.aws.cloud import Fault as AwsFault
 from tests.simulators.gcp.faults import Fault as GcpFault
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 SETTINGS = f"logs: true\npools: {{app: {{count: 1, {HOOKS}}}}}\nstacks: {{shop: count.yml}}"
 FAULTS = {  # the first stores a batch and loses the answer, so that it is sent again

@@ -7,7 +7,7 @@ import pytest
 from tests.e2e.clouds.simulated import Simulated, ready
 from tests.e2e.face import GUARDED, Face, by_role
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")

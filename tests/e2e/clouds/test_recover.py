@@ -7,7 +7,7 @@ import pytest
 from tests.e2e.clouds.simulated import Simulated
 from tests.e2e.face import by_role
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 
 def test_new_machines_join_the_recovered_swarm(cloud: Simulated) -> None:

@@ -10,7 +10,7 @@ from tests.e2e.clouds.simulated import Simulated
 from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.test_autoscaling import IMAGE, running
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 POOLS = """\
 hooks: {pre_join: [image.sh]}

@@ -16,7 +16,7 @@ from tests.e2e.clouds.test_scaling import LIMIT, POOLS, SERVICE
 from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.test_autoscaling import IMAGE, running
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 GROUP, DECIDED = "prod-pool-web", "scaling.decided"
 LOOK = 2.0  # seconds; a machine is idle for 30 before it is removed

@@ -7,7 +7,7 @@ import pytest
 from tests.e2e.clouds.simulated import Simulated, ready
 from tests.e2e.face import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 POOLS = "pools: {web: {count: 1, spot: true}}"
 NOTICE = 120.0  # seconds in which the machine still runs

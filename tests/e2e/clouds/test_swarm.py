@@ -145,7 +145,7 @@ def test_commands_run_without_an_open_port(face: Face) -> None:
     assert {one["node"] for one in ran["results"]} == {one["stdout"].strip() for one in ran["results"]}
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_later_version_updates_the_agents(face: Face, tmp_path: Path) -> None:
     """The machines get them over the cloud's own connection. This version then leaves them as they are."""
     for folder in ("bootstrap", "templates"):
@@ -161,7 +161,7 @@ def test_a_later_version_updates_the_agents(face: Face, tmp_path: Path) -> None:
     assert "agent_newer" in {note["code"] for note in face.plan()["notes"]}
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_the_successor_of_a_drained_node_stays_drained(face: Face) -> None:
     """`roll` is killed as soon as it has deleted the old machine."""
     (old,) = ready(face.status(), "jobs")

@@ -12,7 +12,7 @@ from tests.e2e.face import Face, eventually
 from tests.simulators.gcp.faults import Fault
 from tests.simulators.gcp.lab import COMPUTE, LabGcp
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 HOST = "prod-disk-db-1"
 

@@ -13,7 +13,7 @@ from tests.simulators.gcp.lab import PROJECT, LabGcp
 pytestmark = pytest.mark.lab
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_quick_start_works_as_written(tmp_path: Path) -> None:
     """All blocks in order. The output of `up` is that on the page."""
     with default_network() as cidr, inventory("prod.yml"), LabGcp(tmp_path, "gcp-readme", cidr=cidr) as gcp:
@@ -25,7 +25,7 @@ def test_the_quick_start_works_as_written(tmp_path: Path) -> None:
     assert missing("gcp", printed, lambda line: line.replace(PROJECT, "my-project")) == []
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_the_quick_start_works_with_the_production_example(tmp_path: Path) -> None:
     """It has `protect`, so `down` needs the cluster's name."""
     commands = "\n".join(quick_start("gcp")).replace("YOUR-PROJECT", PROJECT)

@@ -8,7 +8,7 @@ from tests.e2e.face import eventually
 from tests.simulators.gcp.faults import Fault
 from tests.simulators.gcp.lab import LabGcp
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 BOOT = 330  # seconds for a successor. The leader waits two minutes before it counts an old ID as gone.
 

@@ -9,11 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from tests import witnesses
 from tests.providers.gcp.runs import Project, gcp_cluster
 from tests.simulators.gcp import gcloud
 from tests.simulators.gcp.project import FakeGcp
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
 # The questions for each kind of resource. The groups are known by their machines.
 QUESTIONS = {
     "firewall-rule": ("compute", "firewall-rules", "list"),
@@ -34,7 +35,7 @@ def project(monkeypatch: pytest.MonkeyPatch) -> Iterator[Project]:
         assert gcp.violations == []
 
 
-if gcloud.is_there():  # otherwise pytest's header says that it is absent: see tests/conftest.py
+if witnesses.is_there("gcloud"):  # otherwise pytest's header says that it is absent: see tests/conftest.py
 
     def test_gcloud_finds_the_resources_of_the_plan(project: Project, tmp_path: Path) -> None:
         """It finds no others, and the machines that `status` lists."""

@@ -11,7 +11,7 @@ from tests.e2e.face import eventually
 from tests.e2e.https.rig import IMAGE, ask, connect, inside, local_sites, traffic
 from tests.self_signed import self_signed
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 SHOP, OTHER = "shop.example.test", "other.example.test"
 PROXY, CERTS, EDGE = "https_entry-proxy", "https_certs", "site-faults-edge-1"

@@ -6,7 +6,7 @@ from tests.e2e.face import Face
 from tests.e2e.https.rig import Sites, build_image, importing
 from tests.e2e.ssh.bare import ROOT, Bare
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 SHOP = "shop.example.test"
 HEAD = """\

@@ -11,7 +11,7 @@ from tests.e2e.face import Face
 from tests.e2e.https.rig import HEADLESS, build_image, importing
 from tests.e2e.manual import missing, quick_start, typed
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 
 def test_the_site_opens_in_the_browser(tmp_path):

@@ -10,7 +10,7 @@ from tests.e2e.face import eventually
 from tests.e2e.https.rig import ask, browse, connect, local_sites, open_websocket
 from tests.self_signed import self_signed
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 SHOP, BLOG = "shop.example.test", "blog.example.test"
 SITES = {

@@ -11,7 +11,7 @@ from tests.e2e.replicas import picture, rig
 from tests.test_readme import ROOT
 
 # On a busy machine, the visitors cannot keep their rate, and tasks do not get the CPU time that the page describes.
-pytestmark = [pytest.mark.lab, pytest.mark.sweep, pytest.mark.alone]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.alone]
 
 
 def test_replicas_and_machines_follow_the_requests_and_none_fails(tmp_path, request):

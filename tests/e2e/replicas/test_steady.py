@@ -10,7 +10,7 @@ from tests.e2e.face import Face, eventually
 from tests.e2e.https.rig import build_image, importing, traffic
 from tests.e2e.replicas import rig
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep, pytest.mark.alone]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.alone]
 
 MACHINES = """\
 version: 1

@@ -5,7 +5,7 @@ import pytest
 from tests.e2e import overlay
 from tests.e2e.face import Face, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 INVENTORY = "version: 1\ncluster: stranded\nprovider: local\nmanagers: {count: 1}\n"
 SLEEP = ("--no-resolve-image", "--stop-signal", "KILL", "hello:e2e", "/bin/busybox", "sleep", "3600")

@@ -14,7 +14,7 @@ from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.ssh.bare import ROOT, Bare
 from tests.lab.live import TINY, output_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 MANAGERS = ("m1", "m2", "m3")
 

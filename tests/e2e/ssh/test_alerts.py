@@ -8,7 +8,7 @@ from tests.e2e.face import Face, eventually
 from tests.e2e.ssh.bare import ROOT, Bare
 from tests.lab.live import output_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 FILE = """\
 version: 1

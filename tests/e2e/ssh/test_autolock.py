@@ -14,7 +14,7 @@ from tests.e2e.face import MOMENT, Face, by_role, eventually
 from tests.e2e.ssh.bare import ROOT, Bare
 from tests.lab.live import greets, output_of, until
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 FILE = """\
 version: 1
@@ -130,7 +130,6 @@ def test_a_ca_rotation_names_the_node_that_delays_it(locks: Locks) -> None:
     assert [node["hostname"] for node in by_role(locks.face.up(), "worker")] == ["w1", "w2"]
 
 
-@pytest.mark.sweep
 def test_the_power_may_fail_before_a_new_unlock_key_is_stored(locks: Locks) -> None:
     """The managers use a new key at once."""
     file = str(locks.face.file)
@@ -149,7 +148,6 @@ def test_the_power_may_fail_before_a_new_unlock_key_is_stored(locks: Locks) -> N
     assert locks.face.insist("rotate-unlock-key")["rotated"] == ["unlock-key"]
 
 
-@pytest.mark.sweep
 def test_autolock_is_turned_on_in_a_running_cluster(locks: Locks) -> None:
     """It stays off while the command does not store the key."""
     right = locks.face.file.read_text()

@@ -13,7 +13,7 @@ from tests.e2e.face import Face, eventually
 from tests.e2e.ssh.bare import ROOT, Bare
 from tests.lab.live import TINY, output_of, sh, until
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 FILE = """\
 version: 1

@@ -9,7 +9,7 @@ from tests.e2e.face import Face
 from tests.e2e.https import rig
 from tests.e2e.ssh.bare import ROOT, Bare
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(900)]
 
 CLUSTER = "moving"
 FILE = """\

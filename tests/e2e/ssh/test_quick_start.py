@@ -13,7 +13,7 @@ from tests.lab.live import output_of
 from tests.test_readme import ROOT, blocks
 from tests.wheel import build, install
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 PAGE = ROOT / "docs/providers/ssh.md"
 NAMES = ("m1", "m2", "m3")
 WITHOUT_PYTHON = "apt-get -qq -y purge 'python3*' 'libpython3*'"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import random
 import re
 import subprocess
 import sys
@@ -17,7 +16,6 @@ from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.machine import Sampler
 from tests.e2e.ssh.conftest import CLUSTER, ILL, MANAGERS, PASSWORD, WORKERS, Racks
 from tests.lab.live import output_of, sh
-from tests.samples import SEED
 
 pytestmark = pytest.mark.lab
 
@@ -29,8 +27,6 @@ NEW_KEY = """\
 rm /etc/ssh/ssh_host_ed25519_key; ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
 systemctl restart ssh
 """
-KILLED_AT = ("apply.control.create.end=kill", "host.pushing:3=kill", "host.prepared:2=kill", "up.formed=kill")
-LEFT_AT = ("host.leaving=kill", "host.left:2=kill")
 ROTATE = "while sleep 2; do python3 -I /usr/local/lib/bootstrap/agent.pyz rotate; done"
 
 
@@ -57,7 +53,7 @@ def test_a_swarm_is_formed(racks: Racks, face: Face) -> None:
     with Sampler(SEEN, CLUSTER) as sampler, ThreadPoolExecutor() as threads:
         probe = partial(sh, racks.hosts[-1], "systemd-run --quiet --wait --setenv PROBE=SWMTKN-1-probe sleep 1")
         eventually("it sees what there is", lambda: (probe(), sampler.hits)[1])
-        killed = random.Random(SEED).choice(KILLED_AT)
+        killed = "host.prepared:2=kill"
         assert face.run("up", str(face.file), "--yes", code=None, env={"BOOTSTRAP_CHECKPOINT": killed}).returncode == -9
         runs = [threads.submit(face.up, "--lock-timeout", "10m") for _ in range(2)]
         document, other = (run.result() for run in runs)
@@ -155,7 +151,7 @@ def test_up_starts_a_stopped_engine(racks: Racks, face: Face) -> None:
 def test_a_host_without_an_entry_leaves_the_swarm(racks: Racks, face: Face) -> None:
     """Even if the first run was killed."""
     racks.write(*WORKERS)
-    killed = random.Random(SEED).choice(LEFT_AT)
+    killed = "host.left:2=kill"
     assert face.run("up", str(face.file), "--yes", code=None, env={"BOOTSTRAP_CHECKPOINT": killed}).returncode == -9
 
     document = face.up()

@@ -13,7 +13,7 @@ from tests.e2e.ssh.bare import ROOT, Bare
 from tests.e2e.ssh.test_autolock import FILE, SERVER
 from tests.lab.live import booted, greets, output_of, until
 
-pytestmark = [pytest.mark.lab, pytest.mark.sweep]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 OLD, NEW, WORKERS = ("m1", "m2", "m3"), ("n1", "n2", "n3"), ("w1", "w2")
 LONG = 400  # seconds

@@ -28,7 +28,7 @@ from tests.lab.live import Live, boot_id, output_of, sh, until
 from tests.samples import SEED
 from tests.test_readme import ROOT, blocks
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 OLD, NEW = "20.10.24", "26.1.5"
 MANAGERS = ("m1", "m2", "m3")
@@ -157,7 +157,6 @@ def judge(before: Any, after: Any, output: str) -> None:
     assert not any([leads for name, leads in order.items() if name in MANAGERS][:-1]), order
 
 
-@pytest.mark.sweep
 def test_an_engine_runs_again_after_its_installation_was_killed() -> None:
     """By the kernel for lack of memory, or by systemd."""
     live = Live("inkilled")
@@ -175,7 +174,6 @@ def test_an_engine_runs_again_after_its_installation_was_killed() -> None:
         live.down()
 
 
-@pytest.mark.sweep
 def test_running_hosts_get_the_next_engine(tmp_path: Path, record_property: Callable[[str, object], None]) -> None:
     """The run is killed at one of its steps, and continues. No call fails, and the quorum is kept."""
     racks = Racks("inplace", tmp_path, ["w1"])
@@ -197,7 +195,6 @@ def test_running_hosts_get_the_next_engine(tmp_path: Path, record_property: Call
     judge(before, after, first + second)
 
 
-@pytest.mark.sweep
 def test_seven_hosts_are_upgraded_and_rebooted(tmp_path: Path, record_property: Callable[[str, object], None]) -> None:
     """The run is killed at each of its steps."""
     racks = Racks("inplaces", tmp_path, ["w1", "w2", "w3", "w4"])

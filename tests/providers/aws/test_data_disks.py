@@ -182,7 +182,7 @@ def test_the_zone_of_a_disk_must_offer_the_machine_type(region: Region) -> None:
         region.plan(replace(spec, pools=(replace(spec.pools[0], machines=("m6i.large",)),)))
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_an_image_must_leave_the_device_free(region: Region, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Catalogue, "image", lambda *_: Image("ami-1", "/dev/sda1", 8, frozenset({"/dev/sdf"})))
 
@@ -190,7 +190,7 @@ def test_an_image_must_leave_the_device_free(region: Region, monkeypatch: pytest
         region.plan(with_disks())
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_purge_deletes_disks_if_nothing_else_is_left(region: Region) -> None:
     region.open().create_disk(NEW)
 
@@ -198,7 +198,7 @@ def test_purge_deletes_disks_if_nothing_else_is_left(region: Region) -> None:
     assert region.open().disks() == []
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_terminating_machine_keeps_its_disk_until_it_has_ended(region: Region) -> None:
     region.up(with_disks())
     disk, one = region.attach(), region.open()
@@ -216,7 +216,7 @@ def test_a_terminating_machine_keeps_its_disk_until_it_has_ended(region: Region)
     assert "ec2:DetachVolume" not in {call.name for call in region.cloud.calls}
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_removed_machine_that_the_inventory_lacks_gets_no_successor(region: Region) -> None:
     region.up(with_disks())
     one = region.open()
@@ -228,7 +228,7 @@ def test_a_removed_machine_that_the_inventory_lacks_gets_no_successor(region: Re
     assert [each.disk for each in one.instances() if each.disk] == ["db-1"]
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_restored_disk_makes_the_machine_outdated(region: Region) -> None:
     region.up(with_disks(snapshots=HOURLY))
     old = region.attach()
@@ -242,7 +242,7 @@ def test_a_restored_disk_makes_the_machine_outdated(region: Region) -> None:
     assert [one.name for one in region.open(spec).outdated()] == [old.machine]
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_schedule_is_created_once_changed_and_removed(region: Region) -> None:
     region.cloud.faults.add(Fault("lost", "dlm:CreateLifecyclePolicy", times=1))
     region.up(with_disks(snapshots=HOURLY))
@@ -260,7 +260,7 @@ def test_a_schedule_is_created_once_changed_and_removed(region: Region) -> None:
     assert len(region.snapshots()) == HOURLY.keep
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_disks_and_snapshots_outlive_the_cluster_until_purge(region: Region) -> None:
     spec = with_disks(snapshots=HOURLY)
     region.up(spec)
@@ -281,7 +281,7 @@ def test_disks_and_snapshots_outlive_the_cluster_until_purge(region: Region) -> 
     assert (region.open().disks(), region.snapshots(), region.open().existing(purge=True)) == ([], [manual], [])
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_purge_deletes_the_snapshots_of_a_lost_disk(region: Region) -> None:
     region.up(with_disks(snapshots=HOURLY))
     region.cloud.sleep(FIRST)

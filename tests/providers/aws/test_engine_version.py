@@ -28,7 +28,7 @@ def planned(provider):
     return diff("prod", provider.desired(None), provider.existing())
 
 
-@pytest.mark.parametrize("recorded", [None, pytest.param("29.9.3", marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("recorded", [None, pytest.param("29.9.3", marks=pytest.mark.slow)])
 def test_a_newer_default_changes_nothing(aws, recorded):
     """Neither templates nor outdated machines change. A cluster of the first release recorded no version."""
     spec = on_aws(cluster(pool("web", 1), managers=1, zones=("a",)))

@@ -40,7 +40,7 @@ from tests.simulators.aws.sketch import Sketch
 BALANCED = Https("edge", load_balancer=True)
 PARTS = {"load-balancer/bootstrap-prod", "target-group/bootstrap-prod-80", "target-group/bootstrap-prod-443"}
 GROUP = "auto-scaling-group/prod-pool-edge"
-rarely = pytest.mark.sweep
+rarely = pytest.mark.slow
 
 
 def site(https: Https | None = BALANCED, *, public: bool = False, zones: str = "ab", **network: Any) -> Cluster:

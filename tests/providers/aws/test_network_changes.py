@@ -50,7 +50,7 @@ def test_a_cluster_cannot_move_from_an_existing_vpc_to_its_own(aws: Aws, paced: 
     ("before", "after", "public"),
     [
         (NAT, PUBLIC, False),
-        pytest.param(NO_INTERNET, PUBLIC, False, marks=pytest.mark.sweep),
+        pytest.param(NO_INTERNET, PUBLIC, False, marks=pytest.mark.slow),
         (PUBLIC, NO_INTERNET, True),
     ],
 )

@@ -96,7 +96,7 @@ def test_a_lost_answer_of_iam_does_not_end_the_run(aws: Aws, call: str) -> None:
     assert not plan(aws, PROD)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_the_next_run_completes_an_interrupted_one(aws: Aws, monkeypatch: pytest.MonkeyPatch) -> None:
     """After an interruption anywhere, `up` creates nothing twice and `down` leaves nothing."""

@@ -32,7 +32,7 @@ from tests.fakes.cluster import cluster
 from tests.simulators.aws.overlay import Cloud, Fault, Imagined, install
 from tests.simulators.aws.sketch import REGION
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.linux, pytest.mark.process]
 
 CANARY = '{"password": "CANARY"}'
 HANDED = re.compile(r"python3 -IS \S+agent.pyz handed (\S+)")

@@ -297,7 +297,7 @@ def test_the_price_of_a_hyperdisk_includes_its_default_performance(project: Proj
     assert project.open(prod).describe_disk_cost("hyperdisk-balanced", 100).startswith("about 17 USD")
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_new_cluster_uses_kept_disks(project: Project) -> None:
     cluster = db("again", **DAILY)
     up(project, cluster)
@@ -313,7 +313,7 @@ def test_a_new_cluster_uses_kept_disks(project: Project) -> None:
     assert [one for one in project.content() if "again" in one] == []
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_size_count_and_schedule_change_beside_a_running_machine(project: Project) -> None:
     up(project, cluster := db("grown", 2, **DAILY))
     before = attached(project, cluster)
@@ -332,7 +332,7 @@ def test_size_count_and_schedule_change_beside_a_running_machine(project: Projec
     assert (list(attached(project, cluster).values()), names(project, "resourcePolicies", cluster)) == (["", ""], [])
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_restored_disk_waits_for_the_next_machine(project: Project) -> None:
     up(project, cluster := db("back", size="20GiB", **DAILY))
     project.gcp.run_schedules()
@@ -349,7 +349,7 @@ def test_a_restored_disk_waits_for_the_next_machine(project: Project) -> None:
     assert project.open(cluster).outdated() == []
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_disk_that_another_machine_has_is_reported_and_not_purged(project: Project) -> None:
     up(project, cluster := db("held", **DAILY))
     project.gcp.run_schedules()
@@ -368,7 +368,7 @@ def test_a_disk_that_another_machine_has_is_reported_and_not_purged(project: Pro
     assert attached(project, cluster) == {disk.id: machines(project, cluster)["db-1"].id}
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_lost_disk_is_restored(project: Project) -> None:
     up(project, cluster := db("lost", **DAILY))
     project.gcp.run_schedules()
@@ -385,7 +385,7 @@ def test_a_lost_disk_is_restored(project: Project) -> None:
     assert [one for one in project.content() if "lost" in one] == []
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("sizes", [(0,), (2,), (0, 1)])
 def test_up_repairs_a_group_that_a_person_has_resized(project: Project, sizes: tuple[int, ...]) -> None:
     up(project, cluster := db("resized"))
@@ -399,7 +399,7 @@ def test_up_repairs_a_group_that_a_person_has_resized(project: Project, sizes: t
     assert attached(project, cluster) == {"resized-db-1-data-1": machine.id}
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["disks.insert", "*.createInstances", "disks.addResourcePolicies"])
 def test_a_failed_run_is_continued(project: Project, method: str) -> None:
     cluster = db("failed", **DAILY)
@@ -415,7 +415,7 @@ def test_a_failed_run_is_continued(project: Project, method: str) -> None:
     project.down(cluster, purge=True)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_restored_disk_moves_its_group_to_another_zone(project: Project) -> None:
     up(project, cluster := db("moved", **DAILY))
     project.gcp.run_schedules()
@@ -430,7 +430,7 @@ def test_a_restored_disk_moves_its_group_to_another_zone(project: Project) -> No
     assert (machine.zone in others, attached(project, cluster)["moved-db-1-data-2"]) == (True, machine.id)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_the_machines_of_disks_join_backend_services(project: Project) -> None:
     call(project, "POST", "projects/demo-project/global/backendServices", {"name": "sql", "portName": "sql"})
     service = key(project, "backendServices", "sql")
@@ -442,7 +442,7 @@ def test_the_machines_of_disks_join_backend_services(project: Project) -> None:
     assert project.gcp.resources[service]["backends"] == []
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_long_names_fit(project: Project) -> None:
     cluster = gcp_cluster("c" * 32, {"p" * 22: {"count": 2, "data": {"size": "10GiB", **DAILY}}})
 

@@ -379,6 +379,7 @@ def test_a_key_for_existing_secrets_is_named_as_without_effect(prod: Project) ->
     assert list(unapplied_notes(wanted_secrets(gcp_cluster(), context), existing)) == []
 
 
+@pytest.mark.lab
 def test_the_users_key_is_created_once_and_never_deleted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Commands connect to several machines at the same time. The user may need the key for other machines."""
     key = tmp_path / ".ssh" / "google_compute_engine"

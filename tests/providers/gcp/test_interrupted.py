@@ -57,7 +57,7 @@ def down(provider: GcpProvider) -> int:
     return len(plan.changes)
 
 
-@pytest.mark.parametrize("most", [9, pytest.param(2, marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("most", [9, pytest.param(2, marks=pytest.mark.slow)])
 def test_the_next_run_continues_an_interrupted_one(project: Project, most: int) -> None:
     """Nothing is created twice, and nothing is left after `down`."""
     before = project.content()

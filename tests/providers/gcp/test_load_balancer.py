@@ -13,12 +13,13 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.https import Https
 from bootstrap.providers.gcp.identity import policies
+from tests import witnesses
 from tests.providers.gcp.runs import Project, gcp_cluster
 from tests.simulators.gcp import gcloud
 from tests.simulators.gcp.roles import grants, permission
 
 pytestmark = pytest.mark.process
-rarely = pytest.mark.sweep
+rarely = pytest.mark.slow
 REGION = "projects/demo-project/regions/europe-west3"
 BALANCED = Https("edge", load_balancer=True)
 PARTS = ("address/{}-https", "health-check/{}-https", "backend-service/{}-https", "forwarding-rule/{}-https-tcp",
@@ -124,7 +125,7 @@ def test_an_address_of_others_with_the_same_name_is_not_used(project: Project) -
 
 
 @rarely
-@pytest.mark.skipif(not gcloud.is_there(), reason="the header of the test run says that gcloud is absent")
+@pytest.mark.skipif(not witnesses.is_there("gcloud"), reason="the header of the test run says that gcloud is absent")
 def test_gcloud_finds_the_load_balancer(project: Project, tmp_path: Path) -> None:
     project.up(cluster := site("seen"))
 

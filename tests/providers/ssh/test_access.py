@@ -64,6 +64,7 @@ def test_the_user_is_root_unless_a_file_names_one(home: Path) -> None:
     assert ssh_target(home, "mine").user == ME
 
 
+@pytest.mark.lab
 @pytest.mark.parametrize("twice", ["Match final all", "CanonicalizeHostname yes\nMatch canonical all"])
 def test_a_user_from_the_second_pass_is_used(home: Path, twice: str) -> None:
     """`ssh` reads its files again with the final host name."""
@@ -126,6 +127,7 @@ def test_names_are_looked_up_in_known_hosts_as_with_ssh(home: Path, config: str,
     assert ssh_target(home, "m1").host_key == key
 
 
+@pytest.mark.lab
 def test_the_inventorys_known_hosts_replaces_those_of_openssh(home: Path) -> None:
     (home / "config").write_text('UserKnownHostsFile ~/.ssh/one "~/.ssh/two of them"\n')
     (home / "two of them").write_text(f"m1 {KEY}\n")
@@ -146,6 +148,7 @@ def test_known_hosts_command(home: Path) -> None:
     assert ssh_target(home, "m1", known_hosts="mine").host_key == ""
 
 
+@pytest.mark.lab
 def test_keys_come_from_the_inventory_or_openssh(home: Path) -> None:
     (home / "config").write_text(
         "Host m1\n  IdentityFile ~/.ssh/other\n  IdentityFile ~/.ssh/%n-100%%\n  IdentitiesOnly yes\n  IdentityAgent ~/a.sock\n"
@@ -183,6 +186,7 @@ def test_a_new_host_key_is_stored_only_if_this_is_allowed(home: Path) -> None:
     assert "cannot be written" in messages[-1]
 
 
+@pytest.mark.lab
 def test_ssh_config_is_read_once_per_host(home: Path) -> None:
     (home / "config").write_text(f'Match exec "echo %n >>{home}/asked"\n  User ops\n')
     targets = TargetResolver(SshSettings(), home)

@@ -198,6 +198,7 @@ def prepare(folder):
     return text
 
 
+@pytest.mark.linux
 @pytest.mark.process
 @pytest.mark.parametrize(("status", "code"), [("running", 1), ("paused", 1), ("restarting", 0)])
 def test_an_engine_is_not_restarted_if_containers_have_started_meanwhile(tmp_path, status, code):
@@ -214,6 +215,7 @@ def test_an_engine_is_not_restarted_if_containers_have_started_meanwhile(tmp_pat
     assert (done.returncode, b"containers have started" in done.stderr) == (code, bool(code))
 
 
+@pytest.mark.linux
 @pytest.mark.process
 def test_a_host_that_cannot_record_its_preparation_fails(tmp_path):
     text = prepare(tmp_path)
@@ -226,6 +228,7 @@ def test_a_host_that_cannot_record_its_preparation_fails(tmp_path):
     assert not (tmp_path / "run/pushed.sh").exists()
 
 
+@pytest.mark.linux
 @pytest.mark.process
 @pytest.mark.parametrize(
     ("folder", "containerd", "ours"),
@@ -267,6 +270,7 @@ def test_a_swarm_without_a_leader_is_not_adopted(role):
         control.create()
 
 
+@pytest.mark.linux
 @pytest.mark.process
 def test_local_clusters_on_the_same_machine_stay(tmp_path):
     ours, theirs = tmp_path / "store/audit", tmp_path / "local/demo.backups"

@@ -312,7 +312,7 @@ def first_answer(process: subprocess.Popen[bytes]) -> tuple[list[str], float]:
     return first.split(), float(last.removeprefix("now "))
 
 
-@pytest.mark.process
+@pytest.mark.lab
 def test_the_script_holds_the_lock_until_its_input_ends(
     start: Callable[[], subprocess.Popen[bytes]], tmp_path: Path
 ) -> None:
@@ -332,7 +332,7 @@ def test_the_script_holds_the_lock_until_its_input_ends(
     assert not (tmp_path / "run" / "operator").exists()
 
 
-@pytest.mark.process
+@pytest.mark.lab
 def test_the_end_of_a_killed_run_is_recorded(start: Callable[[], subprocess.Popen[bytes]], tmp_path: Path) -> None:
     """The script cannot answer the last heartbeat any more."""
     holder = start()
@@ -348,7 +348,7 @@ def test_the_end_of_a_killed_run_is_recorded(start: Callable[[], subprocess.Pope
     assert float(first_answer(start())[0][1]) > 1
 
 
-@pytest.mark.process
+@pytest.mark.lab
 def test_the_time_of_the_release_does_not_depend_on_the_language(
     start: Callable[[], subprocess.Popen[bytes]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

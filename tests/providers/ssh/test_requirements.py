@@ -53,6 +53,7 @@ def test_foreign_hosts_are_refused(hosts: tuple[HostState, ...], code: str, says
         check_ownership(cluster().taking("adopt"), hosts)
 
 
+@pytest.mark.linux
 @pytest.mark.process
 @pytest.mark.parametrize(
     "refuses",

@@ -151,6 +151,7 @@ def test_a_manager_can_be_added_when_the_successor_of_the_restored_swarm_is_lost
         assert {each["address"] for each in one["machines"].values()} == {*MANAGERS, WORKER}
 
 
+@pytest.mark.linux
 @pytest.mark.process
 def test_new_managers_may_lack_the_folder_for_backups(
     spec: Cluster, fleet: Fleet, hosts: Hosts, monkeypatch: pytest.MonkeyPatch, tmp_path: Path

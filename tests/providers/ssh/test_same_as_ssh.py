@@ -18,7 +18,7 @@ from bootstrap.remote.connections import Connections
 from bootstrap.remote.openssh import run_on_terminal
 from tests.remote.sshd import Sshd, make_key
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.lab
 
 
 @dataclass(frozen=True)

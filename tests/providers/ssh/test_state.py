@@ -63,7 +63,7 @@ class Shell:
         return Result(done.returncode, done.stdout, done.stderr)
 
 
-@pytest.mark.process
+@pytest.mark.lab
 def test_the_script_runs_on_this_machine() -> None:
     facts = read_facts(Shell(), "here")
 
@@ -73,6 +73,7 @@ def test_the_script_runs_on_this_machine() -> None:
     assert (facts.applied, facts.control) == ("", NO_CONTROL)
 
 
+@pytest.mark.linux
 @pytest.mark.process
 @pytest.mark.parametrize(
     ("age", "state", "restarts", "runs"),
@@ -112,7 +113,7 @@ def test_an_engine_that_does_not_respond_can_be_in_a_swarm() -> None:
     assert [(one.swarm, one.busy, one.answers) for one in facts] == [("", False, False), ("worker", True, False)]
 
 
-@pytest.mark.process
+@pytest.mark.lab
 @pytest.mark.parametrize(
     ("state", "restarts", "swarm"), [("activating", 0, "s1"), ("activating", 1, ""), ("inactive", 0, "s1")]
 )
@@ -134,7 +135,7 @@ def test_an_engine_that_is_starting_is_asked_for_its_swarm(tmp_path: Path, monke
     assert read_facts(Shell(output), "m1").swarm == swarm
 
 
-@pytest.mark.process
+@pytest.mark.lab
 @pytest.mark.parametrize(
     ("files", "outside"),
     [

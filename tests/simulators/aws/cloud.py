@@ -20,8 +20,6 @@ from moto.core.routing import get_service_router
 from moto.core.utils import get_service_model
 from werkzeug.exceptions import NotFound
 
-from tests.simulators import gate
-
 KEY = re.compile(r"Credential=([^/]+)/\d+/([^/]+)/([^/]+)/")  # access key, region, service
 FABRIC = "x-lab-fabric"  # marks requests from hosts
 SIGNED_HOST = "x-lab-host"  # the host name for which a request to loopback was signed
@@ -292,6 +290,5 @@ def current() -> Cloud:
 
 def start(cloud: Cloud) -> Callable[[], None]:
     """Make it the current cloud, and return a function that reverts this."""
-    gate.check()
     _standing.append(cloud)
     return lambda: _standing.remove(cloud)

@@ -4,16 +4,11 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
 
 from tests.simulators.gcp.project import FakeGcp
-
-
-def is_there() -> bool:
-    return shutil.which("gcloud") is not None
 
 
 def run(gcp: FakeGcp, folder: Path, *arguments: str) -> Any:

@@ -15,7 +15,6 @@ from types import TracebackType
 from typing import Any, Self
 from urllib.parse import parse_qs, urlsplit
 
-from tests.simulators import gate
 from tests.simulators.gcp import discovery
 from tests.simulators.gcp.accounts import Accounts
 from tests.simulators.gcp.autoscalers import Autoscalers
@@ -71,7 +70,6 @@ class FakeGcp:
         zones: str = "abc",
         clock: Clock | WallClock | None = None,
     ) -> None:
-        gate.check()
         self.project, self.region, self.number = project, region, NUMBER
         self.clock = clock or Clock()
         self.calls: list[Call] = []

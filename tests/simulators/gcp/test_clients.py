@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests import witnesses
 from tests.simulators.gcp import gcloud
 from tests.simulators.gcp.project import FakeGcp
 
@@ -37,7 +38,7 @@ def test_the_compute_library_creates_and_lists_networks(gcp):
         networks.insert_unary(**wanted)
 
 
-@pytest.mark.skipif(not gcloud.is_there(), reason="the header of the test run says that gcloud is absent")
+@pytest.mark.skipif(not witnesses.is_there("gcloud"), reason="the header of the test run says that gcloud is absent")
 def test_gcloud_creates_and_describes_resources(gcp, tmp_path):
     created = gcloud.run(gcp, tmp_path, "compute", "networks", "create", "prod", "--subnet-mode=custom")
     assert created[0]["selfLink"].endswith("/global/networks/prod")

@@ -1,0 +1,21 @@
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  linux:
+    strategy:
+      fail-fast: false
+      matrix:
+        # GitHub ends a job after six hours.
+        part: [tests/e2e/clouds tests/e2e/ssh, tests/e2e --ignore=tests/e2e/clouds --ignore=tests/e2e/ssh, --ignore=tests/e2e]
+    uses: ./.github/workflows/linux.yml
+    with:
+      arguments: nightly ${{ matrix.part }}
+      minutes: 360
