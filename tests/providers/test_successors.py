@@ -110,6 +110,7 @@ def test_up_deletes_only_the_additional_machine(web):
     assert (ids(one.provider, "web"), plan(one.provider).changes) == (one.before, ())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then", ["replace", "up"])
 def test_the_pool_has_its_size_if_the_cloud_replaces_the_old_machine_meanwhile(web, then):
     one = web(Size(1, 9, 2))
@@ -159,7 +160,8 @@ def test_a_machine_that_an_autoscaler_adds_stays_if_the_pool_was_not_enlarged_ye
     assert (ids(site.provider, "web"), site.provider.sizes()["web"]) == (staying, 3)
 
 
-@pytest.mark.parametrize("step", sampled(["apply.host.delete.begin", "replace.shrinking"], 2))
+@pytest.mark.slow
+@pytest.mark.parametrize("step", ["apply.host.delete.begin", "replace.shrinking"])
 def test_an_interrupted_up_does_not_shrink_the_pool_twice(web, step):
     site = web(Size(1, 9, 2))
     site.interrupt("replace.enlarged")
@@ -217,6 +219,7 @@ def test_an_error_does_not_delete_the_machine_that_an_interrupted_run_has_added(
     assert ids(site.provider, "web") == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "left"), [(Size.of(2), 2), (Size(1, 9, 2), 3)], ids=["count", "range"])
 def test_with_the_record_of_an_earlier_release_only_a_machine_beyond_the_limit_is_deleted(web, size, left):
     def as_earlier(control):

@@ -25,6 +25,7 @@ def test_the_production_example_is_found():
     assert "aws-prod.yml" in TEXTS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", TEXTS)
 def test_up_an_empty_plan_and_down(name, tmp_path):
     (file := tmp_path / "prod.yml").write_text(TEXTS[name])
