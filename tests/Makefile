@@ -1,5 +1,8 @@
 # The tests that run for hours or in a real account, and the benchmarks. In the top folder, run `make -f tests/Makefile TARGET`.
 
+ifeq ($(wildcard pyproject.toml),)
+$(error run `make -f tests/Makefile TARGET` in the top folder)
+endif
 include Makefile
 
 MINUTES  ?=

@@ -17,8 +17,6 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0 # tests/compatibility runs earlier releases
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"

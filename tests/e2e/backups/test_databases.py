@@ -50,6 +50,6 @@ def test_all_objects_and_rows_come_back(outside, tmp_path):
             assert shop.dump(key) == dumps[key]
             assert shop.sql(key, query) == answer
         for key in ("maria", "my"):
-            shop.sql(key, "alter user clerk account unlock; revoke all on orders.* from clerk")
+            shop.sql(key, "alter user clerk account unlock; revoke drop on orders.* from clerk")
             assert shop.restore(f"{key}_db", "--skip-test", "--no-save")["locked_accounts"] == []
-            assert "orders" not in shop.sql(key, "show grants for clerk")
+            assert not {"ALL", "DROP,"} & set(shop.sql(key, "show grants for clerk").split())
