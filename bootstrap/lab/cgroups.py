@@ -120,6 +120,14 @@ class Group:
             elif "freezer" in tree.controllers:
                 _write(self._folder(tree) / "freezer.state", "FROZEN" if frozen else "THAWED")
 
+    def thaw_all(self) -> None:
+        """With version 1 of control groups, a frozen process ends only after it is resumed, also in a paused container."""
+        self.freeze(False)
+        for tree in (tree for tree in hierarchies() if not tree.unified and "freezer" in tree.controllers):
+            for folder, _, _ in os.walk(self._folder(tree)):
+                with contextlib.suppress(OSError):  # a container's group can be removed meanwhile
+                    Path(folder, "freezer.state").write_text("THAWED")
+
     def frozen(self) -> bool:
         """Return whether the group is frozen; False if it does not exist."""
         for tree in hierarchies():
@@ -145,7 +153,7 @@ class Group:
             for pid in pids:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
-            self.freeze(False)  # a frozen process ends only after it is resumed
+            self.thaw_all()
             if time.monotonic() > deadline:
                 raise self._stuck(f"the processes {sorted(pids)} do not end after SIGKILL")
             time.sleep(0.01)

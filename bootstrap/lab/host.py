@@ -140,7 +140,7 @@ def _pull(host: cgroups.Group) -> None:
         return
     with suppress(ProcessLookupError):
         os.kill(pid, signal.SIGKILL)
-    host.freeze(False)
+    host.thaw_all()
     command.wait(lambda: not host.pids(), timeout=END_TIMEOUT)
 
 

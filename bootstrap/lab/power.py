@@ -113,7 +113,7 @@ def kill(record: HostRecord, timeout: float = cgroups.KILL_TIMEOUT) -> None:
         # Repeated, because during a reboot there may be no process to kill yet, and frozen processes must be resumed.
         _link(record, "down")  # otherwise the kernel would close the connections of killed processes
         _signal(record, signal.SIGKILL)
-        group(record).freeze(False)
+        group(record).thaw_all()
         return not group(record).pids()
 
     _until(record, ended, timeout)
