@@ -57,7 +57,7 @@ test: $(DEV) ## run the tests that need neither root nor system packages
 LONGEST = $(addprefix tests/,e2e/backups/test_tutorial.py e2e/clouds/test_swarm.py e2e/ssh/test_racks.py e2e/test_local_swarm.py \
             e2e/test_roll.py test_readme.py e2e/test_cleanup.py)
 LAB     = $(LONGEST) $(filter-out $(LONGEST),$(sort $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)))
-e2e: packages-e2e compiled $(if $(ARGS),,$(OLDEST)/.installed) ## run the manual and each feature's main path on real hosts
+e2e: packages-e2e compiled $(if $(ARGS),,$(OLDEST)/.installed) ## run the tutorial and each feature's main path on real hosts
 	$(if $(ARGS),,$(OLDEST)/bin/python -m pytest --numprocesses 2 --dist loadfile -m 'not lab and not slow' tests/agent)
 	@$(PYTEST) --numprocesses 4 -m 'lab and not slow' --override-ini 'testpaths=$(LAB)' $(ARGS)
 

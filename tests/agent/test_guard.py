@@ -25,6 +25,7 @@ STABLE, FLAPPING, DEAD = "stable", "flapping", "dead"
 
 def view(states: tuple[str, ...], target: int, *, single: bool = False) -> Managers:
     names = [f"m{number}" for number in range(len(states))]
+    assert len(names) == len(states)
     stable = frozenset(name for name, state in zip(names, states) if state == STABLE)
     dead = frozenset(name for name, state in zip(names, states) if state == DEAD)
     return Managers(frozenset(names), stable, dead, target, single=single)

@@ -9,9 +9,7 @@ from hypothesis import settings
 from bootstrap.lab.records import GroupRecord, HostRecord, LanRecord, save_group, save_host, save_lan
 from bootstrap.lab.roster import Roster
 
-FEWER = settings(
-    max_examples=settings().max_examples // 4
-)  # enough for each commit; `make -f tests/Makefile fuzz` uses many more
+FEWER = settings(max_examples=settings().max_examples // 4)  # enough for each commit; the target `fuzz` uses many more
 CREATED = "2026-01-01T00:00:00Z"
 
 

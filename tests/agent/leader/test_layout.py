@@ -54,6 +54,7 @@ def test_as_few_tasks_as_possible_move(numbers, order):
     share, larger = divmod(sum(numbers), len(numbers))
     even = [share + (index < larger) for index in range(len(numbers))]
 
+    assert len(numbers) == len(even)
     assert spread(found) == sum(max(0, have - want) for have, want in zip(sorted(numbers)[::-1], even))
     assert sorted(filter(None, found.counts["web"].values())) == sorted(filter(None, even))
 

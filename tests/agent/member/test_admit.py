@@ -350,6 +350,7 @@ def test_managers_of_an_adopted_swarm_keep_their_raft_logs(tmp_path: Path) -> No
             {"RemoteAddrs": ["10.91.0.1:2377"], "JoinToken": theirs.tokens["Manager"], "Availability": "active"},
         )
     logs = [Path(host.context.swarm_dir) for host in cluster.hosts.values()]
+    assert len(logs) == len(cluster.hosts)
     for log, host in zip(logs, cluster.hosts.values()):
         log.mkdir(parents=True, exist_ok=True)
         (Path(host.context.paths.run) / "prepared").unlink(missing_ok=True)  # no boot of theirs had an agent
