@@ -18,7 +18,7 @@ from bootstrap.agent.logs import state as logs_state
 
 from . import disks, history
 from .history import Container, History, Image
-from .order import CONTAINER, IMAGE, OLD, Removal, belongs_to_tasks, is_disposable, is_old, list_removals
+from .order import CONTAINER, IMAGE, OLD, Removal, Services, belongs_to_tasks, is_disposable, is_old, list_removals
 from .registry import Registries
 
 _END_GRACE = 10.0  # seconds in which swarm reads the exit code of a container, and the shipper links its last log file
@@ -77,14 +77,23 @@ class Cleaner:
         held = {container.image for container in self._containers if container.id in recent}
         images = disks.find_image_folder(context)
         folders = {IMAGE: {images}, CONTAINER: {images, context.docker_root}}
-        for removal in list_removals(self._history or {}, self._containers, self._images, ended):
+        services = self._read_services()
+        for removal in list_removals(self._history or {}, self._containers, self._images, ended, services):
             if max(map(disks.percent_used, folders[removal.kind])) <= until:
                 continue
             if removal.id in held and removal.rank == OLD:
                 return False  # otherwise a previous version would go first
             if removal.id not in recent | held:
-                self._remove(removal)
+                self._remove(removal, services)
         return True
+
+    def _read_services(self) -> Services | None:
+        """None on a worker, and on a manager without a quorum."""
+        try:
+            specs = [service["Spec"] for service in self._context.engine.request("GET", "/services")]
+        except EngineError:
+            return None
+        return {spec["Name"]: spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", "") for spec in specs}
 
     def _find_ended(self) -> Iterator[tuple[str, float]]:
         """The containers that may be removed, with the time of their end."""
@@ -107,13 +116,13 @@ class Cleaner:
         state = logs_state.report(self._context, _END_GRACE / 2)
         return state["running"] and not state["collect_error"]
 
-    def _remove(self, removal: Removal) -> None:
+    def _remove(self, removal: Removal, services: Services | None) -> None:
         with _skip_if_refused():
             if removal.kind == CONTAINER:
                 self._context.engine.delete("containers", removal.id)
             else:
-                known, present = self._history or {}, {container.service for container in self._containers}
-                self._remove_image(removal.id, known[removal.id], old=is_old(known, removal, present))
+                known = self._history or {}
+                self._remove_image(removal.id, known[removal.id], old=is_old(known, removal, services))
 
     def _remove_image(self, image_id: str, use: history.Use, *, old: bool) -> None:
         engine = self._context.engine

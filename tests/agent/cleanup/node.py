@@ -19,6 +19,7 @@ class Node:
         self.engine, self.config, self.time = self, {}, 1_000_000
         self.clock = SimpleNamespace(now=lambda: self.time, wall=lambda: self.time)
         self.images, self.containers, self.refusals, self.requests, self.other = {}, {}, {}, [], 0
+        self.services = None  # on a manager: the present image by service
         replace_file(f"{self.swarm_dir}/worker/tasks.db", "")
 
     def _replace(self, **_):
@@ -57,6 +58,8 @@ class Node:
 
     def request(self, method, path, filters="{}", **_):
         self.requests.append(path)
+        if path == "/services":
+            return self._list_services()
         kind, name = path.split("/")[1:3]
         if kind == "distribution" and name in self.refusals:
             raise self.refusals[name]
@@ -70,6 +73,14 @@ class Node:
         if kind == "images":
             return list(self.images.values()) if name == "json" else self.images[name]
         return {}
+
+    def _list_services(self):
+        if self.services is None:
+            raise EngineError("This node is not a swarm manager.", status=503)
+        templates = {
+            name: {"ContainerSpec": {"Image": image}} if image else {} for name, image in self.services.items()
+        }
+        return [{"Spec": {"Name": name, "TaskTemplate": template}} for name, template in templates.items()]
 
     def delete(self, kind, name, **query):
         assert not {"force", "v"} & query.keys()

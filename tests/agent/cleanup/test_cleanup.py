@@ -174,15 +174,68 @@ def test_newer_images_of_another_service_do_not_replace_the_private_image_of_a_j
     assert fill(node) == "abc"
 
 
+def require_login(node):
+    node.refusals = {image["RepoDigests"][0]: EngineError("unauthorized", status=401) for image in node.images.values()}
+
+
+def scale_to_zero(node, service):
+    """Swarm deletes the containers, as it does for a service that is removed."""
+    node.containers = {name: task for name, task in node.containers.items() if not name.startswith(f"{service}.")}
+
+
+def test_a_worker_keeps_the_private_image_of_a_job_that_another_service_has_used(node):
+    deploy(node, "nightly", "a")
+    scale_to_zero(node, "nightly")
+    deploy(node, "web", *"abcd")
+    require_login(node)
+    assert fill(node) == "acd"
+
+
+def test_a_worker_keeps_the_private_images_of_any_number_of_services_without_tasks(node):
+    for version in "abcd":
+        deploy(node, f"job-{version}", version)
+        scale_to_zero(node, f"job-{version}")
+    require_login(node)
+    assert fill(node) == "abcd"
+
+
+@pytest.mark.parametrize(("services", "left"), [(None, "ab"), ({}, "b")], ids=["worker", "manager"])
+def test_only_a_manager_removes_a_private_image_from_before_its_history(node, services, left):
+    Path(node.paths.state, "images.json").unlink()
+    node.pull("a")
+    node.keeper, node.services = cleanup_loop.Housekeeper(node), services
+    deploy(node, "web", "b")
+    require_login(node)
+    assert fill(node) == left
+
+
+@pytest.mark.parametrize("reference", ["shop:1@sha256:of-a-", "docker.io/library/shop:1"])
+def test_a_manager_keeps_the_image_of_a_service_that_has_not_run_yet(node, reference):
+    node.pull("a", ["shop:1"])
+    deploy(node, "web", "a", reference="shop:1")
+    deploy(node, "web", *"bcd")
+    node.services = {"nightly": reference, "plugin": ""}
+    assert fill(node) == "ad"
+
+
+def test_a_manager_keeps_the_previous_private_image_of_a_service_without_tasks(node):
+    for service, versions in {"nightly": "ab", "removed": "cd", "removed-later": "ef"}.items():
+        deploy(node, service, *versions)
+        scale_to_zero(node, service)
+    node.services = {"nightly": "shop@sha256:of-b-"}
+    require_login(node)
+    assert fill(node) == "abef"
+
+
 @pytest.mark.parametrize("jobs", [False, True])
 def test_images_of_a_private_registry_do_not_pile_up(node, jobs):
-    """Also if each deployment runs a job with a name of its own."""
-    node.other = 65
+    """On a manager, also if each deployment runs a job with a name of its own and removes it."""
+    node.other, node.services = 65, {"web": "shop"} if jobs else None
     node.refusals = {f"shop@sha256:of-{version}-": EngineError("unauthorized", status=401) for version in "abcdefg"}
     for version in "abcdefg":
         deploy(node, "web", version)
         deploy(node, f"migrate-{version}", *version * jobs)
-        node.end(f"migrate-{version}")
+        scale_to_zero(node, f"migrate-{version}")
         node.time += 100
         node.keeper.tick()
     assert fill(node, 85) == "fg"
