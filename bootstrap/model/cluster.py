@@ -294,6 +294,7 @@ class Stack:
     mounts: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # by service and volume: its path
     databases: tuple[str, ...] = ()  # `texts` with only the services whose dumps are in `backup.data`
     needed: frozenset[str] = field(default=frozenset(), compare=False)  # of `missing`: without them, Docker refuses it
+    encrypts: bool = False  # it creates an encrypted overlay network
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,18 @@ from bootstrap.model.cluster import Declaration
 
 
 def read_networks(stack: str, merged: Merged) -> dict[str, Declaration]:
-    return _read(stack, merged, "networks", (key for service in merged.services for key in list_networks(service)))
+    return _read(stack, merged, "networks", _list_used_networks(merged))
+
+
+def has_encrypted_network(merged: Merged) -> bool:
+    """Whether Docker creates an encrypted overlay network. The option's value does not matter, even if it is `false`."""
+    declared = merged.declared.get("networks", {})
+    networks = (_describe(declared[key]) for key in _list_used_networks(merged) if key in declared)
+    return any(network.driver in {"", "overlay"} and "encrypted" in network.options for network in networks)
+
+
+def _list_used_networks(merged: Merged) -> list[str]:
+    return [key for service in merged.services for key in list_networks(service)]
 
 
 def read_volumes(stack: str, merged: Merged) -> dict[str, Declaration]:

@@ -10,7 +10,7 @@ from pathlib import Path
 from bootstrap.inventory.compose.attachments import EnvFiles, Objects
 from bootstrap.inventory.compose.autoscale import check_room, find_limits
 from bootstrap.inventory.compose.checks import check_stack
-from bootstrap.inventory.compose.declarations import name_mounts, read_networks, read_volumes
+from bootstrap.inventory.compose.declarations import has_encrypted_network, name_mounts, read_networks, read_volumes
 from bootstrap.inventory.compose.documents import PROFILES, Document, Extensions, apply_profiles
 from bootstrap.inventory.compose.merged import Merged, Service, merge
 from bootstrap.inventory.compose.nodes import Aborted, File, Findings, Node
@@ -57,10 +57,9 @@ def read_stack(
     roots = reader.read([(directory / path, text) for path, text in files])
     merged, findings, variables = merge(roots), reader.findings, reader.variables
     check_stack(name, merged)
-    named = variables.used - NODE_VARIABLES.keys()
+    named, replicas = variables.used - NODE_VARIABLES.keys(), _read_replicas(merged)
     inherited = {key: environ[key] for key in sorted(named) if key in environ and key not in env}
     roots = [root.with_entry(("version",), root.changed(f"3.{findings.version}")) for root in roots]
-    replicas = _read_replicas(merged)
     stack = Stack(
         name,
         tuple(files),
@@ -78,6 +77,7 @@ def read_stack(
         scalable=tuple(write(_with_variables(root, replicas)) for root in roots),
         images={service.name: service.text("image") for service in merged.services},
         networks=read_networks(name, merged),
+        encrypts=has_encrypted_network(merged),
         volumes=read_volumes(name, merged),
         mounts=name_mounts(name, merged),
         databases=_write_databases(name, merged, roots, dumped),

@@ -1,20 +1,23 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from bootstrap.clouds.aws import Aws
+from bootstrap.inventory.compose.reading import read_stack
 from bootstrap.model.cluster import Network, Stack, SwarmSettings
 from bootstrap.providers.aws.context import AwsContext, tags_of
-from bootstrap.providers.aws.network.security_groups import group_ids, group_names, security_groups_of
+from bootstrap.providers.aws.network.security_groups import group_ids, group_names, security_groups_of, wanted_groups
 from bootstrap.providers.aws.network.vpc import own_vpc_id
 from tests.providers.aws.network_runs import HTTPS, cluster, down, plan, pool, resource_ids, shown, up
 from tests.simulators.aws.saved import once
 
 DMZ = pool("dmz", public=True, open=(HTTPS, {"port": 53, "protocol": "udp", "from": ["2001:DB8::/32"]}))
 WANTED = cluster(pool(), DMZ, zones=("a",), egress="public")
+ENCRYPTED = "networks: {a: {driver_opts: {encrypted: ''}}}"
 GOSSIP = {("tcp", 7946, "prod-nodes"), ("udp", 7946, "prod-nodes"), ("udp", 4789, "prod-nodes")}
 
 
@@ -64,13 +67,41 @@ def test_nodes_can_read_the_metrics_of_engines(aws: Aws, paced: AwsContext) -> N
     assert inbound(aws, paced, "prod-nodes") == {*GOSSIP, ("tcp", 9323, "prod-nodes")}
 
 
+def stack(*texts: str, **env: str) -> Stack:
+    """A stack of these files, with a service on the network `a`."""
+    files = ["services: {web: {image: x, networks: [a]}}\nnetworks: {a: {}}", *texts]
+    return read_stack("app", [(f"{number}.yml", text) for number, text in enumerate(files)], env, {}, Path()).stack
+
+
 @pytest.mark.parametrize(
-    "more",
+    ("texts", "env", "allowed"),
     [
-        {"networks": [Network("app", encrypted=True)]},
-        {"stacks": [Stack("app", (("app.yml", 'networks: {a: {driver_opts: {encrypted: "true"}}}'),))]},
+        (["# not encrypted\nservices: {web: {environment: {MODE: encrypted}}}"], {}, False),
+        (["volumes: {data: {driver_opts: {encrypted: 'true'}}}\nnetworks: {a: {labels: [encrypted]}}"], {}, False),
+        (["networks: {unused: {driver_opts: {encrypted: ''}}}"], {}, False),
+        ([ENCRYPTED, "networks: {a: {attachable: true}}"], {}, False),
+        (["networks: {a: {driver: $DRIVER, driver_opts: {encrypted: ''}}}"], {"DRIVER": "weave"}, False),
+        (["networks: {a: {driver: $DRIVER, driver_opts: {encrypted: ''}}}"], {"DRIVER": "overlay"}, True),
+        (["networks: {a: {driver_opts: {encrypted: 'false'}}}"], {}, True),  # Docker ignores the value
+        (["networks: {a: {driver_opts: {encrypted: $UNSET}}}"], {}, True),
+        (["x-options: &options {encrypted: ''}\nnetworks: {a: {driver_opts: {<<: *options}}}"], {}, True),
+        (["services: {job: {image: x}}\nnetworks: {default: {driver_opts: {encrypted: ''}}}"], {}, True),
     ],
 )
+def test_only_a_network_that_docker_encrypts_needs_esp(texts, env, allowed, paced: AwsContext) -> None:
+    nodes, *_ = wanted_groups(cluster(stacks=[stack(*texts, **env)]), paced)
+    assert (f"esp from {nodes.name}" in nodes.rules) == allowed
+
+
+def test_esp_stays_allowed_since_an_existing_network_may_need_it(paced: AwsContext) -> None:
+    """Docker never changes a network, and removes none that a file no longer has."""
+    once("security groups", lambda: up(WANTED, paced))
+    up(replace(WANTED, stacks=(stack(ENCRYPTED),)), paced)
+
+    assert plan(replace(WANTED, stacks=(stack(),)), paced).changes == ()
+
+
+@pytest.mark.parametrize("more", [{"networks": [Network("app", encrypted=True)]}, {"stacks": [stack(ENCRYPTED)]}])
 def test_encrypted_networks_allow_esp(more: dict[str, Any], aws: Aws, paced: AwsContext) -> None:
     """Such a network may be in the inventory or in a stack. ESP has no port."""
     wanted = cluster(zones=("a",), egress="public", **more)

@@ -123,7 +123,9 @@ def wanted_groups(cluster: Cluster, context: AwsContext, *, vpc: str = "", endpo
     `vpc`: see SecurityGroup. `endpoints`: the network has VPC endpoints.
     """
     nodes = nodes_group(cluster.name)
-    ports = ["7946/tcp", "7946/udp", f"{cluster.swarm.data_path_port}/udp", *(["esp"] if _encrypts(cluster) else [])]
+    ports = ["7946/tcp", "7946/udp", f"{cluster.swarm.data_path_port}/udp"]
+    if _needs_esp(cluster, context):
+        ports.append("esp")
     if settings_of(cluster).access == "ssh":  # from the node that serves as jump host
         ports.append("22/tcp")
     if cluster.metrics:
@@ -158,10 +160,16 @@ def _opened(cluster: Cluster, pool: Pool) -> list[str]:
     return [f"{port['port']}/{port['protocol']} from {ip_network(source)}" for port in ports for source in port["from"]]
 
 
-def _encrypts(cluster: Cluster) -> bool:
-    """Whether the inventory or one of its stacks has an encrypted overlay network."""
-    texts = (text for stack in cluster.stacks for _, text in stack.files)
-    return any(network.encrypted for network in cluster.networks) or any("encrypted" in text for text in texts)
+def _needs_esp(cluster: Cluster, context: AwsContext) -> bool:
+    """Whether the inventory or one of its stacks has an encrypted overlay network, or the nodes already allow ESP.
+
+    The files do not show that the rule is no longer needed: a network stays encrypted until it is removed from the swarm.
+    """
+    if any(network.encrypted for network in cluster.networks) or any(stack.encrypts for stack in cluster.stacks):
+        return True
+    names, nodes = find_names(context, GROUPS), nodes_group(cluster.name)
+    rules = find_rules(context, names, names)
+    return any((names[rule.group], rule.text) == (nodes, f"esp from {nodes}") for rule in rules)
 
 
 @dataclass(frozen=True)
