@@ -14,7 +14,7 @@ from bootstrap.cli.nodes import find_member_or_place
 from bootstrap.core.operations.remove import plan_for
 from bootstrap.core.operations.replace import replace
 from bootstrap.core.operations.roll import OutdatedMember, find_successors, roll
-from bootstrap.core.operations.successors import _digest_settings, end_enlargement, read_enlarged
+from bootstrap.core.operations.successors import _digest_settings, end_enlargement, needs_successors, read_enlarged
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.schema.blocks import Block
 from bootstrap.model.cluster import Pool, Size
@@ -25,6 +25,11 @@ from tests.fakes.cluster import pool
 EXAMPLES = Path(__file__).parents[2] / "inventories"
 SIZES = pytest.mark.parametrize("size", [Size.of(2), Size(1, 2, 2), Size(1, 5, 2)], ids=["count", "at max", "range"])
 STEPS = ("replace.enlarging", "replace.enlarged", "remove.marked", "apply.host.delete.end", "replace.shrinking")
+OLD_NODES = {
+    "works": {},
+    "drained": {"availability": "drain", "labels": {"bootstrap.hold": "true"}},
+    "down": {"state": "down"},
+}
 
 
 def busy(size):
@@ -61,7 +66,7 @@ def test_the_pool_never_has_fewer_nodes_and_has_its_size_afterwards(size):
 def test_in_a_group_the_additional_machine_is_the_successor():
     session, world = busy(Size(1, 5, 2))
     created = world.created
-    replace_node(changed(session, provider=GroupProvider(session.cluster, world, session.provider.recorded)))
+    replace_node(in_group(session, world))
     assert (workers(world), world.created - created) == (["prod-web-2", "prod-web-3"], 1)
 
 
@@ -103,6 +108,45 @@ def interrupt(session, step, word="prod-web-1"):
 
     with watched(kill), pytest.raises(KilledError):
         replace_node(session, word)
+
+
+def in_group(session, world):
+    return changed(session, provider=GroupProvider(session.cluster, world, session.provider.recorded))
+
+
+@pytest.mark.parametrize("old", OLD_NODES)
+def test_the_added_machine_stays_the_successor_whatever_has_happened_to_the_old_one(old):
+    session, world = busy(Size(1, 5, 2))
+    session = in_group(session, world)
+    interrupt(session, "replace.enlarged")
+    world.nodes["prod-web-1"].update(OLD_NODES[old])
+    added, created = world.machines["prod-web-3"], world.created
+
+    replace_node(session)
+
+    assert (world.machines.get("prod-web-3"), world.created) == (added, created)
+    assert (workers(world), read_enlarged(session)) == (["prod-web-2", "prod-web-3"], {})
+
+
+@pytest.mark.parametrize("old", OLD_NODES)
+def test_a_temporary_machine_stays_until_the_old_one_is_replaced(old):
+    session, world = busy(Size.of(2))
+    interrupt(session, "replace.enlarged")
+    world.nodes["prod-web-1"].update(OLD_NODES[old])
+
+    replace_node(session)
+
+    assert [call[1] for call in world.calls if call[0] == "destroy"] == ["prod-web-1", "prod-web-3"]
+
+
+def test_a_drained_node_needs_no_added_machine_that_is_not_in_service():
+    session, world = busy(Size(1, 5, 2))
+    session = in_group(session, world)
+    interrupt(session, "replace.enlarged")
+    world.nodes["prod-web-1"].update(OLD_NODES["drained"])
+    del world.nodes["prod-web-3"]
+
+    assert not needs_successors(session, [find_member_or_place(session, "prod-web-1")])
 
 
 def with_pools(session, *pools):

@@ -15,6 +15,7 @@ from bootstrap.core.wait import ready
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from tests.core.test_replace import KilledError, watched
+from tests.core.test_successors import OLD_NODES
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.provider import FakeRunner, World, node
@@ -101,6 +102,28 @@ def test_the_same_command_completes_an_interrupted_replacement(web, step):
     one.replace()
     one.assert_replaced(2)
     assert plan(one.provider).changes == ()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("old", ["works", "drained", "down"])
+def test_the_added_machine_is_the_successor_if_a_run_is_killed_just_after_the_resize(web, monkeypatch, old):
+    site = web(Size.of(2))
+    enlarge = type(site.provider).enlarge
+
+    def enlarge_and_die(*arguments):
+        enlarge(*arguments)
+        raise KilledError
+
+    with monkeypatch.context() as patched, pytest.raises(KilledError):  # noqa: PT012
+        patched.setattr(type(site.provider), "enlarge", enlarge_and_die)
+        site.replace()
+    staying = ids(site.provider, "web") - {site.old.id}
+    site.world.nodes[site.old.hostname].update(OLD_NODES[old])
+
+    site.replace()
+
+    assert (ids(site.provider, "web"), plan(site.provider).changes) == (staying, ())
+    site.assert_replaced(2)
 
 
 def test_up_deletes_only_the_additional_machine(web):

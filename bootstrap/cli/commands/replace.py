@@ -53,7 +53,8 @@ def replace_member(run: Run, file: Path, word: str) -> None:
         if member.instance is not None:  # its IDs do not exist any more when it is deleted
             in_group = not session.provider.places and not (member.manager or enlarges)  # the group completes it
             run.resume_with(*(["up", file] if in_group else ["replace", file, member.name]))
-        keep_availability(session, (member,))
+        if not enlarges:  # else the successor takes the tasks before the node leaves
+            keep_availability(session, (member,))
         with Progress(run) as progress:
             progress.follow(events, finish=True)
             progress.follow(spread_after(session, "`replace`", pools=[member.instance.pool] if member.instance else []))

@@ -53,6 +53,8 @@ def describe_absence(session: Session, members: Sequence[Member]) -> Absence:
 
 def needs_successors(session: Session, members: Sequence[Member]) -> bool:
     """Whether the pool is enlarged for these members: they have tasks, or an interrupted run has moved these."""
+    if _has_successors(session, members):
+        return True
     if not can_enlarge(session, members):
         return False
     machines = [member.instance for member in members if member.instance]
@@ -61,6 +63,21 @@ def needs_successors(session: Session, members: Sequence[Member]) -> bool:
         return True
     absence = Absence([member.node for member in members if member.node])
     return bool(ask_interruptions(session.ask(), [absence])[0]["tasks"]) and not has_changes(session, machines[0].pool)
+
+
+def _has_successors(session: Session, members: Sequence[Member]) -> bool:
+    """Whether the machines that an interrupted run has added to the group of these members work.
+
+    They may be the only ones with the tasks, especially if the old ones have failed or were drained since then.
+    """
+    machines = (member.instance for member in members if member.instance)
+    old = {machine.id: machine.hostname for machine in machines if machine.state != "terminating"}
+    for pool, record in read_enlarged(session).items():
+        if _can_continue(record, old) and not session.provider.places:
+            nodes = {node["instance"]: node for node in session.nodes()}
+            added = _list_additional(session.instances(), pool, record)
+            return sum(Member(nodes.get(machine.id), machine).works for machine in added) >= len(old)
+    return False
 
 
 def has_changes(session: Session, pool: str) -> bool:
