@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from dataclasses import replace as changed
 from typing import Any
@@ -389,6 +390,31 @@ def test_silent_managers_that_were_given_up_stay_a_danger_after_an_interruption(
     assert f"--lost {A} --lost {C}" in caught.value.fix
     recover(one, [A, C])
     assert one.status()["healthy"]
+
+
+def test_a_manager_that_an_interrupted_run_has_marked_is_replaced() -> None:
+    one, engines = lost()
+    with pytest.raises(KilledError), killed_at("quorum.begun"):
+        recover(one)
+    old = engines.world.machines[A]
+    one.provider.leave(old, shrink=False)
+
+    recover(one)
+
+    assert (engines.world.machines[A].id != old.id, one.status()["healthy"]) == (True, True)
+
+
+def test_a_marked_manager_that_works_is_not_deleted() -> None:
+    one, engines = lost()
+    with pytest.raises(KilledError), killed_at("quorum.rotated"):
+        recover(one)
+    old = engines.world.machines[A]
+    one.provider.leave(old, shrink=False)
+
+    with suppress(BootstrapError):
+        recover(one)
+
+    assert engines.world.machines[A].id == old.id
 
 
 def test_a_silent_manager_that_was_chosen_before_may_continue_the_swarm() -> None:

@@ -25,7 +25,7 @@ from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.replace import manager_changes
 from bootstrap.core.session import Session
 from bootstrap.core.wait.blockers import ELECTION_TIMEOUT
-from bootstrap.core.wait.ready import POLL_INTERVAL, grouped, wait_in_service
+from bootstrap.core.wait.ready import POLL_INTERVAL, grouped, responds, wait_in_service
 from bootstrap.errors import BootstrapError, InterruptedRun, LockedError
 from bootstrap.model.cluster import MANAGERS, Role
 from bootstrap.model.resource import Action, Plan
@@ -449,8 +449,13 @@ def _gone(session: Session, loss: Loss, chosen: FormerMember) -> list[str]:
 def _add_managers(session: Session, loss: Loss, parallel: int) -> Iterator[Event]:
     """Create, start or invite managers until there are as many as the inventory wants, and wait for them."""
     out = {member.name for member in loss.members if session.cluster.by_hosts and not member.seen}
+    marked = _list_marked(session) if loss.begun or loss.resumes else ()
     plan = _repeat(session, lambda: manager_changes(session.plan_up()))
-    makes = (change for change in plan.changes if change.action in {Action.CREATE, Action.UPDATE})
+    makes = (
+        change
+        for change in plan.changes
+        if change.action in {Action.CREATE, Action.UPDATE} or change.resource.key in marked
+    )
     joining = Plan(plan.cluster, tuple(change for change in makes if change.resource.name not in out))
     yield from session.apply(joining, parallel=parallel)
     reach("quorum.added")
@@ -464,6 +469,17 @@ def _add_managers(session: Session, loss: Loss, parallel: int) -> Iterator[Event
         yield Note(
             f"{name}: it does not respond; replace it in {session.cluster.file}, then run `bootstrap up {session.cluster.file}`"
         )
+
+
+def _list_marked(session: Session) -> set[str]:
+    """The keys of the hosts that an interrupted run has marked for deletion. They never join, and block their successors.
+
+    A machine with a working node is left to `up`, which removes the node first.
+    """
+    machines = () if session.cluster.by_hosts else _unmark_successors(session)
+    working = {node["instance"] for node in _repeat(session, session.nodes) if responds(node)}
+    marked = (machine for machine in machines if machine.state == "terminating" and machine.id not in working)
+    return {f"host/{machine.hostname}" for machine in marked}
 
 
 def _unmark_successors(session: Session) -> Sequence[Instance]:

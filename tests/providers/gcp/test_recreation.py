@@ -13,7 +13,9 @@ from bootstrap.agent.gcp.metadata import GcpMetadata
 from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.operations import lost_quorum
 from bootstrap.core.operations.lost_quorum import FormerMember, Loss
+from bootstrap.core.plan.planning import diff
 from bootstrap.core.session import Session
+from bootstrap.core.wait import ready
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
@@ -199,6 +201,7 @@ def test_recover_gets_a_successor_for_a_manager_that_was_given_up(
         return {"nodes": [node(one) for one in running], "problems": [], "notes": []}
 
     monkeypatch.setattr(Session, "status", status)
+    monkeypatch.setattr(Session, "nodes", lambda _: status(session)["nodes"])
     monkeypatch.setattr(Session, "plan_up", lambda _: Plan(PROD.name, ()))
     monkeypatch.setattr(type(provider), "_is_recovering", lambda _: True)
     prod.gcp.fault(kept)
@@ -210,4 +213,37 @@ def test_recover_gets_a_successor_for_a_manager_that_was_given_up(
     list(lost_quorum._add_managers(session, loss, parallel=1))
 
     assert prod.gcp.instances.serials[path_of(old)] > serial
+    assert prod.up(PROD) == []
+
+
+@pytest.mark.parametrize("marked", ["old", pytest.param("successor", marks=pytest.mark.slow)])
+def test_a_resumed_recover_replaces_a_manager_that_was_only_marked(
+    prod: Project, monkeypatch: pytest.MonkeyPatch, marked: str
+) -> None:
+    """A run was killed before it deleted the machine. A repeated `--lost` also marks a successor with the same ID."""
+    provider, clock = prod.open(PROD), prod.gcp.clock
+    session = Session(PROD, provider, SimpleNamespace(now=clock.time, sleep=clock.sleep), say=lambda _: None)
+    old = next(one for one in provider.instances() if one.pool == "managers")
+
+    def status(_: Session) -> dict[str, Any]:
+        return {
+            "nodes": [node(one) for one in provider.instances() if one.state == "running"],
+            "problems": [],
+            "notes": [],
+        }
+
+    monkeypatch.setattr(Session, "status", status)
+    monkeypatch.setattr(Session, "plan_up", lambda _: diff(PROD.name, provider.desired(), provider.existing()))
+    monkeypatch.setattr(Session, "nodes", lambda _: status(session)["nodes"])
+    monkeypatch.setattr(ready, "POLL_INTERVAL", 60.0)
+    prod.gcp.fault("kept-marks")
+    if marked == "successor":
+        monkeypatch.setattr(type(provider), "_is_recovering", lambda _: True)
+        lost_quorum._delete_given_up(session, Loss([FormerMember(old.hostname, "n1", old, {}, "", given_up=True)], {}))
+        prod.gcp.settle(60)
+        prod.gcp.fault("kept-marks")
+    provider.leave(old, shrink=False)
+
+    list(lost_quorum._add_managers(session, Loss([], {}, begun="n0"), parallel=1))
+
     assert prod.up(PROD) == []
