@@ -41,10 +41,11 @@ FILES = {
 ON_WORKER = f"""
 import json, os, resource, sys, threading, time
 sys.path.insert(0, {AGENT_PROGRAM!r})
-from bootstrap.agent import context, report_loop, this_node
+from bootstrap.agent import context, loops, report_loop, this_node
 own = context.open_context()
 local = this_node.observe(own)
-reporter = threading.Thread(target=report_loop.run, args=(own, lambda: local, list), daemon=True)
+tick = report_loop.prepare(own, lambda: local, list)
+reporter = threading.Thread(target=loops.Loop('report', own.clock).run, args=(tick,), daemon=True)
 reporter.start()
 def spent():
     ticks = open("/proc/%s/stat" % open("/run/docker.pid").read()).read().split()[13:15]

@@ -14,6 +14,7 @@ leader/              labels, removals, tokens, scaling, and moves of tasks
 https/               the stack that serves the sites: its secrets, certificates, proxies and state
 member/, stacks/     this node's boot, settings and membership; compose stacks
 swarm/, logs/        nodes, their health, networks, and the lease for changes; the logs of tasks
+loops                the runner of the main loop and of each *_loop module
 this_node, context   what this machine remembers; its engine, store and metadata service
 aws/, gcp/           each cloud's store and metadata service
 metadata, store/     their interfaces, the other stores, and the control object

@@ -10,6 +10,7 @@ import io
 import json
 import sys
 from contextlib import suppress
+from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Callable, TextIO
 
@@ -20,12 +21,15 @@ from .errors import RETRYABLE, AgentError, explain, log
 if TYPE_CHECKING:
     from threading import Event
 
+    from .loops import Tick
+    from .protocol.machine import DiskPart
     from .reconcile import Reconciler
 
 _INVITATION_TIMEOUT = 30.0  # seconds in which `bootstrap up` lets a new host on ssh join
 _REPORT_DELAY = 2.0  # seconds in which the first round of the main loop has the CPU for itself
-_MANAGER_LOOPS = ("alert_loop", "backup_loop", "replica_loop")  # modules, each with its own thread
-_LOOP_DELAY = 10.0  # seconds until a manager starts them
+_MANAGER_LOOPS = ("alert", "backup", "replica")
+_MANAGER_DELAY = 5.0  # seconds until their set-up
+_PROMOTION_INTERVAL = 10.0  # seconds between two checks whether a worker has become a manager
 _NEW_WORKER_DELAY = 15.0  # seconds between the join of a new worker and its main loop
 
 
@@ -55,9 +59,7 @@ def _admit(context: Context, args: SimpleNamespace) -> Any:
 
 def _reconcile(context: Context, args: SimpleNamespace) -> Any:
     if args.once:
-        from .reconcile import Reconciler
-
-        Reconciler(context).tick()
+        _load_reconciler(context).tick()
     else:
         _stay(context, args.version)
     return {"ended": True}
@@ -87,45 +89,66 @@ def _stay(context: Context, version: str) -> None:
     except OSError as error:  # for example if /run is full: this must not end the work for the swarm
         log(f"commands do not run in this agent: {explain(error)}")
     notify_ready()
-    threading.Thread(target=_keep_https, args=(context,), daemon=True).start()
+    _run_loops(context, wake, new=new)
+
+
+def _run_loops(context: Context, wake: Event, *, new: bool) -> None:
+    """Run the main loop in this thread, and each other loop in its own."""
+    from .loops import Loop
+
+    _start_loop(context, "https", 0.0, partial(_prepare, "https", context))
     if new and context.role == "worker":
         _wait_for_invitation(context, wake)
-    from .reconcile import Reconciler
-
-    reconciler = Reconciler(context)
+    main_loop = Loop("main", context.clock)
+    reconciler = main_loop.retry(partial(_load_reconciler, context))
     if new and context.role == "manager":  # all modules are loaded by now, since other hosts wait for its main loop
         wake.wait(_INVITATION_TIMEOUT)
-    threading.Thread(target=_watch_machine, args=(context, reconciler), daemon=True).start()
-    for loop in _MANAGER_LOOPS:
-        threading.Thread(target=_run_on_manager, args=(loop, context, reconciler), daemon=True).start()
-    reconciler.run(wake)
+    contents: list[DiskPart] = []  # the cleanup measures them for the reports
+    report = partial(_prepare, "report", context, lambda: reconciler.local, contents.copy)
+    _start_loop(context, "report", _REPORT_DELAY, report)
+    _start_loop(context, "cleanup", _REPORT_DELAY, partial(_prepare, "cleanup", context, contents))
+    for name in _MANAGER_LOOPS:
+        _start_loop(context, name, _MANAGER_DELAY, partial(_prepare_on_manager, name, context, reconciler.manager_id))
+    main_loop.run(partial(reconciler.tick_and_rest, wake))
 
 
-def _keep_https(context: Context) -> None:
-    from . import https_loop
+def _load_reconciler(context: Context) -> Reconciler:
+    from .reconcile import Reconciler
 
-    https_loop.run(context)
+    return Reconciler(context)
 
 
-def _watch_machine(context: Context, reconciler: Reconciler) -> None:
-    context.clock.sleep(_REPORT_DELAY)
+def _start_loop(context: Context, name: str, delay: float, prepare: Callable[[], Tick]) -> None:
     import threading
 
-    from . import cleanup_loop, report_loop
+    from .loops import Loop
 
-    housekeeper = cleanup_loop.Housekeeper(context)
-    threading.Thread(target=housekeeper.run, daemon=True).start()
-    report_loop.run(context, lambda: reconciler.local, lambda: housekeeper.contents)
+    threading.Thread(target=Loop(name, context.clock).start, args=(prepare, delay), daemon=True).start()
 
 
-def _run_on_manager(loop: str, context: Context, reconciler: Reconciler) -> None:
-    """A worker only checks whether it was promoted, and does not load the module."""
+def _prepare(name: str, *args: object) -> Any:
+    """Import the module of a loop, and return its tick."""
     from importlib import import_module
 
-    while True:
-        context.clock.sleep(_LOOP_DELAY)
-        if reconciler.manager_id() is not None:
-            import_module(f"bootstrap.agent.{loop}").run(context, reconciler.manager_id)
+    return import_module(f"bootstrap.agent.{name}_loop").prepare(*args)
+
+
+def _prepare_on_manager(name: str, context: Context, own_id: Callable[[], str | None]) -> Tick:
+    """A worker does not load the module. The loop's tick gets the ID of this node, and None once after a demotion.
+
+    Each loop has its own context, because the readers of the status change its timeouts.
+    """
+    loaded: Callable[[str | None], float] | None = None
+
+    def tick() -> float:
+        nonlocal loaded
+        if (node_id := own_id()) is not None:
+            loaded = loaded or _prepare(name, open_context(context.paths.root, agent=context.agent))
+            return loaded(node_id)
+        last, loaded = loaded, None
+        return last(None) if last else _PROMOTION_INTERVAL
+
+    return tick
 
 
 def _wait_for_invitation(context: Context, wake: Event) -> None:

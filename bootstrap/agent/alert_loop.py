@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Callable
 
 from .alerts import stored
-from .context import Context, open_context
+from .context import Context
 from .engine.api import EngineError
-from .errors import Attempts, explain
+from .errors import Attempts
 from .trouble_watch import TroubleWatch
 
 if TYPE_CHECKING:
@@ -19,21 +18,21 @@ _IDLE_INTERVAL = 15.0  # seconds between two checks whether the cluster has got 
 _CALL_TIMEOUT = 5.0  # seconds
 
 
-def run(shared: Context, own_id: Callable[[], str | None]) -> None:
-    """Work until `own_id`, the ID of this node, is None: it is a worker then.
-
-    The thread has its own context, because the readers of the status change its timeouts.
-    """
-    context = open_context(shared.paths.root, agent=shared.agent)
+def prepare(context: Context) -> Callable[[str | None], float]:
+    """The tick of this loop. It takes the ID of this node, or None if that has become a worker."""
     loop, troubles, attempts = AlertLoop(context), TroubleWatch(context), Attempts(context.clock.now)
-    while (node_id := own_id()) is not None:
+
+    def tick(node_id: str | None) -> float:
+        if node_id is None:
+            loop.copy.follow(None)
+            return _IDLE_INTERVAL
         try:
-            attempts.run(partial(loop.tick, node_id))
+            loop.tick(node_id)
+        finally:
             attempts.run(troubles.tick)
-        except (RuntimeError, MemoryError, ImportError, ArithmeticError) as error:
-            attempts.log_once(f"cannot check for alerts: {explain(error)}")
-        context.clock.sleep(TICK_INTERVAL if loop.copy.settings else _IDLE_INTERVAL)
-    loop.copy.follow(None)
+        return TICK_INTERVAL if loop.copy.settings else _IDLE_INTERVAL
+
+    return tick
 
 
 class AlertLoop:

@@ -9,25 +9,17 @@ from typing import Callable
 
 from .backups import schedule
 from .backups.stored import CONFIGS, Run, Stored, with_epoch
-from .context import Context, open_context
-from .errors import Attempts, explain
+from .context import Context
+from .loops import LOOPS
 from .reports.inbox import INBOX, Inbox
 
 _IDLE_INTERVAL = 15.0  # seconds between two looks at the schedule; a request ends this pause
-_RETRY_INTERVAL = 3.0  # seconds, after an error and on the other managers
+_RETRY_INTERVAL = 3.0  # seconds, on the other managers
 
 
-def run(shared: Context, own_id: Callable[[], str | None]) -> None:
-    """Work until `own_id`, the ID of this node, is None: it is a worker then."""
-    context = open_context(shared.paths.root, agent=shared.agent)
-    attempts = Attempts(context.clock.now)
-    while (node_id := own_id()) is not None:
-        try:
-            if node_id and tick(context, node_id):
-                continue
-        except Exception as error:  # noqa: BLE001 - stopped services must be started again, whatever has happened
-            attempts.log_once(f"the backups of data will be retried: {explain(error)}")
-        context.clock.sleep(_RETRY_INTERVAL)
+def prepare(context: Context) -> Callable[[str | None], float]:
+    """The tick of this loop. It takes the ID of this node, or None if that has become a worker."""
+    return lambda node_id: 0.0 if node_id and tick(context, node_id) else _RETRY_INTERVAL
 
 
 def tick(context: Context, node_id: str, inbox: Inbox = INBOX) -> bool:
@@ -50,6 +42,9 @@ def tick(context: Context, node_id: str, inbox: Inbox = INBOX) -> bool:
 
 
 def _leads(context: Context, node_id: str) -> bool:
+    """A run can take hours, and asks this whenever it waits."""
+    if loop := LOOPS.get("backup"):
+        loop.note_progress()
     return bool((context.engine.request("GET", f"/nodes/{node_id}").get("ManagerStatus") or {}).get("Leader"))
 
 

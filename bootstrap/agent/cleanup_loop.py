@@ -5,15 +5,13 @@ It runs beside the main loop, because a registry or a large volume can keep the 
 
 from __future__ import annotations
 
-import contextlib
 import math
-from typing import cast
+from typing import Callable, cast
 
 from .cleanup import disks
 from .cleanup.cleaner import Cleaner
 from .context import Context
 from .engine.api import SOCKET, Engine
-from .errors import Attempts
 from .files import read_json
 from .protocol.config import CLEANUP, DEFAULT_CLEANUP, CleanupLimits
 from .protocol.machine import DiskPart
@@ -30,22 +28,29 @@ _MIN_MEASURE_INTERVAL = 10.0  # seconds
 _MEASURE_REST = 20  # times the duration of a measurement, before the next one
 
 
+def prepare(context: Context, contents: list[DiskPart]) -> Callable[[], float]:
+    """The tick of this loop. It writes what fills the disk to `contents`."""
+    housekeeper = Housekeeper(context)
+
+    def tick() -> float:
+        try:
+            housekeeper.tick()
+        finally:
+            contents[:] = housekeeper.contents
+        return _TICK_INTERVAL
+
+    return tick
+
+
 class Housekeeper:
     """While the disk has room and no task changes, a tick asks the engine nothing."""
 
     def __init__(self, context: Context) -> None:
         self._context = context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT))
-        self._cleaner, self._attempts = Cleaner(self._context), Attempts(context.clock.now)
+        self._cleaner = Cleaner(self._context)
         self._stamp, self._is_unfinished, self._clean_due = 0, False, 0.0
         self._measured_at, self._measured_percent, self._measure_due = -math.inf, 0.0, 0.0
         self.contents: list[DiskPart] = []  # for the reports; empty unless the disk stays above its limit
-
-    def run(self) -> None:
-        """Work until the process ends."""
-        while True:
-            self._context.clock.sleep(_TICK_INTERVAL)
-            with contextlib.suppress(MemoryError):
-                self._attempts.run(self.tick)
 
     def tick(self) -> None:
         try:

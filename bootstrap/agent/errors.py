@@ -6,6 +6,7 @@ import re
 import sys
 import time
 from collections.abc import Callable
+from contextvars import ContextVar
 
 _SECRET = re.compile(r"SWMTKN-\S+|SWMKEY-\S+|-----BEGIN [A-Z0-9 ]+-----.*?(?:-----END [A-Z0-9 ]+-----|\Z)", re.DOTALL)
 _URL_ACCESS = re.compile(r'(?<=://)[^/\s"@]+@|\?[^\s"]+')  # a login, and a query, which can have a signature
@@ -40,6 +41,8 @@ class Unavailable(AgentError):  # noqa: N818 - likewise
 
 # Errors after which the agent retries: refusals, missing answers, and answers of an unexpected form.
 RETRYABLE = (AgentError, OSError, LookupError, TypeError, ValueError, AttributeError)
+# In the thread of a loop: the function that counts a programming error against it. See loops.py.
+ON_BUG: ContextVar[Callable[[BaseException], None]] = ContextVar("ON_BUG", default=lambda _: None)
 
 
 def redact(text: str) -> str:
@@ -52,9 +55,32 @@ def redact_line(text: str) -> str:
     return _URL_ACCESS.sub("", " ".join(redact(text).split()))
 
 
+def is_bug(error: BaseException) -> bool:
+    """Whether the agent's code has not expected this error."""
+    return not isinstance(error, (AgentError, OSError))
+
+
+def note_bug(error: BaseException | None) -> None:
+    """Count a caught error against the loop of this thread, if it is a programming error."""
+    if error is not None and is_bug(error):
+        ON_BUG.get()(error)
+
+
+def locate(error: BaseException) -> str:
+    """The last line of the agent that the error has passed, as in `agent/files.py:12`; "" if there is none."""
+    place, step = "", error.__traceback__
+    while step is not None:
+        _, found, file = step.tb_frame.f_code.co_filename.rpartition("bootstrap/agent/")
+        place, step = f"agent/{file}:{step.tb_lineno}" if found else place, step.tb_next
+    return place
+
+
 def explain(error: BaseException) -> str:
-    """An error in one line, without secrets. Unexpected errors are shown with their type."""
-    return error.what if isinstance(error, AgentError) else redact(f"{type(error).__name__}: {error}")
+    """An error in one line, without secrets. Unexpected errors have their type, and programming errors their place."""
+    if isinstance(error, AgentError):
+        return error.what
+    text = f"{type(error).__name__}: {error}"
+    return f"{redact_line(text)} (at {place})" if is_bug(error) and (place := locate(error)) else redact(text)
 
 
 class Attempts:
@@ -69,11 +95,16 @@ class Attempts:
         try:
             action()
         except RETRYABLE as error:
-            self.log_once(f"failed, will be retried: {explain(error)}")
+            self.log_error("failed, will be retried", error)
 
-    def log_once(self, text: str) -> None:
+    def log_error(self, what: str, error: BaseException) -> None:
+        """Log a caught error. A programming error is known by its place, since its message can differ each time."""
+        note_bug(error)
+        self.log_once(f"{what}: {explain(error)}", f"{type(error).__name__} {locate(error)}" if is_bug(error) else "")
+
+    def log_once(self, text: str, key: str = "") -> None:
         """Log a message at most once in 15 minutes, even if its seconds differ."""
-        now, key = self._now(), re.sub(r"\b\d+ s\b", "", text)
+        now, key = self._now(), key or re.sub(r"\b\d+ s\b", "", text)
         self._logged = {logged: when for logged, when in self._logged.items() if now - when < _LOG_REPEAT_INTERVAL}
         if key not in self._logged:
             log(text)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Callable
 
 from .context import Context
 from .engine.api import SOCKET, Engine
-from .errors import Attempts, explain
+from .errors import Attempts
 from .https import files
 from .protocol.https import CERTS, CERTS_FOLDER, MOUNT, PROXY, PROXY_FOLDER
 from .protocol.names import SERVICE_LABEL
@@ -23,17 +23,11 @@ _CALL_TIMEOUT = 5.0  # seconds
 _STACK = "com.docker.stack.namespace=https"  # a label of its containers
 
 
-def run(context: Context) -> None:
-    """Work until the process ends."""
+def prepare(context: Context) -> Callable[[], float]:
+    """The tick of this loop."""
     attempts = Attempts(context.clock.now)
-    keeper = Keeper(context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT)), attempts)
     attempts.run(lambda: files.create_mounts(context.paths))
-    while True:
-        context.clock.sleep(_TICK_INTERVAL)
-        try:
-            keeper.tick()
-        except (RuntimeError, MemoryError, ImportError) as error:
-            attempts.log_once(f"cannot look after the stack https: {explain(error)}")
+    return Keeper(context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT)), attempts).tick
 
 
 class Keeper:
@@ -45,10 +39,13 @@ class Keeper:
         self._stamp, self._due = 0, 0.0
         self._proxy_seen = context.clock.now()
 
-    def tick(self) -> None:
-        self._attempts.run(self._follow_containers)
-        for worker in self._workers.values():
-            self._attempts.run(worker.tick)
+    def tick(self) -> float:
+        try:
+            self._follow_containers()
+        finally:
+            for worker in self._workers.values():
+                self._attempts.run(worker.tick)
+        return _TICK_INTERVAL
 
     def _follow_containers(self) -> None:
         stamp, now = self._read_stamp(), self._context.clock.now()

@@ -11,7 +11,7 @@ from bootstrap.agent.protocol.control import timer
 from . import this_node
 from .checkpoint import reach
 from .context import Context
-from .errors import RETRYABLE, Attempts, explain
+from .errors import RETRYABLE, Attempts, note_bug
 from .member.arrival import Arrival
 from .member.hooks import POST_JOIN, find_hooks, start_hooks
 from .member.membership import Membership, Observation
@@ -48,15 +48,15 @@ class Reconciler:
         """The ID of this node as last seen, or "" if it is unknown; None on a worker."""
         return None if self.upkeep is None else self.local.node_id if self.local else ""
 
-    def run(self, wake: threading.Event) -> None:
-        """Run ticks until the process ends. `wake` ends the pause between two of them."""
-        while True:
-            wake.clear()
-            pause = self.tick()
-            if self.upkeep is None:
-                wake.wait(pause)
-            else:
-                self.upkeep.rest(pause, wake)
+    def tick_and_rest(self, wake: threading.Event) -> float:
+        """Run a tick and the pause after it, which `wake` ends. No further pause is needed."""
+        wake.clear()
+        pause = self.tick()
+        if self.upkeep is None:
+            wake.wait(pause)
+        else:
+            self.upkeep.rest(pause, wake)
+        return 0.0
 
     def tick(self) -> float:
         """Maintain the membership, on managers also the cluster. Returns the seconds to wait."""
@@ -65,6 +65,7 @@ class Reconciler:
 
             self._attempts.run(partial(data_disk.grow, self._context))
         turn = self._membership.turn()
+        note_bug(turn.error)
         self.local = turn.observed.local if turn.observed else self.local
         if self.upkeep is not None:
             self._attempts.run(partial(self.upkeep.report_health, turn))
@@ -83,7 +84,7 @@ class Reconciler:
         try:
             return self._maintain(turn.observed)
         except RETRYABLE as error:
-            self._attempts.log_once(f"no swarm state available: {explain(error)}")
+            self._attempts.log_error("no swarm state available", error)
             return _TICK_INTERVAL / 3
 
     def _arrive(self, observed: Observation) -> None:

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Callable
 
-from .context import Context, open_context
-from .errors import RETRYABLE, Attempts, explain
+from .context import Context
 from .protocol.autoscale import MAX
 from .protocol.machine import REPORT_INTERVAL
 from .reports.inbox import INBOX, Inbox
@@ -20,17 +19,10 @@ if TYPE_CHECKING:
 _IDLE_INTERVAL = 15.0  # seconds between two checks for such services, and for the lead
 
 
-def run(shared: Context, own_id: Callable[[], str | None]) -> None:
-    """Work until `own_id`, the ID of this node, is None: it is a worker then."""
-    context = open_context(shared.paths.root, agent=shared.agent)
-    loop, attempts = ReplicaLoop(context, INBOX), Attempts(context.clock.now)
-    while (node_id := own_id()) is not None:
-        try:
-            is_idle = not (node_id and loop.tick(node_id))
-        except (*RETRYABLE, RuntimeError, MemoryError, ImportError, ArithmeticError) as error:
-            attempts.log_once(f"replicas cannot follow their load now: {explain(error)}")
-            is_idle = False
-        context.clock.sleep(_IDLE_INTERVAL if is_idle else REPORT_INTERVAL)
+def prepare(context: Context) -> Callable[[str | None], float]:
+    """The tick of this loop. It takes the ID of this node, or None if that has become a worker."""
+    loop = ReplicaLoop(context, INBOX)
+    return lambda node_id: REPORT_INTERVAL if node_id and loop.tick(node_id) else _IDLE_INTERVAL
 
 
 class ReplicaLoop:

@@ -12,8 +12,9 @@ from typing import Callable
 
 from .context import Context
 from .engine.api import SOCKET, Engine
-from .errors import Attempts, explain
+from .errors import Attempts
 from .logs import state as logs_state
+from .loops import list_stalled
 from .member import data_disk
 from .protocol.machine import MAX_REPORT_BYTES, REPORT_INTERVAL, DiskPart, MachineReport
 from .reports.faults import NetworkWatch, find_disk_faults
@@ -30,16 +31,17 @@ _TICK_INTERVAL = 1.0  # seconds between two checks for changed tasks
 _CALL_TIMEOUT = 3.0  # seconds for each call to the engine, so that a report is sent in time if it hangs
 
 
-def run(context: Context, membership: Callable[[], Local | None], contents: Callable[[], list[DiskPart]]) -> None:
-    """Report until the process ends. `membership` returns what the main loop has last seen, `contents` what fills the disk."""
+def prepare(
+    context: Context, membership: Callable[[], Local | None], contents: Callable[[], list[DiskPart]]
+) -> Callable[[], float]:
+    """The tick of this loop. `membership` returns what the main loop has last seen, `contents` what fills the disk."""
     reporter = Reporter(context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT)), contents)
-    attempts = Attempts(context.clock.now)
-    while True:
-        context.clock.sleep(_TICK_INTERVAL)
-        try:
-            reporter.tick(membership())
-        except (RuntimeError, MemoryError) as error:  # a node that is short of threads or memory must report it later
-            attempts.log_once(f"cannot report to the managers: {explain(error)}")
+
+    def tick() -> float:
+        reporter.tick(membership())
+        return _TICK_INTERVAL
+
+    return tick
 
 
 class Reporter:
@@ -64,7 +66,7 @@ class Reporter:
             self._pulls.expect()
         if changed or now >= self._due:
             self._due = now + REPORT_INTERVAL - _TICK_INTERVAL / 2
-            self._attempts.run(lambda: self._report(local))
+            self._report(local)
 
     def _report(self, local: Local) -> None:
         self._credentials.refresh()
@@ -78,7 +80,7 @@ class Reporter:
 
     def _listen(self, manager: Local | None) -> None:
         """Listen for as long as this node is a manager. Without a quorum, its engine does not report the swarm's ID."""
-        INBOX.drop_old()
+        INBOX.drop_old(is_listening=self._listener is not None)
         present = self._listener
         if present and not (manager and manager.address == present.address and manager.swarm_id in ("", present.swarm)):
             present.close()
@@ -100,6 +102,7 @@ class Reporter:
             "tasks": self._tasks.running,
             "endings": self._tasks.endings,
             "pulls": self._pulls.reasons,
+            "loops": list_stalled(),
         }
 
 

@@ -16,12 +16,11 @@ from typing import Any
 import pytest
 
 from bootstrap.agent import __main__ as cli
-from bootstrap.agent import this_node
+from bootstrap.agent import loops, this_node
 from bootstrap.agent.commands import resident, verbs
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, Refused
 from bootstrap.agent.leader import tokens
-from bootstrap.agent.reconcile import Reconciler
 from bootstrap.agent.recovery import backup
 from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
 from bootstrap.userdata.script import MAX_SCRIPT_BYTES
@@ -54,13 +53,9 @@ def test_the_agent_maintains_its_node_even_if_it_cannot_take_commands(
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(resident, "listen", fail)
-    monkeypatch.setattr(Reconciler, "run", lambda self, wake: self.tick())
-    for endless in (
-        "_watch_machine",
-        "_keep_https",
-        "_run_on_manager",
-    ):  # they would go on in other tests
-        monkeypatch.setattr(cli, endless, lambda *_: None)
+    monkeypatch.setattr(loops, "LOOPS", {})
+    monkeypatch.setattr(loops.Loop, "run", lambda self, tick: None)
+    monkeypatch.setattr(loops.Loop, "start", lambda *_: None)  # they would go on in other tests
     before = set(threading.enumerate())
 
     assert run(capsys, "reconcile") == (0, {"ended": True})

@@ -4,7 +4,7 @@ import pytest
 
 from bootstrap.agent.health.faults import SETUP_CODES
 from bootstrap.model.cluster import Size
-from tests.core.formed import formed
+from tests.core.formed import change, formed
 from tests.fakes.machine_report import GIB, machine_state
 
 
@@ -65,3 +65,34 @@ def test_a_disk_that_stays_full_has_its_large_parts_with_their_cures(cluster, fa
     assert (entry["code"], entry in status[key]) == (code, True)
     assert entry["message"].endswith("free): 5.0 GiB volumes (most in db), 512 MiB unused images")
     assert f"{worker} -- docker image prune -af`" in entry["fix"]
+
+
+FAILING = {"name": "cleanup", "state": "failing", "seconds": 400, "error": "KeyError at agent/files.py:1"}
+
+
+@pytest.mark.parametrize(("changed", "message"), [
+    ({}, "its agent's cleanup loop, which frees disk space, has been failing for 6 min: KeyError at agent/files.py:1"),
+    ({"name": "newer", "state": "hung"}, "a loop of its agent has made no progress for 6 min"),
+    ({"name": "report", "state": "silent"}, "its agent stopped reporting to the managers 6 min ago"),
+])  # fmt: skip
+def test_a_stalled_loop_is_a_problem_that_blocks_no_wait(cluster, changed, message):
+    session, world, worker = cluster
+    world.loops[worker] = [{**FAILING, **changed}]
+    change(world, worker, age=3600.0)
+    (problem,) = session.survey().document["problems"]
+    assert (problem["code"], problem["node"], problem["message"]) == ("agent_stalled", worker, message)
+    assert problem["fix"].startswith(f"run `bootstrap logs {session.cluster.file} {worker}`")
+    assert session.status()["healthy"]
+
+
+def test_a_node_that_is_down_has_no_second_problem_for_its_loops(cluster):
+    session, world, worker = cluster
+    world.loops[worker], world.nodes[worker]["state"] = [FAILING], "down"
+    assert "agent_stalled" not in {problem["code"] for problem in session.survey().document["problems"]}
+
+
+def test_a_machine_that_has_just_started_again_is_not_called_silent(cluster):
+    session, world, worker = cluster
+    world.loops[worker] = [{**FAILING, "name": "report", "state": "silent"}]
+    change(world, worker, age=30.0)
+    assert session.survey().document["healthy"]

@@ -66,6 +66,7 @@ class World:
     backups: dict[str, bytes] = field(default_factory=dict)
     unreachable: set[str] = field(default_factory=set)  # hostnames of machines that the command line cannot reach
     reports: dict[str, Any] = field(default_factory=dict)  # of the nodes to the managers, by hostname
+    loops: dict[str, Any] = field(default_factory=dict)  # those that are stalled, by hostname
     # The versions of each node's agent by hostname, the present one first. Without any, the managers do not report them.
     agents: dict[str, list[str]] = field(default_factory=dict)
     workload: Callable[[], Any] = lambda: {"version": "1", "health": "1", "services": [], "nodes": {}}
@@ -145,6 +146,7 @@ class World:
             "services": self.services,
             "fixed": self.fixed,
             "machines": {self.nodes[name]["id"]: state for name, state in self.reports.items()},
+            "loops": {self.nodes[name]["id"]: loops for name, loops in self.loops.items()},
             "counts": dict.fromkeys(("services", "replicated"), int(bool(self.tasks))),
         }
         self.quorum = self.quorum and 2 * len(well) > len(known)

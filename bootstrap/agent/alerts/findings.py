@@ -23,6 +23,7 @@ from bootstrap.agent.health import (
 from bootstrap.agent.health.advice import advise
 from bootstrap.agent.health.alerts import find_failed_deliveries
 from bootstrap.agent.health.https import HttpsSurvey
+from bootstrap.agent.health.loops import find_stalled_loops
 from bootstrap.agent.health.nodes import flapping
 from bootstrap.agent.health.observed import SwarmView
 from bootstrap.agent.health.services import find_service_problems
@@ -91,6 +92,7 @@ def find_all(
         *find_problems(facts),
         *find_service_problems(facts, services),
         *flapping(facts),
+        *find_stalled_loops(facts),
         *_find_in_upkeep(facts),
     ]
     general += (note for note in replicas.note_limits(facts, services, usage or {}) if note.code in URGENT_NOTES)

@@ -15,9 +15,11 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.health.space import advise_space
 from bootstrap.agent.leader import duties, swarm_settings
+from bootstrap.agent.loops import list_stalled
 from bootstrap.agent.member.steps import DONE, JOIN, next_step
 from bootstrap.agent.metadata import Machine, list_machines
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, exists
+from bootstrap.agent.protocol.machine import StalledLoop
 from bootstrap.agent.protocol.report import (
     Beat,
     DiskSpace,
@@ -66,7 +68,7 @@ def report(context: Context, version: str, local_only: bool = False) -> Report:
     swarm, alive = None, None
     if local.control_available and not local_only:
         machines = list_machines(context.metadata) if me else None  # a service that just failed is not asked again
-        swarm, alive = _describe_swarm(context, problems, control, machines)
+        swarm, alive = _describe_swarm(context, problems, control, machines, local.node_id)
     own = next((node for node in (swarm["nodes"] if swarm else ()) if node["id"] == local.node_id), None)
     encrypts = swarm and any(network["encrypted"] for network in swarm["networks"])
     return {
@@ -92,7 +94,7 @@ def report(context: Context, version: str, local_only: bool = False) -> Report:
 
 
 def _describe_swarm(
-    context: Context, problems: list[Failure], control: Control, machines: Machines
+    context: Context, problems: list[Failure], control: Control, machines: Machines, own_id: str
 ) -> tuple[SwarmReport | None, bool | None]:
     """The swarm as the managers see it; (None, None) without a quorum."""
     engine = context.engine
@@ -116,6 +118,7 @@ def _describe_swarm(
                 "replicated": sum(replicas_of(service["Spec"]) > 1 for service in services),
             },
             "machines": {node.id: state for node in all_nodes if (state := INBOX.state(node.id))},
+            "loops": _describe_loops(all_nodes, own_id),
             "alerts": stored_alerts.describe(alerts, context.clock.wall()) if alerts else None,
             "backups": schedule.describe(backups, context.clock.wall()) if backups else None,
             "troubles": TROUBLES.describe(context.clock.now()),
@@ -125,6 +128,12 @@ def _describe_swarm(
         return None, None
     same = control["swarm_id"] == swarm["ID"]
     return document, duties.tokens_are_live(control, swarm) if same else None
+
+
+def _describe_loops(all_nodes: list[nodes.Node], own_id: str) -> dict[str, list[StalledLoop]]:
+    """This manager's own loops are read directly, because its report loop may be one of them."""
+    stalled = {node.id: list_stalled() if node.id == own_id else INBOX.list_stalled(node.id) for node in all_nodes}
+    return {node: loops for node, loops in stalled.items() if loops}
 
 
 def _describe_services(services: list[Any], ours: list[NetworkReport]) -> list[ServiceReport]:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 REPORT_PORT = 2378  # TCP, on the advertised address of each manager
 REPORT_INTERVAL = 5.0  # seconds between two reports, unless something changes
 MAX_REPORT_BYTES = 128 << 10
+FAILURE_LIMIT = 300.0  # seconds for which a loop of the agent may fail, or a node that has reported may be silent
 
 # disk_full and inodes_full: of the engine's disk. disk_failed: that disk is read-only. firewall_missing: Docker's rules are
 # gone. forwarding_off: the kernel forwards no packets. bridge_down: the bridge that connects containers to the outside.
@@ -101,6 +102,15 @@ class Ending(TypedDict):
     detail: str  # the last output of the health check, or empty
 
 
+class StalledLoop(TypedDict):
+    """A loop of the agent that has not succeeded for too long."""
+
+    name: str
+    state: str  # failing, hung, or silent: a manager gets no reports any more
+    seconds: int
+    error: str  # the type and place of the last one, without its message; empty unless it is failing
+
+
 class MachineReport(MachineState):
     """One report. Its sender is not named here, since the certificate proves who that is."""
 
@@ -108,3 +118,4 @@ class MachineReport(MachineState):
     tasks: dict[str, TaskUsage]  # by task ID; this and the next are cut short if the report would be too large
     endings: dict[str, Ending]  # by task ID, for as long as the engine keeps the container
     pulls: dict[str, str]  # by service ID: why the engine could not pull its image
+    loops: list[StalledLoop]

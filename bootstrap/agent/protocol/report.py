@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypedDict, Union, cast
 from .alerts import AlertsReport
 from .backups import BackupsReport
 from .control import Control, parse_control
-from .machine import MachineState
+from .machine import MachineState, StalledLoop
 from .names import recorded_versions
 
 if TYPE_CHECKING:
@@ -85,6 +85,7 @@ class SwarmReport(TypedDict):
     moving: list[str]  # the services whose tasks are being moved
     counts: dict[str, int] | None  # of all `services`, and of the `replicated` ones with several tasks
     machines: dict[str, MachineState]  # by node ID: what the nodes have reported to this manager in the last seconds
+    loops: dict[str, list[StalledLoop]]  # by node ID, for the nodes that have some
     alerts: AlertsReport | None  # also None if the cluster has no alerts
     backups: BackupsReport | None  # likewise
     troubles: dict[str, Trouble]  # by the subject of a problem; that of a node has its ID
@@ -254,6 +255,7 @@ def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
         "changed_at": None,
         "alerts": None,
         "troubles": {},
+        "loops": {},
         **defaults,
         **swarm,
         "nodes": nodes,

@@ -7,7 +7,7 @@ import json
 import time
 from typing import Any, Callable, NamedTuple, cast
 
-from bootstrap.agent.protocol.machine import REPORT_INTERVAL, MachineReport, MachineState
+from bootstrap.agent.protocol.machine import FAILURE_LIMIT, REPORT_INTERVAL, MachineReport, MachineState, StalledLoop
 from bootstrap.agent.protocol.text import printable
 
 MAX_NODES = 800  # each has a connection, and a process may have only 1,024 open files
@@ -47,8 +47,9 @@ FORM = {
     "tasks": _Each({"service": str, "cpus": float, "memory_bytes": float}),
     "endings": _Each({"code": str, "detail": str}),
     "pulls": _Each(str),
+    "loops": [{"name": str, "state": str, "seconds": int, "error": str}],
 }
-_DEFAULTS: dict[str, Any] = {"disk_contents": [], "anonymous": None}
+_DEFAULTS: dict[str, Any] = {"disk_contents": [], "anonymous": None, "loops": []}
 
 
 class Inbox:
@@ -57,6 +58,7 @@ class Inbox:
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
         self._now = now
         self._reports: dict[str, tuple[float, MachineReport]] = {}
+        self._silent: dict[str, float] = {}  # by node ID: when its last report arrived, if that is too old
 
     def put(self, node: str, line: bytes) -> None:
         """Keep a report. Raises ValueError if it is invalid."""
@@ -78,9 +80,22 @@ class Inbox:
         report = cast("dict[str, Any] | None", self.get(node))
         return cast("MachineState", {key: report[key] for key in MachineState.__annotations__}) if report else None
 
-    def drop_old(self) -> None:
-        for node in [node for node in list(self._reports) if self.get(node) is None]:
-            self._reports.pop(node, None)
+    def list_stalled(self, node: str) -> list[StalledLoop]:
+        """A stalled report loop cannot report itself. A node that has never reported may have a closed port on purpose."""
+        if report := self.get(node):
+            return report["loops"]
+        seconds = round(self._now() - self._silent.get(node, self._now()))
+        return [{"name": "report", "state": "silent", "seconds": seconds, "error": ""}] * (seconds >= FAILURE_LIMIT)
+
+    def drop_old(self, *, is_listening: bool = True) -> None:
+        """Silence counts only while this manager listens."""
+        for node, (received, _) in list(self._reports.items()):
+            self._silent.pop(node, None)
+            if self.get(node) is None:
+                self._reports.pop(node, None)
+                self._silent[node] = received
+        recent = list(self._silent.items())[-MAX_NODES:]
+        self._silent = {node: since if is_listening else self._now() for node, since in recent}
 
 
 INBOX = Inbox()  # only that of the resident agent is filled

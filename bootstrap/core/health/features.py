@@ -6,7 +6,7 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Literal, NamedTuple
 
-from bootstrap.agent.health import faults, nodes
+from bootstrap.agent.health import faults, loops, nodes
 from bootstrap.agent.health.advice import advise, advise_note
 from bootstrap.agent.protocol.status import Status
 from bootstrap.core.health import (
@@ -41,7 +41,7 @@ class Feature(NamedTuple):
 
 
 def _check_faults(facts: InventoryFacts, _: Provider) -> FeatureHealth:
-    problems = [*faults.find_faults(facts), *nodes.flapping(facts)]
+    problems = [*faults.find_faults(facts), *nodes.flapping(facts), *loops.find_stalled_loops(facts)]
     return FeatureHealth(problems, [*faults.note_kills(facts), *faults.note_filling_disks(facts)])
 
 

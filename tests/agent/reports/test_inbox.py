@@ -73,3 +73,23 @@ def test_a_data_disk_has_all_of_its_numbers_or_none():
 def test_a_report_that_would_be_too_large_is_sent_without_the_usage_of_its_tasks():
     tasks = {f"t{number}": {"service": "s" * 300, "cpus": 0, "memory_bytes": 0} for number in range(500)}
     assert json.loads(encode(machine_report(tasks=tasks, faults=["disk_full"]))) == machine_report(faults=["disk_full"])
+
+
+def test_the_report_of_an_older_agent_has_no_stalled_loops():
+    inbox = Inbox()
+    inbox.put("w1", json.dumps({key: value for key, value in machine_report().items() if key != "loops"}).encode())
+    assert inbox.list_stalled("w1") == []
+
+
+@pytest.mark.parametrize(("is_listening", "states"), [(True, ["silent"]), (False, [])])
+def test_a_node_that_stops_reporting_is_stalled_if_the_manager_listens(is_listening, states):
+    now = [100.0]
+    inbox = Inbox(lambda: now[0])
+    inbox.put("w1", encode(machine_report()))
+    for _ in range(60):
+        assert inbox.list_stalled("w1") == []
+        now[0] += 5
+        inbox.drop_old(is_listening=is_listening)
+    assert ([loop["state"] for loop in inbox.list_stalled("w1")], inbox.list_stalled("never")) == (states, [])
+    inbox.put("w1", encode(machine_report()))
+    assert inbox.list_stalled("w1") == []

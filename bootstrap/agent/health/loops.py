@@ -1,0 +1,57 @@
+"""The loops of the nodes' agents that fail or hang. These problems block no command, since `up` may bring the cure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from bootstrap.agent.health import Facts, Problem
+from bootstrap.agent.health.observed import SwarmView
+from bootstrap.agent.protocol.machine import REPORT_PORT, StalledLoop
+from bootstrap.agent.protocol.status import NodeStatus
+
+_DUTIES = {
+    "main": "maintains the node and the swarm",
+    "https": "configures the proxies of the sites",
+    "report": "reports to the managers",
+    "cleanup": "frees disk space",
+    "alert": "sends alerts",
+    "backup": "backs up data",
+    "replica": "scales replicas",
+}
+
+
+def find_stalled_loops(facts: Facts) -> Iterator[Problem]:
+    """A node that is out of service has a problem already. One that has just returned may not have reported yet."""
+    stalled = facts.view.swarm["loops"] if isinstance(facts.view, SwarmView) else {}
+    for node in (node for node in facts.nodes if node["id"] in stalled and _is_in_service(facts, node)):
+        name, passing = node["hostname"], facts.settling(node)
+        for loop in (loop for loop in stalled[node["id"]] if loop["state"] != "silent" or passing.left <= 0):
+            subject = f"{loop['name']} loop of {name}"
+            yield Problem("agent_stalled", name, _describe(loop), _advise(facts, name, loop), passing, subject)
+
+
+def _is_in_service(facts: Facts, node: NodeStatus) -> bool:
+    machine = facts.machine(node["instance"])
+    beat = facts.agent["health"].get(node["instance"] or "") if facts.agent else None
+    is_well = node["state"] == "ready" and node["reachability"] != "unreachable" and not (beat and beat.get("ailing"))
+    return is_well and machine is not None and machine.state == "running" and not machine.fault
+
+
+def _describe(loop: StalledLoop) -> str:
+    """A newer agent may have more loops."""
+    name, minutes = loop["name"], loop["seconds"] // 60
+    subject = f"its agent's {name} loop, which {_DUTIES[name]}," if name in _DUTIES else "a loop of its agent"
+    if loop["state"] == "silent":
+        return f"its agent stopped reporting to the managers {minutes} min ago"
+    if loop["state"] == "failing":
+        return f"{subject} has been failing for {minutes} min: {loop['error']}"
+    return f"{subject} has made no progress for {minutes} min"
+
+
+def _advise(facts: Facts, name: str, loop: StalledLoop) -> str:
+    restart = facts.command("ssh", name, "--", "systemctl", "restart", "bootstrap-agent")
+    fix = (
+        f"run `{facts.command('logs', name)}` to see the cause; `{restart}` restarts the agent, and tasks keep running"
+    )
+    port = f"; also check that the node reaches {REPORT_PORT}/tcp of the managers"
+    return fix + port if loop["state"] == "silent" else fix

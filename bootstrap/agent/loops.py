@@ -1,0 +1,121 @@
+"""Run the loops of the resident agent. Each survives any exception, and `status` learns which of them fail or hang."""
+
+from __future__ import annotations
+
+import errno
+from contextlib import suppress
+from typing import Callable, NamedTuple, TypeVar
+
+from .context import Clock
+from .engine.api import EngineError
+from .errors import ON_BUG, AgentError, Attempts, Refused, Unavailable, locate
+from .protocol.machine import FAILURE_LIMIT, StalledLoop
+
+T = TypeVar("T")
+Tick = Callable[[], float]  # one round of a loop; it returns the seconds until the next one
+_FAILURE_MEMORY = 90.0  # seconds without an error that end a failure. Some steps of a tick are due only once a minute
+
+
+class _Pace(NamedTuple):
+    """Seconds: the pause after an error, and the time without progress after which the loop counts as hung."""
+
+    retry: float
+    patience: float = 600.0
+
+
+_PACES = {
+    "main": _Pace(5.0, 1800.0),  # it waits for hooks, and for commands that hold the machine's lock
+    "https": _Pace(1.0),
+    "report": _Pace(1.0, FAILURE_LIMIT),
+    "cleanup": _Pace(3.0, 3600.0),  # it can ask a slow registry about each image
+    "alert": _Pace(5.0),
+    "backup": _Pace(3.0),
+    "replica": _Pace(5.0),
+}
+
+
+class _Failure(NamedTuple):
+    """A series of errors. The times are seconds of the monotonic clock."""
+
+    first: float
+    last: float
+    error: str
+
+
+class Loop:
+    """One loop. Its own thread runs it, and others only call `describe`."""
+
+    def __init__(self, name: str, clock: Clock) -> None:
+        self._name, self._clock, self._pace = name, clock, _PACES[name]
+        self._attempts, self._alive = Attempts(clock.now), clock.now()
+        self._failure: _Failure | None = None
+        LOOPS[name] = self
+
+    def retry(self, action: Callable[[], T]) -> T:
+        """Call `action` until it returns. It is a tick, or the import and set-up of the loop."""
+        ON_BUG.set(self._note_error)
+        while True:
+            self._alive = began = self._clock.now()
+            try:
+                result = action()
+            except Exception as error:  # noqa: BLE001 - nothing restarts a thread that has ended
+                with suppress(Exception):  # without memory, even this can fail
+                    self._note_error(error)
+                    self._attempts.log_error(f"the {self._name} loop failed, will be retried", error)
+            else:
+                self._forget_failure(began)
+                return result
+            self._forget_failure(began)
+            self._clock.sleep(self._pace.retry)
+
+    def run(self, tick: Tick) -> None:
+        """Run ticks until the process ends."""
+        while True:
+            self._clock.sleep(self.retry(tick))
+
+    def start(self, prepare: Callable[[], Tick], delay: float) -> None:
+        """Wait, set the loop up, and run it until the process ends."""
+        self._clock.sleep(delay)
+        tick = self.retry(prepare)
+        self._clock.sleep(self._pace.retry)
+        self.run(tick)
+
+    def note_progress(self) -> None:
+        """For a tick that may take hours."""
+        self._alive = self._clock.now()
+        self._forget_failure(self._alive)
+
+    def describe(self) -> StalledLoop | None:
+        """None unless it has hung or failed for too long."""
+        failure, idle = self._failure, self._clock.now() - self._alive
+        if idle >= self._pace.patience:
+            return {"name": self._name, "state": "hung", "seconds": round(idle), "error": ""}
+        if failure and (seconds := failure.last - failure.first) >= FAILURE_LIMIT:
+            return {"name": self._name, "state": "failing", "seconds": round(seconds), "error": failure.error}
+        return None
+
+    def _note_error(self, error: BaseException) -> None:
+        """The error's message stays in this node's log, since it can quote any data."""
+        if not _is_outage(error):
+            now, kind = self._clock.now(), error.code if isinstance(error, AgentError) else type(error).__name__
+            self._failure = _Failure(self._failure.first if self._failure else now, now, f"{kind} at {locate(error)}")
+
+    def _forget_failure(self, began: float) -> None:
+        if self._failure and began - self._failure.last >= _FAILURE_MEMORY:
+            self._failure = None
+
+
+LOOPS: dict[str, Loop] = {}  # by name; only that of the resident agent is filled
+
+
+def list_stalled() -> list[StalledLoop]:
+    return [stalled for loop in list(LOOPS.values()) if (stalled := loop.describe())]
+
+
+def _is_outage(error: BaseException) -> bool:
+    """Whether the loop waits for something that has its own problem in `status`: engine, quorum, store or disk."""
+    if isinstance(error, EngineError):
+        return error.kind not in ("unknown", "not_found")
+    if isinstance(error, OSError):
+        return error.errno in (errno.ENOSPC, errno.EROFS)
+    return isinstance(error, (Refused, Unavailable))
