@@ -230,6 +230,24 @@ def test_the_status_has_what_a_machine_reports(cloud, report, problems, notes):
     assert [one.code for one in survey.notes()] == notes
 
 
+@pytest.mark.parametrize("free", [1 << 29, 40 << 30])
+@pytest.mark.parametrize("code", ["disk_unusable", "disk_not_grown", "disk_waiting"])
+@pytest.mark.parametrize(("sent", "advice"), [
+    ({"reason": "damaged", "fix": "CHOSEN"}, "make a snapshot, then repair"),
+    ({"reason": "CHOSEN", "fix": "CHOSEN"}, "prod-db-1 --boot`"),
+    ({"fix": "CHOSEN"}, "prod-db-1 --boot`"),
+    ({"fix": "restore a snapshot with `from`, or CHOSEN"}, "`e2fsck -b 32768 DEVICE`"),
+    ({"fix": "restart the machine's engine"}, "restart the machine's engine"),
+])  # fmt: skip
+def test_a_machine_cannot_choose_the_advice_and_an_older_agent_gets_ours(cloud, free, code, sent, advice):
+    report = {**WELL, "free": free, "problem": {"code": code, "what": "CHOSEN", **sent}}
+    survey = DiskSurvey(inventory(), cloud.stored["disks"], cloud.disks(), [machine()], {"i-1": report})
+    fixes = [one.fix for one in (*survey.problems(), *survey.notes())]
+
+    assert fixes
+    assert all("CHOSEN" not in fix and (advice in fix or code == "disk_waiting") for fix in fixes)
+
+
 def test_the_status_names_disks_that_are_lost_missing_or_held(cloud):
     up(cloud, inventory(2))
     held = replace(cloud.found["db-2.1"], fault="i-0 still has it")
@@ -253,12 +271,13 @@ def test_a_smaller_count_empties_only_the_last_node():
     assert _find_emptied(inventory(1), nodes, diff("prod", [], []), {}) == {Fate.DELETED: nodes[1:]}
 
 
-GROWING = {"data_disk": {"problem": None, "growing": True}}
+GROWING = {"data_disk": {**WELL, "growing": True}}
 
 
 @pytest.mark.parametrize(("for_wait", "reports", "answer", "codes"), [
     (False, {}, None, ["unseen"]), (True, {}, None, []), (False, {"n1": MOUNTED}, None, []),
     (False, {"n1": GROWING}, None, ["disk_growing"]), (True, {"n1": GROWING}, None, []),
+    (False, {}, {"data_disk": {**WELL, "free": -1}}, []), (False, {}, {"data_disk": {"problem": "x"}}, ["unseen"]),
     (False, {"n1": GROWING}, MOUNTED, []), (True, {"n1": MOUNTED}, GROWING, ["disk_growing"]),
 ])  # fmt: skip
 def test_a_machine_is_asked_unless_it_reports_a_sound_disk(monkeypatch, for_wait, reports, answer, codes):

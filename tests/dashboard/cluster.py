@@ -81,7 +81,9 @@ class Runner:
         provider, world = self.provider, self.provider.world
         if argv[3] == "logs-state":
             world.calls.append((argv[3], self.hostname))
-            return Result(0, json.dumps({"running": False, "lost": None}))
+            return Result(
+                0, json.dumps({"running": False, "error": "", "failing_s": 0, "waiting_bytes": 0, "lost": None})
+            )
         if argv[3] not in {"workload", "usage"} or world.machines[self.hostname].state == "stopped":
             return FakeRunner(world, self.hostname).run(argv, stdin=stdin)
         world.calls.append((argv[3], self.hostname))

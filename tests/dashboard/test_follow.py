@@ -188,7 +188,9 @@ def test_demand_ends_without_a_page_and_its_return_reads_at_once(page):
 def test_several_pages_share_one_measurement_of_a_node(page):
     instance = page.world.machines["prod-web-1"].id
 
-    assert [page.follower.measure_usage(instance) for _ in range(3)] == [USAGE] * 3
+    assert [page.follower.measure_usage(instance) for _ in range(3)] == [
+        {**USAGE, "inodes": {"used": 0, "total": 0}}
+    ] * 3
     page.clock.sleep(Pace().usage)
     page.follower.measure_usage(instance)
 

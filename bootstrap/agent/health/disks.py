@@ -3,16 +3,27 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from bootstrap.agent.health import Passing, Problem, time_left, uptime
 from bootstrap.agent.health.observed import Instance
-from bootstrap.agent.protocol.machine import DataDiskState
+from bootstrap.agent.protocol.machine import DISK_CURES, DataDiskState
 from bootstrap.agent.protocol.outline import Outline
 
 UNUSABLE = "disk_unusable"  # the code of a problem that only a person can solve
 NOT_GROWN = "disk_not_grown"
 _MIN_FREE_BYTES = 1 << 30  # bytes of free space, or a twentieth of a small disk
+# Older agents send no reason. The beginning of their `fix` shows it.
+_OLDER_REASONS = {
+    "restore a snapshot": "unformatted", "make a snapshot": "damaged", "on the machine, move": "hides_volumes",
+    "the agent retries": "tool_failed", "reboot": "needs_reboot", "restart": "needs_restart",
+}  # fmt: skip
+
+
+def advise_disk(problem: Mapping[str, str], logs: str) -> str:
+    """Our own text, whatever the node has sent. `logs` is the command that shows the node's log."""
+    older = next((reason for start, reason in _OLDER_REASONS.items() if problem["fix"].startswith(start)), "")
+    return DISK_CURES.get(problem.get("reason") or older, f"run `{logs} --boot` to see the cause")
 
 
 def judge_disk(outline: Outline, machine: Instance, report: DataDiskState, refusal: str) -> Iterator[Problem]:
@@ -25,7 +36,7 @@ def judge_disk(outline: Outline, machine: Instance, report: DataDiskState, refus
         fix = "check the disk's state and key, and the managers' policy; the leader keeps trying"
         yield Problem("disk_unusable", name, what, fix)
     elif problem and problem["code"] == UNUSABLE:
-        yield Problem("disk_unusable", name, waits, problem["fix"])
+        yield Problem("disk_unusable", name, waits, advise_disk(problem, logs))
     elif problem and problem["code"] != NOT_GROWN:
         left = time_left((outline.pool(machine.pool) or outline.groups[0]).timeouts.boot, uptime(machine))
         fix = f"check that no other machine has the disk; `{logs} --boot` shows the attempts"
@@ -40,7 +51,7 @@ def judge_disk(outline: Outline, machine: Instance, report: DataDiskState, refus
     elif _is_full(report):
         fix = f"increase `data` of pool {machine.pool}, then run `bootstrap up {outline.file}`"
         what = f"disk {disk} is nearly full ({report['free'] >> 20} MiB free)"
-        yield Problem("disk_full", name, what, problem["fix"] if problem else fix)
+        yield Problem("disk_full", name, what, advise_disk(problem, logs) if problem else fix)
 
 
 def _is_full(report: DataDiskState) -> bool:

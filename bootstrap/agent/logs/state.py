@@ -20,7 +20,7 @@ def report(context: Context, ttl: float = _REPORT_TTL) -> LogsState:
         "error": state.get("error", ""),
         "failing_s": round(now - state["since"]) if state.get("error") else 0,
         "waiting_bytes": state.get("waiting", 0),
-        "lost": {"lines": lost["lines"], "ago_s": round(context.clock.wall() - lost["at"])} if lost else None,
+        "lost": {"lines": lost["lines"], "ago_s": max(0, round(context.clock.wall() - lost["at"]))} if lost else None,
         "loss_causes": sorted((lost or {}).get("causes", ())),
         "collect_error": state.get("collect_error", ""),
     }

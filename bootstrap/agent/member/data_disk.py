@@ -15,7 +15,7 @@ from bootstrap.agent import this_node
 from bootstrap.agent.context import Context, machine_lock
 from bootstrap.agent.errors import RETRYABLE, AgentError, Attempts, explain, log
 from bootstrap.agent.files import read_file, read_json, replace_file
-from bootstrap.agent.protocol.machine import DataDiskState
+from bootstrap.agent.protocol.machine import DISK_CURES, DataDiskState
 
 MOUNT = "/var/lib/bootstrap-data"  # not in the agent's own folder, which is deleted when it is removed
 WAITING = "disk_waiting"  # the disk may still be attached
@@ -30,6 +30,14 @@ _NOTHING_FOUND = 2  # blkid(8)
 _SYS_RESOURCE = 24  # the capability that the kernel requires to enlarge a mounted file system
 _POLL_INTERVAL = 0.5  # seconds between attempts while waiting
 _RETRY_INTERVAL = 5.0  # the same after an error
+
+
+class DiskError(AgentError):
+    """`reason` is a key of DISK_CURES."""
+
+    def __init__(self, what: str, reason: str, code: str = UNUSABLE) -> None:
+        super().__init__(what, fix=DISK_CURES[reason], code=code)
+        self.reason = reason
 
 
 def wait_until_mounted(context: Context) -> None:
@@ -90,9 +98,8 @@ def _format(context: Context, disk: str, device: str) -> None:
     entries = context.store.read()[0]["disks"].values()
     blank = any(entry.get("id") == disk and entry.get("blank") for entry in entries)
     if not blank or _has_signature(device):
-        fix = f"restore a snapshot with `from`, or repair it on the machine with `e2fsck -b 32768 {device}`"
-        what = "it has no readable ext4 file system, and is not formatted because it may have data"
-        raise AgentError(what, fix=fix, code=UNUSABLE)
+        what = f"it has no readable ext4 file system, and is not formatted because it may have data (device {device})"
+        raise DiskError(what, "unformatted")
     log(f"formatting the new data disk {disk}")
     _must("mkfs.ext4", "-q", "-m", "1", device)  # with reserved blocks, the engine still starts if a service fills it
 
@@ -115,8 +122,7 @@ def _check(device: str, *, grow_now: bool) -> None:
     """Make only the repairs that lose nothing, such as after a power failure. resize2fs wants a full check first."""
     checked = _run("e2fsck", "-fp" if grow_now else "-p", device)
     if not 0 <= checked.returncode < _UNREPAIRED:
-        fix = f"make a snapshot, then repair it on the machine with `e2fsck {device}`"
-        raise AgentError(f"its file system is damaged: {_last_line(checked)}", fix=fix, code=UNUSABLE)
+        raise DiskError(f"its file system on {device} is damaged: {_last_line(checked)}", "damaged")
     if grow_now:
         _must("resize2fs", device)
 
@@ -124,8 +130,8 @@ def _check(device: str, *, grow_now: bool) -> None:
 def _refuse_to_hide(volumes: str) -> None:
     names = sorted(entry.name for entry in os.scandir(volumes) if entry.is_dir())
     if names:
-        what = f"it would hide volumes on the machine's own disk: {', '.join(names[:3])}"
-        raise AgentError(what, fix=f"on the machine, move them from {volumes} to {MOUNT}/volumes", code=UNUSABLE)
+        what = f"it would hide volumes on the machine's own disk: {', '.join(names[:3])} in {volumes}"
+        raise DiskError(what, "hides_volumes")
 
 
 def grow(context: Context) -> None:
@@ -138,9 +144,9 @@ def grow(context: Context) -> None:
         if done.returncode == 0:
             log("the file system of the data disk was enlarged")
             return _note(context, None)
-        again = "reboot the machine" if _may_grow_mounted(context) else "restart the machine's engine"
+        reason = "needs_reboot" if _may_grow_mounted(context) else "needs_restart"
         what = f"its file system cannot be enlarged while it is in use: {_last_line(done)}"
-        return _note(context, AgentError(what, fix=again, code=NOT_GROWN))
+        return _note(context, DiskError(what, reason, NOT_GROWN))
 
 
 def report(context: Context) -> DataDiskState:
@@ -159,7 +165,8 @@ def report(context: Context) -> DataDiskState:
 def _note(context: Context, error: Exception | None) -> None:
     code = getattr(error, "code", "")
     known = code in (UNUSABLE, NOT_GROWN)
-    problem = error and {"code": code if known else WAITING, "what": explain(error), "fix": getattr(error, "fix", "")}
+    advice = {key: getattr(error, key, "") for key in ("reason", "fix")}
+    problem = error and {"code": code if known else WAITING, "what": explain(error), **advice}
     if read_json(_note_file(context)) != (problem or {}):
         replace_file(_note_file(context), json.dumps(problem or {}), lasting=False)
 
@@ -213,8 +220,7 @@ def _run(*argv: str) -> subprocess.CompletedProcess[str]:
 def _must(*argv: str) -> None:
     done = _run(*argv)
     if done.returncode != 0:
-        fix = "the agent retries; the machine's kernel log may show the cause"
-        raise AgentError(f"{argv[0]} failed: {_last_line(done)}", fix=fix, code=UNUSABLE)
+        raise DiskError(f"{argv[0]} failed: {_last_line(done)}", "tool_failed")
 
 
 def _last_line(done: subprocess.CompletedProcess[str]) -> str:

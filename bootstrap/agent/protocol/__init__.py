@@ -8,7 +8,7 @@ config              agent.json, which the command line writes into the boot scri
 verbs               the commands of the agent, each with the types of its request and answer
 requests, answers   those types; the command line writes the requests, and the agent the answers
 report              the answer of `status`
-machine             what each node reports to the managers
+machine, form       what each node reports to the managers, and the checks of that
 names               labels, hooks, secrets and paths that both use
 constraints         the placement constraints of services, which both evaluate
 durations           their notation in the inventory and in labels

@@ -37,10 +37,21 @@ class Usage(TypedDict):
     inodes: Share  # both 0 if the file system has no limit. The verb `usage` of earlier releases lacks them
 
 
+# The advice for each `reason` of a data disk's problem.
+DISK_CURES = {
+    "unformatted": "restore a snapshot with `from`, or repair its device on the machine with `e2fsck -b 32768 DEVICE`",
+    "damaged": "make a snapshot, then repair its device on the machine with `e2fsck DEVICE`",
+    "hides_volumes": "on the machine, move them from `volumes` in Docker's data folder to /var/lib/bootstrap-data/volumes",
+    "tool_failed": "the agent retries; the machine's kernel log may show the cause",
+    "needs_reboot": "reboot the machine",
+    "needs_restart": "restart the machine's engine",
+}
+
+
 class DataDiskState(TypedDict, total=False):
     """This machine's data disk. Only a mounted one has the keys after `problem`."""
 
-    problem: dict[str, str] | None  # code, what and fix
+    problem: dict[str, str] | None  # code, what, reason (not from older agents), and fix (only for older readers)
     free: int  # bytes
     total: int
     writable: bool

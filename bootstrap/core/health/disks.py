@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from bootstrap.agent.health import DURING_RUN, Note, Problem, may_respond
-from bootstrap.agent.health.disks import NOT_GROWN, judge_disk, shows_fault
-from bootstrap.agent.protocol import verbs
+from bootstrap.agent.health.disks import NOT_GROWN, advise_disk, judge_disk, shows_fault
+from bootstrap.agent.protocol import form, verbs
 from bootstrap.agent.protocol.control import NO_CONTROL, DiskEntry
 from bootstrap.agent.protocol.machine import DataDiskState
 from bootstrap.core.health import FeatureHealth, InventoryFacts
@@ -77,9 +77,8 @@ class DiskSurvey:
         for machine in self.instances:
             problem = self.reports.get(machine.id, {}).get("problem")
             if problem and problem["code"] == NOT_GROWN:
-                yield Note(
-                    "disk_not_grown", machine.hostname, f"disk {machine.disk}: {problem['what']}", problem["fix"]
-                )
+                fix = advise_disk(problem, f"bootstrap logs {self.cluster.file} {machine.hostname}")
+                yield Note("disk_not_grown", machine.hostname, f"disk {machine.disk}: {problem['what']}", fix)
 
 
 def check_disks(facts: InventoryFacts, provider: Provider) -> FeatureHealth | None:
@@ -92,8 +91,9 @@ def check_disks(facts: InventoryFacts, provider: Provider) -> FeatureHealth | No
         return None
 
     def ask(machine: Instance) -> DataDiskState:
-        with suppress(BootstrapError):
-            return Agent(provider.runner(machine), machine.hostname).call(verbs.DATA_DISK, timeout=_ANSWER_TIMEOUT)
+        with suppress(BootstrapError, ValueError):
+            agent = Agent(provider.runner(machine), machine.hostname)
+            return form.check_data_disk(agent.call(verbs.DATA_DISK, timeout=_ANSWER_TIMEOUT))
         return {}
 
     on = [machine for machine in instances if machine.disk and may_respond(machine)]

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from bootstrap.agent.health import Note, may_respond
 from bootstrap.agent.health.logs import Reports, judge_logs
-from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol import form, verbs
 from bootstrap.agent.protocol.machine import LogsState
 from bootstrap.core.health import FeatureHealth, InventoryFacts
 from bootstrap.errors import BootstrapError
@@ -38,8 +38,9 @@ def _ask_nodes(machines: Sequence[Instance], runner: Callable[[Instance], Runner
     """The reports of the machines that respond; in a large cluster, of a sample."""
 
     def ask(machine: Instance) -> LogsState | None:
-        with suppress(BootstrapError):  # other checks report a machine that does not respond
-            return Agent(runner(machine), machine.hostname).call(verbs.LOGS_STATE, timeout=_ANSWER_TIMEOUT)
+        with suppress(BootstrapError, ValueError):  # other checks report a machine that does not respond
+            agent = Agent(runner(machine), machine.hostname)
+            return form.check_logs(agent.call(verbs.LOGS_STATE, timeout=_ANSWER_TIMEOUT))
         return None
 
     on = [machine for machine in machines if may_respond(machine)]

@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
-from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol import form, verbs
 from bootstrap.agent.protocol.answers import Workload
 from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status
 from bootstrap.core.health.services import OLD_AGENT, ask_workload, call_if_known, read_workload, with_services
@@ -212,7 +212,11 @@ class Follower:
         at, usage = self._usage.get(instance, (-math.inf, {}))
         if self._now() - at >= self.pace.usage:
             agent = Agent(self._session.runner(machine), machine.hostname)
-            usage = call_if_known(agent, self._session.cluster.file, "this", verbs.USAGE, timeout=_USAGE_TIMEOUT)
+            answer = call_if_known(agent, self._session.cluster.file, "this", verbs.USAGE, timeout=_USAGE_TIMEOUT)
+            try:
+                usage = form.check_usage(answer)
+            except ValueError as error:
+                raise BootstrapError(f"its agent's answer is invalid: {error}", code="agent_failed") from None
             self._usage[instance] = (self._now(), usage)
         return usage
 

@@ -79,6 +79,8 @@ def test_a_disk_without_its_superblock_is_left_alone(node, disks):
         mount(context)
 
     assert (raised.value.code, device.read_bytes() == before) == (data_disk.UNUSABLE, True)
+    data_disk._note(context, raised.value)
+    assert data_disk.report(context)["problem"]["reason"] == "unformatted"
 
 
 @pytest.mark.process

@@ -21,7 +21,7 @@ from tests.agent.fake_tasks import spec
 from tests.agent.moving import VOLUME, A, B, C, Moving, scale, set_image
 
 TARGET = 0.07  # CPUs of a task
-MEASURES = {"used": 0, "total": 0}
+MEASURES = {"used": 0, "total": 64}
 REPORT = {
     "usage": dict.fromkeys(("cpus", "memory_bytes", "disk_bytes", "inodes"), MEASURES), "faults": [], "data_disk": None,
     "logs": {"running": False, "error": "", "failing_s": 0, "waiting_bytes": 0, "lost": None, "loss_causes": [], "collect_error": ""},

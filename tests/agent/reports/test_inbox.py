@@ -3,9 +3,10 @@ import json
 import pytest
 
 from bootstrap.agent.protocol import machine
+from bootstrap.agent.protocol.form import FORM, MAX_ITEMS, MAX_TEXT
 from bootstrap.agent.report_loop import encode
-from bootstrap.agent.reports.inbox import FORM, MAX_ITEMS, MAX_TEXT, Inbox
-from tests.fakes.machine_report import machine_report, machine_state
+from bootstrap.agent.reports.inbox import Inbox
+from tests.fakes.machine_report import GIB, QUIET_LOGS, machine_report, machine_state
 
 
 def received(**changed):
@@ -21,6 +22,7 @@ def test_the_form_has_the_keys_of_the_protocol():
         machine.LogsState: FORM["logs"],
         machine.DataDiskState: FORM["data_disk"][1],
         machine.TaskUsage: FORM["tasks"].form,
+        machine.StalledLoop: FORM["loops"][0],
         machine.Ending: FORM["endings"].form,
     }
     assert all(kind.__annotations__.keys() == form.keys() for kind, form in forms.items())
@@ -41,6 +43,8 @@ def test_a_report_counts_for_twenty_seconds_and_status_gets_it_without_the_tasks
     [
         {"usage": {"cpus": {"used": float("nan"), "total": 2}}},
         {"usage": {"cpus": {"used": 10**400, "total": 2}}},
+        {"tasks": {"t1": {"service": "web", "cpus": float("inf"), "memory_bytes": 0}}},
+        {"logs": {**QUIET_LOGS, "failing_s": True}},
         {"usage": {"cpus": {"used": "1", "total": 2}}},
         {"usage": {"cpus": {"used": True, "total": 2}}},
         {"usage": {"inodes": {}}},
@@ -93,3 +97,25 @@ def test_a_node_that_stops_reporting_is_stalled_if_the_manager_listens(is_listen
     assert ([loop["state"] for loop in inbox.list_stalled("w1")], inbox.list_stalled("never")) == (states, [])
     inbox.put("w1", encode(machine_report()))
     assert inbox.list_stalled("w1") == []
+
+
+TASK, UNKNOWN = {"service": "web", "cpus": 0.5, "memory_bytes": 1}, {"used": 0, "total": 0}
+DISK = {"problem": None, "writable": False, "growing": False}
+
+
+@pytest.mark.parametrize(("sent", "kept"), [
+    *(({"tasks": {"t1": TASK, "t2": {**TASK, **wrong}}}, {"tasks": {"t1": TASK}})
+      for wrong in ({"cpus": -1}, {"cpus": 5}, {"memory_bytes": -1}, {"memory_bytes": 5 * GIB})),
+    ({"usage": {"cpus": {"used": -1, "total": 2}}}, {"usage": {"cpus": UNKNOWN}}),
+    ({"usage": {"cpus": {"used": 1, "total": 10**9}}, "tasks": {"t1": {**TASK, "cpus": 10**9}}}, {"usage": {"cpus": UNKNOWN}}),
+    ({"usage": {"disk_bytes": {"used": 3, "total": 2}}}, {"usage": {"disk_bytes": UNKNOWN}}),
+    *(({"data_disk": {**DISK, "free": free, "total": 2}}, {"data_disk": DISK}) for free in (-1, 3)),
+    ({"logs": {**QUIET_LOGS, "failing_s": -1, "waiting_bytes": -1, "lost": {"lines": -1, "ago_s": 1}}}, {}),
+    ({"disk_contents": [{"kind": "other", "bytes": -1, "largest": ""}]}, {}),
+    ({"loops": [{"name": "main", "state": "hung", "seconds": -1, "error": ""}]}, {}),
+    ({"loops": [{"name": "main", "state": "silent", "seconds": 1, "error": ""}]}, {}),
+    ({"engine_started": "never"}, {}),
+    ({"pulls": {"s1": "run `this`"}}, {"pulls": {"s1": "run 'this'"}}),
+])  # fmt: skip
+def test_an_impossible_value_is_dropped_and_the_rest_is_kept(sent, kept):
+    assert received(faults=["disk_full"], **sent) == machine_report(faults=["disk_full"], **kept)

@@ -1,0 +1,131 @@
+"""Check what a node says about its machine, in a report or in the answer to a verb. A node can send anything.
+
+Each function raises ValueError for a value of the wrong type, which includes NaN, Infinity and huge numbers. It drops a
+number that no machine can have, and keeps the rest. Texts are only for messages: advice is chosen by a code.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from typing import Any, NamedTuple, cast
+
+from .machine import DataDiskState, LogsState, MachineReport, Usage
+from .text import printable
+
+MAX_TEXT = 400  # characters
+MAX_ITEMS = 20  # of a list; `status` passes the lists of all nodes on
+_MAX_NUMBER = 1 << 63
+_MAX_CPUS = 8192  # Linux's limit
+_CPU_SLACK = 2  # times the node's CPUs that a task may report, since a late sample inflates its average
+_UNKNOWN_SHARE = {"used": 0, "total": 0}
+_STAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\S*")
+
+
+class _Each(NamedTuple):
+    """An object with any keys, whose values have this form."""
+
+    form: Any
+
+
+# A type matches a value, a dictionary matches an object with at least these keys, and a list matches any number of its
+# item. A tuple lists alternatives. A key that is added later needs such a tuple or a default, since older nodes lack it.
+_SHARE = {"used": float, "total": float}
+_PROBLEM = {"code": str, "what": str, "fix": str}
+_DISK_PROBLEM = {"problem": (None, {**_PROBLEM, "reason": str}, _PROBLEM)}
+FORM = {
+    "usage": {"cpus": _SHARE, "memory_bytes": _SHARE, "disk_bytes": _SHARE, "inodes": _SHARE},
+    "faults": [str],
+    "data_disk": (None, {**_DISK_PROBLEM, "free": int, "total": int, "writable": bool, "growing": bool}, _DISK_PROBLEM),
+    "logs": {
+        "running": bool,
+        "error": str,
+        "failing_s": int,
+        "waiting_bytes": int,
+        "lost": (None, {"lines": int, "ago_s": int}),
+        "loss_causes": [str],
+        "collect_error": str,
+    },
+    "killed_in": [str],
+    "disk_contents": [{"kind": str, "bytes": int, "largest": str}],
+    "anonymous": (None, _Each(str)),
+    "engine_started": str,
+    "tasks": _Each({"service": str, "cpus": float, "memory_bytes": float}),
+    "endings": _Each({"code": str, "detail": str}),
+    "pulls": _Each(str),
+    "loops": [{"name": str, "state": str, "seconds": int, "error": str}],
+}
+_DEFAULTS: dict[str, Any] = {"disk_contents": [], "anonymous": None, "loops": []}
+
+
+def check_report(value: Any) -> MachineReport:
+    report = _check(_with_defaults(value, _DEFAULTS), FORM)
+    usage = check_usage(report["usage"])
+    cpus, memory = _CPU_SLACK * usage["cpus"]["total"], usage["memory_bytes"]["total"]
+    tasks = report["tasks"].items()
+    possible = {
+        "usage": usage,
+        "data_disk": report["data_disk"] and check_data_disk(report["data_disk"]),
+        "logs": check_logs(report["logs"]),
+        "disk_contents": [part for part in report["disk_contents"] if part["bytes"] >= 0],
+        "engine_started": report["engine_started"] if _STAMP.fullmatch(report["engine_started"]) else "",
+        "tasks": {
+            key: task for key, task in tasks if 0 <= task["cpus"] <= cpus and 0 <= task["memory_bytes"] <= memory
+        },
+        "loops": [loop for loop in report["loops"] if loop["seconds"] >= 0 and loop["state"] in ("failing", "hung")],
+    }
+    return cast("MachineReport", {**report, **possible})
+
+
+def check_usage(value: Any) -> Usage:
+    """An impossible share has two zeros, like that of a file system without inodes."""
+    usage = _check(_with_defaults(value, {"inodes": _UNKNOWN_SHARE}), FORM["usage"])
+    for name, share in usage.items():
+        if not 0 <= share["used"] <= share["total"] <= (_MAX_CPUS if name == "cpus" else _MAX_NUMBER):
+            share.update(_UNKNOWN_SHARE)
+    return cast("Usage", usage)
+
+
+def check_data_disk(value: Any) -> DataDiskState:
+    disk = _check(value, FORM["data_disk"]) or {}
+    is_possible = 0 <= disk.get("free", 0) <= disk.get("total", 0)
+    return cast("DataDiskState", {key: disk[key] for key in disk if is_possible or key not in ("free", "total")})
+
+
+def check_logs(value: Any) -> LogsState:
+    logs = _check(_with_defaults(value, {"loss_causes": [], "collect_error": ""}), FORM["logs"])
+    possible = {
+        **{key: max(0, logs[key]) for key in ("failing_s", "waiting_bytes")},
+        "lost": logs["lost"] if logs["lost"] and min(logs["lost"].values()) >= 0 else None,
+        "loss_causes": list(dict.fromkeys(logs["loss_causes"])),
+    }
+    return cast("LogsState", {**logs, **possible})
+
+
+def _with_defaults(value: Any, defaults: dict[str, Any]) -> Any:
+    return {**defaults, **value} if type(value) is dict else None
+
+
+def _check(value: Any, form: Any) -> Any:
+    """The value without unknown keys and control characters. Raises ValueError if it does not have the form."""
+    kind = type(value)
+    if kind is str and form is str:
+        return printable(value[:MAX_TEXT]).replace("`", "'")  # backticks mark the commands that we advise
+    if (kind is form or (kind is int and form is float)) and abs(value) < _MAX_NUMBER:
+        return value
+    if kind is dict and type(form) is dict and value.keys() >= form.keys():
+        return {key: _check(value[key], inner) for key, inner in form.items()}
+    if kind is dict and type(form) is _Each:
+        return {_check(key, str): _check(inner, form.form) for key, inner in value.items()}
+    if kind is list and type(form) is list:
+        return [_check(item, form[0]) for item in value[:MAX_ITEMS]]
+    if value is None and form is None:
+        return None
+    return _choose(value, form if type(form) is tuple else ())
+
+
+def _choose(value: Any, forms: tuple[Any, ...]) -> Any:
+    for form in forms:
+        with contextlib.suppress(ValueError):
+            return _check(value, form)
+    raise ValueError(f"a {type(value).__name__} is in the wrong place")
