@@ -15,6 +15,7 @@ from .engine.api import SOCKET, Engine
 from .files import read_json
 from .protocol.config import CLEANUP, DEFAULT_CLEANUP, CleanupLimits
 from .protocol.machine import DiskPart
+from .reports.questions import Inquirer
 from .this_node import read_task_stamp
 
 _TICK_INTERVAL = 3.0  # seconds
@@ -47,7 +48,7 @@ class Housekeeper:
 
     def __init__(self, context: Context) -> None:
         self._context = context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT))
-        self._cleaner = Cleaner(self._context)
+        self._cleaner = Cleaner(self._context, Inquirer(self._context).find_used)
         self._stamp, self._is_unfinished, self._clean_due = 0, False, 0.0
         self._measured_at, self._measured_percent, self._measure_due = -math.inf, 0.0, 0.0
         self.contents: list[DiskPart] = []  # for the reports; empty unless the disk stays above its limit

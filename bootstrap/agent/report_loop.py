@@ -10,6 +10,7 @@ import os
 import time
 from typing import Callable
 
+from .cleanup.cleaner import list_used_names
 from .context import Context
 from .engine.api import SOCKET, Engine
 from .errors import Attempts
@@ -21,6 +22,7 @@ from .reports.faults import NetworkWatch, find_disk_faults
 from .reports.inbox import INBOX
 from .reports.listener import Listener
 from .reports.pulls import PullWatch
+from .reports.questions import Responder
 from .reports.sender import Sender
 from .reports.tasks import TaskWatch
 from .reports.tls import Credentials
@@ -53,6 +55,7 @@ class Reporter:
         self._tasks, self._pulls = TaskWatch(context), PullWatch(context)
         self._credentials = Credentials(context)
         self._sender = Sender(self._credentials)
+        self._answer = Responder(lambda: list_used_names(context), context.clock.now).answer
         self._listener: Listener | None = None
         self._node, self._due = "", 0.0
 
@@ -86,7 +89,7 @@ class Reporter:
             present.close()
             self._listener = None
         if manager and manager.address and manager.swarm_id and self._listener is None:
-            self._listener = Listener(manager.address, manager.swarm_id, self._credentials, INBOX)
+            self._listener = Listener(manager.address, manager.swarm_id, self._credentials, INBOX, self._answer)
 
     def _measure(self) -> MachineReport:
         context, usage = self._context, self._meter.read()

@@ -6,7 +6,7 @@ import contextlib
 import json
 import os
 from collections.abc import Iterator, Mapping
-from typing import Any, cast
+from typing import Any, Callable, cast
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine import dockerd
@@ -17,8 +17,8 @@ from bootstrap.agent.log_entry import parse_time
 from bootstrap.agent.logs import state as logs_state
 
 from . import disks, history
-from .history import Container, History, Image
-from .order import CONTAINER, IMAGE, OLD, Removal, Services, belongs_to_tasks, is_disposable, is_old, list_removals
+from .history import Container, History, Image, split_reference
+from .order import CONTAINER, IMAGE, OLD, Removal, UsedNames, belongs_to_tasks, is_disposable, is_old, list_removals
 from .registry import Registries
 
 _END_GRACE = 10.0  # seconds in which swarm reads the exit code of a container, and the shipper links its last log file
@@ -28,10 +28,10 @@ _FIRST_LOOK_DELAY = 600.0  # seconds within which the agent of a new node sees i
 
 
 class Cleaner:
-    """Every method raises EngineError."""
+    """Every method raises EngineError. On a worker, `ask_manager` selects the names that are in use."""
 
-    def __init__(self, context: Context) -> None:
-        self._context, self._registries = context, Registries(context)
+    def __init__(self, context: Context, ask_manager: Callable[[list[str]], UsedNames | None]) -> None:
+        self._context, self._registries, self._ask_manager = context, Registries(context), ask_manager
         self._path = os.path.join(context.paths.state, "images.json")
         self._saved = self._history = cast("History | None", parse_object(read_file(self._path)))
         self._containers: list[Container] = []
@@ -77,23 +77,26 @@ class Cleaner:
         held = {container.image for container in self._containers if container.id in recent}
         images = disks.find_image_folder(context)
         folders = {IMAGE: {images}, CONTAINER: {images, context.docker_root}}
-        services = self._read_services()
-        for removal in list_removals(self._history or {}, self._containers, self._images, ended, services):
+        used = self._find_used_names()
+        for removal in list_removals(self._history or {}, self._containers, self._images, ended, used):
             if max(map(disks.percent_used, folders[removal.kind])) <= until:
                 continue
             if removal.id in held and removal.rank == OLD:
                 return False  # otherwise a previous version would go first
             if removal.id not in recent | held:
-                self._remove(removal, services)
+                self._remove(removal, used)
         return True
 
-    def _read_services(self) -> Services | None:
-        """None on a worker, and on a manager without a quorum."""
+    def _find_used_names(self) -> UsedNames | None:
+        """None if no manager can list the services."""
         try:
-            specs = [service["Spec"] for service in self._context.engine.request("GET", "/services")]
-        except EngineError:
-            return None
-        return {spec["Name"]: spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", "") for spec in specs}
+            return list_used_names(self._context)
+        except EngineError as error:
+            if error.kind != "not_manager":
+                return None
+        known = ((self._images[image], use) for image, use in (self._history or {}).items())
+        names = {name for image, use in known for name in (*image.tags, *image.digests, *use["services"])}
+        return self._ask_manager(sorted(names))
 
     def _find_ended(self) -> Iterator[tuple[str, float]]:
         """The containers that may be removed, with the time of their end."""
@@ -116,13 +119,13 @@ class Cleaner:
         state = logs_state.report(self._context, _END_GRACE / 2)
         return state["running"] and not state["collect_error"]
 
-    def _remove(self, removal: Removal, services: Services | None) -> None:
+    def _remove(self, removal: Removal, used: UsedNames | None) -> None:
         with _skip_if_refused():
             if removal.kind == CONTAINER:
                 self._context.engine.delete("containers", removal.id)
             else:
                 known = self._history or {}
-                self._remove_image(removal.id, known[removal.id], old=is_old(known, removal, services))
+                self._remove_image(removal.id, known[removal.id], old=is_old(known, removal, used))
 
     def _remove_image(self, image_id: str, use: history.Use, *, old: bool) -> None:
         engine = self._context.engine
@@ -141,6 +144,15 @@ class Cleaner:
             for name in (*image.tags, *image.digests, image_id):
                 engine.delete("images", name, noprune="1")
         log(f"cleanup has removed the image {use['source']}")
+
+
+def list_used_names(context: Context) -> UsedNames:
+    """Raises EngineError on a worker, and on a manager without a quorum."""
+    names = set()
+    for spec in (service["Spec"] for service in context.engine.request("GET", "/services")):
+        repository, tag, digest = split_reference(spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", ""))
+        names |= {spec["Name"], f"{repository}@{digest}" if digest else f"{repository}:{tag}"}
+    return names
 
 
 def _has_failed(state: Mapping[str, Any]) -> bool:

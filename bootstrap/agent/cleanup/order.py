@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from .history import Container, History, Image, Use, split_reference
 
 CONTAINER, IMAGE = "container", "image"
 # The ranks of images. The two newest images of a service are its present and its previous version. A service is absent
-# if it was removed. A worker does not know that, so there a service is absent if it has no container.
+# if it was removed. If no manager says which services exist, a service is absent if it has no container.
 OLD, OF_ABSENT_SERVICE, PREVIOUS = range(3)
-Services = Mapping[str, str]  # the present image of each service of the swarm, by name
+# The names of the swarm's services and of their present images. Only those of images have a colon.
+UsedNames = set[str]
 
 
 class Removal(NamedTuple):
@@ -35,13 +36,13 @@ def belongs_to_tasks(image: Image, use: Use) -> bool:
 
 def list_removals(
     history: History, containers: Sequence[Container], images: Mapping[str, Image], ended: Mapping[str, float],
-    services: Services | None,
+    used: UsedNames | None,
 ) -> list[Removal]:  # fmt: skip
     """What may be removed, in order. `ended` has the containers that may be, with the time of their end."""
     removals = [Removal(OLD, time, CONTAINER, container) for container, time in ended.items()]
     needed = {container.image for container in containers if container.id not in ended}
-    needed |= _find_named(images, (services or {}).values())
-    present = {container.service for container in containers} if services is None else services
+    needed |= {image.id for image in images.values() if used and used & {*image.tags, *image.digests}}
+    present = {container.service for container in containers} if used is None else used
     ranks = dict(sorted(_rank_versions(history, present)))
     for image, use in history.items():
         if image in images and image not in needed and belongs_to_tasks(images[image], use):
@@ -50,19 +51,12 @@ def list_removals(
     return sorted(removals)
 
 
-def _find_named(images: Mapping[str, Image], references: Iterable[str]) -> set[str]:
-    """The IDs of the images that tasks with these references would use."""
-    parts = map(split_reference, references)
-    names = {f"{repository}@{digest}" if digest else f"{repository}:{tag}" for repository, tag, digest in parts}
-    return {image.id for image in images.values() if names & {*image.tags, *image.digests}}
-
-
-def is_old(history: History, removal: Removal, services: Services | None) -> bool:
+def is_old(history: History, removal: Removal, used: UsedNames | None) -> bool:
     """Whether newer images have replaced this one for every service. For removed services, their repository counts.
 
-    Without `services`, any service may still exist with 0 replicas, also an unknown one from before the history.
+    Without `used`, any service may still exist with 0 replicas, also an unknown one from before the history.
     """
-    if services is None:
+    if used is None:
         return removal.rank == OLD and bool(history[removal.id]["services"])
     if removal.rank != OF_ABSENT_SERVICE:
         return removal.rank == OLD
@@ -70,7 +64,7 @@ def is_old(history: History, removal: Removal, services: Services | None) -> boo
     alike = (
         image
         for image, use in history.items()
-        if split_reference(use["source"])[0] == repository and use["services"].keys() - services.keys()
+        if split_reference(use["source"])[0] == repository and use["services"].keys() - used
     )
     return removal.id not in sorted(alike, key=lambda image: max(history[image]["services"].values()))[-2:]
 

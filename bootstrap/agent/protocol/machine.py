@@ -2,6 +2,10 @@
 
 A node connects to REPORT_PORT of each manager with TLS, in which both show their swarm certificates. It then sends one
 MachineReport in each line, as JSON. Nothing is sent back. A manager keeps only the last one, and only in memory.
+
+A connection that negotiates QUESTIONS by ALPN carries questions instead. Each line is a list of names of services and of
+images (REPOSITORY@DIGEST or REPOSITORY:TAG). The answer is a line with one boolean for each name: whether such a service
+exists, or a service has this image now. It is null if the manager cannot list the services.
 """
 
 from __future__ import annotations
@@ -14,6 +18,8 @@ if TYPE_CHECKING:
 REPORT_PORT = 2378  # TCP, on the advertised address of each manager
 REPORT_INTERVAL = 5.0  # seconds between two reports, unless something changes
 MAX_REPORT_BYTES = 128 << 10
+QUESTIONS = "bootstrap-names/1"
+MAX_NAMES = 300  # of one question, so that the longest names fit into MAX_REPORT_BYTES
 FAILURE_LIMIT = 300.0  # seconds for which a loop of the agent may fail, or a node that has reported may be silent
 
 # disk_full and inodes_full: of the engine's disk. disk_failed: that disk is read-only. firewall_missing: Docker's rules are

@@ -8,6 +8,7 @@ import ssl
 import threading
 import time
 from collections import Counter
+from typing import Callable
 
 from bootstrap.agent.errors import RETRYABLE
 from bootstrap.agent.protocol.machine import MAX_REPORT_BYTES, REPORT_PORT
@@ -25,18 +26,20 @@ _MAX_ALL_ATTEMPTS = 1000  # from all addresses; each costs a handshake
 
 
 class Listener:
-    """Listens on `address` until it is closed. Each connection has a thread, and each node at most one connection."""
+    """Listens on `address` until it is closed. Each connection has a thread, and each node at most one of each kind."""
 
     def __init__(
-        self, address: str, swarm: str, credentials: Credentials, inbox: Inbox, port: int = REPORT_PORT
-    ) -> None:
-        """Raises OSError, for example if another program has the port."""
+        self, address: str, swarm: str, credentials: Credentials, inbox: Inbox, answer: Callable[[bytes], bytes],
+        *, port: int = REPORT_PORT,
+    ) -> None:  # fmt: skip
+        """`answer` gets each question. Raises OSError, for example if another program has the port."""
+        self._answer = answer
         self.address, self.swarm, self._credentials, self._inbox = address, swarm, credentials, inbox
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         self._socket = socket.create_server((address, port), family=family, backlog=256)
         self.port: int = self._socket.getsockname()[1]
         self._lock, self._closed = threading.Lock(), threading.Event()
-        self._connections: dict[str, socket.socket] = {}  # by node ID
+        self._connections: dict[str, socket.socket] = {}  # by node ID, followed by the ALPN name for questions
         self._attempts, self._window_ends = Counter[str](), 0.0
         self._handshakes: set[socket.socket] = set()
         threading.Thread(target=self._accept, daemon=True).start()
@@ -69,11 +72,12 @@ class Listener:
     def _serve(self, plain: socket.socket) -> None:
         with contextlib.suppress(*RETRYABLE), plain, self._shake_hands(plain) as connection:
             peer = identify(connection)
-            if peer.swarm == self.swarm and peer.role in (MANAGER, WORKER) and self._admit(peer.node, connection):
+            key = peer.node + (connection.selected_alpn_protocol() or "")
+            if peer.swarm == self.swarm and peer.role in (MANAGER, WORKER) and self._admit(key, connection):
                 try:
-                    self._receive(peer.node, connection)
+                    self._receive(key, connection)
                 finally:
-                    self._forget(peer.node, connection)
+                    self._forget(key, connection)
 
     def _shake_hands(self, plain: socket.socket) -> ssl.SSLSocket:
         self._handshakes.add(plain)
@@ -99,13 +103,16 @@ class Listener:
                 del self._connections[node]
 
     def _receive(self, node: str, connection: ssl.SSLSocket) -> None:
-        """Read reports until the connection ends, or until one is too large. Raises ValueError for an invalid one."""
+        """Read lines until the connection ends, or until one is too large. An invalid one raises a RETRYABLE error."""
         connection.settimeout(_IDLE_TIMEOUT)
         with connection.makefile("rb") as lines:
             while (line := lines.readline(MAX_REPORT_BYTES)).endswith(b"\n"):
                 if self._connections.get(node) is not connection:
                     return
-                self._inbox.put(node, line)
+                if connection.selected_alpn_protocol():
+                    connection.sendall(self._answer(line))
+                else:
+                    self._inbox.put(node, line)
                 if self._closed.wait(_MIN_REPORT_INTERVAL):
                     return
 

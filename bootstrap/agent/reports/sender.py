@@ -43,8 +43,7 @@ class _Link:
     """The connection to one manager. Of the reports that it could not send yet, only the last one is kept."""
 
     def __init__(self, credentials: Credentials, manager: Manager, port: int) -> None:
-        self._credentials, (self._node, address) = credentials, manager
-        self._place, self._line = (address, port), b""
+        self._credentials, self._manager, self._port, self._line = credentials, manager, port, b""
         self._offered, self._closed = threading.Event(), threading.Event()
         threading.Thread(target=self._run, daemon=True).start()
 
@@ -64,7 +63,7 @@ class _Link:
     def _run(self) -> None:
         while self._await_report():
             # Nothing is logged, since the port may be closed on purpose. `doctor` names the nodes that do not report.
-            with contextlib.suppress(*RETRYABLE), self._connect() as connection:
+            with contextlib.suppress(*RETRYABLE), connect(self._credentials, self._manager, self._port) as connection:
                 self._send_reports(connection)
                 continue
             self._offered.clear()
@@ -80,11 +79,14 @@ class _Link:
             if not self._await_report() or ended.poll(0):
                 return
 
-    def _connect(self) -> ssl.SSLSocket:
-        with socket.create_connection(self._place, _TIMEOUT) as plain:
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _TIMEOUT * 1000)
-            connection = self._credentials.client.wrap_socket(plain, server_hostname=self._node)
-        if identify(connection).role != MANAGER:
-            connection.close()
-            raise AgentError("it is not a manager", where=self._node)
-        return connection
+
+def connect(credentials: Credentials, manager: Manager, port: int) -> ssl.SSLSocket:
+    """Raises OSError or AgentError."""
+    node, address = manager
+    with socket.create_connection((address, port), _TIMEOUT) as plain:
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _TIMEOUT * 1000)
+        connection = credentials.client.wrap_socket(plain, server_hostname=node)
+    if identify(connection).role != MANAGER:
+        connection.close()
+        raise AgentError("it is not a manager", where=node)
+    return connection

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, cast
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.identity import load_identity
 from bootstrap.agent.files import read_file
+from bootstrap.agent.protocol.machine import QUESTIONS
 
 MANAGER = "swarm-manager"
 WORKER = "swarm-worker"
@@ -50,6 +51,7 @@ class Credentials:
         roots = present[1] + present[0].partition("-----END CERTIFICATE-----\n")[2]
         client, server = (_load(ssl.SSLContext(side), present[0] + key, password, roots) for side in sides)
         server.num_tickets = 0  # a sender takes all data from a manager for the end of the connection
+        server.set_alpn_protocols([QUESTIONS])
         self.client, self.server, self._loaded = client, server, present
 
     def _read_unlock_key(self) -> bytes:

@@ -20,6 +20,7 @@ class Node:
         self.clock = SimpleNamespace(now=lambda: self.time, wall=lambda: self.time)
         self.images, self.containers, self.refusals, self.requests, self.other = {}, {}, {}, [], 0
         self.services = None  # on a manager: the present image by service
+        self.managers = []  # node IDs and addresses
         replace_file(f"{self.swarm_dir}/worker/tasks.db", "")
 
     def _replace(self, **_):
@@ -54,7 +55,7 @@ class Node:
                 container.update(State="exited", ended=self.time)
 
     def info(self):
-        return {}
+        return {"Swarm": {"RemoteManagers": [{"NodeID": node, "Addr": f"{host}:2377"} for node, host in self.managers]}}
 
     def request(self, method, path, filters="{}", **_):
         self.requests.append(path)

@@ -183,7 +183,7 @@ def scale_to_zero(node, service):
     node.containers = {name: task for name, task in node.containers.items() if not name.startswith(f"{service}.")}
 
 
-def test_a_worker_keeps_the_private_image_of_a_job_that_another_service_has_used(node):
+def test_without_a_manager_a_worker_keeps_the_private_image_of_a_job_that_another_service_has_used(node):
     deploy(node, "nightly", "a")
     scale_to_zero(node, "nightly")
     deploy(node, "web", *"abcd")
@@ -191,7 +191,7 @@ def test_a_worker_keeps_the_private_image_of_a_job_that_another_service_has_used
     assert fill(node) == "acd"
 
 
-def test_a_worker_keeps_the_private_images_of_any_number_of_services_without_tasks(node):
+def test_without_a_manager_a_worker_keeps_the_private_images_of_any_number_of_services_without_tasks(node):
     for version in "abcd":
         deploy(node, f"job-{version}", version)
         scale_to_zero(node, f"job-{version}")
@@ -200,7 +200,7 @@ def test_a_worker_keeps_the_private_images_of_any_number_of_services_without_tas
 
 
 @pytest.mark.parametrize(("services", "left"), [(None, "ab"), ({}, "b")], ids=["worker", "manager"])
-def test_only_a_manager_removes_a_private_image_from_before_its_history(node, services, left):
+def test_a_private_image_from_before_the_history_is_removed_only_if_the_services_are_known(node, services, left):
     Path(node.paths.state, "images.json").unlink()
     node.pull("a")
     node.keeper, node.services = cleanup_loop.Housekeeper(node), services

@@ -48,8 +48,10 @@ class Swarm:
         credentials.refresh()
         return credentials
 
-    def listen(self, credentials=None, port=0):
-        self.listener = Listener(HOME, "swarm1", credentials or self.enrol("m1", "manager"), self.inbox, port)
+    def listen(self, credentials=None, port=0, answer=bytes):
+        self.listener = Listener(
+            HOME, "swarm1", credentials or self.enrol("m1", "manager"), self.inbox, answer, port=port
+        )
         self.stack.callback(self.listener.close)
 
     def sender(self, credentials):

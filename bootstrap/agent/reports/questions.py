@@ -1,0 +1,88 @@
+"""A worker asks a manager which of some names of services and images are in use. protocol/machine.py has the format."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import random
+import ssl
+import threading
+from collections.abc import Collection, Iterator, Sequence
+from itertools import compress
+from typing import Any, Callable
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import RETRYABLE, AgentError, Attempts, explain
+from bootstrap.agent.protocol.machine import MAX_NAMES, MAX_REPORT_BYTES, QUESTIONS, REPORT_PORT
+from bootstrap.agent.this_node import observe
+
+from .sender import Manager, connect
+from .tls import Credentials
+
+_LIST_TTL = 3.0  # seconds for which a manager reuses its list of services, or the failure to get one
+_RETRY_INTERVAL = 30.0  # seconds for each manager; one of an earlier release ends the asking node's other connection
+
+
+class Responder:
+    """A manager's side. All connections share one list, which `list_names` reads or fails to read with AgentError."""
+
+    def __init__(self, list_names: Callable[[], Collection[str]], now: Callable[[], float]) -> None:
+        self._list_names, self._now, self._lock, self._due = list_names, now, threading.Lock(), 0.0
+        self._names: Collection[str] | None = None
+
+    def answer(self, line: bytes) -> bytes:
+        """Raises AgentError for an invalid question."""
+        asked = _parse(line, str)
+        with self._lock:
+            if self._now() >= self._due:
+                self._names = None
+                with contextlib.suppress(AgentError):
+                    self._names = self._list_names()
+                self._due = self._now() + _LIST_TTL
+            names = self._names
+        return json.dumps(None if names is None else [name in names for name in asked]).encode() + b"\n"
+
+
+class Inquirer:
+    """A worker's side."""
+
+    def __init__(self, context: Context, port: int = REPORT_PORT) -> None:
+        self._context, self._port, self._credentials = context, port, Credentials(context)
+        self._attempts, self._failed = Attempts(context.clock.now), dict[Manager, float]()
+
+    def find_used(self, names: Sequence[str]) -> set[str] | None:
+        """Those of the names that are in use, or None if no manager says so. Raises EngineError."""
+        now = self._context.clock.now
+        self._failed = {manager: time for manager, time in self._failed.items() if now() - time < _RETRY_INTERVAL}
+        managers = [manager for manager in observe(self._context).managers if manager not in self._failed]
+        for manager in random.sample(managers, len(managers)):
+            try:
+                self._credentials.refresh()
+                self._credentials.client.set_alpn_protocols([QUESTIONS])
+                with connect(self._credentials, manager, self._port) as connection:
+                    return set(_ask(connection, names))
+            except RETRYABLE as error:  # noqa: PERF203 - the next manager may answer
+                self._failed[manager] = now()
+                self._attempts.log_once(f"cleanup cannot ask the manager {manager[1]} about services: {explain(error)}")
+        return None
+
+
+def _ask(connection: ssl.SSLSocket, names: Sequence[str]) -> Iterator[str]:
+    if connection.selected_alpn_protocol() != QUESTIONS:
+        raise AgentError("its agent is too old")
+    with connection.makefile("rb") as lines:
+        for start in range(0, len(names), MAX_NAMES):
+            asked = names[start : start + MAX_NAMES]
+            connection.sendall(json.dumps(asked).encode() + b"\n")
+            answer = _parse(lines.readline(MAX_REPORT_BYTES), bool)
+            if len(answer) != len(asked):
+                raise AgentError("its answer does not match the question")
+            yield from compress(asked, answer)
+
+
+def _parse(line: bytes, kind: type) -> list[Any]:
+    with contextlib.suppress(ValueError, RecursionError):
+        items = json.loads(line)
+        if type(items) is list and len(items) <= MAX_NAMES and all(type(item) is kind for item in items):
+            return items
+    raise AgentError("it has no quorum, or its answer is invalid" if kind is bool else "the question is invalid")
