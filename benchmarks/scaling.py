@@ -73,8 +73,10 @@ def measure_spreading(services: int, used: int, *, zones: bool, allowed: bool) -
         tasks.append({**task(number, services, waits=False), **place})
     known = [service(one, TASKS // services, zones=zones) for one in tasks[:services]]
     control = {"pools": {"web": {"spread": allowed}}}
+    reported = {one["Spec"]["Name"]: False for one in known}
+    volumes = {one["ID"]: reported for one in nodes}
     began = time.process_time()
-    found = layout.Layout(nodes, tasks, known)
+    found = layout.Layout(nodes, tasks, known, volumes, time.time())
     allows = partial(spreading.allow_by_pools, control, ())
     moves = found.choose_shifts(list(found.list_crowded()), allows, spreading.MAX_MOVES)
     seconds = time.process_time() - began

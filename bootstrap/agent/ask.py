@@ -21,6 +21,15 @@ def ask(version: str, argv: list[str], path: str = SOCKET) -> int | None:
     That is so if no resident agent takes the command, and if it ends before its answer is complete, for example for an
     upgrade: all these commands can be repeated.
     """
+    answer = fetch(version, argv, path)
+    if answer is None:
+        return None
+    sys.stdout.buffer.write(answer[1])
+    return answer[0]
+
+
+def fetch(version: str, argv: list[str], path: str = SOCKET) -> tuple[int, bytes] | None:
+    """The exit code and the output of a command, or None as for `ask`."""
     peer = socket.socket(socket.AF_UNIX)
     try:
         taken = _offer(peer, path, "\0".join([version, *argv]))
@@ -35,10 +44,7 @@ def ask(version: str, argv: list[str], path: str = SOCKET) -> int | None:
     finally:
         peer.close()
     code, _, output = answer.partition(b"\n")
-    if not answer.endswith(b"\n"):
-        return None
-    sys.stdout.buffer.write(output)
-    return int(code)
+    return (int(code), output) if answer.endswith(b"\n") else None
 
 
 def takes_commands(version: str, path: str = SOCKET) -> bool:

@@ -106,6 +106,7 @@ class Reporter:
             "endings": self._tasks.endings,
             "pulls": self._pulls.reasons,
             "loops": list_stalled(),
+            "volumes": self._tasks.volumes,
         }
 
 

@@ -176,12 +176,17 @@ class FakeManager(Engine):
         service = self._service(key)
         if int(query["version"]) != service["Version"]["Index"]:
             raise EngineError("rpc error: code = Unknown desc = update out of sequence")
+        swaps = query.get("rollback") or (query.get("registryAuthFrom") == "previous-spec" and not query.get("login"))
+        if swaps and not service.get("PreviousSpec"):
+            raise EngineError("service does not have a previous spec", status=500)
         service.pop("UpdateStatus", None)
         if query.get("rollback"):
             body, service["UpdateStatus"] = service["PreviousSpec"], {"State": "rollback_started"}
         service.update(PreviousSpec=service["Spec"], Spec=body, Version={"Index": self.world.number()})
         service["UpdatedAt"] = stamp(self.world.wall())
-        service["Login"] = query.get("login") or service.get("Login", "")
+        present = service.get("Login", "")  # the engine shows neither of these two
+        service["Login"] = service.get("PreviousLogin", "") if swaps else query.get("login") or present
+        service["PreviousLogin"] = present
 
     def _content_create(self, kind: str, body: dict[str, Any], **_: Any) -> Any:
         key, there = self.world.word(), getattr(self._managed(), kind)

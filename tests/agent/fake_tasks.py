@@ -28,6 +28,10 @@ def spec(name, replicas, *, order="stop-first", action="pause", parallelism=1, m
     }  # fmt: skip
 
 
+def config_of(service):
+    return service["Spec"].get("UpdateConfig") or {"Parallelism": 1, "Order": "stop-first", "FailureAction": "pause"}
+
+
 def state(task):
     return task["Status"]["State"]
 
@@ -198,7 +202,7 @@ class Orchestrator:
         busy, left = sum(self._is_replacing(new, slots) for new in update["new"]), update["left"]
         if not busy and not left:
             self._complete(service, update, status)
-        for _ in range(min(len(left), (service["Spec"]["UpdateConfig"]["Parallelism"] or busy + len(left)) - busy)):
+        for _ in range(min(len(left), (config_of(service)["Parallelism"] or busy + len(left)) - busy)):
             self._replace(service, update, slots.get(left.pop(0)))
 
     def _complete(self, service, update, status):
@@ -210,14 +214,15 @@ class Orchestrator:
                 self._set_status(service, "completed" if status == "updating" else "rollback_completed")
 
     def _set_status(self, service, new):
-        service.update(UpdateStatus={"State": new}, Version={"Index": self.world.number()})
+        ended = {"CompletedAt": stamp(self.clock.wall())} if new.endswith("completed") else {}
+        service.update(UpdateStatus={"State": new, **ended}, Version={"Index": self.world.number()})
 
     def _has_failed(self, service, update):
-        action = service["Spec"]["UpdateConfig"]["FailureAction"]
+        action = config_of(service)["FailureAction"]
         if action == "continue" or not any(state(one) in ENDED for one in update["new"]):
             return False
         if action == "rollback" and service.get("PreviousSpec"):
-            service["Spec"] = service.pop("PreviousSpec")
+            service["Spec"], service["Login"] = service.pop("PreviousSpec"), service.pop("PreviousLogin", "")
         self._set_status(service, "paused" if action == "pause" else "rollback_started")
         return True
 
@@ -230,7 +235,7 @@ class Orchestrator:
     def _replace(self, service, update, slot):
         clean = [one for one in slot or () if not self._is_dirty(service, one)]
         kept = max(clean, key=lambda one: (one["DesiredState"] == "running", one["Version"]["Index"]), default=None)
-        starts_first = service["Spec"]["UpdateConfig"]["Order"] == "start-first"
+        starts_first = config_of(service)["Order"] == "start-first"
         if slot and not kept:
             waits = [] if starts_first else [one["ID"] for one in slot]
             update["new"].append(self._add(service, slot[0]["Slot"], "ready", Behind=waits))
@@ -265,6 +270,8 @@ class Orchestrator:
         need = task["Spec"]["Resources"]["Reservations"]["MemoryBytes"]
         able = [key for key in free if free[key] >= need and self._is_up(key) and self._matches(task["Spec"], key)]
         own = Counter(one["NodeID"] for one in placed if one["ServiceID"] == service["ID"])
+        limit = (task["Spec"].get("Placement") or {}).get("MaxReplicas")
+        able = [key for key in able if not limit or own[key] < limit]
         every = Counter(one["NodeID"] for one in placed)
         if able:
             task["NodeID"] = min(able, key=lambda key: (own[key], every[key]))

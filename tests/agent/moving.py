@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import suppress
 
+import pytest
+
+from bootstrap.agent import ask
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader import removal
+from bootstrap.agent.reports.inbox import Inbox
+from bootstrap.agent.stacks import previous
 from bootstrap.agent.stacks.moved import as_deployed
 from bootstrap.agent.swarm import nodes
 from tests.agent.fake_swarm import copy_of
@@ -16,13 +22,29 @@ A, B, C = "i-04", "i-05", "i-06"  # the workers
 VOLUME = {"ContainerSpec": {"Image": "db:1", "Mounts": [{"Type": "volume", "Source": "data"}]}}
 
 
+@pytest.fixture(autouse=True)
+def reported_volumes(monkeypatch):
+    """Import it, so that the leader and the commands get the reports of the newest cluster."""
+
+    def list_volumes(_):  # a formed cluster is pickled, with the method's name
+        return Moving.newest.list_volumes()
+
+    monkeypatch.setattr(Moving, "newest", None)
+    monkeypatch.setattr(Inbox, "list_volumes", list_volumes)
+    monkeypatch.setattr(ask, "fetch", lambda *_: (0, json.dumps(Moving.newest.list_volumes())))
+
+
 class Moving:
     """Three managers and three workers. `meanwhile` is called each second."""
 
+    newest = None
+
     def __init__(self, folder):
+        Moving.newest = self
         self.cluster = formed_cluster(folder, managers=3, workers=3)
         self.swarm, self.meanwhile = Orchestrator(self.cluster), lambda: None
         self.cluster.clock.meanwhile = self._pass_time
+        self.anonymous = set()  # the services whose image declares a volume
         for host in self.cluster.hosts.values():
             vars(host.metadata)["is_busy"] = lambda: False
 
@@ -30,6 +52,14 @@ class Moving:
         self.cluster.speak()
         self.swarm.step()
         self.meanwhile()
+
+    def list_volumes(self):
+        """As the nodes report them."""
+        volumes = {}
+        for service in self.swarm.swarm.services:
+            for task in self.swarm.running(service["ID"]):
+                volumes.setdefault(task["NodeID"], {})[service["ID"]] = service["ID"] in self.anonymous
+        return volumes
 
     @property
     def context(self):
@@ -58,6 +88,9 @@ class Moving:
 
     def deployed(self, name):
         return as_deployed(self.swarm.service(name))
+
+    def previous(self, name):
+        return previous.read(self.context.engine, self.deployed(name))
 
     def write(self, name, edit=lambda _: None, **query):
         """Change a service as a person does."""
@@ -118,8 +151,18 @@ def a_new_task_fails_on_an_empty_node(world):
     world.swarm.fails = lambda task: "" if task["NodeID"] == world.swarm.node(A) else "rejected"
     world.spread_pool()
     world.cluster.run(120)
-    assert len(world.moves()) > 1, "the first move has not ended"
     assert min(world.swarm.seen["web"]) == 3, "tasks were lost"
+    assert len(world.moves()) > 1, "the first move has not ended"
+
+
+def a_batch_has_completed_tasks_before_a_drain(world):
+    world.swarm.create(spec("batch", 3, RestartPolicy={"Condition": "on-failure"}), A, A, A)
+    for task in world.swarm.running("batch")[:2]:
+        world.swarm._set(task, "complete")
+    world.run(2)
+    world.drain(A)
+    world.run(20)
+    assert world.swarm.started["batch"] == 1, "completed tasks have run again"
 
 
 def a_person_sets_the_number_that_the_move_has_set(world):

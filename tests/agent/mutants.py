@@ -9,7 +9,7 @@ import pytest
 
 from bootstrap.agent import guard
 from bootstrap.agent.errors import Refused
-from bootstrap.agent.leader import departures, duties, emptying, layout, moves
+from bootstrap.agent.leader import departures, duties, emptying, layout, moves, plain
 from bootstrap.agent.leader.upkeep import Upkeep
 from bootstrap.agent.member import boot, enter, steps
 from bootstrap.agent.member.membership import Membership, Observation
@@ -240,14 +240,19 @@ def no_refusal(patch: pytest.MonkeyPatch) -> None:
 
 
 def no_exclusion(patch: pytest.MonkeyPatch) -> None:
-    """Spreading does not avoid a node on which the new task fails."""
+    """Spreading does not withdraw a new task that fails."""
     real = moves.read_progress
     patch.setattr(moves, "read_progress", lambda *given: real(*given)._replace(failed=[]))
 
 
+def moves_completed_tasks(patch: pytest.MonkeyPatch) -> None:
+    """A service is moved although some of its tasks have ended."""
+    patch.setattr(layout, "refuse_moving", lambda service, slots: "")
+
+
 def own_number_wins(patch: pytest.MonkeyPatch) -> None:
     """A move does not notice that a person has set the number which it had set."""
-    patch.setattr(moved, "_is_scaled", lambda service: False)
+    patch.setattr(moved, "is_scaled", lambda service: False)
 
 
 def moves_incomplete_services(patch: pytest.MonkeyPatch) -> None:
@@ -257,9 +262,9 @@ def moves_incomplete_services(patch: pytest.MonkeyPatch) -> None:
 
 def moves_services_with_data(patch: pytest.MonkeyPatch) -> None:
     """A move changes the constraints of a service that has data on other nodes."""
-    patch.setattr(layout, "keeps_data", lambda template: False)
+    patch.setattr(plain, "keeps_data", lambda template: False)
 
 
 def moves_during_updates(patch: pytest.MonkeyPatch) -> None:
     """A service is moved whatever the state of its update."""
-    patch.setattr(layout, "describe_update", lambda service: "")
+    patch.setattr(plain, "describe_update", lambda service: "")

@@ -139,4 +139,4 @@ def undisturbed(swarm, addresses, trust):
     print(f"requests: {dict(results)}; running tasks: {seen}")  # noqa: T201 - shown with -s
     assert set(results) == {200}, results
     assert min(seen["shop_web"]) >= 3
-    assert seen["shop_queue"] <= {2, 3}
+    assert min(seen["shop_queue"]) >= 2

@@ -95,14 +95,14 @@ def test_a_pool_that_grows_gets_two_of_six_tasks_on_each_machine(cluster, rest):
 
     assert len(before.keys() - after.keys()) == 4
     assert (cluster.swarm.running("shop_six"), cluster.moves()) == (after, moved)
-    assert (seen["shop_six"], min(seen["shop_web"])) == ({5, 6}, 3)
+    assert (min(seen["shop_six"]), min(seen["shop_web"])) == (6, 3)
     assert (cluster.specs(), cluster.face.plan()["changes"]) == (specs, [])
 
 
 def test_a_drain_keeps_the_other_tasks_and_the_previous_version(cluster):
+    cluster.grow()
     write_stack(cluster.sites.folder, "2")
     cluster.face.up()
-    cluster.grow()
     specs, before = cluster.specs(), cluster.swarm.running("shop_six")
 
     cluster.face.json("drain", "spreading-app-3")
@@ -119,6 +119,7 @@ def test_a_drain_keeps_the_other_tasks_and_the_previous_version(cluster):
         "the problem", lambda: [one["code"] for one in cluster.face.status()["problems"]] == ["stack_rolled_back"]
     )
     cluster.face.json("undrain", "spreading-app-3")
+    cluster.sites.docker("stack", "rm", "shop")  # an updated service would not be spread for ten minutes
     cluster.face.up()
 
 

@@ -33,4 +33,12 @@ def machine_state(**changed):
 
 
 def machine_report(**changed):
-    return {"engine_started": "", "tasks": {}, "endings": {}, "pulls": {}, "loops": [], **machine_state(**changed)}
+    return {
+        "engine_started": "",
+        "tasks": {},
+        "endings": {},
+        "pulls": {},
+        "loops": [],
+        "volumes": {},
+        **machine_state(**changed),
+    }

@@ -11,18 +11,26 @@ from functools import partial
 from typing import Callable
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, log
-from bootstrap.agent.stacks.moved import UNFINISHED, read_move, replicas_of, update_state, with_replicas
+from bootstrap.agent.stacks import writes
+from bootstrap.agent.stacks.moved import (
+    DONE,
+    UNFINISHED,
+    as_deployed,
+    read_move,
+    replicas_of,
+    update_state,
+    with_replicas,
+)
 from bootstrap.agent.stacks.record import NAMESPACE, Service
 from bootstrap.agent.stacks.stopped import Spec, is_stopped, with_stop, without_stop
-from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, find_complete, list_tasks, state_of
+from bootstrap.agent.stacks.tasks import ENDED, UPDATING, find_complete, list_tasks, state_of
 
 from .stored import CONFIGS, Ledger, Stopped, find_overwritten, list_missing
 
 _STOP_TIMEOUT = 900.0  # seconds, for an update or a move to end, and then for the tasks
 _UPDATE_TIMEOUT = 60.0  # seconds after which a restore stops a service in the middle of an update
-_PLACING_TIMEOUT = 3.0  # seconds in which swarm finds nodes for new tasks
 _DEPLOY_TIMEOUT = 60.0  # seconds for which a deployment waits for a backup
 
 
@@ -36,8 +44,15 @@ def _is_stopped(service: Service) -> bool:
     return is_stopped(service["Spec"]) and not replicas_of(service["Spec"])
 
 
-def _write(engine: Engine, service: Service, spec: Spec) -> None:
-    engine.request("POST", f"/services/{service['ID']}/update", spec, version=service["Version"]["Index"])
+def _write(context: Context, service: Service, spec: Spec) -> None:
+    """The ledger forgets a service only after both writes, since the second one starts its tasks."""
+    if not writes.rewrite(context, service, spec) or _is_half_written(writes.read_again(context.engine, service)):
+        raise EngineError(f"service {spec['Name']} has changed meanwhile", kind="out_of_sequence")
+
+
+def _is_half_written(service: Service) -> bool:
+    move = read_move(service["Spec"])
+    return move is not None and move.kind == DONE
 
 
 def list_unfinished(engine: Engine, names: Collection[str]) -> list[str]:
@@ -66,7 +81,7 @@ def stop(context: Context, names: Collection[str], by: str, check: Callable[[], 
         if running and not updates and not any(read_move(service["Spec"]) for service in running):
             CONFIGS.change(engine, partial(_with_stopped, running, by))
             for service in running:
-                _write(engine, service, with_replicas(with_stop(service["Spec"]), 0))
+                _write(context, service, with_replicas(with_stop(service["Spec"]), 0))
         elif not running and not _has_tasks(engine, services):
             return
         if waited >= _STOP_TIMEOUT:
@@ -105,46 +120,21 @@ def require_stopped(engine: Engine, names: Collection[str]) -> None:
 
 def start_released(context: Context, names: Collection[str]) -> None:
     """Start those of these services that neither the present run nor an unfinished restore keeps stopped."""
-    engine, started = context.engine, []
-    try:
-        for service in _read(engine, names):
-            name = service["Spec"]["Name"]
-            stopped = list_released(CONFIGS.read_existing(engine).ledger).get(name)
-            # A deployment during the stop removes the mark, and keeps the 0.
-            if stopped and (is_stopped(service["Spec"]) or (stopped["replicas"] and not replicas_of(service["Spec"]))):
-                spec = without_stop(service["Spec"])
-                _write(engine, service, with_replicas(spec, replicas_of(spec) or stopped["replicas"]))
-                log(f"service {name} is started again")
-                started.append(name)
-    finally:  # the next try would not find these stopped
-        _replace_previous(context, started)
+    engine = context.engine
+    for service in _read(engine, names):
+        spec = as_deployed(service)["Spec"]
+        stopped = list_released(CONFIGS.read_existing(engine).ledger).get(spec["Name"])
+        # A deployment during the stop removes the mark, and keeps the 0.
+        is_left = is_stopped(spec) or _is_half_written(service)
+        if stopped and (is_left or (stopped["replicas"] and not replicas_of(spec))):
+            _write(context, service, with_replicas(without_stop(spec), replicas_of(spec) or stopped["replicas"]))
+            log(f"service {spec['Name']} is started again")
 
     def forget(ledger: Ledger) -> Ledger:
         ended = list_released(ledger).keys() & set(names)
         return {**ledger, "stopped": {name: entry for name, entry in ledger["stopped"].items() if name not in ended}}
 
     CONFIGS.change(engine, forget)
-
-
-def _replace_previous(context: Context, names: Collection[str]) -> None:
-    """Write started services again, or `docker service rollback` would stop them.
-
-    Their tasks must be placed first: after a write, swarm forgets those that wait for a node (moby/moby#53722).
-    """
-    engine, waiting, end = context.engine, set(names), context.clock.now() + _PLACING_TIMEOUT
-    while waiting and context.clock.now() < end:
-        for service in _read(engine, waiting):
-            if _is_placed(engine, service):
-                _write(engine, service, service["Spec"])
-                waiting.remove(service["Spec"]["Name"])
-        context.clock.sleep(0.2 if waiting else 0)
-    for name in sorted(waiting):
-        log(f"the tasks of service {name} wait for a node; until its next update, a rollback would stop it")
-
-
-def _is_placed(engine: Engine, service: Service) -> bool:
-    tasks = [task for task in list_tasks(engine, service["ID"]) if task["DesiredState"] in WANTED]
-    return bool(tasks) and all(task.get("NodeID") and state_of(task) not in ("new", "pending") for task in tasks)
 
 
 def list_released(ledger: Ledger) -> dict[str, Stopped]:

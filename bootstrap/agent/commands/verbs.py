@@ -92,6 +92,7 @@ def _add_move_verbs(verb: Callable[..., None], node: _Argument, seconds: _Argume
     verb("interruptions", "print the services that lose tasks if nodes are out of service; JSON on stdin")
     verb("vacate", "move the tasks off a node whose engine will restart", node, seconds)
     verb("await-tasks", "wait until all services run their tasks", seconds)
+    verb("reported-volumes", "print which services have anonymous volumes, as their nodes have reported")
     verb("spread", "spread the tasks of services over the nodes; JSON on stdin", seconds)
 
 
@@ -252,6 +253,8 @@ def _move(context: Context, args: SimpleNamespace) -> Any:
 
     if args.verb == "interruptions":
         return moves.list_interruptions(context, read_document(args.input)["steps"])
+    if args.verb == "reported-volumes":
+        return moves.list_volumes()
     if args.verb == "vacate":
         return moves.vacate(context, args.node, args.timeout)
     if args.verb == "await-tasks":
@@ -503,7 +506,7 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "found": _found, "invite": _invite, "control": _control, "recover": _recover, "give-back": _give_back,
     "handed": _handed, "volumes": _volumes, "data-disk": _data_disk, "workload": _workload, "usage": _usage,
     "send-logs": _logs, "logs-state": _logs, "read-logs": _logs, "https": _https, "https-sites": _https,
-    "interruptions": _move, "alerts": _alerts, "data": _data,
+    "interruptions": _move, "reported-volumes": _move, "alerts": _alerts, "data": _data,
     "vacate": _move, "await-tasks": _move, "spread": _move, "running-tasks": _tasks, "failed-tasks": _tasks,
     "configure-logs": _configure_logs, "stack-preview": _preview_stack, "compare-volumes": _compare_volumes,
     "find-images": _find_images, "stack-rollbacks": _stack,

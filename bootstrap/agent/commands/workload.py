@@ -15,7 +15,8 @@ from typing import Any, NamedTuple
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
-from bootstrap.agent.leader.layout import list_preferences, refuse_spreading
+from bootstrap.agent.leader.layout import list_preferences
+from bootstrap.agent.leader.plain import refuse_spreading
 from bootstrap.agent.leader.workload import facts_of
 from bootstrap.agent.protocol import answers
 from bootstrap.agent.protocol.answers import ServiceSummary

@@ -16,6 +16,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, log
 from bootstrap.agent.protocol.answers import Emptied
+from bootstrap.agent.stacks import writes
 from bootstrap.agent.stacks.moved import EMPTY, Move, read_move, replicas_of, starts_first, update_state
 from bootstrap.agent.stacks.record import Service
 from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, describe_late, state_of
@@ -23,7 +24,8 @@ from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import EMPTYING, Node
 
 from . import moves
-from .layout import HAS_DATA, describe_update, read_layout
+from .layout import read_layout
+from .plain import HAS_DATA, describe_update
 
 LABEL_TTL = 45.0  # seconds without a renewal of a node's label, after which the leader returns the node to service
 _RENEW_INTERVAL = 10.0
@@ -35,7 +37,7 @@ _RECHECK_INTERVAL = 5.0  # seconds until a service that lacks tasks is looked at
 
 
 class Emptying:
-    """The moves off one node, within `timeout` seconds. With `restart`, tasks that have data on the node stay.
+    """The moves off one node, within `timeout` seconds. With `restart`, the node returns in a moment.
 
     `reason` is for the audit trail. If a working service fails elsewhere, that is in `failed`; with `retries`, its move is
     repeated instead. `interrupted` has the other services that stay unexpectedly. Both have the reasons by name.
@@ -118,11 +120,13 @@ class Emptying:
     def _begin(self, node: Node, due: set[str]) -> None:
         if not (ready := [service for service in self._read(due) if self._is_ready(service)]):
             return
-        layout = read_layout(self._context.engine)
+        layout = read_layout(self._context)
         paused = {key for key, raw in layout.nodes.items() if nodes.parse(raw).emptying} | {self._id}
         for service in (service for service in ready if service["ID"] in layout.services):
             key, name = service["ID"], service["Spec"]["Name"]
-            why = layout.refuse_emptying(key, paused, restart=self._restart)
+            if layout.is_changing(key) and self._context.clock.now() < self._patience:
+                continue
+            why = layout.refuse_emptying(key, paused)
             # The drain stops a task with data just as a move would, so it also waits for a missing one.
             if (not why or (why == HAS_DATA and not self._restart)) and self._postpone(service, paused):
                 continue
@@ -147,7 +151,7 @@ class Emptying:
         running = int((service.get("ServiceStatus") or {}).get("RunningTasks") or 0)
         if starts_first(spec) or not 0 < running < replicas_of(spec):
             return False
-        tasks = moves.read_tasks(engine, service)
+        tasks = writes.read_tasks(engine, service)
         relevant = [task for task in tasks if task.get("NodeID") not in paused or state_of(task) not in ENDED]
         late = describe_late(engine, service, relevant)  # a failure on a node that leaves is no reason to keep it
         if late is None or late["ended"]:
@@ -170,8 +174,7 @@ def _list_services(engine: Engine, node_id: str) -> set[str]:
 def empty(context: Context, node_id: str, timeout: float, reason: str, *, restart: bool = False) -> Emptied:
     """Move the tasks off a node, which stays paused until the caller drains it or calls `restore`.
 
-    If a working service fails on
-    another node, this node returns to service, and AgentError is raised.
+    If a working service fails on another node, this node returns to service, and AgentError is raised.
     """
     emptying = Emptying(context, node_id, timeout, reason, restart=restart)
     try:

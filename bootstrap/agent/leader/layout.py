@@ -5,38 +5,27 @@ Swarm chooses which task ends and where the new one starts. So these functions p
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Callable, NamedTuple
 
-from bootstrap.agent.engine.api import Engine
-from bootstrap.agent.protocol.names import LABEL_POOL, is_own_job
-from bootstrap.agent.protocol.spread import LABEL_SPREAD, allows_spreading
-from bootstrap.agent.stacks.mounts import keeps_data
-from bootstrap.agent.stacks.moved import (
-    UNFINISHED,
-    as_deployed,
-    read_move,
-    replicas_of,
-    starts_first,
-    stops_together,
-    update_state,
-)
-from bootstrap.agent.stacks.record import Service
-from bootstrap.agent.stacks.tasks import WANTED, Task, restart_condition, state_of
+from bootstrap.agent.context import Context
+from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.stacks.moved import as_deployed, read_move, replicas_of, starts_first
+from bootstrap.agent.stacks.record import Service, list_changing, stack_of
+from bootstrap.agent.stacks.tasks import WANTED, Task, state_of
 
 from . import workload
+from .plain import IS_JOB, RUNS_ONCE, describe_recent_update, refuse_moving, refuse_spreading
 from .workload import Need, Room
 
-_SLOT = re.compile(r"\{\{[^}]*\.Task\.Slot")
-_UPDATES = {"updating": "it is being updated", "rollback_started": "it is being rolled back"}
 _ROOMLESS = "no other node has room for its tasks"
-HAS_DATA = "it has data on this node"
-_TOGETHER = "an update could also stop its tasks on all other nodes"
+_UNREPORTED = "its node has not reported whether it has volumes; `bootstrap up` updates an old agent"
+_CHANGING = "its stack is being deployed"
 _MAX_TARGETS = 10  # nodes that count as the possible places of a new task
 Branch = tuple[str, ...]  # a node's values of the labels that a service prefers to spread over
+Volumes = Mapping[str, Mapping[str, bool]]  # by node ID, the `volumes` of its report
 
 
 class Shift(NamedTuple):
@@ -50,36 +39,22 @@ class Shift(NamedTuple):
 Allows = Callable[["Layout", Shift], bool]
 
 
-def uses_slots(spec: Mapping[str, Any]) -> bool:
-    return bool(_SLOT.search(str(spec["TaskTemplate"])))
-
-
-def refuse_spreading(spec: Mapping[str, Any]) -> str:
-    """Why a service's tasks are never spread, or ""."""
-    if not allows_spreading((spec.get("Labels") or {}).get(LABEL_SPREAD) or ""):
-        return f'it has the label {LABEL_SPREAD}: "false"'
-    if keeps_data(spec["TaskTemplate"]):
-        return "it has data on its nodes"
-    once = restart_condition(spec["TaskTemplate"]) == "none"
-    return "its tasks run only once (`restart_policy`)" if once else ""
-
-
 def list_preferences(spec: Mapping[str, Any]) -> tuple[str, ...]:
     """The labels over whose values swarm spreads a service's tasks, such as `node.labels.bootstrap.zone`."""
     preferences = (spec["TaskTemplate"].get("Placement") or {}).get("Preferences") or ()
     return tuple(str((entry.get("Spread") or {}).get("SpreadDescriptor") or "") for entry in preferences)
 
 
-def describe_update(service: Service) -> str:
-    """Why a service must not be changed now, or "". A write would continue its update."""
-    state = update_state(service)
-    return _UPDATES.get(state, "its update is paused") if state in UNFINISHED else ""
-
-
 class Layout:
-    """The running tasks of each service by node, and the free room, from the answers of the Engine API."""
+    """The running tasks of each service by node, and the free room, from the answers of the Engine API.
 
-    def __init__(self, nodes: Sequence[Any], tasks: Sequence[Task], services: Sequence[Service]) -> None:
+    `now` is in seconds since 1970. `waits` is set if a move was left out for a reason that passes within seconds.
+    """
+
+    def __init__(
+        self, nodes: Sequence[Any], tasks: Sequence[Task], services: Sequence[Service], volumes: Volumes, now: float
+    ) -> None:
+        self._volumes, self._now, self.waits = volumes, now, False
         self.nodes = {node["ID"]: node for node in nodes}
         self._pools = {node["ID"]: str((node["Spec"].get("Labels") or {}).get(LABEL_POOL, "")) for node in nodes}
         self.services = {service["ID"]: as_deployed(service) for service in services}
@@ -88,13 +63,14 @@ class Layout:
         self._rooms, self._everywhere = state.rooms, state.everywhere
         self._fitting: dict[Any, list[str]] = {}
         self._groups: dict[Any, dict[Branch, list[str]]] = {}
-        self._slots: dict[str, int] = {}  # the highest one of each service
+        self._changing = list_changing(self.services.values(), now)
+        self._slots: dict[str, set[int]] = {key: set() for key in self.services}
         self.counts: dict[str, dict[str, int]] = {key: {} for key in self.services}
         for task in tasks:
-            key = task.get("ServiceID", "")
-            if key in self.counts and state_of(task) == "running" and task["DesiredState"] in (*WANTED, "complete"):
-                self.counts[key][task["NodeID"]] = self.counts[key].get(task["NodeID"], 0) + 1
-                self._slots[key] = max(self._slots.get(key, 0), task.get("Slot") or 0)
+            if (key := task.get("ServiceID", "")) in self.counts and task["DesiredState"] in (*WANTED, "complete"):
+                self._slots[key].add(task.get("Slot") or 0)
+                if state_of(task) == "running":
+                    self.counts[key][task["NodeID"]] = self.counts[key].get(task["NodeID"], 0) + 1
 
     def name_of(self, node: str) -> str:
         return str((self.nodes.get(node, {}).get("Description") or {}).get("Hostname") or node)
@@ -111,22 +87,26 @@ class Layout:
             if max(counts.values(), default=0) > 1 and replicas_of(self.services[key]["Spec"]):
                 yield key
 
-    def find_obstacle(self, key: str) -> str:
-        """Why a service's tasks are not spread now, or ""."""
-        service, spec = self.services[key], self.services[key]["Spec"]
-        if why := refuse_spreading(spec) or describe_update(service):
-            return why
-        if update_state(service) == "rollback_completed":
-            return "its last update was rolled back"
-        if service.get("Moving") or sum(self.counts[key].values()) != replicas_of(spec):
-            return "not all of its tasks run"
-        gaps = self._slots[key] > replicas_of(spec) and uses_slots(spec)
-        return "a new task would get another slot, since its slots have gaps" if gaps else ""
+    def refuse_moving(self, key: str) -> str:
+        return refuse_moving(self.services[key], len(self._slots[key]))
 
-    def adds_first(self, key: str) -> bool:
-        """Whether spreading adds a task before it removes one. The added task has a new slot."""
-        spec = self.services[key]["Spec"]
-        return starts_first(spec) and not uses_slots(spec)
+    def is_changing(self, key: str) -> bool:
+        return stack_of(self.services[key]) in self._changing
+
+    def find_obstacle(self, shift: Shift) -> str:
+        """Why a service's tasks are not spread now, or ""."""
+        key = shift.service
+        service, spec = self.services[key], self.services[key]["Spec"]
+        if why := refuse_spreading(spec) or self.refuse_moving(key) or describe_recent_update(service, self._now):
+            return why
+        if service.get("Moving") or not sum(self.counts[key].values()) == len(self._slots[key]) == replicas_of(spec):
+            return "not all of its tasks run"
+        reported = {node: self._volumes.get(node, {}).get(spec["Name"]) for node in self.counts[key]}
+        if any(reported.values()):
+            return "it has anonymous volumes, which swarm would delete"
+        if any(reported[node] is None for node in shift.sources):
+            return _UNREPORTED
+        return _CHANGING if self.is_changing(key) else ""
 
     def find_shift(self, key: str) -> Shift | None:
         """The move that makes a service more even, if a node with room has at least two of its tasks fewer than another."""
@@ -144,7 +124,7 @@ class Layout:
 
     def _shift_by_preferences(self, key: str, sources: list[str], need: Need, labels: tuple[str, ...]) -> Shift | None:
         """Swarm follows the preferences when it adds a task, but not when it removes one."""
-        counts, adds, targets = self.counts[key], self.adds_first(key), list[str]()
+        counts = self.counts[key]
         most, sums = counts[sources[0]], Counter[Branch]()
         for node, count in counts.items():
             sums[self._branch(node, labels)] += count
@@ -152,15 +132,13 @@ class Layout:
             branch: _find_emptiest(nodes, counts) for branch, nodes in self._group_fitting(need, labels).items()
         }
         better = {branch for branch, nodes in emptiest.items() if counts.get(nodes[0], 0) <= most - 2}
-        for own in {self._branch(node, labels) for node in sources}:
-            chosen = _choose_branches(emptiest, sums if adds else {**sums, own: sums[own] - 1})
-            # A task that is added to a full node is removed again, which does no harm.
-            useless = not chosen & better or (not adds and not chosen <= better)
-            # If its own branch has no emptier node, no later move could make the branches even again.
-            if useless or (own not in better and any(sums[branch] >= sums[own] for branch in chosen & better)):
-                return None
-            targets += [node for branch in sorted(chosen & better) for node in emptiest[branch]]
-        return Shift(key, sources, list(dict.fromkeys(targets)))
+        # A task that is added to a full node is removed again, which does no harm.
+        chosen = _choose_branches(emptiest, sums) & better
+        # If its own branch has no emptier node, no later move could make the branches even again.
+        stuck = {self._branch(node, labels) for node in sources} - better
+        if not chosen or any(sums[branch] >= sums[own] for branch in chosen for own in stuck):
+            return None
+        return Shift(key, sources, [node for branch in sorted(chosen) for node in emptiest[branch]])
 
     def _branch(self, node: str, labels: tuple[str, ...]) -> Branch:
         facts = self._rooms[node].facts if node in self._rooms else workload.facts_of(self.nodes[node])
@@ -194,8 +172,11 @@ class Layout:
         for key in services:
             if len(shifts) >= most:
                 break
-            shift = self.find_shift(key)
-            if shift and not self.find_obstacle(key) and allows(self, shift):
+            if not (shift := self.find_shift(key)) or not allows(self, shift):
+                continue
+            if obstacle := self.find_obstacle(shift):
+                self.waits = self.waits or obstacle in (_UNREPORTED, _CHANGING)
+            else:
                 self.apply(shift)
                 shifts.append(shift)
         return shifts
@@ -204,31 +185,15 @@ class Layout:
         """Whether a new task of a service can start on a node that may lack its image."""
         return any(not self.counts[key].get(node) for node in self._list_fitting(self.need_of(key)))
 
-    def refuse_emptying(self, key: str, nodes: Collection[str], *, restart: bool) -> str:
-        """Why a service's tasks cannot be moved off these nodes, or "". `restart`: the nodes return in a moment."""
-        service = self.services[key]
-        if not replicas_of(service["Spec"]) or is_own_job(service):
-            return "it is a job"
-        if restart and keeps_data(service["Spec"]["TaskTemplate"]):
-            return HAS_DATA
-        others = (node for node in self._list_fitting(self.need_of(key)) if node not in nodes)
-        return describe_update(service) or (self._find_risk(key, nodes) if any(others) else _ROOMLESS)
-
-    def _find_risk(self, key: str, nodes: Collection[str]) -> str:
-        """Why a drain does less harm than a move, or "". A move can make swarm update the tasks on other nodes too, and
-        a later login those that were moved: see `logins.may_update_tasks`.
-        """
-        spec, counts = self.services[key]["Spec"], self.counts[key]
-        elsewhere = any(count for node, count in counts.items() if node not in nodes)
-        together = stops_together(spec, sum(counts.values()))
-        if keeps_data(spec["TaskTemplate"]) and (elsewhere or together):
-            return HAS_DATA
-        return _TOGETHER if elsewhere and together else ""
+    def refuse_emptying(self, key: str, nodes: Collection[str]) -> str:
+        """Why a service's tasks are not moved off these nodes, or ""."""
+        has_room = any(node not in nodes for node in self._list_fitting(self.need_of(key)))
+        return self.refuse_moving(key) or ("" if has_room else _ROOMLESS)
 
     def find_interruptions(self, nodes: Collection[str], *, restart: bool, successors: bool) -> dict[str, str]:
         """The services that lose tasks while these nodes are out of service, by name, each with the reason.
 
-        With `successors`, machines like these nodes join first.
+        With `restart`, only their engines restart. With `successors`, machines like these nodes join first.
         """
         new = [self._create_successor(node) for node in nodes if node in self.nodes] if successors else []
         rooms = [*new, *(room for node, room in self._rooms.items() if node not in nodes)]
@@ -236,29 +201,26 @@ class Layout:
         reasons = {}
         for key, counts in self.counts.items():
             if here := sum(counts.get(node, 0) for node in nodes):
-                why = self._foresee(key, here, nodes, restart=restart, alone=not new)
+                why = self._foresee(key, here, restart=restart, alone=not new)
                 if why is None:
-                    why = self._foresee_move(key, here, nodes, _place(rooms, self.need_of(key), here, taken))
+                    why = self._foresee_move(key, here, _place(rooms, self.need_of(key), here, taken))
                 reasons[str(self.services[key]["Spec"]["Name"])] = why
         for room, need, count in taken:
             room.take(need, -count)
         return {name: why for name, why in sorted(reasons.items()) if why}
 
-    def _foresee(self, key: str, here: int, nodes: Collection[str], *, restart: bool, alone: bool) -> str | None:
-        """The reason for tasks that are not moved, "" if that does no harm, or None if they need room elsewhere."""
+    def _foresee(self, key: str, here: int, *, restart: bool, alone: bool) -> str | None:
+        """The reason for tasks that start nowhere else, "" if that does no harm, or None if they need room."""
         if "Global" in self.services[key]["Spec"]["Mode"]:
             return "it is global, and runs on no other node" if alone and here == sum(self.counts[key].values()) else ""
-        why = self.refuse_emptying(key, nodes, restart=restart)
-        return None if why in ("", _ROOMLESS) or (why in (HAS_DATA, _TOGETHER) and not restart) else why
+        why = self.refuse_moving(key)
+        return why if why and (restart or why in (IS_JOB, RUNS_ONCE)) else None
 
-    def _foresee_move(self, key: str, here: int, nodes: Collection[str], left: int) -> str:
+    def _foresee_move(self, key: str, here: int, left: int) -> str:
         if left:
             return _ROOMLESS if left == here else f"other nodes have no room for {left} of its tasks"
-        if self._find_risk(key, nodes) == HAS_DATA:
-            return HAS_DATA
-        if here < sum(self.counts[key].values()) or not stops_together(self.services[key]["Spec"], here):
-            return ""
-        return f"its {'only task stops' if here == 1 else 'tasks stop together'} first (`update_config`)"
+        stops = sum(self.counts[key].values()) == 1 and not starts_first(self.services[key]["Spec"])
+        return self.refuse_moving(key) or ("its only task stops first (`update_config`)" if stops else "")
 
     def _create_successor(self, node: str) -> Room:
         facts = {**workload.facts_of(self.nodes[node]), "node.id": "", "node.hostname": "", "node.ip": ""}
@@ -268,9 +230,11 @@ class Layout:
         return room
 
 
-def read_layout(engine: Engine) -> Layout:
-    """The present layout, with three calls."""
-    return Layout(engine.nodes(), workload.read_tasks(engine), engine.request("GET", "/services") or [])
+def read_layout(context: Context, volumes: Volumes | None = None) -> Layout:
+    """The present layout, with three calls. Only spreading needs the `volumes`."""
+    engine = context.engine
+    services = engine.request("GET", "/services") or []
+    return Layout(engine.nodes(), workload.read_tasks(engine), services, volumes or {}, context.clock.wall())
 
 
 def _kind_of(need: Need) -> tuple[Any, ...]:

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import log
 from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.stacks import previous
 from bootstrap.agent.stacks.moved import Move
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Machines, Node
@@ -14,6 +15,8 @@ from bootstrap.agent.swarm.nodes import Machines, Node
 from . import moves
 from .emptying import LABEL_TTL, Emptying
 from .spreading import Balancing
+
+_DELETE_INTERVAL = 120.0  # seconds between two searches for previous versions that are no longer needed
 
 
 class Placement:
@@ -25,6 +28,7 @@ class Placement:
         self._emptying: dict[str, tuple[Emptying, float]] = {}  # by node ID, with the time of the last question
         self._labels: dict[str, tuple[str, float]] = {}  # node ID -> its label EMPTYING, and since when it has it
         self._paused = False  # whether this round has paused a node, whose moves begin in the next one
+        self._delete_due = 0.0
 
     @property
     def is_busy(self) -> bool:
@@ -63,6 +67,11 @@ class Placement:
         self._moving = moves.list_moves(self._context.engine)
         self._paused = self._paused or not node.emptying
         return False
+
+    def delete_versions(self) -> None:
+        if (now := self._context.clock.now()) >= self._delete_due:
+            self._delete_due = now + _DELETE_INTERVAL
+            previous.delete_unused(self._context)
 
     def spread(self, control: Control, all_nodes: list[Node], machines: Machines, spare: Collection[str]) -> None:
         if self._balancing.run(control, all_nodes, machines, spare):

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, Callable, NamedTuple
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.protocol.answers import SpreadService
 from bootstrap.agent.protocol.control import Control, timer
 from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.stacks.moved import SPREAD, Move, read_move, replicas_of
 from bootstrap.agent.stacks.record import Service, stack_of
 from bootstrap.agent.swarm import nodes
@@ -18,11 +19,11 @@ from bootstrap.agent.swarm.nodes import Machines, Node
 
 from . import moves, workload
 from .duties import wanted_availability
-from .layout import Allows, Layout, Shift, read_layout
+from .layout import Allows, Layout, Shift, Volumes, read_layout
 
 MAX_MOVES = 10  # services whose tasks move at the same time
 MAX_TRIES = 3  # moves of a service that leave it as uneven as it was, until it is left alone
-_MOVE_TIMEOUT = 900.0  # seconds for one move
+_REPORT_TIMEOUT = 15.0  # seconds for which a command waits for the reports of nodes, and for deployments
 _MIN_CALM_TIME = 20.0  # seconds for which the nodes must not have changed, at least
 _JOIN_TIMEOUT = 300.0  # seconds to wait for machines that have not joined, so that no task moves twice
 _REREAD_INTERVAL = 300.0  # seconds until tasks are read again although nodes and services look the same
@@ -43,24 +44,26 @@ class Attempt(NamedTuple):
 class Spreading:
     """Begins moves, and remembers those that have not helped."""
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, context: Context, read_volumes: Callable[[], Volumes]) -> None:
+        self._context, self._read_volumes = context, read_volumes
         self.attempts: dict[str, Attempt] = {}  # by service ID
+        self.waits = False  # as that of the last step's Layout
 
     def step(self, services: list[Service], allows: Allows, most: int, reason: str) -> bool:
         """Begin at most this many moves of these services, which are all of the swarm. Returns whether there were any."""
         context = self._context
         tasks = workload.read_tasks(context.engine)
-        layout = Layout(context.engine.nodes(), tasks, services)
+        layout = Layout(context.engine.nodes(), tasks, services, self._read_volumes(), context.clock.wall())
         before = {key: dict(layout.counts[key]) for key in layout.list_crowded()}
         now, raws = context.clock.now(), {service["ID"]: service for service in services}
         self.attempts = {
             key: last for key, last in self.attempts.items() if key in raws and now < last.time + _ATTEMPT_TTL
         }
         shifts = layout.choose_shifts((key for key in before if self._may_try(key, before[key])), allows, most)
+        self.waits = layout.waits
         for shift in shifts:
             key, counts, source, target = shift.service, before[shift.service], shift.sources[0], shift.targets[0]
-            move = Move(SPREAD, {}, context.clock.wall() + _MOVE_TIMEOUT, extra=1 if layout.adds_first(key) else -1)
+            move = Move(SPREAD, {}, context.clock.wall() + moves.SPREAD_TIMEOUT, extra=1)
             if moves.begin(context, raws[key], move, pulls=not counts.get(target)):
                 self.attempts[key] = Attempt(sum(counts.values()), _measure(counts), self._count(key, counts), now)
                 gap = f"{counts[source]} of its tasks, {layout.name_of(target)} has {counts.get(target, 0)}"
@@ -108,7 +111,7 @@ class Balancing:
     """Runs on the leader, once a round, if a pool has `spread: true`."""
 
     def __init__(self, context: Context) -> None:
-        self._context, self._spreading = context, Spreading(context)
+        self._context, self._spreading = context, Spreading(context, INBOX.list_volumes)
         self._nodes: tuple[object, float] = (None, 0.0)  # their state, and since when they have it
         self._even: tuple[object, float] = (None, 0.0)  # the state in which nothing was to move, and when
 
@@ -125,7 +128,7 @@ class Balancing:
             return False
         most = MAX_MOVES - sum(read_move(service["Spec"]) is not None for service in services)
         begun = self._spreading.step(services, partial(allow_by_pools, control, spare), most, "to spread its tasks")
-        self._even = (None, 0.0) if begun else (state, now)
+        self._even = (None, 0.0) if begun or self._spreading.waits else (state, now)
         return begun
 
     def _is_calm(self, control: Control, all_nodes: list[Node], machines: Machines) -> bool:
@@ -158,10 +161,20 @@ class Selection(NamedTuple):
 
 
 def spread(
-    context: Context, selection: Selection, timeout: float, reason: str, *, dry_run: bool
+    context: Context,
+    selection: Selection,
+    read_volumes: Callable[[], Volumes],
+    timeout: float,
+    reason: str,
+    *,
+    dry_run: bool,
 ) -> dict[str, list[SpreadService]]:
     """Spread the selected services once, and describe those that were uneven."""
-    layout = nodes.ask_leader(context.clock, lambda: read_layout(context.engine))
+
+    def read() -> Layout:
+        return nodes.ask_leader(context.clock, lambda: read_layout(context, read_volumes()))
+
+    layout = read()
     if unknown := set(selection.services) - {service["Spec"]["Name"] for service in layout.services.values()}:
         what = f"there is no service '{min(unknown)}'"
         raise AgentError(what, fix="`bootstrap status --services` lists the services", code="no_service")
@@ -170,36 +183,35 @@ def spread(
         while layout.choose_shifts(list(layout.list_crowded()), selection.allows, MAX_MOVES):
             pass  # each move makes a service more even
     elif before:
-        _move_all(context, selection.allows, timeout, reason)
-        layout = nodes.ask_leader(context.clock, lambda: read_layout(context.engine))
-    uneven = set(_list_uneven(layout, selection))
+        _move_all(context, Spreading(context, read_volumes), selection.allows, timeout, reason)
+        layout = read()
+    left = _list_uneven(layout, selection)
     services = [
-        _describe(layout, key, counts, uneven=key in uneven) for key, counts in before.items() if key in layout.services
+        _describe(layout, key, counts, left.get(key)) for key, counts in before.items() if key in layout.services
     ]
     return {"services": sorted(services, key=lambda service: str(service["name"]))}
 
 
-def _list_uneven(layout: Layout, selection: Selection) -> list[str]:
-    return [
-        key for key in layout.list_crowded() if (shift := layout.find_shift(key)) and selection.allows(layout, shift)
-    ]
+def _list_uneven(layout: Layout, selection: Selection) -> dict[str, Shift]:
+    shifts = map(layout.find_shift, layout.list_crowded())
+    return {shift.service: shift for shift in shifts if shift and selection.allows(layout, shift)}
 
 
 def _name_counts(layout: Layout, key: str) -> dict[str, int]:
     return dict(sorted((layout.name_of(node), count) for node, count in layout.counts[key].items() if count))
 
 
-def _describe(layout: Layout, key: str, before: dict[str, int], *, uneven: bool) -> SpreadService:
-    last, obstacle = layout.last_moves.get(key), layout.find_obstacle(key) if uneven else ""
+def _describe(layout: Layout, key: str, before: dict[str, int], left: Shift | None) -> SpreadService:
+    last, obstacle = layout.last_moves.get(key), layout.find_obstacle(left) if left else ""
     failure = f"a new task failed: {last.error}" if last and last.error else "swarm has not moved its tasks in time"
     return {
         "name": layout.services[key]["Spec"]["Name"], "before": before, "after": _name_counts(layout, key),
-        "why": (obstacle or failure) if uneven else None, "failed": uneven and not obstacle,
+        "why": (obstacle or failure) if left else None, "failed": bool(left) and not obstacle,
     }  # fmt: skip
 
 
-def _move_all(context: Context, allows: Allows, timeout: float, reason: str) -> None:
-    spreading, end, idle = Spreading(context), context.clock.now() + timeout, 0
+def _move_all(context: Context, spreading: Spreading, allows: Allows, timeout: float, reason: str) -> None:
+    end, idle = context.clock.now() + timeout, 0.0
 
     def step() -> bool:
         moving = sum(move.until > context.clock.wall() for move in moves.advance(context).values())
@@ -207,6 +219,6 @@ def _move_all(context: Context, allows: Allows, timeout: float, reason: str) -> 
         return bool(spreading.step(services, allows, MAX_MOVES - moving, reason) or moving)
 
     # After the last write of a move, swarm needs a moment to remove the additional task.
-    while idle < 2 and context.clock.now() < end:
-        idle = 0 if nodes.ask_leader(context.clock, step) else idle + 1
+    while idle < (_REPORT_TIMEOUT if spreading.waits else 2 * moves.POLL_INTERVAL) and context.clock.now() < end:
+        idle = 0.0 if nodes.ask_leader(context.clock, step) else idle + moves.POLL_INTERVAL
         context.clock.sleep(moves.POLL_INTERVAL)

@@ -15,15 +15,14 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Attempts, log
 from bootstrap.agent.health import parse_time
 from bootstrap.agent.protocol.names import is_own_job
-from bootstrap.agent.stacks import record
+from bootstrap.agent.stacks import record, writes
 from bootstrap.agent.stacks.autoscaled import judge_labels
 from bootstrap.agent.stacks.moved import DONE, UNFINISHED, read_move, replicas_of, update_state
 from bootstrap.agent.stacks.record import Service
 from bootstrap.agent.stacks.tasks import WANTED, Task, state_of
 from bootstrap.agent.swarm.nodes import Node
 
-from . import moves
-from .layout import uses_slots
+from .plain import uses_slots
 
 _INTERVAL = 30.0  # seconds between two checks, unless the nodes change
 _QUIET_TIME = 10.0  # seconds for which the service must not have changed
@@ -93,13 +92,13 @@ class Stranded:
         if not replicas or is_own_job(service) or read_move(service["Spec"]) or update_state(service) in UNFINISHED:
             return False
         is_short = not is_counted or int((service.get("ServiceStatus") or {}).get("RunningTasks") or 0) < replicas
-        is_quiet = self._context.clock.wall() - _read_change_time(service) >= _QUIET_TIME
+        is_quiet = self._context.clock.wall() - record.read_change_time(service) >= _QUIET_TIME
         return is_quiet and (is_short or _read_step(service) is not None)
 
     def _check(self, service: Service) -> None:
         """A rollback first returns to the smaller number of the last write. So it is raised when more tasks have a node."""
         context, replicas, step = self._context, replicas_of(service["Spec"]), _read_step(service)
-        tasks, changed = moves.read_tasks(context.engine, service), _read_change_time(service)
+        tasks, changed = writes.read_tasks(context.engine, service), record.read_change_time(service)
         nodeless = list_nodeless(tasks)
         has_stranded = any(_is_stranded(task, changed, context.clock.wall()) for task in nodeless)
         if not (has_stranded or (step is not None and replicas - len(nodeless) > step)):
@@ -107,15 +106,11 @@ class Stranded:
         if _would_change_slots(service, tasks, nodeless) or record.is_deploying(context, record.stack_of(service)):
             return
         self._has_steps = True
-        if moves.scale(context, service, replicas, len(nodeless)) and has_stranded:
+        if writes.scale(context, service, replicas, len(nodeless)) and has_stranded:
             log(f"swarm has given up the waiting tasks of service {service['Spec']['Name']}, so they are replaced")
 
 
-def _read_change_time(service: Service) -> float:
-    return parse_time(service["UpdatedAt"]) if service.get("UpdatedAt") else 0.0
-
-
 def _read_step(service: Service) -> int | None:
-    """The smaller number that `moves.scale` has left in the previous version."""
+    """The smaller number that `writes.scale` has left in the previous version."""
     last = read_move(service.get("PreviousSpec"))
     return last.number if last and last.kind == DONE else None

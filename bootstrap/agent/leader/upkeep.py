@@ -61,6 +61,7 @@ class Upkeep:
         self._due = context.clock.now()
         self._changes = Changes(context)
         self._awaited: tuple[str, ...] = ()  # the kinds of events that end the pause; none unless this manager leads
+        self._follows_tasks = False  # whether a pool does
         self._last_round = float("-inf")
         self._tasks_known: float | None = None  # when the tasks of a changed service can be read
         self._removed_nodes = RemovedNodes(context)
@@ -113,7 +114,7 @@ class Upkeep:
         self._attempts.run(partial(self._advance_moves, all_nodes))
         self._as_leader(control, all_nodes, own_id, period)
         if control["reconcile"]:
-            self._awaited = (NODE, SERVICE) if _scales(control) else (NODE,)
+            self._awaited, self._follows_tasks = (NODE, SERVICE), _scales(control)  # a rollback may need the leader
         pause = min(self._watch.history.pause, moves.POLL_INTERVAL if self._placement.is_busy else period)
         return max(0.0, min(pause, self._early_round(period) - self._context.clock.now()))
 
@@ -125,7 +126,7 @@ class Upkeep:
         """Wait for the next tick. On the leader, it begins at once if a node or a service changes."""
         if not self._awaited:
             wake.wait(seconds)
-        elif SERVICE in self._changes.wait(seconds, self._awaited, wake):
+        elif SERVICE in self._changes.wait(seconds, self._awaited, wake) and self._follows_tasks:
             self._tasks_known = self._context.clock.now() + _SCHEDULING_DELAY
 
     def _early_round(self, period: float) -> float:
@@ -177,6 +178,7 @@ class Upkeep:
         yield partial(self._label_all, control, all_nodes, machines)
         yield partial(watch.delete_old_reports, machines)
         yield self._renew_logins
+        yield self._placement.delete_versions
         yield self._copy_certificates
         settled = watch.history.leader_age(self._context.clock.now()) >= timer(control, "settle")
         if settled:  # after a change of the leader, nodes look worse than they are

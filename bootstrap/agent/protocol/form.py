@@ -53,9 +53,10 @@ FORM = {
     "tasks": _Each({"service": str, "cpus": float, "memory_bytes": float}),
     "endings": _Each({"code": str, "detail": str}),
     "pulls": _Each(str),
+    "volumes": _Each(bool),
     "loops": [{"name": str, "state": str, "seconds": int, "error": str}],
 }
-_DEFAULTS: dict[str, Any] = {"disk_contents": [], "anonymous": None, "loops": []}
+_DEFAULTS: dict[str, Any] = {"disk_contents": [], "anonymous": None, "loops": [], "volumes": {}}
 
 
 def check_report(value: Any) -> MachineReport:

@@ -136,3 +136,4 @@ class MachineReport(MachineState):
     endings: dict[str, Ending]  # by task ID, for as long as the engine keeps the container
     pulls: dict[str, str]  # by service ID: why the engine could not pull its image
     loops: list[StalledLoop]
+    volumes: dict[str, bool]  # by service that runs here: whether a task has an anonymous volume, also an empty one

@@ -9,11 +9,11 @@ from functools import partial
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Attempts, Unavailable, log
-from bootstrap.agent.leader import moves
 from bootstrap.agent.leader.stranded import list_nodeless
 from bootstrap.agent.protocol.answers import ReplicaChange
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.reports.inbox import Inbox
+from bootstrap.agent.stacks import writes
 from bootstrap.agent.stacks.autoscaled import judge_labels, read_reserved_cpus
 from bootstrap.agent.stacks.moved import (
     SPREAD,
@@ -73,7 +73,7 @@ class Following:
         for service in services:
             key, spec = service["ID"], specs[service["ID"]]
             followed, replicas = self._followed[key], replicas_of(spec)
-            slots = min(replicas, replicas_of(service["Spec"]))  # a move may have removed one
+            slots = min(replicas, replicas_of(service["Spec"]))  # the first of two writes may have removed some
             present = load.measure(followed.tasks, slots, readings, moments)
             if present.ended:  # swarm may not have created the new tasks yet
                 followed.due = now
@@ -126,10 +126,10 @@ class Following:
         name, before = service["Spec"]["Name"], replicas_of(as_deployed(service)["Spec"])
         if is_deploying(self._context, stack_of(service)):
             return
-        nodeless = list_nodeless(moves.read_tasks(self._context.engine, service))
+        nodeless = list_nodeless(writes.read_tasks(self._context.engine, service))
         time = format_stamp(self._context.clock.wall())
         change: ReplicaChange = {"time": time, "from": before, "to": decision.replicas, "why": decision.why}
-        if moves.scale(self._context, service, decision.replicas, len(nodeless), change):
+        if writes.scale(self._context, service, decision.replicas, len(nodeless), change):
             self._followed[service["ID"]].rule.note_change(decision.replicas)
             log(f"service {name} is scaled from {before} to {decision.replicas}: {decision.why}")
             self._context.record(f"scale service {name}={decision.replicas}", detail=f"from {before}: {decision.why}")

@@ -47,11 +47,11 @@ class _Container:
         self.usage: TaskUsage | None = None
         self.killed_at = -math.inf
         volumes = (mount for mount in raw.get("Mounts") or () if _ANONYMOUS.fullmatch(mount.get("Name") or ""))
-        self._anonymous, self._filled = {mount["Destination"]: mount["Source"] for mount in volumes}, ""
+        self.anonymous, self._filled = {mount["Destination"]: mount["Source"] for mount in volumes}, ""
 
     def find_filled(self) -> str:
         """The path of an anonymous volume that has had files, or ""."""
-        found = (path for path, source in self._anonymous.items() if _has_files(self._context.paths.at(source)))
+        found = (path for path, source in self.anonymous.items() if _has_files(self._context.paths.at(source)))
         self._filled = self._filled or next(found, "")
         return self._filled
 
@@ -142,6 +142,12 @@ class TaskWatch:
     def anonymous(self) -> dict[str, str]:
         others = (container for container in self._running.values() if not container.service.startswith(JOB_PREFIX))
         return {container.service: path[:_MAX_PATH] for container in others if (path := container.find_filled())}
+
+    @property
+    def volumes(self) -> dict[str, bool]:
+        containers = sorted(self._running.values(), key=lambda container: bool(container.anonymous))
+        found = {container.service: bool(container.anonymous) for container in containers}
+        return dict(islice(found.items(), _MAX_TASKS))
 
     @property
     def killed_in(self) -> list[str]:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Set
-from typing import Any
+from contextlib import suppress
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine
-from bootstrap.agent.errors import log
+from bootstrap.agent.errors import RETRYABLE, log
 
-from . import record, registries
+from . import record, registries, writes
 from .mounts import keeps_data
-from .moved import read_move, stops_together, update_state
-from .tasks import UPDATING, WANTED, read_tasks, state_of, waiting
+from .moved import DONE, UNFINISHED, Spec, read_move, stops_together, update_state, without_move
+from .record import Service
+from .tasks import WANTED, has_ended, state_of, waiting
 
 _RENEW_INTERVAL = 600.0  # seconds until a service whose tasks are still rejected gets another login
 
@@ -31,8 +32,6 @@ def renew_logins(context: Context, renewed: dict[str, float], logins: Mapping[st
 
     Running tasks continue. `renewed` has the time of each service's recent attempt. With `logins`, from
     `deployed_logins`, passwords that may still be valid are not replaced, since this machine may not be allowed to pull.
-    Logins are not renewed in advance, because a service could then not be rolled back any more: for swarm, each renewal
-    is a new version.
     """
     engine, now = context.engine, context.clock.now()
     for name in [name for name, when in renewed.items() if now - when >= _RENEW_INTERVAL]:
@@ -43,49 +42,53 @@ def renew_logins(context: Context, renewed: dict[str, float], logins: Mapping[st
         spec = service["Spec"]
         if spec["Name"] not in late or spec["Name"] in renewed:
             continue
-        if (registry := _find_renewable(context, service, logins)) and _is_settled(engine, service):
+        registry = _find_renewable(context, spec, logins)
+        if registry and _is_settled(engine, service) and not record.is_deploying(context, record.stack_of(service)):
             renewed[spec["Name"]] = now
-            login, path = registries.auth_header(context, registry), f"/services/{service['ID']}/update"
-            engine.request("POST", path, spec, login=login, version=service["Version"]["Index"])
-            log(f"service {spec['Name']} has a new login to {registry}")
+            if writes.rewrite(context, service, spec, login=registries.auth_header(context, registry)):
+                log(f"service {spec['Name']} has a new login to {registry}")
 
 
-def find_login(context: Context, service: dict[str, Any], logins: Mapping[str, Set[str]]) -> str:
-    """A new login for a service, as the engine's header; "" if `renew_logins` would not give it one."""
-    registry = _find_renewable(context, service, logins)
-    return registries.auth_header(context, registry) if registry else ""
+def find_login(context: Context, spec: Spec) -> str:
+    """A new login for a service, as the engine's header; "" if `renew_logins` would not give it one, or cannot now."""
+    with suppress(*RETRYABLE):  # the present login may still be valid
+        if context.metadata.registries and (name := _find_renewable(context, spec, deployed_logins(context.engine))):
+            return registries.auth_header(context, name)
+    return ""
 
 
-def _find_renewable(context: Context, service: dict[str, Any], logins: Mapping[str, Set[str]] | None) -> str:
+def _find_renewable(context: Context, spec: Spec, logins: Mapping[str, Set[str]] | None) -> str:
     """The registry of a service's image if this machine may replace the service's login to it, else ""."""
     replaced = [{registries.OWN}] if context.metadata.passwords_last else [{registries.OWN}, set()]
-    registry = registries.registry_of(service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])
+    registry = registries.registry_of(spec["TaskTemplate"]["ContainerSpec"]["Image"])
     allowed = logins is None or logins.get(registry, set()) in replaced
     return registry if allowed and registries.has_own(context, registry) else ""
 
 
-def may_update_tasks(spec: Mapping[str, Any], running: int) -> bool:
-    """Whether swarm may replace the running tasks of a service: they have no data on their nodes, and one keeps running.
+def _is_settled(engine: Engine, service: Service) -> bool:
+    """Whether a new login restarts only the tasks that swarm would restart anyway.
 
-    Swarm ignores another login of a task, or another placement, but replaces a task that has both. A move changes the
-    placement, and its new tasks keep that. The Engine API does not show logins, so any task may have another one.
+    Swarm ignores another login of a running task, or another placement, but replaces a task that has both. So it also
+    replaces tasks that were moved. These must have no data on their nodes, and one must keep running.
     """
-    return not keeps_data(spec["TaskTemplate"]) and not stops_together(spec, running)
-
-
-def _is_settled(engine: Engine, service: dict[str, Any]) -> bool:
-    """Whether a new login restarts only failed tasks. A service with an unfinished update would continue it.
-
-    Swarm also updates tasks that were moved, since their placement differs: see `may_update_tasks`.
-    """
-    if update_state(service) in UPDATING or read_move(service["Spec"]):
+    spec, tasks = service["Spec"], writes.read_tasks(engine, service)
+    is_job = not spec["Mode"].keys() & {"Replicated", "Global"}  # each write runs it again
+    if is_job or read_move(spec) or _is_updating(service) or has_ended(spec, tasks):
         return False
-    tasks = (task for task in read_tasks(engine, service["Spec"]["Name"]) if task.get("DesiredState") in WANTED)
-    running = [task.get("Spec") or {} for task in tasks if state_of(task) == "running"]
-    spared = may_update_tasks(service["Spec"], len(running))
+    running = [
+        task.get("Spec") or {} for task in tasks if task.get("DesiredState") in WANTED and state_of(task) == "running"
+    ]
+    spared = not keeps_data(spec["TaskTemplate"]) and not stops_together(spec, len(running))
     ignored = ("Runtime", "Placement") if spared else ("Runtime",)  # only services name their runtime
-    current, *specs = (
-        {key: value for key, value in spec.items() if key not in ignored}
-        for spec in (service["Spec"]["TaskTemplate"], *running)
+    current, *others = (
+        {key: value for key, value in template.items() if key not in ignored}
+        for template in (spec["TaskTemplate"], *running)
     )
-    return all(spec == current for spec in specs)
+    return all(other == current for other in others)
+
+
+def _is_updating(service: Service) -> bool:
+    """A write would continue an update. That does no harm if the last new login began it, and its tasks were rejected too."""
+    last = read_move(service.get("PreviousSpec"))
+    is_own = last is not None and last.kind == DONE and without_move(service["PreviousSpec"]) == service["Spec"]
+    return update_state(service) in UNFINISHED and not (is_own and update_state(service) == "paused")

@@ -1,8 +1,9 @@
-"""The label of a service whose tasks are being moved, and the service as it would be without the move.
+"""The label with which we change a service, and the service as it would be without us.
 
 Swarm has no call that moves a task, so a move changes the service for a while: see leader/moves.py. The label is set
-in the same write and says how to undo the change. It also keeps what swarm forgets with each write: the previous
-version, and the state of the last update. After a move, swarm's `PreviousSpec` has the label, until the next change.
+in the same write and says how to undo the change. It also keeps what swarm forgets with each write: the state of the
+last update, and where the previous version is (previous.py). Afterwards, swarm's `PreviousSpec` has the label, until
+the next change.
 """
 
 from __future__ import annotations
@@ -11,17 +12,20 @@ import json
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from bootstrap.agent.protocol.autoscale import MAX
 from bootstrap.agent.this_node import digest
 
 MOVE = "bootstrap.move"
 EMPTY = "empty"  # the kinds of moves
 SPREAD = "spread"
 DONE = "done"  # the next write removes the label
+BACK = "back"  # the next write is the previous version
+PREVIOUS = "Previous"  # our own key of a service: the Reference in place of `PreviousSpec`
 SCALED = "Scaled"  # our own key of a service: the last change of its replicas that followed its load
-KEPT = ("PreviousSpec", "UpdateStatus", "UpdatedAt", SCALED)
+KEPT = ("PreviousSpec", PREVIOUS, "UpdateStatus", "UpdatedAt", SCALED)  # only labels of 18db4261 have the first
 UNFINISHED = ("updating", "paused", "rollback_started", "rollback_paused")  # states of updates
 Spec = dict[str, Any]
+_START_FIRST = {"Parallelism": 1, "FailureAction": "pause", "MaxFailureRatio": 0, "Order": "start-first"}
+_UNSET = "unset"  # the `order` of a service without an `UpdateConfig`
 
 
 class Move(NamedTuple):
@@ -31,12 +35,14 @@ class Move(NamedTuple):
     kept: dict[str, Any]  # the service's KEPT keys before the move
     until: float = 0.0  # seconds since 1970 at which the move ends in any case
     nodes: tuple[str, ...] = ()  # IDs of the nodes that constraints exclude
-    extra: int = 0  # added to the replicas: 1, -1 or 0; of DONE, any number up to 0
-    applied: bool = False  # the service has these two changes. The first write only sets the label
-    began: float = 0.0
-    replicas: int = 0  # before the move
+    extra: int = 0  # added to the replicas: 1 or 0; of DONE, any number up to 0
+    applied: bool = False  # the service has the changes. The first write only sets the label
+    replicas: int = 0  # before the move; of BACK, after the rollback
     placed: bool = True  # the service had a `Placement`
     action: str = ""  # its `failure_action`, if that was not `pause`. A move stops at a failure, and keeps its label
+    order: str = ""  # its order of updates, if that was not `start-first`. Spreading stops no task first
+    limit: int | None = None  # its `max_replicas_per_node`, if the move has set that to 1
+    swapped: bool = False  # this step has the previous version's registry login: see writes.py
     working: bool = False  # a failure of the move is not one that the service had anyway
     template: str = ""  # see `hash_template`
     after: int = 0  # tasks with a higher version have changed during the move
@@ -78,7 +84,16 @@ def with_move(spec: Spec, move: Move) -> Spec:
         new["Mode"]["Replicated"]["Replicas"] = move.number
     if move.action:
         new["UpdateConfig"]["FailureAction"] = "pause"
+    if move.applied and move.order:
+        new["UpdateConfig"] = {**(new.get("UpdateConfig") or _START_FIRST), "Order": "start-first"}
+    if move.limit is not None:
+        new["TaskTemplate"].setdefault("Placement", {})["MaxReplicas"] = 1
     return new
+
+
+def order_of(spec: Spec) -> str:
+    """The `order` of a move that makes this service start its tasks first."""
+    return "" if starts_first(spec) else "stop-first" if spec.get("UpdateConfig") else _UNSET
 
 
 def without_move(spec: Spec, *, keep_replicas: bool = False) -> Spec:
@@ -88,23 +103,30 @@ def without_move(spec: Spec, *, keep_replicas: bool = False) -> Spec:
         return spec
     new = _copy(spec)
     del new["Labels"][MOVE]
-    _remove_constraints(new["TaskTemplate"], move)
+    _restore_placement(new["TaskTemplate"], move)
     if replicas_of(spec) == move.number and not keep_replicas:
         new["Mode"]["Replicated"]["Replicas"] = move.replicas
     if move.action and (new.get("UpdateConfig") or {}).get("FailureAction") == "pause":
         new["UpdateConfig"]["FailureAction"] = move.action
+    if move.applied and move.order == _UNSET and new.get("UpdateConfig") == _START_FIRST:
+        del new["UpdateConfig"]
+    elif move.applied and move.order and starts_first(new):
+        new["UpdateConfig"]["Order"] = "stop-first"
     return new
 
 
-def _remove_constraints(template: dict[str, Any], move: Move) -> None:
-    placement = template.get("Placement") or {}
+def _restore_placement(template: dict[str, Any], move: Move) -> None:
+    """The engine leaves out empty values."""
+    if not move.excluded and move.limit is None:
+        return
+    placement = template.pop("Placement", None) or {}
     for constraint in map(_exclude, move.excluded):
         if constraint in (placement.get("Constraints") or ()):
             placement["Constraints"].remove(constraint)
-    if move.excluded and not placement.get("Constraints"):
-        placement.pop("Constraints", None)
-        if not placement and not move.placed:
-            template.pop("Placement", None)
+    if move.limit is not None and placement.get("MaxReplicas") == 1:
+        placement["MaxReplicas"] = move.limit
+    if (placement := {key: value for key, value in placement.items() if value}) or move.placed:
+        template["Placement"] = placement
 
 
 def _exclude(node_id: str) -> str:
@@ -122,13 +144,6 @@ def replicas_of(spec: Mapping[str, Any]) -> int:
 
 def with_replicas(spec: Spec, replicas: int) -> Spec:
     return {**spec, "Mode": {"Replicated": {"Replicas": replicas}}} if "Replicated" in spec["Mode"] else spec
-
-
-def find_previous(move: Move, replicas: int) -> Spec | None:
-    """The version to which a rollback returns. A service that follows its load keeps these `replicas`."""
-    previous = move.kept.get("PreviousSpec")
-    follows = previous and SCALED in move.kept and MAX in (previous.get("Labels") or {})
-    return with_replicas(previous, replicas) if previous and follows else previous
 
 
 def starts_first(spec: Mapping[str, Any]) -> bool:
@@ -164,12 +179,15 @@ def is_redeployed(service: Mapping[str, Any], move: Move) -> bool:
 
 
 def is_rolled_into(service: Mapping[str, Any]) -> bool:
-    """Whether `docker service rollback` has returned a service to a step of a move, instead of its previous version."""
-    before = service.get("PreviousSpec")
-    return update_state(service).startswith("rollback") and without_move(before or {}) == without_move(service["Spec"])
+    """Whether `docker service rollback` has just returned a service to our earlier step, instead of its previous version."""
+    before = service.get("PreviousSpec") or {}
+    move, later = read_move(service["Spec"]), read_move(before)
+    if not update_state(service).startswith("rollback") or (move and later and later.step < move.step):
+        return False
+    return without_move(before) == without_move(service["Spec"])
 
 
-def _is_scaled(service: Mapping[str, Any], move: Move) -> bool:
+def is_scaled(service: Mapping[str, Any], move: Move) -> bool:
     """Whether another program has set the replicas during the move, even if to the number that the move had set.
 
     A rollback chooses no number. A write that changes nothing may set the same number, or repeat an update. After an
@@ -187,7 +205,7 @@ def as_deployed(service: dict[str, Any]) -> dict[str, Any]:
     move, last = read_move(service["Spec"]), read_move(service.get("PreviousSpec"))
     if move is None:
         return service if last is None else _after_move(service, last)
-    spec = without_move(service["Spec"], keep_replicas=_is_scaled(service, move))
+    spec = without_move(service["Spec"], keep_replicas=is_scaled(service, move))
     shown = {**service, "Spec": spec, "Moving": True}
     if service.get("ServiceStatus"):
         shown["ServiceStatus"] = {**service["ServiceStatus"], "DesiredTasks": replicas_of(spec)}
@@ -198,13 +216,13 @@ def as_deployed(service: dict[str, Any]) -> dict[str, Any]:
 
 def _after_move(service: dict[str, Any], last: Move) -> dict[str, Any]:
     before, state = without_move(service["PreviousSpec"]), update_state(service)
-    if before == service["Spec"]:
+    if last.kind == BACK and state in ("", "completed"):
+        status = {**(service.get("UpdateStatus") or {}), "State": "rollback_completed"}
+        return {**service, "PreviousSpec": before, "UpdateStatus": status}
+    if before == service["Spec"] and last.kind != BACK:
         own = state in UNFINISHED or state.startswith("rollback")
         return {**_with_kept(service, last), **({"UpdateStatus": service["UpdateStatus"]} if own else {})}
-    shown = {**service, "PreviousSpec": before}
-    if last.kind == DONE and find_previous(last, replicas_of(before)) == service["Spec"] and state not in UNFINISHED:
-        shown["UpdateStatus"] = {**(service.get("UpdateStatus") or {}), "State": "rollback_completed"}  # by the leader
-    return shown
+    return {**service, "PreviousSpec": before}
 
 
 def _with_kept(service: dict[str, Any], move: Move) -> dict[str, Any]:

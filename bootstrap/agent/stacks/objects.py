@@ -11,6 +11,7 @@ from typing import Any, Callable
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError
 
+from . import previous
 from .record import NAMESPACE, read_services
 
 _FILE = "bootstrap.file"  # label of a config or secret that was created from a file: its key in the compose file
@@ -98,19 +99,19 @@ def _build_spec(stack: str, name: str, wanted: dict[str, Any]) -> dict[str, Any]
 
 def delete_unused(engine: Engine, stack: str, placed: dict[str, str]) -> None:
     """Remove objects of the stack that neither its services nor their previous specs use."""
-    services = read_services(engine, stack)
+    specs = [
+        spec for service in read_services(engine, stack) for spec in (service["Spec"], previous.read(engine, service))
+    ]
     for kind in _REFERENCES:
-        used = {
-            key for service in services for spec in ("Spec", "PreviousSpec") for key in _find_used(service, spec, kind)
-        }
+        used = {key for spec in specs for key in _find_used(spec or {}, kind)}
         for raw in engine.labelled(kind, f"{NAMESPACE}={stack}"):
             spec = raw["Spec"]
             if _FILE in spec["Labels"] and raw["ID"] not in used and spec["Name"] not in placed.values():
                 _discard(engine, kind, raw["ID"])
 
 
-def _find_used(service: dict[str, Any], spec: str, kind: str) -> set[str]:
-    container = ((service.get(spec) or {}).get("TaskTemplate") or {}).get("ContainerSpec") or {}
+def _find_used(spec: dict[str, Any], kind: str) -> set[str]:
+    container = (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
     listed, key = _REFERENCES[kind]
     return {entry[key] for entry in container.get(listed) or ()}
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
 from typing import Any
 
@@ -31,6 +31,7 @@ REPLICAS = "bootstrap.replicas"  # JSON {service: [number in the files, number i
 ROLLED_BACK = "bootstrap.rolled-back"  # JSON {service: error}, since swarm forgets a rollback when a service is scaled
 COPY = "bootstrap.https.copy."  # the start of the names of secrets that the leader replaces in a service
 _DEPLOY_TIME = 120.0  # seconds
+_DEPLOY_GAP = 5.0  # seconds between two writes of Docker's client, which asks the registry before each
 Record = Mapping[str, str]
 Service = dict[str, Any]  # as the engine describes it
 
@@ -54,14 +55,25 @@ def find_config(engine: Engine, stack: str) -> dict[str, Any] | None:
 
 
 def is_deploying(context: Context, stack: str) -> bool:
-    """Whether Docker's client may be writing its services. If it met another write, the deployment would run again.
+    """Whether Docker's client may be writing the services of a stack, for `up` or for another program.
 
-    That would replace the versions to which swarm rolls back. After a failure, the record stays unfinished.
+    It reads them once, and fails if one has changed before its turn. After a failure, the record stays unfinished.
     """
-    config = find_config(context.engine, stack) if stack else None
-    if config is None or config["Spec"]["Labels"].get(HASH):
+    if not stack:
         return False
-    return context.clock.wall() - parse_time(config["UpdatedAt"]) < _DEPLOY_TIME
+    config, now = find_config(context.engine, stack), context.clock.wall()
+    if config and not config["Spec"]["Labels"].get(HASH) and now - parse_time(config["UpdatedAt"]) < _DEPLOY_TIME:
+        return True
+    return bool(list_changing(read_services(context.engine, stack), now))
+
+
+def list_changing(services: Iterable[Service], now: float) -> set[str]:
+    """The stacks of which another program has just written a service. `services` are results of `as_deployed`."""
+    return {stack_of(service) for service in services if abs(now - read_change_time(service)) < _DEPLOY_GAP} - {""}
+
+
+def read_change_time(service: Service) -> float:
+    return parse_time(service["UpdatedAt"]) if service.get("UpdatedAt") else 0.0
 
 
 def create(engine: Engine, stack: str) -> None:

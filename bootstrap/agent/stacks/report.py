@@ -7,8 +7,8 @@ from typing import Any
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.protocol.report import StackReport
 
+from . import previous, registries
 from . import record as records
-from . import registries
 from .autoscaled import judge_labels
 from .causes import explain_failure
 from .moved import replicas_of, update_state
@@ -65,7 +65,7 @@ def find_rollbacks(engine: Engine, services: list[Service]) -> dict[str, str]:
     Swarm keeps the newer version as the previous one only if a person has asked for the rollback.
     """
     return {
-        service["Spec"]["Name"]: BY_HAND if service.get("PreviousSpec") else _find_cause(engine, service)
+        service["Spec"]["Name"]: BY_HAND if previous.exists(service) else _find_cause(engine, service)
         for service in services
         if update_state(service).startswith("rollback")
     }

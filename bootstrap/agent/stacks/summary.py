@@ -16,6 +16,7 @@ from bootstrap.agent.protocol.autoscale import Limits
 from bootstrap.agent.protocol.report import LateService
 from bootstrap.agent.reports.inbox import INBOX
 
+from . import previous
 from .autoscaled import judge_labels, read_reservation
 from .causes import explain_failure, failed_by_itself
 from .jobs import describe_job
@@ -78,7 +79,7 @@ def summarise(
         "constraints": list((template.get("Placement") or {}).get("Constraints") or ()),
         "ports": _describe_ports(service), "update": update_state(service) or None,
         "changed_at": _cut_time((service.get("UpdateStatus") or {}).get("StartedAt") or service.get("UpdatedAt")),
-        "change": _describe_change(service), "failures": _list_failures(tasks, now),
+        "change": _describe_change(engine, service), "failures": _list_failures(tasks, now),
         "placed": _place(alive, _image(template)), "holds": _sum_reservations(alive),
         "late": late, "looping": is_looping(tasks, now), "piled": None, "suited": [],
         "series": None if mode == "job" else _find_series(service, tasks, now),
@@ -167,9 +168,9 @@ def _describe_ports(service: Service) -> list[dict[str, Any]]:
     ]
 
 
-def _describe_change(service: Service) -> str:
+def _describe_change(engine: Engine, service: Service) -> str:
     """The last change of a service in a few words. Of its settings, only the image and the replicas are named."""
-    new, old = service["Spec"], service.get("PreviousSpec")
+    new, old = service["Spec"], previous.read(engine, service)
     if update_state(service).startswith("rollback"):
         return f"rolled back to {_image(new.get('TaskTemplate'))}"
     if not old:

@@ -14,7 +14,7 @@ from bootstrap.agent.protocol.names import is_own_job
 from bootstrap.agent.protocol.report import Cause, LateService, Unplaced
 
 from .causes import blames_image, explain_failure, find_full_network
-from .moved import update_state
+from .moved import replicas_of, update_state
 from .record import Service
 
 Task = dict[str, Any]  # as the engine describes it
@@ -34,7 +34,7 @@ _HEAD_CHARS = 60  # those of them that are from its start
 _ALLOCATION_SECONDS = 10.0  # after which a new task should have its addresses
 _REPEAT_WINDOW = 600  # seconds within which a second failure in the same place shows that the service is the cause
 _PROOF_SECONDS = 5.0  # for which swarm also monitors the tasks of an update by default
-_MIN_REST = 60 * 10**9  # nanoseconds of a restart delay that is a schedule, and not the pause after a crash
+MIN_REST = 60 * 10**9  # nanoseconds of a restart delay that is a schedule, and not the pause after a crash
 _NEW_SECONDS = 3600.0  # for which a changed service may still wait for its first task
 
 
@@ -232,6 +232,19 @@ def restart_condition(template: dict[str, Any] | None) -> str:
     return str(((template or {}).get("RestartPolicy") or {}).get("Condition") or "any")
 
 
+def restarts_always(template: dict[str, Any]) -> bool:
+    return restart_condition(template) == "any" and not (template.get("RestartPolicy") or {}).get("MaxAttempts")
+
+
+def has_ended(spec: dict[str, Any], tasks: list[Task]) -> bool:
+    """Whether a task has run, and its restart policy does not start it again. An update of its service would."""
+    places = group_by_place(tasks)
+    wanted = sum(any(task["DesiredState"] in WANTED for task in history) for history in places)
+    if restarts_always(spec["TaskTemplate"]) or ("Replicated" in spec["Mode"] and wanted >= replicas_of(spec)):
+        return False
+    return any(history[-1]["DesiredState"] == "shutdown" and state_of(history[-1]) != "rejected" for history in places)
+
+
 def _oldest_first(tasks: list[Task]) -> list[Task]:
     return sorted(tasks, key=lambda task: str(task.get("CreatedAt") or ""))
 
@@ -307,7 +320,7 @@ def list_resting(tasks: list[Task]) -> list[Task]:
         last
         for last, coming in pairs
         if (state_of(last), coming.get("DesiredState")) == ("complete", "ready") and not is_unplaced(coming)
-        if (((last.get("Spec") or {}).get("RestartPolicy") or {}).get("Delay") or 0) >= _MIN_REST
+        if (((last.get("Spec") or {}).get("RestartPolicy") or {}).get("Delay") or 0) >= MIN_REST
     ]
 
 

@@ -19,9 +19,9 @@ from bootstrap.errors import BootstrapError
 def command(run: Run, words: tuple[str, ...], *, dry_run: bool) -> None:
     """Spread the tasks of services evenly over the nodes.
 
-    A task moves if a node with room has at least two tasks of its service fewer. It is replaced as in an update of its
-    service, one at a time; other tasks keep running. Services with data on their nodes, or with the label
-    `bootstrap.spread: "false"`, are left alone.
+    A task moves if a node with room has at least two tasks of its service fewer. Tasks move one at a time, and the new
+    one starts first. Services with volumes, a limited restart policy or the label `bootstrap.spread: "false"` are left
+    alone; the command names each with its reason.
     """
     file, service = file_and_optional(words, "SERVICE")
     named = [service] if service else []

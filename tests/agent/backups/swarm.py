@@ -153,6 +153,8 @@ class Swarm(Engine):
         if kind == "tasks":
             tasks = (*self.task_of.values(), *self.lost_tasks)
             return [task for task in tasks if filters["service"][0] in (task["ID"], task["Name"])]
+        if method == "GET" and path[1:]:
+            return self.objects[kind][path[1]]
         if method == "GET":
             key, _, value = filters.get("label", [""])[0].partition("=")
             found = [raw for raw in self.objects[kind].values() if not key or key in raw["Spec"]["Labels"]]
@@ -182,7 +184,14 @@ class Swarm(Engine):
     def _store(self, kind, spec, key=None):
         number = next(self.numbers)
         key, created = key or f"id{number:06}", stamp(self.clock.wall())
-        self.objects[kind][key] = {"ID": key, "Spec": spec, "Version": {"Index": number}, "CreatedAt": created}
+        before = {"PreviousSpec": self.objects[kind][key]["Spec"]} if key in self.objects["services"] else {}
+        self.objects[kind][key] = {
+            "ID": key,
+            "Spec": spec,
+            "Version": {"Index": number},
+            "CreatedAt": created,
+            **before,
+        }
         if kind == "networks":
             self.objects[kind][key] |= {"Id": key, **spec}
         if kind == "services" and _wants_tasks(spec):

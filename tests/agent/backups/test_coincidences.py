@@ -10,6 +10,8 @@ from bootstrap.agent.backups import scripts, setup
 from bootstrap.agent.backups.stored import CONFIGS
 from bootstrap.agent.commands import data
 from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.stacks import previous
+from bootstrap.agent.stacks.moved import as_deployed
 from bootstrap.agent.stacks.stopped import is_stopped, without_stop
 from tests.agent.backups.swarm import DAY, DB, FILES, HALF, HOUR, ITEMS, Swarm, item, node, service
 
@@ -216,22 +218,16 @@ def test_a_refused_load_starts_the_services():
     assert "shop_web" in swarm.settle(HOUR).running()
 
 
-@pytest.mark.parametrize(("state", "writes"), [("running", 3), ("pending", 2)])
-def test_a_started_service_is_only_written_again_if_its_tasks_are_placed(state, writes):
-    swarm, written = Swarm().configure({FILES: item(stop=True)}), []
-    usual = swarm._store
+def test_a_stop_keeps_the_previous_version():
+    swarm = Swarm().configure({FILES: item(stop=True)})
+    (web,) = (raw for raw in swarm.objects["services"].values() if raw["Spec"]["Name"] == "shop_web")
+    web["PreviousSpec"] = {**web["Spec"], "Labels": {"version": "1"}}
 
-    def store(kind, spec, *key):
-        stored = usual(kind, spec, *key)
-        if spec["Name"] == "shop_web":
-            written.append(spec)
-            if not is_stopped(spec):
-                swarm.task_of[key[0]]["Status"]["State"] = state
-        return stored
-
-    swarm._store = store
     swarm.settle()
-    assert len(written) == writes
+
+    after = swarm.objects["services"][web["ID"]]
+    assert after["Version"] != web["Version"]
+    assert (after["Spec"], previous.read(swarm, as_deployed(after))) == (web["Spec"], web["PreviousSpec"])
 
 
 def with_two_volumes(name, first, second):
@@ -318,7 +314,7 @@ def test_a_volume_stays_suspect_if_the_aborted_entry_leaves_the_inventory():
     assert states(swarm.settle(DAY), "shop_rows")[-1] == "good"
 
 
-def test_a_conflict_with_one_service_does_not_skip_the_second_write_of_another():
+def test_a_conflict_with_one_service_does_not_write_another_one_again():
     swarm, stops, conflicts = Swarm().configure({FILES: item(stop=True)}), [], ["shop_scan"]
     usual = swarm._write
 
@@ -333,7 +329,7 @@ def test_a_conflict_with_one_service_does_not_skip_the_second_write_of_another()
     with pytest.raises(EngineError):
         swarm.settle()
     swarm.settle()
-    assert stops == [True, False, False]
+    assert stops == [True, True, False, False]
 
 
 def test_each_volume_of_a_removed_database_needs_its_own_decision():

@@ -104,10 +104,15 @@ def test_many_events_cause_one_tick_a_second_and_three_rounds_a_period(cluster: 
 def test_without_events_the_pause_is_as_long_as_before(cluster: Cluster, fails: bool) -> None:
     loop = Loop(cluster, cluster.leader)
     loop.fails = fails
-    loop.add("service", 0.5)  # no pool follows its tasks
 
     assert loop.step() == 3.0
     assert [round(one) for one in loop.requests] == ([2] if fails else [2, 1])
+
+
+def test_a_changed_service_ends_the_pause_but_begins_no_round_unless_a_pool_follows_tasks(cluster: Cluster) -> None:
+    loop = Loop(cluster, cluster.leader)
+    loop.add("service", 0.5)
+    assert [loop.step(), loop.step()] == [0.5, 3.0]
 
 
 def test_only_a_leader_with_duties_reads_events(cluster: Cluster) -> None:

@@ -24,7 +24,7 @@ def node(name, availability="active"):
     }  # fmt: skip
 
 
-def layout(counts, *, paused=(), update="", change=lambda _: None, **settings):
+def layout(counts, *, paused=(), update="", anonymous=False, change=lambda _: None, **settings):
     """One service `web` with these numbers of tasks by node."""
     places = [name for name, count in counts.items() for _ in range(count)]
     wanted = spec("web", len(places), **settings)
@@ -37,7 +37,8 @@ def layout(counts, *, paused=(), update="", change=lambda _: None, **settings):
     }
     tasks = [{**running, "NodeID": place, "Slot": slot} for slot, place in enumerate(places, 1)]
     nodes = [node(name, "pause" if name in paused else "active") for name in counts]
-    return Layout(nodes, tasks, [{"ID": "web", "Spec": wanted, "UpdateStatus": {"State": update}}])
+    volumes = {name: {"web": anonymous} for name in counts}
+    return Layout(nodes, tasks, [{"ID": "web", "Spec": wanted, "UpdateStatus": {"State": update}}], volumes, 0)
 
 
 def spread(found, allows=lambda *_: True):
@@ -66,7 +67,9 @@ def test_as_few_tasks_as_possible_move(numbers, order):
         {"labels": {"bootstrap.spread": "False"}}, {"labels": {"bootstrap.spread": "no"}},
         {"paused": ["a2"]}, {"Placement": {"Constraints": ["node.hostname == a1"]}}, {"update": "updating"},
         {"update": "paused"}, {"update": "rollback_started"}, {"update": "rollback_completed"},
-        {"change": lambda found: found["Mode"]["Replicated"].update(Replicas=5)},
+        {"change": lambda found: found["Mode"]["Replicated"].update(Replicas=5)}, {"anonymous": True}, {"anonymous": None},
+        {"RestartPolicy": {"Condition": "on-failure"}}, {"RestartPolicy": {"MaxAttempts": 3, "Window": 120 * 10**9}},
+        {"ContainerSpec": {"Env": ["ID={{ .Task.Slot }}"]}}, {"parallelism": 0},
     ],
 )  # fmt: skip
 def test_a_service_is_left_alone(settings):
@@ -125,6 +128,10 @@ def make_global(found):
         ({"a1": 2}, {"Placement": {"Constraints": ["node.id == a1"]}}, {"successors": True}, "no other node has room"),
         ({"a1": 2, "a2": 0}, {"update": "paused"}, {}, "its update is paused"),
         ({"a1": 2, "a2": 0}, VOLUME, {"restart": True}, "it has data on this node"),
+        ({"a1": 1, "a2": 0}, {**FIRST, **VOLUME}, {}, "it has data on this node"),
+        ({"a1": 1}, VOLUME, {}, "no other node has room"),
+        ({"a1": 1}, {"RestartPolicy": {"Condition": "none"}}, {}, "run only once"),
+        ({"a1": 1, "a2": 0}, {"change": lambda one: one["Mode"]["Replicated"].update(Replicas=2)}, {}, "have ended"),
         ({"a1": 1, "a2": 1}, {"change": make_global}, {}, ""),
         ({"a1": 1, "a2": 0}, {"change": make_global}, {}, "runs on no other node"),
         ({"a1": 1, "a2": 0}, {"change": lambda one: one.update(Mode={"ReplicatedJob": {}})}, {}, "it is a job"),

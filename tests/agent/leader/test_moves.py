@@ -14,12 +14,11 @@ from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader import removal, spreading, workload
 from bootstrap.agent.leader.layout import read_layout
 from bootstrap.agent.stacks import logins, record
-from bootstrap.agent.stacks.report import BY_HAND, find_rollbacks
 from tests.agent import fake_tasks, moving, mutants
 from tests.agent.fake_swarm import copy_of
-from tests.agent.fake_tasks import spec
+from tests.agent.fake_tasks import is_wanted, spec
 from tests.agent.interruption import KilledError
-from tests.agent.moving import VOLUME, A, B, C, Moving, scale, set_image
+from tests.agent.moving import VOLUME, A, B, C, Moving, reported_volumes, scale, set_image  # noqa: F401
 
 ORDERS = pytest.mark.parametrize(("order", "allowed"), [("start-first", {3, 4}), ("stop-first", {2, 3})])
 STEPS = ("move.paused", "move.begin", "move.begun", "move.stepped", "move.end", "move.ended", "move.emptied")
@@ -27,6 +26,7 @@ CAUGHT = {
     "no_pause": (moving.the_node_is_written_during_its_drain, "tasks were lost"),
     "no_refusal": (moving.new_tasks_fail_during_a_drain, "tasks were lost"),
     "no_exclusion": (moving.a_new_task_fails_on_an_empty_node, "has not ended"),
+    "moves_completed_tasks": (moving.a_batch_has_completed_tasks_before_a_drain, "run again"),
     "own_number_wins": (moving.a_person_sets_the_number_that_the_move_has_set, "number was changed"),
     "moves_during_updates": (moving.an_update_is_paused_before_a_drain, "service was changed"),
     "moves_incomplete_services": (moving.a_failed_drain_is_repeated, "tasks were lost"),
@@ -48,7 +48,6 @@ def spread(world, **wish):
 def renewing(world, monkeypatch):
     """A move can get a new registry login."""
     monkeypatch.setattr(logins, "find_login", lambda *_: "new")
-    vars(world.cluster.leader.metadata)["registries"] = ".*"
 
 
 def mark_as_moved(world, name):
@@ -224,18 +223,19 @@ def test_a_move_renews_a_login_that_has_expired(world):
     assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (2, {B: 1, C: 1})
 
 
-def test_a_new_login_does_not_stop_a_moved_task_while_another_one_is_missing(world, monkeypatch):
+def test_a_new_login_for_spreading_stops_no_moved_task_first(world, monkeypatch):
     world.cluster.hosts[C].engine.up = False
     world.swarm.create(spec("web", 2), A, A)
     world.drain(A)
     world.cluster.hosts[C].engine.up = True
     world.swarm.fails = lambda task: "" if task["Login"] else "rejected"
     monkeypatch.setattr(logins, "find_login", lambda *_: "new")
-    vars(world.cluster.leader.metadata)["registries"] = ".*"
+    world.swarm.seen.clear()
 
     spread(world)
+    world.run(10)
 
-    assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (1, {B: 1, C: 1})
+    assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (2, {B: 1, C: 1})
 
 
 @pytest.mark.usefixtures("renewing")
@@ -250,11 +250,25 @@ def test_a_drain_keeps_the_tasks_on_other_nodes_that_must_not_be_updated(world, 
     assert (world.swarm.started["web"], world.swarm.shares("web")) == (1, {B: 1, C: 1})
 
 
-@pytest.mark.parametrize(("order", "replicas"), [("start-first", 1), ("stop-first", 2)])
-def test_a_service_with_data_is_moved_if_a_drain_would_stop_all_its_tasks(world, order, replicas):
-    world.swarm.create(spec("db", replicas, order=order, **VOLUME), *[A] * replicas)
+@pytest.mark.parametrize("settings", [
+    VOLUME, {"order": "start-first", **VOLUME}, {"parallelism": 0}, {"RestartPolicy": {"Condition": "none"}},
+    {"RestartPolicy": {"Delay": 3600 * 10**9}},
+])  # fmt: skip
+def test_a_service_that_is_not_plain_is_named_and_never_written(world, settings):
+    world.swarm.create(spec("web", 2, **settings), A, A)
+    named = read_layout(world.context).find_interruptions([world.swarm.node(A)], restart=False, successors=False)
+    spread(world)
     world.drain(A)
-    assert min(world.swarm.seen["db"]) == 1
+    assert (list(named), "PreviousSpec" in world.swarm.service("web")) == (["web"], False)
+
+
+def test_a_move_ends_when_a_task_completes_before_its_turn(world):
+    world.swarm.create(spec("batch", 3, RestartPolicy={"Condition": "on-failure"}), A, A, A)
+    last = world.swarm.running("batch")[-1]
+    world.once(lambda: world.swarm.started["batch"], lambda: world.swarm._set(last, "complete"))
+    assert list(world.drain(A)["interrupted"]) == ["batch"]
+    world.run(20)
+    assert sorted(task["Slot"] for task in world.swarm.running("batch")) == [1, 2]
 
 
 def test_a_second_drain_waits_for_the_missing_task_of_a_service_with_data(world, monkeypatch):
@@ -314,31 +328,52 @@ def test_a_new_login_after_a_drain_does_not_take_a_database_from_its_new_data(wo
     assert world.swarm.started["db"] == 1
 
 
-@pytest.mark.parametrize(("restart", "names"), [(False, ["db"]), (True, ["db", "web"])])
-def test_the_confirmation_names_the_services_that_lose_more_than_in_a_move(world, restart, names):
-    world.swarm.create(spec("db", 2, order="start-first", **VOLUME), A, B)
-    world.swarm.create(spec("web", 2, parallelism=0), A, B)
-    named = read_layout(world.context.engine).find_interruptions(
-        [world.swarm.node(A)], restart=restart, successors=False
-    )
-    assert (list(named), named["db"]) == (names, "it has data on this node")
-
-
 @pytest.mark.usefixtures("renewing")
-@pytest.mark.parametrize("parallelism", [0, 3, 4])
-def test_spreading_does_not_stop_all_tasks_for_a_new_login(world, parallelism):
-    world.swarm.create(spec("web", 3, parallelism=parallelism), A, A, B)
+@pytest.mark.parametrize("parallelism", [1, 2])
+def test_spreading_stops_no_task_for_a_new_login(world, parallelism):
+    wanted = spec("web", 3, parallelism=parallelism)
+    world.swarm.create(wanted, A, A, B)
     mark_as_moved(world, "web")
     spread(world)
-    assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (2, {A: 1, B: 1, C: 1})
+    world.run(10)
+    assert (min(world.swarm.seen["web"]), world.spec("web")) == (3, wanted)
 
 
-@pytest.mark.usefixtures("renewing")
-def test_spreading_does_not_stop_the_last_task_to_avoid_a_node(world):
+@pytest.mark.parametrize("has_new_login", [False, True])
+@pytest.mark.parametrize("places", [(A, A), (A, A, A, B), (A, A, A, A, B, C)])
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+def test_spreading_loses_no_task_if_new_ones_start_nowhere(world, order, places, has_new_login):
+    wanted = spec("web", len(places), order=order)
+    world.swarm.create(wanted, *places)
+    if has_new_login:
+        world.write("web", login="new")
+    before, world.swarm.fails = world.swarm.running("web"), lambda task: "failed"
+
+    assert spread(world)["web"]["why"] == "a new task failed: it does not start"
+
+    world.run(10)
+    assert ([task for task in world.swarm.tasks("web") if is_wanted(task)], world.spec("web")) == (before, wanted)
+
+
+def test_spreading_keeps_the_old_task_if_the_new_one_ends_after_a_moment(world):
     world.swarm.create(spec("web", 2), A, A)
-    world.swarm.fails = lambda task: "failed" if world.swarm.started["web"] == 1 else ""
-    spread(world)
-    assert min(world.swarm.seen["web"]) == 1
+    before = world.swarm.running("web")
+
+    def crash():
+        for task in world.swarm.running("web"):
+            if task not in before and world.cluster.clock.now() >= task["Since"] + 3:
+                world.swarm._set(task, "failed", Err="exit 1")
+
+    world.meanwhile = crash
+    assert (spread(world)["web"]["failed"], world.swarm.running("web")) == (True, before)
+
+
+def test_spreading_leaves_a_service_without_an_update_config_and_a_placement_as_it_was(world):
+    wanted = spec("web", 2)
+    del wanted["UpdateConfig"], wanted["TaskTemplate"]["Placement"]
+    world.swarm.create(wanted, A, A)
+    world.swarm.fails = lambda task: "failed" * (world.swarm.started["web"] == 1)
+    assert (max(spread(world)["web"]["after"].values()), world.spec("web")) == (1, wanted)
 
 
 def test_a_drain_stops_at_once_if_a_stop_first_service_already_loses_its_new_tasks(world):
@@ -453,10 +488,9 @@ def test_the_leader_completes_the_move_of_an_interrupted_drain(world, step):
     assert "bootstrap.hold" not in world.cluster.nodes()[A]["Spec"]["Labels"]
 
 
-@ORDERS
 @pytest.mark.parametrize("step", STEPS[1:-1])
-def test_the_next_leader_completes_the_spreading(world, order, allowed, step):
-    wanted = spec("web", 3, order=order)
+def test_the_next_leader_completes_the_spreading(world, step):
+    wanted = spec("web", 3)
     world.swarm.create(wanted, A, A, B)
     world.spread_pool()
     kill_at(step)
@@ -467,7 +501,7 @@ def test_the_next_leader_completes_the_spreading(world, order, allowed, step):
     world.run(100)
 
     assert (world.spec("web"), world.swarm.shares("web")) == (wanted, {A: 1, B: 1, C: 1})
-    assert world.swarm.seen["web"] == allowed
+    assert world.swarm.seen["web"] == {3, 4}
 
 
 @pytest.mark.parametrize("order", ["start-first", "stop-first"])
@@ -488,7 +522,7 @@ def test_an_update_during_a_move_is_not_changed_until_it_has_ended(world):
     deployed = world.deployed("web")
     assert not world.is_moving("web")
     assert world.spec("web") == spec("web", 3, order="start-first", ContainerSpec={"Image": "app:2"})
-    assert (deployed["PreviousSpec"], deployed["UpdateStatus"]["State"]) == (
+    assert (world.previous("web"), deployed["UpdateStatus"]["State"]) == (
         spec("web", 3, order="start-first"),
         "completed",
     )
@@ -517,43 +551,6 @@ def test_a_move_is_neither_drift_nor_a_problem(world, order):
     assert [one for one in seen if one != (True, [], [], {})] == []
 
 
-# ---- the previous version
-
-
-@pytest.fixture
-def updated(world):
-    """`web` was updated from app:1 to app:2, and then moved twice."""
-    world.swarm.create(spec("web", 2), A, B)
-    world.write("web", set_image("app:2"))
-    world.run(40)
-    before = copy_of(world.swarm.service("web"))
-    for instance in list(world.swarm.shares("web")):
-        world.drain(instance)
-    assert len(world.moves()) == 2
-    return before
-
-
-def test_the_previous_version_is_kept(world, updated):
-    kept = ("Spec", "PreviousSpec", "UpdateStatus")
-    assert [world.deployed("web")[key] for key in kept] == [updated[key] for key in kept]
-
-
-def test_docker_service_rollback_returns_to_it_and_back(world, updated):
-    world.write("web", rollback="previous")
-    world.run(45)
-    assert world.spec("web") == updated["PreviousSpec"]
-    assert find_rollbacks(world.context.engine, [world.deployed("web")]) == {"web": BY_HAND}
-
-    world.write("web", rollback="previous")
-    world.run(45)
-    assert (world.spec("web"), world.deployed("web")["PreviousSpec"]) == (updated["Spec"], updated["PreviousSpec"])
-
-
-def test_the_next_update_replaces_it(world, updated):
-    world.write("web", set_image("app:3"))
-    assert world.deployed("web")["PreviousSpec"] == updated["Spec"]
-
-
 def test_a_move_does_not_hide_a_rollback(world):
     world.swarm.create(spec("web", 2, order="start-first", action="rollback"), A, A)
     world.swarm.fails = lambda task: "failed" if task["Spec"]["ContainerSpec"]["Image"] == "app:2" else ""
@@ -571,27 +568,58 @@ def test_a_move_does_not_hide_a_rollback(world):
 # ---- spreading
 
 
-@pytest.mark.parametrize(("order", "allowed"), [("start-first", {6, 7}), ("stop-first", {5, 6})])
-def test_the_leader_spreads_six_tasks_with_four_moves_and_then_rests(world, order, allowed):
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+def test_the_leader_spreads_six_tasks_with_four_moves_and_then_rests(world, order):
     world.swarm.create(spec("web", 6, order=order), *[A] * 6)
     world.spread_pool()
 
-    world.run(100)
+    world.run(120)
     assert world.swarm.shares("web") == {A: 2, B: 2, C: 2}
     world.run(60)
 
-    assert (world.swarm.started["web"], world.swarm.seen["web"]) == (4, allowed)
+    assert (world.swarm.started["web"], world.swarm.seen["web"]) == (4, {6, 7})
     assert world.moves()[0]["detail"] == f"to spread its tasks: {A} has 6 of its tasks, {B} has 0"
     assert len(world.moves()) == 4
 
 
-def test_a_service_that_uses_its_slots_keeps_them(world):
-    slotted = {"ContainerSpec": {"Image": "app:1", "Env": ["ID={{ .Task.Slot }}"]}}
-    world.swarm.create(spec("web", 3, order="start-first", **slotted), A, A, A)
-    slots = set()
-    world.meanwhile = lambda: slots.update(one["Slot"] for one in world.swarm.tasks("web"))
-    assert spread(world)["web"]["after"] == {A: 1, B: 1, C: 1}
-    assert slots == {1, 2, 3}
+def test_a_service_is_spread_only_ten_minutes_after_its_update(world):
+    world.swarm.create(spec("web", 2), A, A)
+    world.write("web", set_image("app:2"))
+    world.cluster.clock.sleep(1)
+    for _ in range(40):
+        world.cluster.clock.sleep(1)
+    for task in world.swarm.running("web"):
+        task["NodeID"] = world.swarm.node(A)
+    assert spread(world)["web"]["why"] == "it was updated less than ten minutes ago"
+    world.cluster.clock.sleep(600)
+    assert spread(world)["web"]["why"] is None
+
+
+@pytest.mark.parametrize("work", [spread, lambda world: world.drain(A)], ids=["spread", "drain"])
+@pytest.mark.parametrize("is_moving", [False, True])
+def test_no_service_is_written_while_another_program_deploys_its_stack(world, work, is_moving):
+    names, labels = [f"shop{number}" for number in range(3)], {record.NAMESPACE: "shop"}
+    world.swarm.create(spec("web", 2, labels=labels), A, A)
+    for name in names:
+        world.swarm.create(spec(name, 0, labels=labels))
+    versions, times = [], [0.0]
+
+    def deploy():
+        """As Docker's client: it reads all versions, and then needs 4 seconds for each service."""
+        if (
+            names
+            and (versions or not is_moving or world.swarm.started["web"])
+            and world.cluster.clock.now() > times[-1]
+        ):
+            versions.append(copy_of(world.swarm.service("web")["Spec"]))
+            times.append(world.cluster.clock.now() + 3)
+            world.write(names.pop())
+
+    deploy()
+    world.meanwhile = deploy
+    work(world)
+
+    assert (versions, len(world.moves())) == (versions[:1] * 3, 1)
 
 
 @pytest.mark.parametrize(
@@ -629,7 +657,7 @@ def test_moves_without_progress_are_repeated_less_and_less(world, monkeypatch):
     world.swarm.create(spec("web", 2, order="start-first"), A, A)
     world.swarm.fails = lambda task: "" if task["NodeID"] == world.swarm.node(A) else "rejected"
     world.spread_pool()
-    world.cluster.run(200)
+    world.cluster.run(150)
     assert len(world.moves()) == 3
     world.cluster.run(200)
     assert len(world.moves()) == 4
@@ -637,7 +665,7 @@ def test_moves_without_progress_are_repeated_less_and_less(world, monkeypatch):
 
 def test_tasks_that_return_are_not_spread_for_ever(world):
     world.swarm.create(spec("web", 3), A, A, A)
-    moving = spreading.Spreading(world.context)
+    moving = spreading.Spreading(world.context, world.list_volumes)
 
     def move_once():
         begun = moving.step(world.context.engine.request("GET", "/services"), lambda *_: True, 1, "test")

@@ -8,17 +8,16 @@ import pytest
 
 from bootstrap.agent.commands import workload
 from bootstrap.agent.errors import AgentError
-from bootstrap.agent.leader import moves
 from bootstrap.agent.protocol.autoscale import IDLE, MAX, MIN
 from bootstrap.agent.replica_loop import ReplicaLoop
 from bootstrap.agent.replicas.rule import MAX_GAP
 from bootstrap.agent.reports.inbox import Inbox
-from bootstrap.agent.stacks import record
+from bootstrap.agent.stacks import record, writes
 from bootstrap.agent.stacks.moved import replicas_of
 from bootstrap.agent.stacks.report import BY_HAND, find_rollbacks
 from bootstrap.agent.store import StoreUnavailable
 from tests.agent.fake_tasks import spec
-from tests.agent.moving import VOLUME, A, B, C, Moving, scale, set_image
+from tests.agent.moving import VOLUME, A, B, C, Moving, reported_volumes, scale, set_image  # noqa: F401
 
 TARGET = 0.07  # CPUs of a task
 MEASURES = {"used": 0, "total": 64}
@@ -351,16 +350,6 @@ def test_new_tasks_that_end_for_good_do_not_drive_it_to_its_maximum(tmp_path, st
     assert (world.after(300), len(world.swarm.running("web"))) == (4, 3)
 
 
-def test_the_task_that_spreading_stops_first_does_not_make_it_grow(tmp_path, monkeypatch):
-    monkeypatch.setattr("tests.agent.fake_tasks.STOP", 25.0)
-    world = Loaded(tmp_path, (A,) * 6)
-    world.spec("web")["UpdateConfig"]["Order"] = "stop-first"
-    world.demand, world.extra = 0, lambda task: 1.2 * (replicas_of(world.spec("web")) < 6) or 0.95
-    world.spread_pool()
-    world.run(300)
-    assert (world.numbers, set(world.swarm.shares("web").values())) == ([6], {2})
-
-
 def test_a_forgotten_task_is_replaced_even_if_it_gets_another_slot(tmp_path):
     world = Loaded(tmp_path, (A, B, C), memory=600, ContainerSpec={"Image": "app:1", "Hostname": "web-{{.Task.Slot}}"})
     world.swarm.swarm.tasks[:] = [task for task in world.swarm.swarm.tasks if task["Slot"] != 2]
@@ -391,7 +380,7 @@ def test_many_services_with_waiting_tasks_take_turns_in_short_rounds(tmp_path):
 def test_a_person_who_adds_waiting_tasks_between_two_reads_keeps_that_number(world):
     read = world.context.engine.request("GET", "/services/web")
     world.write("web", scale(9))
-    assert (moves.scale(world.context, read, 4, nodeless=7), world.replicas) == (False, 9)
+    assert (writes.scale(world.context, read, 4, nodeless=7), world.replicas) == (False, 9)
 
 
 def test_its_changes_are_not_shown_as_part_of_the_last_deployment(world):

@@ -207,7 +207,7 @@ def test_a_running_task_is_measured_without_the_engine(node, version):
         node.write(f"sys/fs/cgroup/{path}", text)
     node.time, node.requests = node.time + 5, 0
     assert updated(watch).running == {"t1": {"service": "web", "cpus": 0.5, "memory_bytes": 700}}
-    assert (watch.killed_in, node.requests) == (["web"], 0)
+    assert (watch.killed_in, node.requests, watch.volumes) == (["web"], 0, {"web": False})
     node.time += 3600
     assert updated(watch).killed_in == []
 
@@ -221,7 +221,7 @@ def test_an_anonymous_volume_is_reported_once_it_has_a_file(node):
     node.write("v/web_data/file", "")
     (node.root / "v" / names["/empty"] / "folder").mkdir(parents=True)
     watch = updated(TaskWatch(node))
-    assert watch.anonymous == {}
+    assert (watch.anonymous, watch.volumes) == ({}, {"web": True})
     node.write(f"v/{names['/rows']}/base/1", "")
     assert watch.anonymous == {"web": "/rows"}
 

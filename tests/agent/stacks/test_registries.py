@@ -48,7 +48,7 @@ class Services:
         self.others: dict[str, list[Any]] = {name: [] for name in images}  # running tasks
         self.valid = True
         self.found = [
-            {"ID": name, "Version": {"Index": 5}, "Spec": {"Name": name, "Mode": {"Replicated": {}},
+            {"ID": name, "Version": {"Index": 5}, "Spec": {"Name": name, "Labels": {}, "Mode": {"Replicated": {"Replicas": 1}},
              "TaskTemplate": {"ContainerSpec": {"Image": image}, "Runtime": "container"}}}
             for name, image in images.items()
         ]  # fmt: skip
@@ -60,14 +60,21 @@ class Services:
                     for one in self.found]  # fmt: skip
         if path == "/tasks":
             (name,) = json.loads(query["filters"])["service"]
-            return [*self.others[name], {"Status": {"State": "rejected", "Err": "No such image: x"}}]
-        (one,) = (one for one in self.found if path == f"/services/{one['ID']}/update")
-        assert (method, body) == ("POST", one["Spec"])
+            return [
+                *self.others[name],
+                {"DesiredState": "ready", "Status": {"State": "rejected", "Err": "No such image: x"}},
+            ]
+        (one,) = (one for one in self.found if path.split("/")[2] == one["ID"])
+        if method == "GET":
+            return dict(one)
         if query["version"] != one["Version"]["Index"]:
             raise EngineError("update out of sequence")
-        one["Version"]["Index"] += 1
-        self.logins[one["ID"]].append(json.loads(base64.urlsafe_b64decode(login))["password"])
+        one.update(Version={"Index": one["Version"]["Index"] + 1}, Spec=body, PreviousSpec=one["Spec"], UpdateStatus={})
+        self.logins[one["ID"]] += [json.loads(base64.urlsafe_b64decode(login))["password"]] if login else []
         return None
+
+    def labelled(self, kind: str, label: str) -> list[Any]:
+        return []
 
     def running(self, name: str) -> int:
         return int(bool(self.logins[name]) and self.valid)
@@ -108,10 +115,10 @@ def test_attempts_for_removed_services_are_forgotten() -> None:
 
 @pytest.mark.parametrize(
     ("state", "image", "renewed"),
-    [("updating", "new", False), ("paused", "old", False), ("paused", "new", True), ("completed", "new", True)],
+    [("updating", "new", False), ("paused", "old", False), ("paused", "new", False), ("completed", "new", True)],
 )
 def test_an_unfinished_update_is_not_continued(state: str, image: str, renewed: bool) -> None:
-    """It would replace tasks that still run with the old version."""
+    """A write would continue it, and erase its state."""
     engine = Services(app=f"{CLOUD}/new")
     engine.found[0]["UpdateStatus"] = {"State": state}
     spec = {"ContainerSpec": {"Image": f"{CLOUD}/{image}"}}

@@ -1,0 +1,70 @@
+"""Which services are plain enough for a move. We do not write the others, so they get Docker's own drain."""
+
+from __future__ import annotations
+
+import re
+
+from bootstrap.agent.health import parse_time
+from bootstrap.agent.protocol.names import is_own_job
+from bootstrap.agent.protocol.spread import LABEL_SPREAD, allows_spreading
+from bootstrap.agent.stacks import previous
+from bootstrap.agent.stacks.mounts import keeps_data
+from bootstrap.agent.stacks.moved import UNFINISHED, Spec, replicas_of, stops_together, update_state
+from bootstrap.agent.stacks.record import Service
+from bootstrap.agent.stacks.tasks import MIN_REST, restart_condition, restarts_always
+
+IS_JOB = "it is a job"
+RUNS_ONCE = "its tasks run only once, or on a schedule (`restart_policy`)"
+HAS_DATA = "it has data on this node"
+_SLOT = re.compile(r"\{\{[^}]*\.Task\.Slot")
+_UPDATES = {"updating": "it is being updated", "rollback_started": "it is being rolled back"}
+_REST_AFTER_UPDATE = 600.0  # seconds in which most rollbacks are made, and pipelines still read the update's state
+
+
+def refuse_moving(service: Service, slots: int) -> str:
+    """Why a move could do more harm than a drain, or "". `slots` is the number of its tasks that swarm wants to run.
+
+    A move is an update, so it also starts tasks that have ended. If the service has got a new registry login since its
+    tasks started, it replaces those on other nodes too. And it cannot keep the login of the previous version.
+    """
+    spec, replicas = service["Spec"], replicas_of(service["Spec"])
+    template = spec["TaskTemplate"]
+    rests = ((template.get("RestartPolicy") or {}).get("Delay") or 0) >= MIN_REST
+    reasons = (
+        (not replicas or is_own_job(service), IS_JOB),
+        (rests or restart_condition(template) == "none", RUNS_ONCE),
+        (slots < replicas, "some of its tasks have ended, and would run again"),
+        (keeps_data(template), HAS_DATA),
+        (replicas > 1 and stops_together(spec, replicas), "its tasks stop together (`update_config`)"),
+        (previous.has_other_registry(service), "its previous version needs the login of another registry"),
+    )
+    return describe_update(service) or next((why for applies, why in reasons if applies), "")
+
+
+def refuse_spreading(spec: Spec) -> str:
+    """Why a service is never spread, or "". The additional task has a new slot, and must not use up any restarts."""
+    reasons = (
+        (not allows_spreading((spec.get("Labels") or {}).get(LABEL_SPREAD) or ""), f'it has the label {LABEL_SPREAD}: "false"'),
+        (keeps_data(spec["TaskTemplate"]), "it has data on its nodes"),
+        (not restarts_always(spec["TaskTemplate"]), "swarm does not always restart its tasks (`restart_policy`)"),
+        (uses_slots(spec), "it uses `.Task.Slot`, which would change"),
+    )  # fmt: skip
+    return next((why for applies, why in reasons if applies), "")
+
+
+def uses_slots(spec: Spec) -> bool:
+    return bool(_SLOT.search(str(spec["TaskTemplate"])))
+
+
+def describe_update(service: Service) -> str:
+    """Why a service must not be written now, or "". A write would continue its update."""
+    state = update_state(service)
+    return _UPDATES.get(state, "its update is paused") if state in UNFINISHED else ""
+
+
+def describe_recent_update(service: Service, now: float) -> str:
+    """Why a service is not spread yet, or "". Swarm records only the updates that have replaced tasks."""
+    if update_state(service) == "rollback_completed":
+        return "its last update was rolled back"
+    ended = (service.get("UpdateStatus") or {}).get("CompletedAt")
+    return "it was updated less than ten minutes ago" if ended and now < parse_time(ended) + _REST_AFTER_UPDATE else ""

@@ -1,0 +1,252 @@
+"""After any write of ours, `docker service rollback` ends with the previous version and its login."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from bootstrap.agent.commands import moves as commands
+from bootstrap.agent.stacks import logins, registries, writes
+from bootstrap.agent.stacks.moved import DONE, MOVE, replicas_of, with_replicas
+from bootstrap.agent.stacks.report import BY_HAND, find_rollbacks
+from bootstrap.agent.stacks.stopped import with_stop
+from tests.agent.fake_swarm import copy_of
+from tests.agent.fake_tasks import spec
+from tests.agent.moving import A, B, Moving, reported_volumes, scale, set_image  # noqa: F401
+
+FIRST = spec("web", 2, ContainerSpec={"Image": "one.example/app:1", "Env": ["PASSWORD=canary"]})
+
+
+def wait(world, seconds):
+    """Only swarm works meanwhile."""
+    for _ in range(seconds):
+        world.cluster.clock.sleep(1)
+
+
+def update(folder, image="one.example/app:2"):
+    """`web` was updated, and got another login."""
+    world = Moving(folder)
+    world.swarm.create(FIRST, A, B)
+    world.swarm.service("web")["Login"] = "first"
+    world.write("web", set_image(image), login="second")
+    wait(world, 30)
+    for task in world.swarm.running("web"):
+        task["NodeID"] = world.swarm.node(A)
+    world.cluster.clock.sleep(600)
+    return world
+
+
+def raw(world):
+    return writes.read_again(world.context.engine, world.swarm.service("web"))
+
+
+def grow(world):
+    for replicas in (3, 4):
+        assert writes.scale(world.context, raw(world), replicas, 0)
+        wait(world, 10)
+
+
+def renew(world, login="renewed"):
+    """A task is rejected until the service has this login."""
+    world.swarm.fails = lambda task: "rejected" * (task["Login"] == "second" or task["Login"] == "wrong")
+    world.swarm._set(world.swarm.running("web")[0], "rejected", Err="No such image")
+    wait(world, 15)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(world.context.metadata, "passwords_last", False, raising=False)
+        patch.setattr(registries, "has_own", lambda *_: True)
+        patch.setattr(registries, "auth_header", lambda *_: login)
+        logins.renew_logins(world.context, {})
+    wait(world, 20)
+
+
+def stop_and_start(world):
+    present = world.spec("web")
+    for wanted in (with_replicas(with_stop(present), 0), present):
+        assert writes.rewrite(world.context, raw(world), wanted)
+        wait(world, 10)
+
+
+def drain(world):
+    world.drain(A)
+
+
+def spread(world):
+    commands.spread(world.context, {"reason": "test"}, 900)
+
+
+def roll_back(world, seconds=40):
+    world.write("web", rollback="previous")
+    world.run(seconds)
+
+
+WRITES = pytest.mark.parametrize("write", [grow, renew, stop_and_start, drain, spread])
+
+
+@WRITES
+def test_it_returns_to_the_previous_version_and_back(tmp_path, write):
+    world = update(tmp_path)
+    status = world.deployed("web")["UpdateStatus"]
+    write(world)
+    present = world.spec("web")
+    assert MOVE in world.swarm.service("web")["PreviousSpec"]["Labels"]
+    assert world.deployed("web")["UpdateStatus"] == status
+
+    roll_back(world)
+    assert world.spec("web") == FIRST
+    assert find_rollbacks(world.context.engine, [world.deployed("web")]) == {"web": BY_HAND}
+
+    roll_back(world)
+    assert (world.spec("web"), world.previous("web")) == (present, FIRST)
+
+
+@WRITES
+def test_the_operator_scales_the_service_before_the_leader_looks(tmp_path, write):
+    world = update(tmp_path)
+    write(world)
+    world.write("web", rollback="previous")
+    world.write("web", scale(5))
+    world.run(10)
+    assert world.spec("web") == with_replicas(FIRST, 5)
+
+
+@pytest.mark.parametrize("write", [grow, stop_and_start, drain, spread])
+@pytest.mark.parametrize("scales", [False, True])
+def test_a_version_from_another_registry_gets_its_own_login(tmp_path, write, scales):
+    world = update(tmp_path, "two.example/app:2")
+    write(world)
+    assert {world.swarm.service("web")["Login"], *(task["Login"] for task in world.swarm.running("web"))} == {"second"}
+
+    world.write("web", rollback="previous")
+    if scales:
+        world.write("web", scale(2))
+    world.run(40)
+
+    assert (world.spec("web"), world.swarm.service("web")["Login"]) == (FIRST, "first")
+    if not scales:
+        roll_back(world, 10)
+        assert world.swarm.service("web")["Login"] == "second"
+
+
+def test_the_login_of_another_registry_starts_no_completed_task(tmp_path):
+    world = update(tmp_path, "two.example/app:2")
+    for template in (world.spec("web")["TaskTemplate"], *(task["Spec"] for task in world.swarm.running("web"))):
+        template["RestartPolicy"] = {"Condition": "on-failure"}
+    world.swarm._set(world.swarm.running("web")[0], "complete")
+    wait(world, 2)
+    world.swarm.started.clear()
+    assert writes.scale(world.context, raw(world), 3, 0)
+    wait(world, 20)
+    assert sum(task["Slot"] == 1 and task["DesiredState"] != "shutdown" for task in world.swarm.tasks("web")) == 0
+
+
+def test_a_rollback_and_a_new_number_during_a_move(tmp_path):
+    world = update(tmp_path)
+
+    def operate():
+        world.write("web", rollback="previous")
+        world.write("web", scale(5))
+
+    world.once(lambda: replicas_of(world.spec("web")) == 3, operate)
+    spread(world)
+    assert world.spec("web") == with_replicas(FIRST, 5)
+
+
+def test_two_rollbacks_before_the_leader_looks_change_nothing(tmp_path):
+    world = update(tmp_path)
+    drain(world)
+    present = world.spec("web")
+    world.write("web", rollback="previous")
+    roll_back(world, 10)
+    assert world.spec("web") == present
+
+
+def test_scaling_after_a_second_rollback_does_not_repeat_the_first(tmp_path):
+    world = update(tmp_path)
+    drain(world)
+    present = world.spec("web")
+    roll_back(world)
+    world.write("web", rollback="previous")
+    world.write("web", scale(3))
+    world.run(40)
+    assert world.spec("web") == with_replicas(present, 3)
+
+
+def test_an_update_right_after_the_rollback_wins(tmp_path):
+    world = update(tmp_path)
+    drain(world)
+    world.write("web", rollback="previous")
+    world.write("web", set_image("one.example/app:3"))
+    world.run(40)
+    assert (world.spec("web")["TaskTemplate"]["ContainerSpec"]["Image"], world.is_moving("web")) == (
+        "one.example/app:3",
+        False,
+    )
+
+
+def test_a_rollback_does_not_start_a_service_that_a_backup_has_stopped(tmp_path):
+    world = update(tmp_path)
+    writes.rewrite(world.context, raw(world), with_replicas(with_stop(world.spec("web")), 0))
+    roll_back(world, 10)
+    assert world.spec("web") == with_replicas(with_stop(FIRST), 0)
+
+
+def test_a_paused_update_gets_no_login(tmp_path):
+    world = update(tmp_path)
+    world.swarm.fails = lambda task: "rejected"
+    world.write("web", set_image("one.example/app:typo"))
+    wait(world, 15)
+    before = copy_of(world.swarm.service("web")["Version"])
+    renew(world)
+    assert (world.deployed("web")["UpdateStatus"]["State"], world.swarm.service("web")["Version"]) == ("paused", before)
+
+
+def test_a_login_is_renewed_again_if_the_last_one_has_not_helped(tmp_path):
+    world = update(tmp_path)
+    renew(world, "wrong")
+    assert world.deployed("web")["UpdateStatus"]["State"] == "paused"
+    renew(world)
+    assert (world.swarm.service("web")["Login"], world.previous("web")) == ("renewed", FIRST)
+
+
+def test_no_login_is_renewed_beside_a_completed_task(tmp_path):
+    world = Moving(tmp_path)
+    world.swarm.create(spec("web", 2, RestartPolicy={"Condition": "on-failure"}), A, B)
+    world.swarm.service("web")["Login"] = "second"
+    for task in world.swarm.running("web"):
+        task["Login"] = "second"
+    world.swarm._set(world.swarm.running("web")[1], "complete")
+    renew(world)
+    assert world.swarm.service("web")["Login"] == "second"
+
+
+@WRITES
+def test_no_label_has_a_variable(tmp_path, write):
+    world, labels = update(tmp_path), []
+    world.meanwhile = lambda: labels.append(world.spec("web")["Labels"])
+    write(world)
+    labels += [config["Spec"]["Labels"] for config in world.swarm.swarm.configs.values()]
+    assert "canary" not in json.dumps([labels, world.swarm.service("web")["PreviousSpec"]["Labels"]])
+
+
+def test_the_config_is_deleted_after_the_next_update(tmp_path):
+    world = update(tmp_path)
+    drain(world)
+    world.cluster.run(200)
+    assert world.previous("web") == FIRST
+    world.write("web", set_image("one.example/app:3"))
+    world.cluster.run(200)
+    assert not world.context.engine.labelled("configs", "bootstrap.previous")
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+def test_a_label_of_18db4261_has_the_previous_version_itself(tmp_path, is_written):
+    world = update(tmp_path)
+    label = json.dumps({"kind": DONE, "kept": {"PreviousSpec": FIRST}, "nodes": [], "began": 0.0, "step": 3})
+    world.write("web", lambda written: written["Labels"].update({MOVE: label}))
+    world.write("web", lambda written: written["Labels"].clear())
+    if is_written:
+        drain(world)
+        assert "canary" not in world.swarm.service("web")["PreviousSpec"]["Labels"][MOVE]
+    roll_back(world, 10)
+    assert world.spec("web") == FIRST
