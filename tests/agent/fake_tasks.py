@@ -223,6 +223,7 @@ class Orchestrator:
             return False
         if action == "rollback" and service.get("PreviousSpec"):
             service["Spec"], service["Login"] = service.pop("PreviousSpec"), service.pop("PreviousLogin", "")
+            del self._specs[service["ID"]]  # this update has ended, whatever is written next
         self._set_status(service, "paused" if action == "pause" else "rollback_started")
         return True
 

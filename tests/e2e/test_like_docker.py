@@ -32,6 +32,9 @@ NAMED = ["data:/data"]
 
 def kind(replicas=2, script=SERVE, *, restart=None, deploy=None, volumes=(), **more):
     number = {} if replicas is None else {"replicas": replicas}
+    more = (
+        more if "ports" in more else {**more, "networks": ["host"]}
+    )  # a namespace for each task would overload two cores
     policy = {"restart_policy": restart} if restart else {}
     return {
         "image": PLAIN, "command": ["sh", "-c", RECORD + script], "volumes": ["/run/kinds:/host", *volumes],
@@ -129,7 +132,7 @@ class Cluster:
             name: {**service, "environment": {"NAME": name, "TASK": "{{.Task.ID}}"}} for name, service in kinds.items()
         }
         rig.inside(self.manager, "/root/kinds.yml").write_text(
-            json.dumps({"services": services, "volumes": {"data": {}}})
+            json.dumps({"services": services, "volumes": {"data": {}}, "networks": {"host": {"external": True}}})
         )
         self.set_availability("pause", SECOND, THIRD)
         overlay.on(
@@ -150,7 +153,11 @@ class Cluster:
 
     def clear(self):
         overlay.on(self.manager, "sh", "-c", "docker service ls -q | xargs -r docker service rm")
-        eventually("no container", lambda: not self.on_workers("docker ps -aq"), 180)
+        eventually("no task runs", lambda: not self.on_workers("docker ps -q"), 120)
+        remove = (
+            "docker container prune -f >/dev/null 2>&1; docker ps -aq"  # swarm leaves some that it has only created
+        )
+        eventually("no container", lambda: not self.on_workers(remove))
         self.on_workers(
             "docker volume ls -q | xargs -r docker volume rm; mkdir -p /run/kinds; rm -f /run/kinds/later; : >/run/kinds/runs"
         )
@@ -196,6 +203,7 @@ class Cluster:
 def cluster(tmp_path_factory):
     with rig.local_sites(tmp_path_factory.mktemp(CLUSTER), CLUSTER, MACHINES) as sites:
         running = Cluster(sites)
+        sites.docker("swarm", "update", "--dispatcher-heartbeat", "30s")  # 60 tasks start at once on one node
         declare = f"docker commit -c 'VOLUME /data' $(docker create --name base {PLAIN} sh) {DECLARING}"
         running.on_workers(f"docker tag {rig.IMAGE} {PLAIN} && {declare} && docker rm base")
         overlay.on(running.workers[0], "docker", "tag", PLAIN, RARE)

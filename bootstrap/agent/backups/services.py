@@ -25,12 +25,13 @@ from bootstrap.agent.stacks.moved import (
 )
 from bootstrap.agent.stacks.record import NAMESPACE, Service
 from bootstrap.agent.stacks.stopped import Spec, is_stopped, with_stop, without_stop
-from bootstrap.agent.stacks.tasks import ENDED, UPDATING, find_complete, list_tasks, state_of
+from bootstrap.agent.stacks.tasks import ENDED, UPDATING, WANTED, find_complete, list_tasks, state_of
 
 from .stored import CONFIGS, Ledger, Stopped, find_overwritten, list_missing
 
 _STOP_TIMEOUT = 900.0  # seconds, for an update or a move to end, and then for the tasks
 _UPDATE_TIMEOUT = 60.0  # seconds after which a restore stops a service in the middle of an update
+_PLACING_TIMEOUT = 3.0  # seconds in which swarm finds nodes for new tasks
 _DEPLOY_TIMEOUT = 60.0  # seconds for which a deployment waits for a backup
 
 
@@ -120,7 +121,7 @@ def require_stopped(engine: Engine, names: Collection[str]) -> None:
 
 def start_released(context: Context, names: Collection[str]) -> None:
     """Start those of these services that neither the present run nor an unfinished restore keeps stopped."""
-    engine = context.engine
+    engine, started = context.engine, []
     for service in _read(engine, names):
         spec = as_deployed(service)["Spec"]
         stopped = list_released(CONFIGS.read_existing(engine).ledger).get(spec["Name"])
@@ -129,12 +130,33 @@ def start_released(context: Context, names: Collection[str]) -> None:
         if stopped and (is_left or (stopped["replicas"] and not replicas_of(spec))):
             _write(context, service, with_replicas(without_stop(spec), replicas_of(spec) or stopped["replicas"]))
             log(f"service {spec['Name']} is started again")
+            started.append(spec["Name"])
+    _replace_previous(context, started)
 
     def forget(ledger: Ledger) -> Ledger:
         ended = list_released(ledger).keys() & set(names)
         return {**ledger, "stopped": {name: entry for name, entry in ledger["stopped"].items() if name not in ended}}
 
     CONFIGS.change(engine, forget)
+
+
+def _replace_previous(context: Context, names: Collection[str]) -> None:
+    """Write started services again, since `docker service rollback` first returns to the write without replicas.
+
+    Their tasks must be placed first. Otherwise the leader does this later: see leader/stranded.py.
+    """
+    engine, waiting, end = context.engine, set(names), context.clock.now() + _PLACING_TIMEOUT
+    while waiting and context.clock.now() < end:
+        for service in _read(engine, waiting):
+            if not read_move(service["Spec"]) and _is_ready(engine, service):
+                _write(context, service, service["Spec"])
+                waiting.remove(service["Spec"]["Name"])
+        context.clock.sleep(0.2 if waiting else 0)
+
+
+def _is_ready(engine: Engine, service: Service) -> bool:
+    tasks = [task for task in list_tasks(engine, service["ID"]) if task["DesiredState"] in WANTED]
+    return bool(tasks) and all(state_of(task) in writes.PULLED for task in tasks)
 
 
 def list_released(ledger: Ledger) -> dict[str, Stopped]:

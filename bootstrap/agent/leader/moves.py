@@ -99,8 +99,8 @@ def next_step(service: Service, move: Move, progress: Progress, node_ids: Collec
     state = update_state(service)
     if moved.is_redeployed(service, move):
         # Any write would continue a paused update. One that does not end may be waiting for an excluded node.
-        waits = (state.endswith("paused") and move.action != "continue") or (state in UPDATING and now < move.until)
-        return None if waits else _end(move)
+        can_end = state in UPDATING and now < move.until and move.limit is None
+        return None if can_end or (state.endswith("paused") and move.action != "continue") else _end(move)
     if move.kind == SPREAD and (moved.is_overtaken(service) or move.extra < 1):  # 18db4261 could remove a task first
         return _end(move)
     if not move.applied:
@@ -181,7 +181,8 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     engine, spec, now = context.engine, service["Spec"], context.clock.wall()
     tasks, last = read_tasks(engine, service), read_move(service.get("PreviousSpec"))
     working, renewed = is_working(service, tasks, move.nodes, now), last.login if last else 0.0
-    login = logins.find_login(context, spec) if pulls and now >= renewed + _LOGIN_TTL else ""
+    renews = pulls and now >= renewed + _LOGIN_TTL and not (move.kind == SPREAD and _were_moved(spec, tasks))
+    login = logins.find_login(context, spec) if renews else ""
     action = (spec.get("UpdateConfig") or {}).get("FailureAction", "")
     complete = move._replace(
         kept=writes.keep(engine, service), until=move.until if working else min(move.until, now + _FAILING_TIMEOUT),
@@ -198,6 +199,11 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
         writes.write_step(engine, written, own._replace(applied=True, login=now if login else renewed), login)
         reach("move.stepped")
     return True
+
+
+def _were_moved(spec: moved.Spec, tasks: list[Task]) -> bool:
+    """With a new login, swarm would replace these tasks, also after the additional one has failed."""
+    return any(task["Spec"].get("Placement") != spec["TaskTemplate"].get("Placement") for task in _list_running(tasks))
 
 
 def _list_running(tasks: list[Task]) -> list[Task]:

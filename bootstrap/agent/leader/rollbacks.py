@@ -9,7 +9,7 @@ from bootstrap.agent.protocol.autoscale import MAX
 from bootstrap.agent.stacks import logins, moved, previous, writes
 from bootstrap.agent.stacks.moved import BACK, SCALED, Move, Spec, read_move, replicas_of, with_replicas
 from bootstrap.agent.stacks.record import Service, read_change_time
-from bootstrap.agent.stacks.stopped import is_stopped, with_stop
+from bootstrap.agent.stacks.stopped import is_stopped, with_stop, without_stop
 
 # Seconds to wait for an operator's next command, which would fail if it met our write. Docker's client watches a
 # rollback for five seconds, so it also shows the real one.
@@ -53,7 +53,9 @@ def _find_target(engine: Engine, service: Service, move: Move) -> Spec | None:
     if is_stopped(present):  # a backup is reading its data, and will start it
         return with_replicas(with_stop(spec), 0)
     if move.kind == BACK:
-        return with_replicas(spec, move.replicas)
+        return with_replicas(without_stop(spec), move.replicas)
+    if is_stopped(spec):  # it was replaced during a backup
+        return with_replicas(without_stop(spec), replicas_of(present))
     follows = SCALED in move.kept and MAX in (spec.get("Labels") or {})
     return with_replicas(spec, replicas_of(present)) if follows or moved.is_scaled(service, move) else spec
 

@@ -27,6 +27,7 @@ _REPORT_TIMEOUT = 15.0  # seconds for which a command waits for the reports of n
 _MIN_CALM_TIME = 20.0  # seconds for which the nodes must not have changed, at least
 _JOIN_TIMEOUT = 300.0  # seconds to wait for machines that have not joined, so that no task moves twice
 _REREAD_INTERVAL = 300.0  # seconds until tasks are read again although nodes and services look the same
+_WAIT_INTERVAL = 45.0  # the same, if a report or the end of a deployment may allow a move
 _FIRST_BACKOFF = 600.0  # seconds after moves without progress; they double each time
 _MAX_BACKOFF = 86400.0
 _ATTEMPT_TTL = 2 * _MAX_BACKOFF
@@ -113,7 +114,10 @@ class Balancing:
     def __init__(self, context: Context) -> None:
         self._context, self._spreading = context, Spreading(context, INBOX.list_volumes)
         self._nodes: tuple[object, float] = (None, 0.0)  # their state, and since when they have it
-        self._even: tuple[object, float] = (None, 0.0)  # the state in which nothing was to move, and when
+        self._even: tuple[object, float] = (
+            None,
+            0.0,
+        )  # the state in which nothing was to move, and until when that holds
 
     def run(self, control: Control, all_nodes: list[Node], machines: Machines, spare: Collection[str]) -> bool:
         """Begin moves if the cluster is calm. Returns whether it did. `spare`: nodes that scaling by tasks will remove."""
@@ -123,12 +127,14 @@ class Balancing:
         services = self._context.engine.request("GET", "/services", status="true") or []
         versions = [(service["Version"], service.get("ServiceStatus")) for service in services]
         state = self._nodes, settings, set(spare), versions
-        known = self._even[0] == state and now < self._even[1] + _REREAD_INTERVAL
+        known = self._even[0] == state and now < self._even[1]
         if known or all(replicas_of(service["Spec"]) < 2 for service in services) or self._context.metadata.is_busy():
             return False
         most = MAX_MOVES - sum(read_move(service["Spec"]) is not None for service in services)
         begun = self._spreading.step(services, partial(allow_by_pools, control, spare), most, "to spread its tasks")
-        self._even = (None, 0.0) if begun or self._spreading.waits else (state, now)
+        self._even = (
+            (None, 0.0) if begun else (state, now + (_WAIT_INTERVAL if self._spreading.waits else _REREAD_INTERVAL))
+        )
         return begun
 
     def _is_calm(self, control: Control, all_nodes: list[Node], machines: Machines) -> bool:
@@ -178,16 +184,19 @@ def spread(
     if unknown := set(selection.services) - {service["Spec"]["Name"] for service in layout.services.values()}:
         what = f"there is no service '{min(unknown)}'"
         raise AgentError(what, fix="`bootstrap status --services` lists the services", code="no_service")
+    spreading = Spreading(context, read_volumes)
     before = {key: _name_counts(layout, key) for key in _list_uneven(layout, selection)}
     if dry_run:
         while layout.choose_shifts(list(layout.list_crowded()), selection.allows, MAX_MOVES):
             pass  # each move makes a service more even
     elif before:
-        _move_all(context, Spreading(context, read_volumes), selection.allows, timeout, reason)
+        _move_all(context, spreading, selection.allows, timeout, reason)
         layout = read()
     left = _list_uneven(layout, selection)
     services = [
-        _describe(layout, key, counts, left.get(key)) for key, counts in before.items() if key in layout.services
+        _describe(layout, key, counts, left.get(key), was_tried=key in spreading.attempts)
+        for key, counts in before.items()
+        if key in layout.services
     ]
     return {"services": sorted(services, key=lambda service: str(service["name"]))}
 
@@ -201,8 +210,11 @@ def _name_counts(layout: Layout, key: str) -> dict[str, int]:
     return dict(sorted((layout.name_of(node), count) for node, count in layout.counts[key].items() if count))
 
 
-def _describe(layout: Layout, key: str, before: dict[str, int], left: Shift | None) -> SpreadService:
-    last, obstacle = layout.last_moves.get(key), layout.find_obstacle(left) if left else ""
+def _describe(
+    layout: Layout, key: str, before: dict[str, int], left: Shift | None, *, was_tried: bool
+) -> SpreadService:
+    last = layout.last_moves.get(key)
+    obstacle = layout.find_obstacle(left) if left and not (was_tried and last and last.outcome) else ""
     failure = f"a new task failed: {last.error}" if last and last.error else "swarm has not moved its tasks in time"
     return {
         "name": layout.services[key]["Spec"]["Name"], "before": before, "after": _name_counts(layout, key),

@@ -187,6 +187,11 @@ def is_rolled_into(service: Mapping[str, Any]) -> bool:
     return without_move(before) == without_move(service["Spec"])
 
 
+def is_undone(service: Mapping[str, Any], move: Move) -> bool:
+    """Whether swarm itself has rolled back our last write, because a task has failed after it."""
+    return move.kind == DONE and not service.get("PreviousSpec") and update_state(service).startswith("rollback")
+
+
 def is_scaled(service: Mapping[str, Any], move: Move) -> bool:
     """Whether another program has set the replicas during the move, even if to the number that the move had set.
 
@@ -209,7 +214,7 @@ def as_deployed(service: dict[str, Any]) -> dict[str, Any]:
     shown = {**service, "Spec": spec, "Moving": True}
     if service.get("ServiceStatus"):
         shown["ServiceStatus"] = {**service["ServiceStatus"], "DesiredTasks": replicas_of(spec)}
-    if not is_redeployed(service, move) or is_rolled_into(service):
+    if not is_redeployed(service, move) or is_rolled_into(service) or is_undone(service, move):
         return _with_kept(shown, move)
     return {**shown, "PreviousSpec": without_move(service["PreviousSpec"])} if last else shown
 

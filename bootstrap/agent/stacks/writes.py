@@ -27,7 +27,7 @@ from .tasks import WANTED, Task, has_ended, state_of
 
 _CONFLICTS = ("out_of_sequence", "not_found")
 _REMOVAL_DELAY = 1.0  # seconds in which swarm removes the tasks without a node
-_PULLED = ("ready", "starting", "running")
+PULLED = ("ready", "starting", "running")  # states of tasks
 
 
 def version_of(raw: Mapping[str, Any]) -> int:
@@ -80,10 +80,10 @@ def write_step(engine: Engine, service: Service, move: Move, login: str = "", sp
 def finish(context: Context, service: Service, move: Move, login: str = "") -> None:
     """Remove the label, after the step DONE."""
     is_overtaken = moved.is_overtaken(service)
-    if is_overtaken and update_state(service) in UNFINISHED:
+    if is_overtaken and update_state(service) in UNFINISHED and not moved.is_undone(service, move):
         return
     if move.kind == BACK or (moved.is_redeployed(service, move) and not moved.is_rolled_into(service)):
-        rewrite(context, service, moved.as_deployed(service)["Spec"])  # it has another previous version now
+        rewrite(context, service, moved.as_deployed(service)["Spec"])  # the label has to be in `PreviousSpec` again
         return
     reach("move.end")
     swap = move.swapped and (not is_overtaken or moved.is_rolled_into(service))
@@ -142,5 +142,5 @@ def _may_swap(engine: Engine, service: Service) -> bool:
         return False
     tasks, placement = read_tasks(engine, service), service["Spec"]["TaskTemplate"].get("Placement")
     placed = (task for task in tasks if task.get("NodeID") and task["DesiredState"] in WANTED)
-    is_settled = all(state_of(task) in _PULLED and task["Spec"].get("Placement") == placement for task in placed)
+    is_settled = all(state_of(task) in PULLED and task["Spec"].get("Placement") == placement for task in placed)
     return is_settled and not has_ended(service["Spec"], tasks)

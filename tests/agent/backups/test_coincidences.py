@@ -227,6 +227,7 @@ def test_a_stop_keeps_the_previous_version():
 
     after = swarm.objects["services"][web["ID"]]
     assert after["Version"] != web["Version"]
+    assert after["PreviousSpec"]["Mode"] == web["Spec"]["Mode"]
     assert (after["Spec"], previous.read(swarm, as_deployed(after))) == (web["Spec"], web["PreviousSpec"])
 
 

@@ -223,19 +223,11 @@ def test_a_move_renews_a_login_that_has_expired(world):
     assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (2, {B: 1, C: 1})
 
 
-def test_a_new_login_for_spreading_stops_no_moved_task_first(world, monkeypatch):
-    world.cluster.hosts[C].engine.up = False
+@pytest.mark.usefixtures("renewing")
+def test_spreading_renews_a_login_that_has_expired(world):
     world.swarm.create(spec("web", 2), A, A)
-    world.drain(A)
-    world.cluster.hosts[C].engine.up = True
     world.swarm.fails = lambda task: "" if task["Login"] else "rejected"
-    monkeypatch.setattr(logins, "find_login", lambda *_: "new")
-    world.swarm.seen.clear()
-
-    spread(world)
-    world.run(10)
-
-    assert (min(world.swarm.seen["web"]), world.swarm.shares("web")) == (2, {B: 1, C: 1})
+    assert (spread(world)["web"]["after"], world.swarm.started["web"]) == ({A: 1, B: 1}, 1)
 
 
 @pytest.mark.usefixtures("renewing")
@@ -337,6 +329,30 @@ def test_spreading_stops_no_task_for_a_new_login(world, parallelism):
     spread(world)
     world.run(10)
     assert (min(world.swarm.seen["web"]), world.spec("web")) == (3, wanted)
+
+
+@pytest.mark.usefixtures("renewing")
+@pytest.mark.parametrize("action", ["pause", "rollback", "continue"])
+def test_spreading_to_a_broken_node_replaces_no_task_that_was_moved(world, action):
+    world.swarm.create(spec("web", 3, action=action), A, A, B)
+    mark_as_moved(world, "web")
+    before, world.swarm.fails = world.swarm.running("web"), lambda task: "failed"
+    assert spread(world)["web"]["failed"]
+    world.run(20)
+    assert world.swarm.running("web") == before
+
+
+def test_an_update_does_not_wait_for_the_end_of_a_withdrawal(world):
+    world.swarm.create(spec("web", 2), A, A)
+    world.swarm.fails = lambda task: "failed" * (task["Spec"]["ContainerSpec"]["Image"] == "app:1")
+    placement = world.spec("web")["TaskTemplate"]["Placement"]
+    world.once(
+        lambda: world.spec("web")["TaskTemplate"]["Placement"] != placement,
+        lambda: world.write("web", set_image("app:2")),
+    )
+    spread(world)
+    world.run(40)
+    assert [task["Spec"]["ContainerSpec"]["Image"] for task in world.swarm.running("web")] == ["app:2"] * 2
 
 
 @pytest.mark.parametrize("has_new_login", [False, True])

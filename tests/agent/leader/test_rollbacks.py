@@ -10,7 +10,7 @@ from bootstrap.agent.commands import moves as commands
 from bootstrap.agent.stacks import logins, registries, writes
 from bootstrap.agent.stacks.moved import DONE, MOVE, replicas_of, with_replicas
 from bootstrap.agent.stacks.report import BY_HAND, find_rollbacks
-from bootstrap.agent.stacks.stopped import with_stop
+from bootstrap.agent.stacks.stopped import with_stop, without_stop
 from tests.agent.fake_swarm import copy_of
 from tests.agent.fake_tasks import spec
 from tests.agent.moving import A, B, Moving, reported_volumes, scale, set_image  # noqa: F401
@@ -189,6 +189,34 @@ def test_a_rollback_does_not_start_a_service_that_a_backup_has_stopped(tmp_path)
     writes.rewrite(world.context, raw(world), with_replicas(with_stop(world.spec("web")), 0))
     roll_back(world, 10)
     assert world.spec("web") == with_replicas(with_stop(FIRST), 0)
+
+
+@pytest.mark.parametrize(
+    "change", [lambda world: roll_back(world, 10), lambda world: world.write("web", set_image("app:3"))]
+)
+def test_no_rollback_returns_to_a_version_that_a_backup_had_stopped(tmp_path, change):
+    world = update(tmp_path)
+    present = world.spec("web")
+    writes.rewrite(world.context, raw(world), with_replicas(with_stop(present), 0))
+    change(world)
+    writes.rewrite(world.context, raw(world), with_replicas(without_stop(world.spec("web")), 2))
+    wait(world, 10)
+    roll_back(world, 10)
+    assert world.spec("web") == present
+
+
+@pytest.mark.parametrize("scales", [False, True])
+def test_swarms_own_rollback_of_a_new_login_changes_neither_version(tmp_path, scales):
+    world = update(tmp_path)
+    world.spec("web")["UpdateConfig"]["FailureAction"] = "rollback"
+    present = copy_of(world.spec("web"))
+    world.once(lambda: "PreviousSpec" not in world.swarm.service("web"), world.cluster.leader.agent.tick)
+    renew(world, "wrong")
+    assert (world.previous("web"), world.deployed("web")["UpdateStatus"]["State"]) == (FIRST, "completed")
+    if scales:
+        world.write("web", scale(3))
+    world.run(10)
+    assert world.spec("web") == with_replicas(present, 2 + scales)
 
 
 def test_a_paused_update_gets_no_login(tmp_path):
