@@ -25,6 +25,7 @@ PLAIN, DECLARING, RARE = (f"localhost:1/{name}:1" for name in ("plain", "declari
 RECORD = 'echo "$$NAME" >>/host/runs; [ ! -d /data ] || touch "/data/$$NAME.$$TASK"; '
 SERVE = "trap exit TERM; sleep 99999 & wait"
 BATCH = f'[ "$$(grep -cx "$$NAME" /host/runs)" -le 1 ] && [ ! -e /host/later ] || {{ {SERVE}; }}'  # the first one ends
+JOB = "until [ -e /host/end ]; do sleep 1; done; sleep 10"  # a drain does not stop a job
 STARTS_FIRST = {"update_config": {"order": "start-first"}}
 HEALTH = {"test": ["CMD", "true"], "interval": "5s"}
 NAMED = ["data:/data"]
@@ -71,7 +72,7 @@ KINDS = {
     "daily": kind(1, "true", restart={"delay": "24h"}),
     "cronjob": kind(0, "true", restart={"condition": "none"}),
     "job_done": kind(2, "true", restart={"condition": "on-failure"}, deploy={"mode": "replicated-job"}),
-    "job_runs": kind(1, restart={"condition": "on-failure"}, deploy={"mode": "replicated-job"}),
+    "job_runs": kind(1, JOB, restart={"condition": "on-failure"}, deploy={"mode": "replicated-job"}),
     "everywhere": kind(None, deploy={"mode": "global"}),
     "database": kind(1, volumes=NAMED),
     "pinned": kind(1, volumes=NAMED, deploy={"placement": {"constraints": [f"node.hostname == {FIRST}"]}}),
@@ -159,7 +160,7 @@ class Cluster:
         )
         eventually("no container", lambda: not self.on_workers(remove))
         self.on_workers(
-            "docker volume ls -q | xargs -r docker volume rm; mkdir -p /run/kinds; rm -f /run/kinds/later; : >/run/kinds/runs"
+            "docker volume ls -q | xargs -r docker volume rm; mkdir -p /run/kinds; rm -f /run/kinds/later /run/kinds/end; : >/run/kinds/runs"
         )
         self.face.json("undrain", FIRST)
 
@@ -217,11 +218,13 @@ def count_lost(before, after):
 def test_a_drain_is_no_worse_than_dockers(cluster):
     """A difference of two Counters has only the positive numbers."""
     before = cluster.deploy(KINDS)
+    cluster.on_workers("touch /run/kinds/end")
     dockers, _ = cluster.watch(lambda: cluster.set_availability("drain", FIRST))
     lost = count_lost(before, dockers)
 
     again = cluster.deploy(KINDS)
     assert (again.running, again.runs) == (before.running, before.runs)
+    cluster.on_workers("touch /run/kinds/end")
     ours, fewest = cluster.watch(lambda: cluster.face.json("drain", FIRST))
 
     assert (dockers.running - ours.running, ours.runs - dockers.runs, count_lost(again, ours) - lost) == ({}, {}, {})

@@ -214,8 +214,12 @@ def set_availability(engine: Engine, node_id: str, availability: str, hold: bool
 
 
 def running_tasks(engine: Engine, node_id: str) -> int:
-    """How many tasks run or are stopping on a node. Swarm also stops the tasks of global services on a drained node."""
-    return sum(1 for task in engine.tasks(node_id) if (task.get("Status") or {}).get("State") in _RUNNING)
+    """How many tasks run or are stopping on a node. Swarm also stops the tasks of global services on a drained node.
+
+    A task that waits for its restart delay does not count. It stays on a drained node until then, which can take a day.
+    """
+    started = (task for task in engine.tasks(node_id) if task.get("DesiredState") != "ready")
+    return sum((task.get("Status") or {}).get("State") in _RUNNING for task in started)
 
 
 def identify(control: Control, nodes: Iterable[Node], machines: Machines = None) -> list[Node]:

@@ -254,6 +254,14 @@ def test_a_service_that_is_not_plain_is_named_and_never_written(world, settings)
     assert (list(named), "PreviousSpec" in world.swarm.service("web")) == (["web"], False)
 
 
+def test_a_drain_does_not_wait_for_the_next_run_of_a_daily_task(world):
+    """Swarm leaves it on the drained node until its delay is over."""
+    waiting = {"ID": "next", "NodeID": world.swarm.node(A), "DesiredState": "ready", "Status": {"State": "ready"}}
+    world.cluster.clock.meanwhile = world.cluster.speak
+    world.swarm.swarm.tasks.append(waiting)
+    assert world.drain(A, timeout=20) == {}
+
+
 def test_a_move_ends_when_a_task_completes_before_its_turn(world):
     world.swarm.create(spec("batch", 3, RestartPolicy={"Condition": "on-failure"}), A, A, A)
     last = world.swarm.running("batch")[-1]
