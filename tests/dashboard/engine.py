@@ -6,7 +6,7 @@ import json
 import threading
 import time
 from collections import Counter
-from datetime import UTC, datetime
+from datetime import datetime, timezone
 
 from bootstrap.agent.engine.api import EngineError
 from tests.agent.logs.node import split_line
@@ -30,7 +30,8 @@ class SimulatedEngine:
         self.calls, self.tasks_read, self.quorum, self.networks = [], Counter(), True, []
 
     def stamp(self, ago=0.0):
-        return datetime.fromtimestamp(self.now() - ago, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
+        moment = datetime.fromtimestamp(self.now() - ago, timezone.utc)  # noqa: UP017 (also runs on Python 3.9)
+        return moment.strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
 
     def add_node(self, key, role="worker", labels=None, cpus=4, memory=8 * GIB):
         self.hosts[key] = {

@@ -118,9 +118,8 @@ def stack_notes(facts: Facts) -> Iterator[Note]:
         for name in stack["updating"]:
             yield note_updating(facts, name)
         for name in stack["unproven"]:
-            yield Note(
-                "service_started", None, f"the tasks of service {name} have only just started", list_tasks(facts, name)
-            )
+            message = f"the tasks of service {name} have only just started or ended"
+            yield Note("service_started", None, message, list_tasks(facts, name))
         # A job that a scheduler has started has the first note.
         for service in (service for service in stack["waiting"] if service["ended"] and service["name"] not in scaled):
             message = f"service {service['name']}: {service['error']}"

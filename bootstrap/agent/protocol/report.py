@@ -179,7 +179,7 @@ class StackReport(TypedDict):
     live: bool
     waiting: list[LateService]
     updating: list[str]  # the services whose tasks swarm is replacing
-    unproven: list[str]  # the new services whose tasks have only just started
+    unproven: list[str]  # the new services whose tasks have only just started or completed
     changed_at: str | None  # when one of its services was last changed, or an update of it ended
     deployed_at: str | None  # when its record was last written, as at the end of a deployment
     rolled_back: dict[str, str]  # by service: the error of its task, or empty if a person has asked for it

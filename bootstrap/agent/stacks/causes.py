@@ -45,15 +45,20 @@ def blames_image(task: dict[str, Any]) -> bool:
 
 
 def failed_by_itself(task: dict[str, Any]) -> bool:
-    """Whether a task is known to have failed while its engine kept running. Each restart of an engine fails its tasks.
-
-    A server that is stopped for its health check often exits with 0, and swarm then calls its task complete.
-    """
+    """Whether a task is known to have failed while its engine kept running. Each restart of an engine fails its tasks."""
     report, state = INBOX.get(task.get("NodeID")), (task.get("Status") or {}).get("State")
     if report is None or str(task.get("CreatedAt"))[:19] < report["engine_started"][:19]:
         return False
+    return state == "failed"
+
+
+def was_unhealthy(task: dict[str, Any]) -> bool | None:
+    """Whether the engine has stopped a task for its health check. None if its node sends no report."""
+    report = INBOX.get(task.get("NodeID"))
+    if report is None:
+        return None
     ending = report["endings"].get(task["ID"])
-    return state == "failed" or (state == "complete" and ending is not None and ending["code"] == "unhealthy")
+    return ending is not None and ending["code"] == "unhealthy"
 
 
 def find_full_network(engine: Engine, service: Service) -> Cause | None:

@@ -13,7 +13,7 @@ from .autoscaled import judge_labels
 from .causes import explain_failure
 from .moved import replicas_of, update_state
 from .record import Record, Service
-from .tasks import describe_failure, find_newest_failure, is_unproven, read_tasks, waiting
+from .tasks import describe_failure, find_newest_failure, is_unproven, mark_failures, read_tasks, waiting
 
 BY_HAND = ""  # in place of the error of a service that a person has rolled back
 
@@ -77,7 +77,7 @@ def _find_cause(engine: Engine, service: Service) -> str:
     new = [
         task for task in read_tasks(engine, service["Spec"]["Name"]) if str(task.get("CreatedAt") or "")[:19] >= begun
     ]
-    failed = find_newest_failure(new)
+    failed = find_newest_failure(mark_failures(new))
     return (
         describe_failure(failed, explain_failure(failed) if failed else None) or "a new task ended soon after its start"
     )

@@ -41,6 +41,7 @@ from .tasks import (
     is_unplaced,
     list_complete,
     list_resting,
+    mark_failures,
     measure_life,
     state_of,
 )
@@ -60,7 +61,7 @@ def summarise(
     `down` has the IDs of nodes that are down: swarm keeps their tasks in the state `running`. On those that are
     `paused`, it does not update a global service. `now` is seconds since 1970.
     """
-    spec, counts = service["Spec"], service.get("ServiceStatus") or {}
+    spec, counts, tasks = service["Spec"], service.get("ServiceStatus") or {}, mark_failures(tasks)
     template, mode = spec.get("TaskTemplate") or {}, _MODES.get(next(iter(spec.get("Mode") or {}), ""), "replicated")
     alive = [task for task in tasks if state_of(task) not in ENDED and task.get("NodeID") not in down]
     running = sum(_describe_state(task) == "running" for task in alive)

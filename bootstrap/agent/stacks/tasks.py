@@ -13,7 +13,7 @@ from bootstrap.agent.health import parse_time
 from bootstrap.agent.protocol.names import is_own_job
 from bootstrap.agent.protocol.report import Cause, LateService, Unplaced
 
-from .causes import blames_image, explain_failure, find_full_network
+from .causes import blames_image, explain_failure, find_full_network, was_unhealthy
 from .moved import replicas_of, update_state
 from .record import Service
 
@@ -29,6 +29,9 @@ _PAUSED = ("paused", "rollback_paused")
 _BAD = ("failed", "rejected", "orphaned")
 _NOT_RESTARTED = "its task has ended without an error, and its restart policy does not start it again"
 _GIVEN_UP = "its restart policy does not start it again"
+_UNREPORTED = "its health check may have stopped it, but its node sends no report"
+_STOPPED = "task: stopped by the engine"
+_EXITED = "task: exit (0)"
 _MAX_CHARS = 200  # characters of an error
 _HEAD_CHARS = 60  # those of them that are from its start
 _ALLOCATION_SECONDS = 10.0  # after which a new task should have its addresses
@@ -53,7 +56,7 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
     is_global, paused = "Global" in (service["Spec"].get("Mode") or {}), update_state(service) in _PAUSED
     needs_tasks = is_global or running < desired or paused or update_state(service) in UPDATING
     listed = list_tasks(engine, name) if tasks is None and needs_tasks else tasks or []
-    listed = _without_earlier_failures(service, listed)
+    listed = _without_earlier_failures(service, mark_failures(listed))
     running, desired = _count_nodes(engine, service, listed) if is_global else (running, desired)
     if resting := list_resting(listed):  # swarm pauses an update for these too
         desired, paused = max(0, desired - len(resting)), paused and bool(find_newest_failure(_find_lasting(listed)))
@@ -72,13 +75,46 @@ def describe_late(engine: Engine, service: Service, tasks: list[Task] | None = N
     error = (describe_failure(failed, cause) or stopped) + f"; {_GIVEN_UP}" * bool(given_up)
     return {
         "name": name, "running": running, "desired": desired, "ended": ended, "cause": cause,
-        "error": _NOT_RESTARTED if ended else error, "gave_up": bool(given_up) and not ended,
+        "error": _describe_end(listed) if ended else error, "gave_up": bool(given_up) and not ended,
         "completed": 0 if is_global else len(find_complete(listed)),
         "rejected": not ended and state_of(failed) == "rejected",
         "paused": paused and restart_condition(service["Spec"].get("TaskTemplate")) == "any",  # else it may yet end
         "changed_at": _find_last_progress(listed) or service.get("UpdatedAt"), "failed_on": failed.get("NodeID"),
         "unplaced": describe_unplaced(service, listed) if state_of(failed) == "pending" else None,
     }  # fmt: skip
+
+
+def mark_failures(tasks: list[Task]) -> list[Task]:
+    """The tasks of a service, with the state `failed` for those that swarm calls complete only because they exited with 0.
+
+    Servers do so when the engine stops them for their health check. And a service with `condition: any` is meant to
+    keep running, so the task that has used up its restarts has failed too.
+    """
+    used_up = [task for task in list_complete(tasks) if _has_limited_restarts(task.get("Spec") or {})]
+
+    def mark(task: Task) -> Task:
+        error = _STOPPED if was_unhealthy(task) else _EXITED if task in used_up else ""
+        if not error:
+            return task
+        desired = "shutdown" if task["DesiredState"] == "complete" else task["DesiredState"]  # a job does not repeat it
+        return {**task, "DesiredState": desired, "Status": {**task["Status"], "State": "failed", "Err": error}}
+
+    return [mark(task) if state_of(task) == "complete" else task for task in tasks]
+
+
+def _has_limited_restarts(template: dict[str, Any]) -> bool:
+    return restart_condition(template) == "any" and not restarts_always(template)
+
+
+def _describe_end(tasks: list[Task]) -> str:
+    unknown = any(_has_check(task.get("Spec")) and was_unhealthy(task) is None for task in list_complete(tasks))
+    return _NOT_RESTARTED + f"; {_UNREPORTED}" * unknown
+
+
+def _has_check(template: dict[str, Any] | None) -> bool:
+    """Whether the service defines a health check. That of an image is not visible here."""
+    check = ((template or {}).get("ContainerSpec") or {}).get("Healthcheck") or {}
+    return (check.get("Test") or ["NONE"]) != ["NONE"]
 
 
 def _without_earlier_failures(service: Service, tasks: list[Task]) -> list[Task]:
@@ -90,9 +126,10 @@ def _without_earlier_failures(service: Service, tasks: list[Task]) -> list[Task]
 def _find_given_up(engine: Engine, service: Service, tasks: list[Task]) -> list[Task]:
     """The failed tasks of the present version that get no successor, because the restart policy allows no more."""
     template = service["Spec"].get("TaskTemplate") or {}
-    if restart_condition(template) != "none" and not (template.get("RestartPolicy") or {}).get("MaxAttempts"):
-        return []
-    newest = (history[-1] for history in group_by_place(tasks))
+    is_limited = restart_condition(template) == "none" or (template.get("RestartPolicy") or {}).get("MaxAttempts")
+    newest = [history[-1] for history in group_by_place(tasks)]
+    if not is_limited:  # `on-failure` does not restart a task that has exited with 0
+        newest = [task for task in newest if error_of(task) == _STOPPED and not restarts_always(template)]
     dead = (task for task in newest if state_of(task) in FAILED and task.get("DesiredState") == "shutdown")
     found = [task for task in dead if has_settings(task, service)]
     if found and "Global" in (service["Spec"].get("Mode") or {}):
@@ -128,6 +165,9 @@ def _find_cause(engine: Engine, service: Service, tasks: list[Task], failed: Tas
     """A task is rejected if it has an address, but its node gets none."""
     if failed and (cause := explain_failure(failed)):
         return cause
+    if error_of(failed) == _EXITED:  # its node may not have reported this end yet
+        before = next(history[-2:] for history in group_by_place(tasks) if failed in history)[0]
+        return explain_failure(before)
     suspect = _lacks_address(tasks) or (state_of(failed) == "rejected" and not blames_image(failed))
     return find_full_network(engine, service) if suspect else None
 
@@ -141,19 +181,34 @@ def _lacks_address(tasks: list[Task]) -> bool:
 def is_unproven(engine: Engine, service: Service) -> bool:
     """Whether tasks of a new service run, but none has yet run for long enough to show that it does not fail at its start.
 
-    A health check shows this too, and so does a last task that ran until swarm stopped it.
+    A health check shows this too, and so does a last task that ran until swarm stopped it. A task that has only just
+    completed is unproven as well, because its node may yet report that its health check has stopped it.
     """
-    check = ((service["Spec"].get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Healthcheck") or {}
-    is_checked, now = (check.get("Test") or ["NONE"]) != ["NONE"], time.time()
-    if is_checked or _is_job(service) or (service.get("UpdatedAt") or "") < format_time(now - _NEW_SECONDS):
+    now = time.time()
+    if (service.get("UpdatedAt") or "") < format_time(now - _NEW_SECONDS):
         return False
     tasks = read_tasks(engine, service["Spec"]["Name"])
+    if any(_is_recent(task.get("UpdatedAt") or _time(task), now) for task in _list_done(service, tasks)):
+        return True
+    if _has_check(service["Spec"].get("TaskTemplate")) or _is_job(service):
+        return False
     starts = [task.get("UpdatedAt") or _time(task) for task in tasks if state_of(task) == "running"]
     if not starts:  # the last one may have ended after the service was read
         return bool((service.get("ServiceStatus") or {}).get("RunningTasks"))
     ends = [state for state in map(state_of, _oldest_first(tasks)) if state in ENDED]
-    is_young = format_time(now - _PROOF_SECONDS) <= min(starts) < format_time(now + _PROOF_SECONDS)
-    return is_young and ends[-1:] != ["shutdown"]
+    return _is_recent(min(starts), now) and ends[-1:] != ["shutdown"]
+
+
+def _list_done(service: Service, tasks: list[Task]) -> list[Task]:
+    """The tasks because of which a service, or one of its replicas, counts as completed."""
+    if not _is_job(service):
+        return [*list_complete(tasks), *list_resting(tasks)]
+    has_run = all(state_of(task) in ENDED for task in tasks)
+    return [task for task in tasks if has_run and state_of(task) == "complete"]
+
+
+def _is_recent(stamp: str, now: float) -> bool:
+    return format_time(now - _PROOF_SECONDS) <= stamp < format_time(now + _PROOF_SECONDS)
 
 
 def _is_job(service: Service) -> bool:
