@@ -102,10 +102,11 @@ def find_member_or_place(session: Session, word: str) -> Member:
         replacing = (session.control() or NO_CONTROL)["surge"]
         if replacing and word == replacing["instance"] != replacing["hostname"]:
             return find_member_or_place(session, replacing["hostname"])  # the new machine can have the same name
+        old = {key: name for record in read_enlarged(session).values() for key, name in record["machines"].items()}
+        if session.provider.places and old.get(word, word) != word:
+            return find_member_or_place(session, old[word])
         places = {change.resource.name for change in session.plan_up().changes if change.resource.kind == "host"}
-        old = (pair for record in read_enlarged(session).values() for pair in record["machines"].items())
-        places |= {name for pair in old for name in pair}
-        if word not in {*places, replacing and replacing["hostname"]}:
+        if word not in {*places, *old, *old.values(), replacing and replacing["hostname"]}:
             raise
     return Member(None, None, word)
 

@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import click
 
+from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.cli.nodes import find_member_to_change, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.progress import Progress
+from bootstrap.core.events import Event
 from bootstrap.core.operations.remove import Member, describe_removal
 from bootstrap.core.operations.replace import replace
 from bootstrap.core.operations.roll import keep_availability
-from bootstrap.core.operations.successors import describe_absence, needs_successors
+from bootstrap.core.operations.successors import (
+    describe_absence,
+    find_enlarged_pool,
+    find_predecessor,
+    needs_successors,
+)
 from bootstrap.core.operations.tasks import list_interruptions, spread_after
 from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError, InterruptedRun
 
 
 @verb(examples=["bootstrap replace prod.yml prod-web-1"])
@@ -44,23 +53,54 @@ def replace_member(run: Run, file: Path, word: str) -> None:
     with session.locked(f"replace {word}", run.lock_timeout, word):
         member = find_member_to_change(session, word)
         events = replace(session, member, parallel=run.parallel)  # raises here if the node cannot be replaced now
-        lines = [_consequence(session, member), *describe_removal(session, member)]
-        enlarges, known = needs_successors(session, [member]), {machine.id for machine in session.instances()}
-        absence = describe_absence(session, [member])
-        lines += list_interruptions(session, [absence if member.manager else absence._replace(successors=enlarges)])
+        predecessor, enlarges = find_predecessor(session, member), needs_successors(session, [member])
+        old = predecessor or (member.instance.id if member.instance else None)
+        pool = member.instance.pool if member.instance else find_enlarged_pool(session, member)
+        known = {machine.id for machine in session.instances()}
+        kept = f"{member.name}: has already replaced {predecessor} and stays; the additional machine is removed"
+        lines = [kept] if predecessor else _describe(session, member, enlarges=enlarges)
         run.say("\n".join(lines), level="info" if run.yes else "question")
-        run.confirm("replace it?")
+        run.confirm("complete the replacement?" if predecessor else "replace it?")
         if member.instance is not None:  # its IDs do not exist any more when it is deleted
             in_group = not session.provider.places and not (member.manager or enlarges)  # the group completes it
             run.resume_with(*(["up", file] if in_group else ["replace", file, member.name]))
-        if not enlarges:  # else the successor takes the tasks before the node leaves
+        if not (enlarges or predecessor):  # with `enlarges`, the successor takes the tasks before the node leaves
             keep_availability(session, (member,))
         with Progress(run) as progress:
-            progress.follow(events, finish=True)
-            progress.follow(spread_after(session, "`replace`", pools=[member.instance.pool] if member.instance else []))
-        document = _document(session, member, known)
+            progress.follow(_update_hint(run, session, file, events, name=member.name, old=old), finish=True)
+            progress.follow(spread_after(session, "`replace`", pools=[pool] if pool else []))
+        document = _document(session, member, known, old)
     successor = f", now {document['instance']}" if document["instance"] else ""
     run.emit(document, f"{member.name}: replaced{successor}")
+
+
+def _update_hint(
+    run: Run, session: Session, file: Path, events: Iterator[Event], *, name: str, old: str | None
+) -> Iterator[Event]:
+    """Yield the events, and suggest another command once a repeated `replace` would delete the successor."""
+    try:
+        yield from events
+    except (KeyboardInterrupt, InterruptedRun):
+        with suppress(BootstrapError):  # the interruption is reported in any case
+            if _has_unrecorded_successor(session, name, old):
+                run.resume_with("up", file)
+        raise
+    run.resume_with("spread", file)
+
+
+def _has_unrecorded_successor(session: Session, name: str, old: str | None) -> bool:
+    """Whether another machine than `old` has this name, and no record shows that it is the successor."""
+    control = session.control() or NO_CONTROL
+    if control["surge"] or any(name in record["machines"].values() for record in control["enlarged"].values()):
+        return False
+    return any(machine.hostname == name and machine.id != old for machine in session.instances())
+
+
+def _describe(session: Session, member: Member, *, enlarges: bool) -> list[str]:
+    """What happens to the member's machine, its data and its tasks."""
+    absence = describe_absence(session, [member])
+    interruptions = list_interruptions(session, [absence if member.manager else absence._replace(successors=enlarges)])
+    return [_consequence(session, member), *describe_removal(session, member), *interruptions]
 
 
 def _consequence(session: Session, member: Member) -> str:
@@ -71,7 +111,7 @@ def _consequence(session: Session, member: Member) -> str:
     return f"{member.name}: its machine {member.instance.id} is deleted {member.disk_fate}; a new machine replaces it"
 
 
-def _document(session: Session, member: Member, known: Collection[str]) -> dict[str, Any]:
+def _document(session: Session, member: Member, known: Collection[str], old: str | None) -> dict[str, Any]:
     """`known` are the IDs of the machines before. One from the reserve is new, but not young."""
     machines = [machine for machine in session.instances() if machine.state != "terminating"]
     pool = member.instance.pool if member.instance else ""
@@ -85,5 +125,5 @@ def _document(session: Session, member: Member, known: Collection[str]) -> dict[
         "node": member.name,
         "id": next((node["id"] for node in nodes if node["instance"] == instance), None),
         "instance": instance,
-        "replaced": member.instance.id if member.instance else None,
+        "replaced": old,
     }

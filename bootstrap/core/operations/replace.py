@@ -24,6 +24,7 @@ from bootstrap.core.operations.successors import (
     end_enlargement,
     enlarge,
     find_enlarged_pool,
+    find_predecessor,
     needs_successors,
     read_enlarged,
     record_leaving,
@@ -59,6 +60,8 @@ def replace(session: Session, member: Member, *, parallel: int, leader_stays: bo
             raise BootstrapError(what, where=member.name, fix=fix, code="no_spare")
         refuse_pair(session.cluster, member.name)
         replacing = describe_replacement(member.instance)
+    if not member.manager and find_predecessor(session, member):
+        return _keep_successor(session, member, parallel)
     if replacing is None and not member.manager:
         return _replace_workers(session, [member], parallel)
     if not session.provider.places:
@@ -100,6 +103,14 @@ def _replace_workers(session: Session, members: Sequence[Member], parallel: int)
         yield from end_enlargement(session, parallel, pool)
         yield from _replace_in_group(session, members, None, parallel)
     yield from end_enlargement(session, parallel, pool)
+    return True
+
+
+def _keep_successor(session: Session, member: Member, parallel: int) -> ReplaceEvents:
+    """Complete the run that has created this worker. It may have ended before the machine was started."""
+    yield from apply_single(session, plan_for(session.plan_up(), member.name), parallel)
+    yield from wait_for_machines(session, lambda _: [member.name])
+    yield from end_enlargement(session, parallel, find_enlarged_pool(session, member))
     return True
 
 

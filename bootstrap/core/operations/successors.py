@@ -31,6 +31,21 @@ from bootstrap.swarm.moves import Absence, ask_interruptions
 _DIGEST_LENGTH = 20  # hex digits. Earlier releases stored 16 of another text, which cannot be compared.
 
 
+def find_predecessor(session: Session, member: Member) -> str:
+    """The ID of the machine that an interrupted run has already replaced with this member's, else "".
+
+    Only the run's record shows this, because the successor has the same name.
+    """
+    if member.instance is None or not session.provider.places:
+        return ""
+    control = session.control() or NO_CONTROL
+    old = {name: key for record in control["enlarged"].values() for key, name in record["machines"].items()}
+    if surge := control["surge"]:
+        old[surge["hostname"]] = surge["instance"]
+    recorded = old.get(member.name, "")
+    return "" if recorded == member.instance.id else recorded
+
+
 def can_enlarge(session: Session, members: Sequence[Member]) -> bool:
     """Whether other machines can take these members' tasks: they are workers in service, without data disks."""
     return isinstance(session.provider, EnlargesPools) and all(_can_hand_over(session, member) for member in members)
@@ -55,7 +70,7 @@ def needs_successors(session: Session, members: Sequence[Member]) -> bool:
     """Whether the pool is enlarged for these members: they have tasks, or an interrupted run has moved these."""
     if _has_successors(session, members):
         return True
-    if not can_enlarge(session, members):
+    if not can_enlarge(session, members) or find_predecessor(session, members[0]):
         return False
     machines = [member.instance for member in members if member.instance]
     record = read_enlarged(session).get(machines[0].pool)
