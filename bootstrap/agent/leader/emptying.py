@@ -200,9 +200,9 @@ def restore(context: Context, node_id: str) -> None:
 
 
 def await_moves(context: Context, node_id: str) -> None:
-    """Wait until a paused node may be active again: no move excludes it. Raises AgentError if that takes too long."""
+    """Wait until a paused node may be active again: no move empties it. Raises AgentError if that takes too long."""
     end = context.clock.now() + _RETURN_TIMEOUT
-    while any(node_id in move.nodes for move in moves.advance(context).values()):
+    while any(move.kind == EMPTY and node_id in move.nodes for move in moves.advance(context).values()):
         if nodes.parse(context.engine.request("GET", f"/nodes/{node_id}")).availability == "drain":
             return  # it has no tasks to lose
         if context.clock.now() >= end:

@@ -8,7 +8,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import log
 from bootstrap.agent.protocol.control import Control
 from bootstrap.agent.stacks import previous
-from bootstrap.agent.stacks.moved import Move
+from bootstrap.agent.stacks.moved import EMPTY, Move
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Machines, Node
 
@@ -51,7 +51,7 @@ class Placement:
             for node in paused
         }
         self._emptying = {key: entry for key, entry in self._emptying.items() if now - entry[1] < LABEL_TTL}
-        excluded = {key for move in self._moving.values() for key in move.nodes}
+        excluded = {key for move in self._moving.values() if move.kind == EMPTY for key in move.nodes}
         for node in paused:
             if now - self._labels[node.id][1] >= LABEL_TTL and node.id not in excluded:
                 log(f"{node.hostname} returns to service: the run that moved its tasks has ended")

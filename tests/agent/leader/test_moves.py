@@ -350,6 +350,16 @@ def test_spreading_to_a_broken_node_replaces_no_task_that_was_moved(world, actio
     assert world.swarm.running("web") == before
 
 
+def test_an_empty_node_returns_to_service_during_a_withdrawal(world):
+    world.swarm.create(spec("web", 2), A, A)
+    world.swarm.fails = lambda task: "failed"
+    world.spread_pool()
+    assert any(world.run(1) or "MaxReplicas" in world.spec("web")["TaskTemplate"]["Placement"] for _ in range(100))
+    began = world.cluster.clock.now()
+    commands.vacate(world.context, world.swarm.node(C), 900)
+    assert world.cluster.clock.now() == began
+
+
 def test_an_update_does_not_wait_for_the_end_of_a_withdrawal(world):
     world.swarm.create(spec("web", 2), A, A)
     world.swarm.fails = lambda task: "failed" * (task["Spec"]["ContainerSpec"]["Image"] == "app:1")
