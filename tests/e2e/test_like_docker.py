@@ -94,6 +94,7 @@ FRAGILE = {
     "no_image_example": kind(image=RARE, restart=KINDS["dockers_example"]["deploy"]["restart_policy"]),
     "crashes": kind(3, f"[ ! -e /host/later ] || exit 1; {SERVE}"),
     "crashes_soon": kind(2, f"[ ! -e /host/later ] || {{ sleep 2; exit 1; }}; {SERVE}"),
+    "exits_with_0": kind(2, f"[ ! -e /host/later ] || exit 0; {SERVE}"),
     "unhealthy": kind(
         2, f"[ -e /host/later ] || touch /ready; {SERVE}", deploy=STARTS_FIRST,
         healthcheck={"test": ["CMD", "test", "-e", "/ready"], "interval": "2s", "retries": 3},

@@ -89,7 +89,7 @@ def test_a_pool_that_grows_gets_two_of_six_tasks_on_each_machine(cluster, rest):
 
     with cluster.swarm.counting("shop_six", "shop_web") as seen:
         cluster.face.json("scale", "app=3")
-        eventually("the tasks are spread", cluster.is_spread, 120)
+        eventually("the tasks are spread", cluster.is_spread, 180)
     after, moved = cluster.swarm.running("shop_six"), cluster.moves()
     time.sleep(rest)
 

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.leader.layout import list_preferences
-from bootstrap.agent.leader.plain import refuse_spreading
+from bootstrap.agent.leader.plain import describe_recent_update, refuse_moving, refuse_spreading
 from bootstrap.agent.leader.workload import facts_of
 from bootstrap.agent.protocol import answers
 from bootstrap.agent.protocol.answers import ServiceSummary
@@ -149,7 +149,7 @@ class Workload:
         for service in services:
             own = tasks[service["ID"]]
             summary = summarise(context.engine, service, own, context.clock.wall(), down=down, paused=paused)
-            summary["piled"] = self._describe_pile(service, summary)
+            summary["piled"] = self._describe_pile(service, summary, context.clock.wall())
             summary["suited"] = self._find_suited(summary["constraints"]) if _needs_nodes(summary) else []
             self._entries[service["ID"]] = self._schedule(service, summary, len(own), context.clock.now())
 
@@ -166,11 +166,16 @@ class Workload:
             pause = _SETTLED_INTERVAL
         return _Entry(_key(service), now, now + pause, summary, _digest(summary), changed, unsettled)
 
-    def _describe_pile(self, service: Service, summary: ServiceSummary) -> dict[str, bool] | None:
+    def _describe_pile(self, service: Service, summary: ServiceSummary, now: float) -> dict[str, bool] | None:
+        """None also if `bootstrap spread` would not help."""
         label = f"node.labels.{LABEL_ZONE}"
         zones = {self._nodes[place[0]]["facts"].get(label) for place in summary["placed"] if place[0] in self._nodes}
         several = summary["mode"] == "replicated" and summary["running"] == summary["desired"] > 1
         if not several or len(zones) > 1 or service.get("Moving") or refuse_spreading(service["Spec"]):
+            return None
+        reports = (INBOX.get(place[0]) for place in summary["placed"])
+        has_volumes = any(report["volumes"].get(summary["name"]) for report in reports if report)
+        if has_volumes or refuse_moving(service, summary["desired"]) or describe_recent_update(service, now):
             return None
         return {"prefers_zones": label in list_preferences(service["Spec"])}
 

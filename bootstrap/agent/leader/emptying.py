@@ -202,10 +202,13 @@ def restore(context: Context, node_id: str) -> None:
 def await_moves(context: Context, node_id: str) -> None:
     """Wait until a paused node may be active again: no move empties it. Raises AgentError if that takes too long."""
     end = context.clock.now() + _RETURN_TIMEOUT
-    while any(move.kind == EMPTY and node_id in move.nodes for move in moves.advance(context).values()):
-        if nodes.parse(context.engine.request("GET", f"/nodes/{node_id}")).availability == "drain":
+    while keys := [key for key, move in moves.advance(context).items() if move.kind == EMPTY and node_id in move.nodes]:
+        node = nodes.parse(context.engine.request("GET", f"/nodes/{node_id}"))
+        if node.availability == "drain":
             return  # it has no tasks to lose
         if context.clock.now() >= end:
-            fix = "see `bootstrap status`; when the move has ended, run the same command again"
-            raise AgentError("tasks are still being moved off this node", where=node_id, fix=fix, code="moving")
+            name = context.engine.request("GET", f"/services/{keys[0]}")["Spec"]["Name"]
+            what = f"tasks of service {name} are still being moved off this node"
+            fix = "run the same command again when the move has ended; `timeouts.drain` limits it"
+            raise AgentError(what, where=node.hostname, fix=fix, code="moving")
         context.clock.sleep(moves.POLL_INTERVAL)

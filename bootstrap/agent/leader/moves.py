@@ -11,6 +11,7 @@ manager can take the next step, and the leader completes the moves of commands t
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from itertools import count
 from typing import NamedTuple
 
 from bootstrap.agent.checkpoint import reach
@@ -51,6 +52,7 @@ OUTCOMES = {
 SPREAD_TIMEOUT = 900.0  # seconds for the additional task to work, and again to withdraw it
 _PROOF_TIME = 5.0  # seconds for which it must run, unless `update_config.monitor` is longer
 _BUSY_TIME = 10.0  # seconds after any write to a service with the label, in which the next step can be due
+_ENDED_EARLY = "it ended soon after its start"
 _MAX_FAILURES = 3  # failed tasks after which a move does not wait for a better moment to end
 _FAILING_TIMEOUT = 120.0  # the same in seconds
 _LOGIN_TTL = 1200.0  # seconds for which a new login to a cloud's registry is used
@@ -65,17 +67,18 @@ class Progress(NamedTuple):
     stuck: list[Task]  # swarm finds no node for them
     stopping: list[Task]
     failed: list[Task]  # since the move began
+    complete: list[Task]  # the same, without an error. A task that was stopped for its health check can end so
     slots: set[int]  # those that have a task, or will get one
 
 
 def read_progress(tasks: Iterable[Task], states: Mapping[str, str], after: int, now: float) -> Progress:
     """Sort the tasks of a service. `states` are those of all nodes, by ID; `after`: see Move."""
-    progress = Progress([], [], [], [], [], set())
+    progress = Progress([], [], [], [], [], [], set())
     electing = "unknown" in states.values()  # a new leader places no task on nodes that have not contacted it
     for task in tasks:
         state, node = state_of(task), task.get("NodeID")
-        if state in ("failed", "rejected") and version_of(task) > after:
-            progress.failed.append(task)
+        if state in ("failed", "rejected", "complete") and version_of(task) > after:
+            (progress.complete if state == "complete" else progress.failed).append(task)
         if task.get("DesiredState") in WANTED:
             progress.slots.add(task.get("Slot") or 0)
         if state in ENDED or (node and states.get(node, "down") == "down"):
@@ -101,7 +104,7 @@ def next_step(service: Service, move: Move, progress: Progress, node_ids: Collec
         # Any write would continue a paused update. One that does not end may be waiting for an excluded node.
         can_end = state in UPDATING and now < move.until and move.limit is None
         return None if can_end or (state.endswith("paused") and move.action != "continue") else _end(move)
-    if move.kind == SPREAD and (moved.is_overtaken(service) or move.extra < 1):  # 18db4261 could remove a task first
+    if move.kind == SPREAD and (moved.is_overtaken(service) or not move.slot):  # a label of 18db4261 has none
         return _end(move)
     if not move.applied:
         return move._replace(applied=True)
@@ -129,14 +132,10 @@ def _end_early(move: Move, progress: Progress, state: str, now: float) -> Move |
         for task in progress.starting
     )
     if failed and (not beside or len(progress.failed) >= _MAX_FAILURES or now >= move.until):
-        return _end(move, FAILED, _describe_failure(progress) or "it ended soon after its start")
+        return _end(move, FAILED, error_of(find_newest_failure(progress.failed)) or _ENDED_EARLY)
     if now >= move.until:
         return _end(move, LATE)
     return _end(move, NO_ROOM) if progress.stuck and not progress.starting else None
-
-
-def _describe_failure(progress: Progress) -> str:
-    return error_of(find_newest_failure(progress.failed))
 
 
 def _continue_spreading(
@@ -146,25 +145,28 @@ def _continue_spreading(
 
     But it first removes a task without a node. So a task that fails is withdrawn: no node may take another one.
     """
-    working, error = {task.get("Slot") for task in progress.running}, _describe_failure(progress)
-    if len(working) > move.replicas and (_is_proven(service, progress, now) or now >= move.until):
-        return _end(move, FAILED if error else move.outcome, error)
-    outcome = FAILED if error else move.outcome or (NO_ROOM if progress.stuck else LATE)
-    is_withdrawn = move.limit is not None
-    if any(task.get("Slot") not in working for task in progress.stuck) or (is_withdrawn and now >= move.until):
-        return _end(move, outcome, error or move.error)
+    running, stuck, failed, complete = (
+        [task for task in tasks if task.get("Slot") == move.slot]
+        for tasks in (progress.running, progress.stuck, progress.failed, progress.complete)
+    )
+    error = error_of(find_newest_failure(failed)) or (_ENDED_EARLY if complete else move.error)
+    outcome, is_withdrawn = FAILED if error else move.outcome, move.limit is not None
+    if running and (_is_proven(service, running, now) or now >= move.until):
+        return _end(move, outcome, error)
+    if stuck or (is_withdrawn and now >= move.until):
+        return _end(move, outcome or NO_ROOM, error)
     empty = tuple(sorted(set(node_ids) - {task["NodeID"] for task in progress.running}))
     if is_withdrawn or not (error or now >= move.until):
         return move._replace(nodes=empty) if is_withdrawn and not set(empty) <= set(move.nodes) else None
     limit = int((service["Spec"]["TaskTemplate"].get("Placement") or {}).get("MaxReplicas") or 0)
-    return move._replace(nodes=empty, limit=limit, until=now + SPREAD_TIMEOUT, outcome=outcome, error=error)
+    return move._replace(nodes=empty, limit=limit, until=now + SPREAD_TIMEOUT, outcome=outcome or LATE, error=error)
 
 
-def _is_proven(service: Service, progress: Progress, now: float) -> bool:
-    """Whether all tasks have run for as long as an update would watch them. Without a health check, any task runs at first."""
+def _is_proven(service: Service, tasks: list[Task], now: float) -> bool:
+    """Whether a task has run for as long as an update would watch it. Without a health check, any task runs at first."""
     monitor = ((service["Spec"].get("UpdateConfig") or {}).get("Monitor") or 0) / 1e9
-    newest = find_last_change(progress.running)
-    return not progress.starting and (not newest or now - parse_time(newest) >= max(_PROOF_TIME, monitor))
+    started = find_last_change(tasks)
+    return not started or now - parse_time(started) >= max(_PROOF_TIME, monitor)
 
 
 def _end(move: Move, outcome: str = "", error: str = "") -> Move:
@@ -183,12 +185,16 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     working, renewed = is_working(service, tasks, move.nodes, now), last.login if last else 0.0
     renews = pulls and now >= renewed + _LOGIN_TTL and not (move.kind == SPREAD and _were_moved(spec, tasks))
     login = logins.find_login(context, spec) if renews else ""
+    taken = {task.get("Slot") for task in tasks if task.get("DesiredState") in WANTED}
+    slot = (
+        next(number for number in count(1) if number not in taken) if move.kind == SPREAD else 0
+    )  # as swarm chooses it
     action = (spec.get("UpdateConfig") or {}).get("FailureAction", "")
     complete = move._replace(
         kept=writes.keep(engine, service), until=move.until if working else min(move.until, now + _FAILING_TIMEOUT),
         replicas=moved.replicas_of(spec), placed="Placement" in spec["TaskTemplate"], working=working,
         action=action if action != "pause" else "", order=moved.order_of(spec) if move.kind == SPREAD else "",
-        after=max(map(version_of, tasks), default=0), login=renewed,
+        after=max(map(version_of, tasks), default=0), login=renewed, slot=slot,
     )  # fmt: skip
     reach("move.begin")
     if not writes.write_step(engine, service, complete):

@@ -190,7 +190,7 @@ def spread(
         while layout.choose_shifts(list(layout.list_crowded()), selection.allows, MAX_MOVES):
             pass  # each move makes a service more even
     elif before:
-        _move_all(context, spreading, selection.allows, timeout, reason)
+        _move_all(context, spreading, selection.allows, before.keys(), timeout=timeout, reason=reason)
         layout = read()
     left = _list_uneven(layout, selection)
     services = [
@@ -213,22 +213,27 @@ def _name_counts(layout: Layout, key: str) -> dict[str, int]:
 def _describe(
     layout: Layout, key: str, before: dict[str, int], left: Shift | None, *, was_tried: bool
 ) -> SpreadService:
-    last = layout.last_moves.get(key)
-    obstacle = layout.find_obstacle(left) if left and not (was_tried and last and last.outcome) else ""
+    last, is_late = layout.last_moves.get(key), was_tried and bool(layout.services[key].get("Moving"))
+    has_failed = is_late or (was_tried and last is not None and bool(last.outcome))
+    obstacle = layout.find_obstacle(left) if left and not has_failed else ""
     failure = f"a new task failed: {last.error}" if last and last.error else "swarm has not moved its tasks in time"
+    why = (obstacle or failure) if left or is_late else None
     return {
         "name": layout.services[key]["Spec"]["Name"], "before": before, "after": _name_counts(layout, key),
-        "why": (obstacle or failure) if left else None, "failed": bool(left) and not obstacle,
+        "why": why, "failed": why == failure,
     }  # fmt: skip
 
 
-def _move_all(context: Context, spreading: Spreading, allows: Allows, timeout: float, reason: str) -> None:
+def _move_all(
+    context: Context, spreading: Spreading, allows: Allows, uneven: Collection[str], *, timeout: float, reason: str
+) -> None:
     end, idle = context.clock.now() + timeout, 0.0
 
     def step() -> bool:
-        moving = sum(move.until > context.clock.wall() for move in moves.advance(context).values())
+        moving = {key for key, move in moves.advance(context).items() if move.until > context.clock.wall()}
         services = context.engine.request("GET", "/services") or []
-        return bool(spreading.step(services, allows, MAX_MOVES - moving, reason) or moving)
+        begun = spreading.step(services, allows, MAX_MOVES - len(moving), reason)
+        return begun or len(moving) >= MAX_MOVES or any(key in uneven or key in spreading.attempts for key in moving)
 
     # After the last write of a move, swarm needs a moment to remove the additional task.
     while idle < (_REPORT_TIMEOUT if spreading.waits else 2 * moves.POLL_INTERVAL) and context.clock.now() < end:

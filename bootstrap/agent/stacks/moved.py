@@ -36,6 +36,7 @@ class Move(NamedTuple):
     until: float = 0.0  # seconds since 1970 at which the move ends in any case
     nodes: tuple[str, ...] = ()  # IDs of the nodes that constraints exclude
     extra: int = 0  # added to the replicas: 1 or 0; of DONE, any number up to 0
+    slot: int = 0  # of the task that spreading adds
     applied: bool = False  # the service has the changes. The first write only sets the label
     replicas: int = 0  # before the move; of BACK, after the rollback
     placed: bool = True  # the service had a `Placement`

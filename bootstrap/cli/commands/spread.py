@@ -20,8 +20,8 @@ def command(run: Run, words: tuple[str, ...], *, dry_run: bool) -> None:
     """Spread the tasks of services evenly over the nodes.
 
     A task moves if a node with room has at least two tasks of its service fewer. Tasks move one at a time, and the new
-    one starts first. Services with volumes, a limited restart policy or the label `bootstrap.spread: "false"` are left
-    alone; the command names each with its reason.
+    one starts first. The command names each service that it leaves alone, such as one with volumes, a limited restart
+    policy, a recent update or the label `bootstrap.spread: "false"`.
     """
     file, service = file_and_optional(words, "SERVICE")
     named = [service] if service else []

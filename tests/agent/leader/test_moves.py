@@ -10,15 +10,18 @@ import pytest
 from bootstrap.agent import checkpoint
 from bootstrap.agent.commands import moves as commands
 from bootstrap.agent.commands import status, upgrade
+from bootstrap.agent.commands.workload import Workload
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader import removal, spreading, workload
 from bootstrap.agent.leader.layout import read_layout
+from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.stacks import logins, record
 from tests.agent import fake_tasks, moving, mutants
 from tests.agent.fake_swarm import copy_of
 from tests.agent.fake_tasks import is_wanted, spec
 from tests.agent.interruption import KilledError
 from tests.agent.moving import VOLUME, A, B, C, Moving, reported_volumes, scale, set_image  # noqa: F401
+from tests.fakes.machine_report import machine_report
 
 ORDERS = pytest.mark.parametrize(("order", "allowed"), [("start-first", {3, 4}), ("stop-first", {2, 3})])
 STEPS = ("move.paused", "move.begin", "move.begun", "move.stepped", "move.end", "move.ended", "move.emptied")
@@ -402,6 +405,32 @@ def test_spreading_keeps_the_old_task_if_the_new_one_ends_after_a_moment(world):
     assert (spread(world)["web"]["failed"], world.swarm.running("web")) == (True, before)
 
 
+def test_spreading_withdraws_a_new_task_that_exits_with_0(world):
+    world.swarm.create(spec("web", 2), A, A)
+    before, began = world.swarm.running("web"), world.cluster.clock.now()
+    world.swarm.fails = lambda task: "complete"
+    assert spread(world)["web"]["why"] == "a new task failed: it ended soon after its start"
+    assert (world.swarm.running("web"), world.cluster.clock.now() < began + 120) == (before, True)
+
+
+def test_spreading_continues_if_another_task_restarts(world):
+    world.swarm.create(spec("web", 3), A, A, A)
+    world.once(lambda: world.swarm.started["web"], lambda: world.swarm._set(world.swarm.running("web")[0], "complete"))
+    spread(world)
+    assert world.moves(["failed"]) == []
+
+
+def test_the_command_fails_if_its_move_has_not_ended_and_the_next_one_does_not_wait_for_it(world):
+    world.swarm.create(spec("web", 2), A, A)
+    world.swarm.create(spec("db", 2, **VOLUME), A, A)
+    world.spec("web")["UpdateConfig"]["Monitor"] = 300 * 10**9
+    (_, result) = commands.spread(world.context, {"reason": "test"}, 30)["services"]
+    assert (result["why"], result["failed"]) == ("swarm has not moved its tasks in time", True)
+    began = world.cluster.clock.now()
+    spread(world, services=["db"])
+    assert world.cluster.clock.now() < began + 5
+
+
 def test_spreading_leaves_a_service_without_an_update_config_and_a_placement_as_it_was(world):
     wanted = spec("web", 2)
     del wanted["UpdateConfig"], wanted["TaskTemplate"]["Placement"]
@@ -726,6 +755,15 @@ def test_the_command_names_what_it_leaves_alone_and_what_fails(world):
     assert (found["web"]["why"], found["web"]["failed"]) == ("a new task failed: it does not start", True)
     with pytest.raises(AgentError, match="there is no service 'wbe'"):
         spread(world, services=["wbe"])
+
+
+@pytest.mark.parametrize("obstacle", ["", "volumes", "rollback"])
+def test_status_recommends_spreading_only_if_it_would_help(world, monkeypatch, obstacle):
+    world.swarm.create(spec("web", 2), A, A)
+    world.swarm.service("web")["UpdateStatus"] = {"State": "rollback_completed" * (obstacle == "rollback")}
+    monkeypatch.setattr(INBOX, "get", lambda node: machine_report(volumes={"web": obstacle == "volumes"}))
+    (summary,) = Workload().read(world.context)["services"]
+    assert (summary["piled"] is None) == bool(obstacle)
 
 
 def test_a_dry_run_predicts_the_result_and_changes_nothing(world):
