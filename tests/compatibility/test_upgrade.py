@@ -79,7 +79,8 @@ def test_the_plan_is_empty_after_an_upgrade(face: Face, released: dict[str, str]
     assert face.run("plan", str(face.file), env=released).stdout == "older: no changes\n"
     plan = face.plan()
     assert plan["changes"] == []
-    assert "logs_unlimited" in {note["code"] for note in plan["notes"]}
+    has_log_limits = commit == "18db4261"
+    assert ("logs_unlimited" in {note["code"] for note in plan["notes"]}) is not has_log_limits
     assert {one["why"] for one in plan["outdated"]} <= {SCRIPT_DIFFERS}
     assert {agent["name"] for agent in plan["agents"]} == {node["hostname"] for node in before["nodes"]}
     assert {agent["old"] is None for agent in plan["agents"]} == {commit == FIRST_RELEASE}

@@ -202,9 +202,14 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     reach("move.begun")
     written = writes.read_again(engine, service)
     if (own := read_move(written["Spec"])) and own.kind == move.kind and not moved.is_overtaken(written):
-        writes.write_step(engine, written, own._replace(applied=True, login=now if login else renewed), login)
-        reach("move.stepped")
+        _take_step(engine, written, own._replace(applied=True, login=now if login else renewed), login)
     return True
+
+
+def _take_step(engine: Engine, service: Service, step: Move, login: str = "") -> bool:
+    if written := writes.write_step(engine, service, step, login):
+        reach("move.stepped")
+    return written
 
 
 def _were_moved(spec: moved.Spec, tasks: list[Task]) -> bool:
@@ -272,11 +277,9 @@ def _advance(context: Context, service: Service, move: Move, states: Mapping[str
         writes.finish(context, service, move)
         return
     step = next_step(service, move, read_progress(read_tasks(engine, service), states, move.after, now), states, now)
-    if step and writes.write_step(engine, service, step._replace(kept=writes.keep(engine, service))):
-        reach("move.stepped")
-        if step.kind == DONE:
-            _record_end(context, service, move, step)
-            _try_to_advance(context, writes.read_again(engine, service), states, waits=False)
+    if step and _take_step(engine, service, step._replace(kept=writes.keep(engine, service))) and step.kind == DONE:
+        _record_end(context, service, move, step)
+        _try_to_advance(context, writes.read_again(engine, service), states, waits=False)
 
 
 def _record_end(context: Context, service: Service, move: Move, step: Move) -> None:
