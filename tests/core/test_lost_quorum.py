@@ -392,12 +392,18 @@ def test_silent_managers_that_were_given_up_stay_a_danger_after_an_interruption(
     assert one.status()["healthy"]
 
 
-def test_a_manager_that_an_interrupted_run_has_marked_is_replaced() -> None:
+def marked_after(step):
+    """A recovery was killed at this step, and manager A is marked for deletion."""
     one, engines = lost()
-    with pytest.raises(KilledError), killed_at("quorum.begun"):
+    with pytest.raises(KilledError), killed_at(step):
         recover(one)
     old = engines.world.machines[A]
     one.provider.leave(old, shrink=False)
+    return one, engines, old
+
+
+def test_a_manager_that_an_interrupted_run_has_marked_is_replaced() -> None:
+    one, engines, old = marked_after("quorum.begun")
 
     recover(one)
 
@@ -405,11 +411,7 @@ def test_a_manager_that_an_interrupted_run_has_marked_is_replaced() -> None:
 
 
 def test_a_marked_manager_that_works_is_not_deleted() -> None:
-    one, engines = lost()
-    with pytest.raises(KilledError), killed_at("quorum.rotated"):
-        recover(one)
-    old = engines.world.machines[A]
-    one.provider.leave(old, shrink=False)
+    one, engines, old = marked_after("quorum.rotated")
 
     with suppress(BootstrapError):
         recover(one)

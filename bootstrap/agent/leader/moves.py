@@ -31,6 +31,7 @@ from bootstrap.agent.stacks.tasks import (
     error_of,
     find_last_change,
     find_newest_failure,
+    list_running,
     state_of,
 )
 from bootstrap.agent.stacks.writes import read_tasks, version_of
@@ -185,10 +186,7 @@ def begin(context: Context, service: Service, move: Move, *, pulls: bool) -> boo
     working, renewed = is_working(service, tasks, move.nodes, now), last.login if last else 0.0
     renews = pulls and now >= renewed + _LOGIN_TTL and not (move.kind == SPREAD and _were_moved(spec, tasks))
     login = logins.find_login(context, spec) if renews else ""
-    taken = {task.get("Slot") for task in tasks if task.get("DesiredState") in WANTED}
-    slot = (
-        next(number for number in count(1) if number not in taken) if move.kind == SPREAD else 0
-    )  # as swarm chooses it
+    slot = _find_free_slot(tasks) if move.kind == SPREAD else 0
     action = (spec.get("UpdateConfig") or {}).get("FailureAction", "")
     complete = move._replace(
         kept=writes.keep(engine, service), until=move.until if working else min(move.until, now + _FAILING_TIMEOUT),
@@ -214,11 +212,13 @@ def _take_step(engine: Engine, service: Service, step: Move, login: str = "") ->
 
 def _were_moved(spec: moved.Spec, tasks: list[Task]) -> bool:
     """With a new login, swarm would replace these tasks, also after the additional one has failed."""
-    return any(task["Spec"].get("Placement") != spec["TaskTemplate"].get("Placement") for task in _list_running(tasks))
+    return any(task["Spec"].get("Placement") != spec["TaskTemplate"].get("Placement") for task in list_running(tasks))
 
 
-def _list_running(tasks: list[Task]) -> list[Task]:
-    return [task for task in tasks if state_of(task) == "running" and task.get("DesiredState") in WANTED]
+def _find_free_slot(tasks: list[Task]) -> int:
+    """The slot that swarm gives to the next task."""
+    taken = {task.get("Slot") for task in tasks if task.get("DesiredState") in WANTED}
+    return next(number for number in count(1) if number not in taken)
 
 
 def is_working(service: Service, tasks: list[Task], node_ids: Collection[str], now: float) -> bool:
@@ -226,7 +226,7 @@ def is_working(service: Service, tasks: list[Task], node_ids: Collection[str], n
 
     A service whose last move has failed counts as it did before that move.
     """
-    running = _list_running(tasks)
+    running = list_running(tasks)
     complete = len(running) >= moved.replicas_of(service["Spec"]) and not is_looping(tasks, now)
     proven = (task for task in running if _age(task, now) >= _FAILING_TIMEOUT or read_last_failure(service))
     return complete or any(task["NodeID"] in node_ids for task in proven)

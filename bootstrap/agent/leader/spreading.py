@@ -114,10 +114,7 @@ class Balancing:
     def __init__(self, context: Context) -> None:
         self._context, self._spreading = context, Spreading(context, INBOX.list_volumes)
         self._nodes: tuple[object, float] = (None, 0.0)  # their state, and since when they have it
-        self._even: tuple[object, float] = (
-            None,
-            0.0,
-        )  # the state in which nothing was to move, and until when that holds
+        self._even: tuple[object, float] = (None, 0.0)  # the state in which nothing was to move, and until when
 
     def run(self, control: Control, all_nodes: list[Node], machines: Machines, spare: Collection[str]) -> bool:
         """Begin moves if the cluster is calm. Returns whether it did. `spare`: nodes that scaling by tasks will remove."""
@@ -132,9 +129,8 @@ class Balancing:
             return False
         most = MAX_MOVES - sum(read_move(service["Spec"]) is not None for service in services)
         begun = self._spreading.step(services, partial(allow_by_pools, control, spare), most, "to spread its tasks")
-        self._even = (
-            (None, 0.0) if begun else (state, now + (_WAIT_INTERVAL if self._spreading.waits else _REREAD_INTERVAL))
-        )
+        interval = _WAIT_INTERVAL if self._spreading.waits else _REREAD_INTERVAL
+        self._even = (None, 0.0) if begun else (state, now + interval)
         return begun
 
     def _is_calm(self, control: Control, all_nodes: list[Node], machines: Machines) -> bool:

@@ -13,7 +13,7 @@ from . import record, registries, writes
 from .mounts import keeps_data
 from .moved import DONE, UNFINISHED, Spec, read_move, stops_together, update_state, without_move
 from .record import Service
-from .tasks import WANTED, has_ended, state_of, waiting
+from .tasks import has_ended, list_running, waiting
 
 _RENEW_INTERVAL = 600.0  # seconds until a service whose tasks are still rejected gets another login
 
@@ -75,9 +75,7 @@ def _is_settled(engine: Engine, service: Service) -> bool:
     is_job = not spec["Mode"].keys() & {"Replicated", "Global"}  # each write runs it again
     if is_job or read_move(spec) or _is_updating(service) or has_ended(spec, tasks):
         return False
-    running = [
-        task.get("Spec") or {} for task in tasks if task.get("DesiredState") in WANTED and state_of(task) == "running"
-    ]
+    running = [task.get("Spec") or {} for task in list_running(tasks)]
     spared = not keeps_data(spec["TaskTemplate"]) and not stops_together(spec, len(running))
     ignored = ("Runtime", "Placement") if spared else ("Runtime",)  # only services name their runtime
     current, *others = (

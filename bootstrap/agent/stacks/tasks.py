@@ -362,6 +362,11 @@ def find_complete(tasks: list[Task]) -> list[str]:
     return [str(task.get("NodeID")) for task in list_complete(tasks)]
 
 
+def list_running(tasks: list[Task]) -> list[Task]:
+    """Without those that swarm is stopping."""
+    return [task for task in tasks if state_of(task) == "running" and task.get("DesiredState") in WANTED]
+
+
 def list_complete(tasks: list[Task]) -> list[Task]:
     """The tasks that have ended without an error, and have no successor."""
     newest = (history[-1] for history in group_by_place(tasks))
