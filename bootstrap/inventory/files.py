@@ -30,19 +30,31 @@ def check_files(draft: Draft) -> Iterator[Finding]:
     for name, stack in (draft.file.stacks or {}).items():
         for index, path in enumerate(stack.files):
             yield from read_file(draft, ("stacks", name, "files", index), path, MAX_BYTES)
+        yield from _check_compose_keys(name, stack)
         _read_stack(draft, name, stack)
     yield from _check_hook_size(draft)
 
 
+def _check_compose_keys(name: str, block: StackBlock) -> Iterator[Finding]:
+    for key in ("env_file", "registry"):
+        if getattr(block, key) and not block.compose:
+            what, hint = f"'{key}' requires `compose: true`", "add it to the stack, or remove this key"
+            yield Finding("E020", ("stacks", name, key), what, hint, at_key=True)
+
+
 def _read_stack(draft: Draft, name: str, block: StackBlock) -> None:
     """Read a stack and the files that its compose files refer to."""
-    from bootstrap.inventory.compose.reading import read_stack  # noqa: PLC0415 - not always needed
+    from bootstrap.inventory.compose.reading import Project, read_stack  # noqa: PLC0415 - not always needed
 
     files = [(path, draft.texts[path]) for path in block.files if path in draft.texts]
     if len(files) == len(block.files):
         items = (draft.file.backup.data if draft.file.backup else None) or {}
         dumped = {key for key, item in items.items() if item.is_dump}
-        draft.stacks.append(read_stack(name, files, block.env or {}, draft.environ, draft.directory, dumped=dumped))
+        project = Project(block.env_file, block.registry or "") if block.compose else None
+        env = block.env or {}
+        draft.stacks.append(
+            read_stack(name, files, env, draft.environ, draft.directory, dumped=dumped, project=project)
+        )
 
 
 def _check_hook(draft: Draft, loc: Loc, path: str) -> Iterator[Finding]:

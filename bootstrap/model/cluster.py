@@ -295,6 +295,8 @@ class Stack:
     databases: tuple[str, ...] = ()  # `texts` with only the services whose dumps are in `backup.data`
     needed: frozenset[str] = field(default=frozenset(), compare=False)  # of `missing`: without them, Docker refuses it
     encrypts: bool = False  # it creates an encrypted overlay network
+    compose: bool = False  # its files are read and run as `docker compose` does
+    registry: str = ""  # the start of the names of the images that `up` builds, such as "ghcr.io/acme"
 
 
 @dataclass(frozen=True)

@@ -28,8 +28,10 @@ class Findings:
     """What was found in the files of one stack.
 
     `needed` are the variables without which a value is invalid. `version` is the number after "3." that Docker needs.
+    `compose` is true if the files are read as `docker compose` reads them.
     """
 
+    compose: bool = False
     problems: dict[tuple[str, Place, str, str], Problem] = field(default_factory=dict)
     needed: set[str] = field(default_factory=set)
     version: int = 8

@@ -26,6 +26,14 @@ from bootstrap.model.cluster import Cluster, MachineSize, Pool, Stack
 
 
 @dataclass(frozen=True)
+class Project:
+    """The settings of a stack with `compose: true`."""
+
+    env_file: str | None = None
+    registry: str = ""
+
+
+@dataclass(frozen=True)
 class StackReading:
     """The result of reading a stack."""
 
@@ -46,31 +54,44 @@ class StackReading:
 
 def read_stack(
     name: str, files: Sequence[tuple[str, str]], env: Mapping[str, str], environ: Mapping[str, str], directory: Path,
-    *, dumped: Collection[str] = (),
+    *, dumped: Collection[str] = (), project: Project | None = None,
 ) -> StackReading:  # fmt: skip
     """Read a stack. `files` are pairs of a path, relative to `directory`, and a text.
 
     Variables in `env` take precedence over `environ`. Of `environ`, the stack only contains what its files use.
     `dumped` are the services of all stacks whose dumps are backed up.
     """
-    reader = _Reader(Substitution({**NODE_VARIABLES, **environ, **env}))
+    reader = _Reader(Substitution({**NODE_VARIABLES, **environ, **env}), Findings(compose=bool(project)))
     roots = reader.read([(directory / path, text) for path, text in files])
     merged, findings, variables = merge(roots), reader.findings, reader.variables
     check_stack(name, merged)
-    named, replicas = variables.used - NODE_VARIABLES.keys(), _read_replicas(merged)
+    named = variables.used - NODE_VARIABLES.keys()
     inherited = {key: environ[key] for key in sorted(named) if key in environ and key not in env}
-    roots = [root.with_entry(("version",), root.changed(f"3.{findings.version}")) for root in roots]
     stack = Stack(
         name,
         tuple(files),
         {**inherited, **env},
         inherited=frozenset(inherited),
         missing=frozenset(named - inherited.keys() - env.keys()),
-        texts=tuple(write(root) for root in roots),
         derived={variable: text for text, variable in variables.derived.items()},
         beside=tuple(reader.env_files.collected),
         objects=tuple(reader.objects.collected.values()),
         extended=tuple(reader.extensions.texts),
+        compose=bool(project),
+        registry=project.registry if project else "",
+    )
+    return StackReading(_with_documents(stack, roots, merged, findings, dumped), merged, findings)
+
+
+def _with_documents(
+    stack: Stack, roots: Sequence[Node], merged: Merged, findings: Findings, dumped: Collection[str]
+) -> Stack:
+    """The stack with the texts that Docker gets, and with what they declare."""
+    name, replicas = stack.name, _read_replicas(merged)
+    roots = [root.with_entry(("version",), root.changed(f"3.{findings.version}")) for root in roots]
+    return replace(
+        stack,
+        texts=tuple(write(root) for root in roots),
         ports={service.name: ports for service in merged.services if (ports := _published_ports(service))},
         replicas=replicas,
         limits={service.name: limits for service in merged.services if (limits := find_limits(service))},
@@ -83,7 +104,6 @@ def read_stack(
         databases=_write_databases(name, merged, roots, dumped),
         needed=frozenset(findings.needed),
     )
-    return StackReading(stack, merged, findings)
 
 
 def _write_databases(name: str, merged: Merged, roots: Sequence[Node], dumped: Collection[str]) -> tuple[str, ...]:
@@ -123,8 +143,8 @@ def _with_services(root: Node, names: Collection[str]) -> Node:
 class _Reader:
     """Reads the files of one stack, and collects what they refer to."""
 
-    def __init__(self, variables: Substitution) -> None:
-        self.variables, self.findings = variables, Findings()
+    def __init__(self, variables: Substitution, findings: Findings) -> None:
+        self.variables, self.findings = variables, findings
         self.extensions, self.env_files, self.objects = Extensions(variables), EnvFiles(variables), Objects(variables)
 
     def read(self, files: Sequence[tuple[Path, str]]) -> list[Node]:

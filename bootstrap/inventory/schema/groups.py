@@ -15,6 +15,7 @@ from bootstrap.inventory.schema.value_types import (
     FilePath,
     HostAddress,
     HostKey,
+    ImagePrefix,
     LabelKey,
     LabelValue,
     Line,
@@ -403,6 +404,17 @@ class StackBlock(Block):
     files: SomeOf[Line] = field(description="Compose files, relative to the inventory's directory.")
     env: dict[VariableName, str] | None = field(
         default=None, description="Variables for the compose files. Values are strings."
+    )
+    compose: bool = field(default=False, description="Read and run the files as `docker compose` does.")
+    env_file: FilePath | None = field(
+        default=None,
+        description="With `compose`: the file with variables, relative to the inventory's directory. "
+        "Default: `.env` beside the first compose file.",
+    )
+    registry: ImagePrefix | None = field(
+        default=None,
+        description="With `compose`: where `up` pushes the images that it builds, such as ghcr.io/acme. "
+        "Optional on ssh and local.",
     )
 
     @classmethod

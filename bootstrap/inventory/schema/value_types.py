@@ -88,6 +88,16 @@ StackName = Annotated[
     str,
     TextPattern("E023", "[a-z0-9][a-z0-9_-]{0,62}", "stack name", "use up to 63 lowercase letters, digits and dashes"),
 ]
+ImagePrefix = Annotated[
+    str,
+    TextPattern(
+        "E023",
+        "[a-z0-9]+([.-]+[a-z0-9]+)*(:[0-9]{1,5})?(/[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*)*",
+        "registry for images",
+        "write it like ghcr.io/acme: in lowercase, without https:// and without a tag",
+        180,
+    ),
+]
 VariableName = Annotated[
     str, TextPattern("E023", "[A-Za-z_][A-Za-z0-9_]*", "variable name", "use letters, digits and underscores", 128)
 ]
