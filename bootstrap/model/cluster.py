@@ -297,6 +297,8 @@ class Stack:
     encrypts: bool = False  # it creates an encrypted overlay network
     compose: bool = False  # its files are read and run as `docker compose` does
     registry: str = ""  # the start of the names of the images that `up` builds, such as "ghcr.io/acme"
+    env_file: str = ""  # with `compose`: the file that was read for variables, which count as `inherited`
+    filled: tuple[Secret, ...] = ()  # with `compose`: "SERVICE NAME=value" for each variable from a service's env file
 
 
 @dataclass(frozen=True)

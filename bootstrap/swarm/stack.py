@@ -148,7 +148,8 @@ def deployment(stack: Stack, logins: Mapping[str, Login] | None = None) -> Deplo
     texts = [(str(number), text) for number, text in enumerate(stack.texts)] or stack.files
     return {
         "files": [{"path": path, "text": text} for path, text in texts],
-        "env": {**stack.env, **stack.derived},
+        # Docker's client fills a service's empty variables from its own environment, which Compose does not.
+        "env": dict(stack.derived) if stack.compose else {**stack.env, **stack.derived},
         "hash": stack_hash(stack),
         "base": _base_hash(stack) if stack.inherited else "",
         "inherited": sorted(stack.inherited),
@@ -186,7 +187,7 @@ def _object(file: StackFile) -> dict[str, Any]:
 def stack_hash(stack: Stack) -> str:
     """Return the digest of everything that a stack is deployed from, in 16 hex digits."""
     plain = json.dumps([stack.files, dict(stack.env)], sort_keys=True)
-    if not (stack.inherited or stack.extended or stack.beside or stack.objects):
+    if not (stack.compose or stack.inherited or stack.extended or stack.beside or stack.objects):
         return hashlib.sha256(plain.encode()).hexdigest()[:16]
     return slow_hash(plain, _attached(stack))
 
@@ -199,6 +200,8 @@ def _base_hash(stack: Stack) -> str:
 
 def _attached(stack: Stack) -> str:
     beside = [text.reveal() for _, text in stack.beside]
+    if stack.compose:
+        beside = ["compose", *(variable.reveal() for variable in stack.filled)]
     return json.dumps([stack.extended, beside, [_object(file) for file in stack.objects]], sort_keys=True)
 
 

@@ -18,6 +18,7 @@ from bootstrap.inventory.starters.user_settings import UserSetting
 from bootstrap.inventory.values import parse_scalar, yaml_1_1_type
 
 CLUSTER_NAME = re.compile(r"[a-z]([a-z0-9-]{0,30}[a-z0-9])?")  # the same rule as in the inventory
+COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")  # in Compose's order
 
 
 @verb(examples=["bootstrap init --provider aws prod.yml", "bootstrap init --provider gcp --trial prod.yml"])
@@ -35,13 +36,14 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
     """Write a starter inventory.
 
     The file is valid as written, and its comments show further settings. The cluster is named after the file: `prod.yml`
-    describes the cluster `prod`. An existing file is never overwritten.
+    describes the cluster `prod`. An existing file is never overwritten. A compose file in its folder becomes a stack.
 
     The region and the project come from your settings for `aws` or `gcloud`. Nothing is contacted.
     """
     if str(file) == "-":
         raise UsageError("cannot write the inventory to stdout", where="-", fix="give a file name, such as prod.yml")
     text = _named(inventory.starter(provider, trial=trial), file.stem)
+    text = _add_stack(text, file.parent)
     settings = list(provider_named(provider).read_user_settings(os.environ))
     for setting in settings:
         text = _set_value(text, f"  {setting.key}", setting.value) if setting.value else text
@@ -59,6 +61,18 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
         {"file": str(file), "provider": provider},
         f"wrote {file}; check its settings; next: bootstrap up {shlex.quote(str(file))}",
     )
+
+
+def _add_stack(text: str, folder: Path) -> str:
+    """The inventory with a stack for the compose file in this folder, if there is one."""
+    found = next((name for name in COMPOSE_FILES if os.path.isfile(folder / name)), None)  # noqa: PTH113 - Path.is_file can fail
+    if found is None:
+        return text
+    stack = (
+        f"stacks:\n  app:\n    files: [{found}]\n    compose: true         # read and run it as `docker compose` does\n"
+    )
+    hints = "    # env_file: .env.production\n    # registry: ghcr.io/acme  # for the images that `up` builds\n"
+    return re.sub(r"(?m)^# stacks:.*\n", "", text) + f"\n{stack}{hints}"
 
 
 def _report_source(run: Run, name: str, setting: UserSetting) -> None:

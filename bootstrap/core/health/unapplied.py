@@ -31,6 +31,13 @@ def check_variables(facts: InventoryFacts, _: Provider) -> FeatureHealth | None:
     return FeatureHealth(notes=skipped_stacks(facts.cluster, facts.view)) if isinstance(facts.view, View) else None
 
 
+def note_env_files(cluster: Cluster) -> Iterator[Note]:
+    """Name the env file of each stack, because a laptop's `.env` is easily deployed by mistake."""
+    for stack in (stack for stack in cluster.stacks if stack.env_file):
+        fix = "to use another file, set the stack's `env_file`"
+        yield Note("env_file", None, f"stack {stack.name} takes variables from {stack.env_file}", fix)
+
+
 def skipped_stacks(cluster: Cluster, view: View) -> Iterator[Note]:
     """The stacks that plans leave as they are, because this shell lacks variables of their last deployment."""
     reports = {report["name"]: report for report in view.stacks}

@@ -18,6 +18,7 @@ from bootstrap.core.health.unapplied import (
     differing_networks,
     ignored_sizes,
     kept_options,
+    note_env_files,
     relabelled_networks,
     skipped_stacks,
     unapplied_notes,
@@ -65,6 +66,7 @@ def plan_up(
     replacing = _needed_replacement(cluster, provider, control["surge"] if control else None, view)
     plan, listed = _plan_with_resources(cluster, provider, replacing, say)
     unapplied = [
+        *note_env_files(cluster),
         *unapplied_notes(listed.desired, listed.existing),
         *(ignored_sizes(cluster, provider) if control else ()),
     ]

@@ -89,6 +89,7 @@ def _list_secrets(cluster: Cluster) -> Iterator[str]:
         files = (file.data.reveal() for file in stack.objects if file.kind == "secrets")
         texts = [base64.b64decode(data).decode("utf-8", "replace") for data in files]
         texts += [stack.env[name] for name in stack.inherited if name in stack.env]
+        texts += [variable.reveal().partition("=")[2] for variable in stack.filled]
         yield from (
             line for text in texts for line in map(str.strip, text.splitlines()) if len(line) >= _MIN_SECRET_CHARS
         )

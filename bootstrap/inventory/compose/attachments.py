@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
+from bootstrap.inventory.compose.differences import check_env_file
 from bootstrap.inventory.compose.documents import Document, report_unreadable
 from bootstrap.inventory.compose.nodes import File, Node
 from bootstrap.inventory.compose.variables import SET_HINT, Substitution
@@ -55,6 +56,7 @@ class EnvFiles:
             report_unreadable(named, path, error)
             return None
         _check_names(File(str(path), node.file.findings), text)
+        check_env_file(File(str(path), node.file.findings), text)
         self.variables.used.update(_without_value(text.split("\n")))
         self.collected.append((f"{len(self.collected)}.env", Secret(text)))
         return node.changed(f"./{self.collected[-1][0]}")
@@ -65,7 +67,7 @@ def _check_names(file: File, text: str) -> None:
     for number, line in enumerate(text.split("\n"), 1):
         if _INVALID_NAME.match(line.lstrip()):
             what = "the name of the variable is empty or contains a space"
-            hint = "write NAME=value, without `export`, and without quotes, which would be part of the value"
+            hint = "write NAME=value, without `export` and quotes, or add `compose: true` to the stack"
             file.report("E066", (number, len(line) - len(line.lstrip()) + 1), what, hint)
 
 

@@ -14,6 +14,7 @@ from bootstrap.inventory.tree import Loc, Place, where
 
 MAX_STACK_SIZE = 16 << 20  # of a stack with its aliases expanded: its characters, and `VALUE_SIZE` for each value
 VALUE_SIZE = 64
+RESET, OVERRIDE = "!reset", "!override"
 _BOOLEANS = frozenset({"true", "True", "TRUE", "false", "False", "FALSE"})
 _INTEGER = re.compile(r"[-+]?(?:0[xX][0-9a-fA-F]{1,16}|0[bB][01]{1,64}|0[oO][0-7]{1,22}|(0[0-7]{1,22}))")
 _DECIMAL = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]++(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
@@ -78,6 +79,7 @@ class Node:
     missing: frozenset[str] = frozenset()  # its variables that are not set
     overridden: tuple[Node, ...] = ()  # values from `<<` that the map does not use
     invalid: bool = False  # it was reported, and looks empty to further checks
+    tag: str = ""  # RESET or OVERRIDE
 
     @property
     def entries(self) -> dict[str, Node]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -11,9 +12,12 @@ from bootstrap.inventory.compose.attachments import EnvFiles, Objects
 from bootstrap.inventory.compose.autoscale import check_room, find_limits
 from bootstrap.inventory.compose.checks import check_stack
 from bootstrap.inventory.compose.declarations import has_encrypted_network, name_mounts, read_networks, read_volumes
+from bootstrap.inventory.compose.differences import check_development, check_unread_dotenv
 from bootstrap.inventory.compose.documents import PROFILES, Document, Extensions, apply_profiles
+from bootstrap.inventory.compose.environment import Environments, Value, read_values
 from bootstrap.inventory.compose.merged import Merged, Service, merge
 from bootstrap.inventory.compose.nodes import Aborted, File, Findings, Node
+from bootstrap.inventory.compose.overrides import apply_overrides
 from bootstrap.inventory.compose.passwords import check_tokens, check_urls
 from bootstrap.inventory.compose.placement import check_placement
 from bootstrap.inventory.compose.rules import apply
@@ -22,6 +26,7 @@ from bootstrap.inventory.compose.syntax import parse, write
 from bootstrap.inventory.compose.updates import check_updates
 from bootstrap.inventory.compose.variables import NODE_VARIABLES, Substitution
 from bootstrap.inventory.problems import Problem
+from bootstrap.inventory.source import Unreadable, read_text
 from bootstrap.model.cluster import Cluster, MachineSize, Pool, Stack
 
 
@@ -62,17 +67,25 @@ def read_stack(
     `dumped` are the services of all stacks whose dumps are backed up.
     """
     reader = _Reader(Substitution({**NODE_VARIABLES, **environ, **env}), Findings(compose=bool(project)))
-    roots = reader.read([(directory / path, text) for path, text in files])
+    dotenv = Path(project.env_file) if project and project.env_file else Path(files[0][0]).parent / ".env"
+    has_dotenv = bool(project and (project.env_file or os.path.isfile(directory / dotenv)))  # noqa: PTH113 - Path.is_file can fail
+    is_readable = not project or reader.read_project(name, directory / dotenv if has_dotenv else None)
+    roots = reader.read([(directory / path, text) for path, text in files]) if is_readable else []
     merged, findings, variables = merge(roots), reader.findings, reader.variables
     check_stack(name, merged)
-    named = variables.used - NODE_VARIABLES.keys()
-    inherited = {key: environ[key] for key in sorted(named) if key in environ and key not in env}
+    inherited, missing = reader.list_inherited(env, environ)
+    for service in merged.services if project else ():
+        check_development(service)
+    if not project:
+        check_unread_dotenv(directory / dotenv, missing, findings)
     stack = Stack(
         name,
         tuple(files),
         {**inherited, **env},
         inherited=frozenset(inherited),
-        missing=frozenset(named - inherited.keys() - env.keys()),
+        missing=missing,
+        env_file=str(dotenv) if has_dotenv else "",
+        filled=tuple(reader.environments.filled),
         derived={variable: text for text, variable in variables.derived.items()},
         beside=tuple(reader.env_files.collected),
         objects=tuple(reader.objects.collected.values()),
@@ -146,6 +159,33 @@ class _Reader:
     def __init__(self, variables: Substitution, findings: Findings) -> None:
         self.variables, self.findings = variables, findings
         self.extensions, self.env_files, self.objects = Extensions(variables), EnvFiles(variables), Objects(variables)
+        self.environments, self.dotenv = Environments(variables), dict[str, Value]()
+
+    def read_project(self, name: str, path: Path | None) -> bool:
+        """Add the variables of the project's env file to those that are not set yet. False if it is unreadable."""
+        file, outer = File(str(path), self.findings), self.variables.values
+        try:
+            read_values(file, read_text(path)[0] if path else "", outer, self.dotenv)
+        except Unreadable as error:
+            file.report(error.code, (error.line, error.col), error.what, error.hint)
+            return False
+        except Aborted:
+            return False
+        self.dotenv = {key: value for key, value in self.dotenv.items() if key not in outer}
+        texts = {key: value.text for key, value in self.dotenv.items()}
+        self.variables.values = {"COMPOSE_PROJECT_NAME": name, **texts, **outer}
+        return True
+
+    def list_inherited(
+        self, env: Mapping[str, str], environ: Mapping[str, str]
+    ) -> tuple[dict[str, str], frozenset[str]]:
+        """The used variables that the shell or the project's env file sets, and the names of those that are not set."""
+        used, optional = self.variables.used, self.environments.optional
+        self.environments.use([value for key, value in self.dotenv.items() if key in used], File("", self.findings))
+        named = (self.variables.used | optional.keys()) - NODE_VARIABLES.keys() - env.keys()
+        known = {key: value.text for key, value in self.dotenv.items()} | dict(environ)
+        known |= {key: "" for key, exists in optional.items() if exists}
+        return {key: known[key] for key in sorted(named) if key in known}, frozenset(named - known.keys())
 
     def read(self, files: Sequence[tuple[Path, str]]) -> list[Node]:
         """The corrected documents. Empty if a file is unreadable, because the rest would seem to be incomplete."""
@@ -153,7 +193,11 @@ class _Reader:
         per_file = [self._split(path, text, (files[0][0].parent, path.parent)) for path, text in files]
         documents = [document for group in per_file for document in group]
         with suppress(Aborted):
-            roots = [self._correct(document).root for document in apply_profiles(documents, self.variables)]
+            active = apply_profiles(apply_overrides(documents) if self.findings.compose else documents, self.variables)
+            corrected = [self._correct(document) for document in active]
+            roots = [
+                each.root for each in (self.environments.attach(corrected) if self.findings.compose else corrected)
+            ]
             if all(per_file):
                 _check_empty(per_file[0][-1].root.file, documents, roots)
                 return roots
@@ -175,7 +219,7 @@ class _Reader:
 
     def _correct(self, document: Document) -> Document:
         checked = replace(document, root=apply(DOCUMENT, document.root) or document.root)
-        return self.objects.attach(self.env_files.attach(checked))
+        return self.objects.attach(checked if self.findings.compose else self.env_files.attach(checked))
 
 
 def _check_empty(file: File, documents: list[Document], roots: list[Node]) -> None:

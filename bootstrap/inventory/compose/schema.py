@@ -64,7 +64,10 @@ def _list_hosts(node: Node) -> Node:
 def _check_order(node: Node) -> None:
     """Warn about a dependency that asks for more than the order of starts."""
     if node.text_at("condition") not in {"", "service_started"}:
-        report_ignored(node.entries["condition"], "remove it, and let the service retry until the other one answers")
+        hint = "remove it, and let the service retry until the other one answers"
+        if node.text_at("condition") == "service_completed_successfully":
+            hint = "add `compose: true` to the stack, so that `up` runs the other service first"
+        report_ignored(node.entries["condition"], hint)
 
 
 def _rename_condition(node: Node) -> Node:
@@ -135,7 +138,7 @@ _AS_LIMITS = "use `deploy.resources`"
 
 # What Docker's client accepts for a service, but does not pass on.
 _IGNORED: dict[str, Rule] = {
-    "build": ignored(either(text, a_map=anything), "build and push the image before `up`"),
+    "build": ignored(either(text, a_map=anything), "add `compose: true` to the stack, or push the image before `up`"),
     "container_name": ignored(text, "remove it, and reach the service by its name"),
     "devices": ignored(list_of(either(text, a_map=anything)), "run this container outside the swarm if it needs them"),
     "expose": ignored(list_of(word), "remove it: services on the same network reach all ports of each other"),

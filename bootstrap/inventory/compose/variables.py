@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from bootstrap.inventory.compose.nodes import VALUE_SIZE, Node
 from bootstrap.inventory.redaction import quoted
 
 _NAME = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*")
 _BRACE = re.compile(r"\$\{|\}")
+_ANY_BRACE = re.compile(r"[{}]")  # Compose also pairs the braces of JSON in a default
 _MAX_DEPTH = 20  # levels of variables within defaults
 _OPERATORS = (":-", "-", ":?", "?", ":+", "+")
 # The syntax that Docker's client expands according to the specification. Its other results differ: it always reports
@@ -53,7 +54,7 @@ class Substitution:
         return Variables(self.values).expand(node.written, default=True) if node and node.text else ""
 
     def _replace(self, node: Node) -> None:
-        variables = Variables(self.values)
+        variables = Variables(self.values, compose=node.file.findings.compose)
         try:
             text = variables.expand(node.written)
         except Malformed as error:
@@ -65,9 +66,13 @@ class Substitution:
         node.missing = frozenset(name for name in variables.used if name not in self.values)
         self.used |= variables.used
         self._report_absent(variables, node)
-        if not read_alike(node.written):
-            name = self.derived.setdefault(text, f"BOOTSTRAP_TEXT_{len(self.derived)}")
-            node.sent = f"${{{name}}}"
+        if node.file.findings.compose or not read_alike(node.written):
+            node.sent = self.derive(node, text).sent
+
+    def derive(self, node: Node, text: str) -> Node:
+        """A node with this text, which Docker gets unchanged through a variable."""
+        name = self.derived.setdefault(text, f"BOOTSTRAP_TEXT_{len(self.derived)}")
+        return replace(node.changed(text), sent=f"${{{name}}}")
 
     def _report_absent(self, variables: Variables, node: Node) -> None:
         """Report each variable without a value once."""
@@ -94,6 +99,7 @@ class Variables:
     used: set[str] = field(default_factory=set)
     unset: set[str] = field(default_factory=set)
     required: dict[str, str] = field(default_factory=dict)
+    compose: bool = False
 
     def expand(self, text: str, *, default: bool = False) -> str:
         """The text with all variables replaced. A `$` that starts no variable is literal.
@@ -115,7 +121,7 @@ class Variables:
     def _variable(self, text: str, at: int) -> tuple[str, int]:
         """The value of what follows a `$`, and the index after it."""
         if text.startswith("{", at):
-            end = _closing(text, at + 1)
+            end = _closing(text, at + 1, _ANY_BRACE if self.compose else _BRACE)
             return self._braced(text[at + 1 : end]), end + 1
         if match := _NAME.match(text, at):
             return self._plain(match[0]), match.end()
@@ -157,10 +163,10 @@ def read_alike(text: str) -> bool:
     return "$" not in _ALIKE.sub("", text)
 
 
-def _closing(text: str, start: int) -> int:
+def _closing(text: str, start: int, braces: re.Pattern[str]) -> int:
     """The index of the closing brace. Defaults can contain variables with braces too, or a `${` that is not closed."""
     depth, last = 1, None
-    for brace in _BRACE.finditer(text, start):
+    for brace in braces.finditer(text, start):
         depth += -1 if brace[0] == "}" else 1
         last = brace.start() if brace[0] == "}" else last
         if not depth or depth > _MAX_DEPTH:

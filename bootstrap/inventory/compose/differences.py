@@ -1,0 +1,61 @@
+"""Warns where a stack without `compose: true` differs from Compose, and about development settings in one with it."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+
+from bootstrap.inventory.compose.dotenv import parse_dotenv, parse_raw
+from bootstrap.inventory.compose.merged import Service
+from bootstrap.inventory.compose.nodes import File, Findings
+from bootstrap.inventory.redaction import quoted
+from bootstrap.inventory.source import Unreadable, read_text
+
+KEY_HINT = "add `compose: true` to the stack in the inventory"
+_VARIABLE = re.compile(r"\$(?=[\w{$])")
+_DEVELOPMENT = re.compile(
+    r"(\w+_)?DEBUG=(true|1)|(APP|FLASK|NODE|RACK|RAILS)_ENV=(development|dev|local)", re.IGNORECASE
+)
+_RELOADING = re.compile(r"(?<!\S)(--reload|runserver|nodemon|(npm run|yarn|pnpm) dev)(?!\S)")
+
+
+def check_unread_dotenv(path: Path, missing: Collection[str], findings: Findings) -> None:
+    """Warn if the `.env` at this path sets variables that the stack lacks."""
+    entries = []
+    with suppress(Unreadable):
+        for entry in parse_dotenv(read_text(path)[0]) if missing else ():
+            entries += [entry] if entry.name in missing and entry.template else []
+    if entries:
+        names = ", ".join(dict.fromkeys(entry.name for entry in entries))
+        what = f"the compose files use variables of this file, but do not get its values: {names}"
+        File(str(path), findings).report("W174", entries[0].place, what, f"{KEY_HINT}, or set them in the environment")
+
+
+def check_env_file(file: File, text: str) -> None:
+    """Warn about each line that `docker compose` reads differently."""
+    with suppress(Unreadable):
+        raw = {entry.place: entry.template for entry in parse_raw(text)}
+        for entry in parse_dotenv(text):
+            template = entry.template
+            if _VARIABLE.search(template or "") or raw.get(entry.place) != (template and template.replace("$", "$$")):
+                what = "quotes, comments, spaces and `$` in this line stay in its value, unlike with `docker compose`"
+                file.report("W175", entry.place, what, f"{KEY_HINT}, or write only the value after the `=`")
+
+
+def check_development(service: Service) -> None:
+    """Warn about settings that are meant for a laptop."""
+    hint = "change it for production, or move it to compose.override.yml, which only `docker compose` reads"
+    for mount in service.mounts:
+        folder = Path(mount.node.file.name).parent / mount.source
+        if mount.type == "bind" and mount.source.startswith(".") and os.path.isdir(folder):  # noqa: PTH112 - Path.is_dir can fail
+            what = f"mounting a folder of the project is a development setting: it hides the image's {quoted(mount.target)}"
+            mount.node.report("W176", what, hint)
+    for name, (text, node) in service.labels("environment").items():
+        if _DEVELOPMENT.fullmatch(f"{name}={text}"):
+            node.report("W176", f"variable {name} has a development setting", "give it another value for production")
+    command = service.get("command")
+    if command and _RELOADING.search(command.text or " ".join(item.text for item in command.items)):
+        command.report("W176", "this command starts a development server", hint)
