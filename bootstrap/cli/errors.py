@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from bootstrap.agent.protocol.text import advise_no_build
 from bootstrap.cli.options import read_global_options
 from bootstrap.cli.run import Run, discard
 from bootstrap.core.log_output import format_json, redact
@@ -19,6 +20,7 @@ from bootstrap.inventory import InvalidInventory, Problem
 
 BUG_HINT = "this is a bug in bootstrap; run the command again with -v to get the stack trace, and please report it"
 _FILE_HINT = "the inventory needs no option: write `bootstrap plan prod.yml`"
+_NEED_BUILD = frozenset({"no_cluster", "not_built"})  # codes of errors that only an `up` that builds can end
 OPTION_HINTS = {  # options that other tools have, with what to do here
     "--dry-run": "run `bootstrap plan` to see what `up` would change",
     "--auto-approve": "add --yes to confirm in advance",
@@ -34,6 +36,7 @@ def report(error: BaseException, run: Run, argv: Sequence[str]) -> int:
     if isinstance(error, click.ClickException):
         read_global_options(argv, run)
     translated = _translated(error, run)
+    _keep_images(translated, run)
     if run.json:
         with suppress(OSError):  # if stdout is closed, the reason is still printed on stderr
             click.echo(format_json(document(translated, run)))
@@ -48,6 +51,12 @@ def report(error: BaseException, run: Run, argv: Sequence[str]) -> int:
     for stack in _stacks(error, translated) if run.verbose else ():
         run.say(stack, level="error")
     return run.signals.exit_code if _interrupted(translated, run) else translated.exit_code
+
+
+def _keep_images(error: BootstrapError, run: Run) -> None:
+    if run.keeps_images and error.code not in _NEED_BUILD:
+        for failure in (error, *(error.errors if isinstance(error, FailedTogether) else ())):
+            failure.fix = advise_no_build(failure.fix)
 
 
 def discard_stdout() -> None:

@@ -35,6 +35,7 @@ from bootstrap.model.backups import ID
 from bootstrap.model.cluster import Stack
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.backups import SwarmBackups, plan_backups
+from bootstrap.swarm.images import unbuilt_error
 from bootstrap.swarm.stack import DEPLOY_TIMEOUT, deployment, read_logins
 from bootstrap.swarm.view import View
 
@@ -74,6 +75,7 @@ def _up(run: Run, session: Session, loading: _Loading) -> None:
     wanted = data.require_backups(session.cluster)
     if loading.at and ID.fullmatch(loading.at):
         raise UsageError("an ID names the backup of only one volume or database", fix="use a time with --at")
+    require_possible([unbuilt_error(stack) for stack in session.cluster.stacks if stack.unbuilt])
     session = replace(session, again="up --restore")
     with report_leftovers(run, session) as expect_leftovers, session.locked("up --restore", run.lock_timeout):
         progress = Progress(run)
@@ -90,6 +92,7 @@ def _up(run: Run, session: Session, loading: _Loading) -> None:
         apply_stages(run, session, plan, progress, wait=True, later={"backups", "stack"})
         with progress:
             progress.follow(wait_for_pools(session))
+            session.copy_images()
             progress.follow(_restore_all(session, loading))
         inside = wait_for_swarm(session, progress, wait=True)
         require_possible(refuse_skipped(inside))

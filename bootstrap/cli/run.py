@@ -54,6 +54,7 @@ class Run:
     resume: str = ""  # the command that continues this run after an interruption
     leftovers: str = ""  # what a failure of this run leaves in a cloud, and how to delete it
     file: str = ""  # the inventory of this run, quoted for a shell
+    keeps_images: bool = False  # the inventory has builds, and this run does not build them
     signals: Signals = field(default_factory=Signals)
     open_session: Callable[..., Session] = _open_session
     clock: Callable[[], float] = time.monotonic
@@ -94,7 +95,7 @@ class Run:
         """
         how = {"foreign": foreign, "name": name, "disks": disks, "inherits": inherits}
         session = self.open_session(path, say=self.say, **{key: value for key, value in how.items() if value})
-        self.file = session.cluster.file
+        self.file, self.keeps_images = session.cluster.file, session.cluster.has_builds
         return session
 
     def complete_commands(self, text: str) -> str:

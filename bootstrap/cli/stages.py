@@ -179,6 +179,7 @@ def apply_inside_swarm(
     reach("up.planned_inside")
     require_possible(plan.refusals)
     if not plan:
+        session.copy_images()
         return
     show_plan(run, plan)
     if not confirmed or any(change.action in _DELETING for change in plan.changes):
@@ -186,6 +187,7 @@ def apply_inside_swarm(
     with progress:
         if wait and not failure and list_new_stacks(plan):
             progress.follow(wait_for_pools(session))
+        session.copy_images(plan)
         progress.follow(session.apply(plan, parallel=run.parallel), finish=True)
     reach("up.applied_inside")
 
@@ -206,6 +208,8 @@ def apply_stages(
     """
     update_agents(run, session, plan, progress)
     plan = without_kinds(undo_enlargement(run, session, plan, progress), later)
+    if not plan.unknown:
+        session.copy_images(plan)
     failure, inside = apply_plan(run, session, plan, progress), plan
     if plan.unknown:  # no manager responded, so the plan contains nothing that is inside the swarm
         inside = without_kinds(wait_for_swarm(session, progress, wait=wait), later)

@@ -25,6 +25,7 @@ from bootstrap.core.health.status import Cause, CauseCache, Survey, add_causes, 
 from bootstrap.core.health.volumes import interruption_notes, volume_notes
 from bootstrap.core.plan.account import find_account_refusals
 from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.copies import adds_machine, supply_nodes, with_supplies
 from bootstrap.core.plan.engine_versions import outdated_engines
 from bootstrap.core.plan.planning import diff, drift_of, list_ejectable, plan_replacing, plan_up
 from bootstrap.core.trail import OWN_RUNS, Step, begin, flush, noted, read_trail, recorded
@@ -53,6 +54,7 @@ from bootstrap.providers.base import (
 from bootstrap.providers.disks import Disk, HasDataDisks
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
 from bootstrap.remote.runner import Runner, Terminal
+from bootstrap.swarm.copies import Copies, find_copies
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
 from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
@@ -134,7 +136,18 @@ class Session:
         """Apply the plan. Each step yields events; failures are raised at the end."""
         if plan:
             begin()
+        if any(map(adds_machine, plan.changes)) and (copies := self._find_copies()):
+            plan = with_supplies(self.provider, copies, plan)
         return apply(plan, parallel=parallel, ended=flush)
+
+    def copy_images(self, before: Plan | None = None) -> None:
+        """Copy the built images that are in no registry to the nodes that lack them, `before` a plan is applied."""
+        if copies := self._find_copies():
+            supply_nodes(self.provider, copies, before or Plan(self.cluster.name))
+
+    def _find_copies(self) -> Copies | None:
+        is_possible = self.cluster.has_builds and not self.cluster.outline.on_cloud
+        return find_copies(self.cluster, self._look(), self.say) if is_possible else None
 
     def wait_settings(self, timeout: float) -> WaitSettings:
         """Settings for a wait of at most `timeout` seconds. Within one run, each step of a machine is reported once."""

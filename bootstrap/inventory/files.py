@@ -32,6 +32,7 @@ def check_files(draft: Draft) -> Iterator[Finding]:
             yield from read_file(draft, ("stacks", name, "files", index), path, MAX_BYTES)
         yield from _check_compose_keys(name, stack)
         _read_stack(draft, name, stack)
+    yield from _check_registries(draft)
     yield from _check_hook_size(draft)
 
 
@@ -40,6 +41,19 @@ def _check_compose_keys(name: str, block: StackBlock) -> Iterator[Finding]:
         if getattr(block, key) and not block.compose:
             what, hint = f"'{key}' requires `compose: true`", "add it to the stack, or remove this key"
             yield Finding("E020", ("stacks", name, key), what, hint, at_key=True)
+
+
+def _check_registries(draft: Draft) -> Iterator[Finding]:
+    """Images are only copied while a command runs, so machines that start by themselves need a registry."""
+    scaled = [name for name, pool in (draft.file.pools or {}).items() if pool.autoscale]
+    on_cloud = draft.provider is not None and draft.provider.machine_type is not None
+    for stack in (reading.stack for reading in draft.stacks):
+        if stack.builds and not stack.registry and (on_cloud or scaled):
+            machines = (
+                "machines on a cloud" if on_cloud else f"the machines of pool {scaled[0]}, which has `autoscale`,"
+            )
+            what = f"'registry' is missing: the stack has `build`, and {machines} must be able to pull its images"
+            yield Finding("E020", ("stacks", stack.name), what, "add it, such as `registry: ghcr.io/acme`", at_key=True)
 
 
 def _read_stack(draft: Draft, name: str, block: StackBlock) -> None:

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
+from typing import IO
 
 from bootstrap.checkpoint import reach
 from bootstrap.errors import BootstrapError
@@ -271,10 +272,21 @@ class HostRunner:
 
         Raises BootstrapError if the host is off or the command times out.
         """
+        return self._run(argv, stdin, (subprocess.PIPE, subprocess.PIPE), timeout)
+
+    def stream(
+        self, argv: Sequence[str], *, source: IO[bytes] | None, sink: IO[bytes] | None, timeout: float
+    ) -> Result:
+        """See Streams."""
+        return self._run(argv, None, (source or subprocess.DEVNULL, sink or subprocess.DEVNULL), timeout)
+
+    def _run(
+        self, argv: Sequence[str], stdin: str | None, pipes: tuple[IO[bytes] | int, IO[bytes] | int], timeout: float
+    ) -> Result:
         pid = _pid(self.record)
         # In a new session, so that the whole process group can be killed after a timeout.
         process = subprocess.Popen(
-            [*_enter(pid), *argv], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            [*_enter(pid), *argv], stdin=pipes[0], stdout=pipes[1], stderr=subprocess.PIPE,
             text=True, errors="replace", env=ENVIRONMENT, start_new_session=True, cwd="/",
         )  # fmt: skip
         self._process = process
@@ -289,7 +301,7 @@ class HostRunner:
             _wake(pid)
         if process.returncode != 0 and state.init_pid(self.record) != pid:
             raise self._failed(argv, "was interrupted, because the host has stopped", "host_off")
-        return Result(process.returncode, output, errors)
+        return Result(process.returncode, output or "", errors)
 
     def _failed(self, argv: Sequence[str], what: str, code: str) -> BootstrapError:
         fix = f"check the host with `bootstrap logs FILE {self.record.hostname}`, then run the same command again"

@@ -17,6 +17,7 @@ from bootstrap.agent.protocol.outline import Role as Role  # noqa: PLC0414 - lik
 from bootstrap.agent.protocol.outline import Size as Size  # noqa: PLC0414 - likewise
 from bootstrap.agent.protocol.outline import Timeouts as Timeouts  # noqa: PLC0414 - likewise
 from bootstrap.model.backups import DataBackups
+from bootstrap.model.builds import Build
 from bootstrap.model.engines import engine_of
 from bootstrap.model.logs import Logs
 from bootstrap.model.naming import disk_name
@@ -299,6 +300,13 @@ class Stack:
     registry: str = ""  # the start of the names of the images that `up` builds, such as "ghcr.io/acme"
     env_file: str = ""  # with `compose`: the file that was read for variables, which count as `inherited`
     filled: tuple[Secret, ...] = ()  # with `compose`: "SERVICE NAME=value" for each variable from a service's env file
+    builds: tuple[Build, ...] = ()
+    built: Mapping[str, str] = field(default_factory=dict)  # by service: the image of its build, once `texts` name it
+
+    @property
+    def unbuilt(self) -> list[str]:
+        """The services whose image is not known yet. With any, the stack cannot be deployed."""
+        return [service for build in self.builds for service in build.services if service not in self.built]
 
 
 @dataclass(frozen=True)
@@ -358,6 +366,10 @@ class Cluster:
         return any(pool.follows_tasks for pool in self.pools)
 
     @property
+    def has_builds(self) -> bool:
+        return any(stack.builds for stack in self.stacks)
+
+    @property
     def logs_in_cloud(self) -> bool:
         return self.logs is not None and self.logs.to is None
 
@@ -387,7 +399,7 @@ class Cluster:
             self.name, self.file, tuple(pool.outline for pool in self.groups), self.zones,
             by_hosts=self.by_hosts, on_cloud=bool(self.managers.machines), stacks=tuple(stack.name for stack in self.stacks),
             https=self.https.outline if self.https else None, has_logs=self.logs is not None, rotate_every=self.rotate_every,
-            backup_every=self.backup.every if self.backup.folder or not self.by_hosts else None,
+            backup_every=self.backup.every if self.backup.folder or not self.by_hosts else None, has_builds=self.has_builds,
         )  # fmt: skip
 
     def taking(self, foreign: str) -> Cluster:

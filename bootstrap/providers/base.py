@@ -16,7 +16,7 @@ from bootstrap.agent.health.observed import Fault as Fault  # noqa: PLC0414 - pa
 from bootstrap.agent.health.observed import Instance as Instance  # noqa: PLC0414 - likewise
 from bootstrap.agent.protocol import answers
 from bootstrap.agent.protocol.control import Change, Control, Replacement
-from bootstrap.model.cluster import Cluster
+from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.remote.runner import Runner, Terminal
@@ -97,6 +97,14 @@ class ChecksAccount(Protocol):
 
     def check_access(self) -> Iterable[Finding]:
         """Likewise whether this computer could reach the nodes, as ACCESS_CHECK. `plan` and `up --no-wait` do not ask."""
+
+
+@runtime_checkable
+class KnowsArchitectures(Protocol):
+    """A provider for whose machines `up` can build images."""
+
+    def architectures(self, pools: Sequence[Pool]) -> set[str]:
+        """The processors of these pools, such as `x86_64` or `arm64`, also before the cluster exists."""
 
 
 @runtime_checkable

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Protocol, runtime_checkable
+from typing import IO, Protocol, runtime_checkable
 
 from bootstrap.errors import BootstrapError
 
@@ -75,6 +75,16 @@ class StartsBeforeInput(Protocol):
 
         Errors are those of `run` and of `make_input`.
         """
+
+
+@runtime_checkable
+class Streams(Protocol):
+    """A runner for input and output that do not fit into memory."""
+
+    def stream(
+        self, argv: Sequence[str], *, source: IO[bytes] | None, sink: IO[bytes] | None, timeout: float
+    ) -> Result:
+        """Like `run`. The command reads the pipe `source`, and writes to the pipe `sink`; the result has no stdout."""
 
 
 @runtime_checkable

@@ -13,7 +13,8 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from contextlib import closing, suppress
 from functools import partial
-from typing import NamedTuple, TextIO
+from itertools import chain
+from typing import IO, NamedTuple, TextIO
 
 import fabric
 import paramiko
@@ -84,6 +85,30 @@ class Session:
         while part := self.channel.recv(READ_SIZE):
             _print(sys.stdout, part)
         return Outcome(self.channel.recv_exit_status(), greeting + mark, stderr.result())
+
+    def stream(self, source: IO[bytes] | None, sink: IO[bytes] | None, timeout: float) -> Outcome:
+        """Connect the started command to these pipes until it ends."""
+        return self._limit(timeout, partial(self._stream, source, sink))
+
+    def _stream(self, source: IO[bytes] | None, sink: IO[bytes] | None) -> Outcome:
+        started = threading.Event()
+        stderr = in_background(partial(self._read_stderr, started), "ssh-errors")
+        greeting, mark, first = self._read_until(OUTPUT_START).partition(OUTPUT_START)
+        started.set()
+        sending = in_background(partial(self._send_all, source if mark else None), "ssh-input")
+        for part in chain([first], iter(partial(self.channel.recv, READ_SIZE), b"")):
+            if sink:
+                sink.write(part)
+        outcome = Outcome(self.channel.recv_exit_status(), greeting + mark, stderr.result())
+        self.close()
+        wait([sending], CLOSED_CHECK_INTERVAL)  # the caller closes `source` next
+        return outcome
+
+    def _send_all(self, source: IO[bytes] | None) -> None:
+        with suppress(*CONNECTION_ERRORS, ValueError):  # the command has ended, and `source` may be closed
+            while source and (part := source.read(READ_SIZE)):
+                self.channel.sendall(part)
+        self._send(b"", close_stdin=True)
 
     def run_until_answer(self, command: str, timeout: float) -> Outcome:
         """Run a script until it has printed ANSWER_END, or has ended."""

@@ -8,7 +8,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING
+from typing import IO, TYPE_CHECKING
 
 from bootstrap.errors import BootstrapError
 from bootstrap.model.secret import Secret
@@ -145,6 +145,17 @@ class SshRunner:
             result = self._result(argv, target, session.relay() if outcome.code == 0 else outcome, "")
         sys.stderr.write(result.stderr)
         return result.code
+
+    def stream(
+        self, argv: Sequence[str], *, source: IO[bytes] | None, sink: IO[bytes] | None, timeout: float
+    ) -> Result:
+        """See Streams. If the connection is lost, the command's pipes are closed, and it has to end by itself."""
+        target = self._find()
+        with self._connections.command_slot(target), closing(self._open_stoppable(target, argv)) as session:
+            outcome = session.start(self._command_line(target, ["", "", *argv]), STEP_TIMEOUT).result()
+            until = time.monotonic() + timeout
+            outcome = session.stream(source, sink, timeout) if outcome.code == 0 else outcome
+        return self._result(argv, target, outcome, _lateness(timeout, until))
 
     def hold(self, script: str, *arguments: str, timeout: float = STEP_TIMEOUT) -> RunningScript:
         """Start a shell script as root that keeps running, and return it after its first answer.

@@ -1,4 +1,4 @@
-"""Images that their registry does not have: refuse a deployment that needs one, and keep those that services run."""
+"""The images of a deployment: refuse those that are missing, and put built or running ones in place of the written ones."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from dataclasses import replace
 from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import MissingImage, NodeImages
+from bootstrap.agent.protocol.report import StackReport
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack
 from bootstrap.remote.agent import Agent
@@ -17,6 +18,7 @@ from bootstrap.remote.background import ask_all
 
 NODE_TIMEOUT = 30.0  # seconds
 MAX_CALLS = 16  # at the same time
+NOT_BUILT = "not_built"  # the code of a refusal
 
 
 def refuse_images(
@@ -29,7 +31,7 @@ def refuse_images(
     if not missing:
         return
     images, nodes = sorted({entry["image"] for entry in missing.values()}), agents()
-    asked = zip(nodes, ask_all(lambda agent: _find_images(agent, images), nodes, MAX_CALLS), strict=True)
+    asked = zip(nodes, ask_all(lambda agent: find_images(agent, images), nodes, MAX_CALLS), strict=True)
     answers = {agent.where: answer for agent, answer in asked if answer}
     are_joining = sum(bool(answer["node"]) for answer in answers.values()) < len(nodes)
     for service, entry in sorted(missing.items()):
@@ -39,7 +41,7 @@ def refuse_images(
             yield _image_error(stack, service, entry["image"], sorted(suited - having) if having else ())
 
 
-def _find_images(agent: Agent, images: list[str]) -> NodeImages | None:
+def find_images(agent: Agent, images: list[str]) -> NodeImages | None:
     try:
         return agent.call_or_send(verbs.FIND_IMAGES, {"images": images}, NODE_TIMEOUT)
     except BootstrapError:
@@ -53,6 +55,35 @@ def _image_error(stack: str, service: str, image: str, lacking: Sequence[str]) -
     return BootstrapError(what, where=f"stack {stack}", fix=fix, code="no_such_image")
 
 
+def with_built(stack: Stack, built: Mapping[str, str]) -> Stack:
+    """The stack with these images for its services that have a build, by their short names."""
+    stack = with_images(stack, {f"{stack.name}_{service}": image for service, image in built.items()})
+    return replace(stack, built=built, images={**stack.images, **built})
+
+
+def find_running(stack: Stack, report: StackReport | None) -> dict[str, str]:
+    """The deployed images of the stack's builds, by service. A new service gets the image of one with the same build."""
+    deployed = report["built"] if report else {}
+    return {
+        service: deployed.get(service, known[0])
+        for build in stack.builds
+        if (known := [deployed[service] for service in build.services if service in deployed])
+        for service in build.services
+    }
+
+
+def keep_running(stack: Stack, reports: Sequence[StackReport]) -> Stack:
+    """The stack with the images that are deployed, unless this run has built new ones."""
+    report = next((report for report in reports if report["name"] == stack.name), None)
+    return with_built(stack, find_running(stack, report)) if stack.unbuilt else stack
+
+
+def unbuilt_error(stack: Stack) -> BootstrapError:
+    what = f"no image was built yet for {shorten_list(stack.unbuilt)}, so there is none to keep"
+    fix = "run `bootstrap up` without --no-build first"
+    return BootstrapError(what, where=f"stack {stack.name}", fix=fix, code=NOT_BUILT)
+
+
 def with_images(stack: Stack, images: Mapping[str, str]) -> Stack:
     """The stack with other images for Docker, by the names of the services in the swarm. Its hash stays the same.
 
@@ -64,7 +95,8 @@ def with_images(stack: Stack, images: Mapping[str, str]) -> Stack:
             text = _replace_image(text, service.removeprefix(f"{stack.name}_"), image)
         return text
 
-    return replace(stack, texts=tuple(map(rewrite, stack.texts)), scalable=tuple(map(rewrite, stack.scalable)))
+    texts, scalable, databases = (tuple(map(rewrite, own)) for own in (stack.texts, stack.scalable, stack.databases))
+    return replace(stack, texts=texts, scalable=scalable, databases=databases)
 
 
 def _replace_image(text: str, service: str, image: str) -> str:

@@ -25,7 +25,7 @@ _ACTIONS = {"added": Action.CREATE, "changed": Action.UPDATE, "removed": Action.
 def list_floating(stack: Stack) -> list[str]:
     """The services whose image has no digest and no digit in its tag, such as `latest`: these tags are meant to move."""
     floating = (name for name, image in stack.images.items() if not re.search(r"@|:[^/]*\d[^/]*$", image))
-    return [f"{stack.name}_{name}" for name in floating]
+    return [f"{stack.name}_{name}" for name in floating if name not in {*stack.built, *stack.unbuilt}]
 
 
 def ask_previews(

@@ -11,6 +11,7 @@ from bootstrap.agent.stacks.conflicts import find_blocking
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import FIXED_SETTINGS, Cluster
 from bootstrap.model.resource import Action, Change, Resource, shown_fields
+from bootstrap.swarm.images import unbuilt_error
 from bootstrap.swarm.stack import SwarmStack, claimed_ports, unset_error
 from bootstrap.swarm.view import Silence, View
 
@@ -28,6 +29,7 @@ def find_refusals(
         yield from _networks(cluster, view, changes)
     elif control is None:  # a new cluster, which gets all stacks
         yield from (unset_error(stack.name, stack.needed) for stack in cluster.stacks if stack.needed)
+        yield from (unbuilt_error(stack) for stack in cluster.stacks if stack.unbuilt)
     elif control["phase"] == FORMED and (old := _replaced_port(cluster, changes)):
         yield _fixed_error(cluster, "data_path_port", old)
 

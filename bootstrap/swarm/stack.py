@@ -23,6 +23,7 @@ from bootstrap.model.resource import Resource
 from bootstrap.model.secret import Secret
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.https import create_link
+from bootstrap.swarm.images import find_running, keep_running, unbuilt_error
 from bootstrap.swarm.variables import digest_variables
 from bootstrap.swarm.view import View
 
@@ -67,7 +68,7 @@ class SwarmStack(Resource):
     """A stack.
 
     `hash` is the digest of its files and variables; `live` is false if its services were changed or rolled back. `registries`
-    has the fingerprint of each login with which its images are pulled.
+    has the fingerprint of each login with which its images are pulled. `images` has the built ones by service.
     """
 
     kind: ClassVar[str] = "stack"
@@ -77,6 +78,7 @@ class SwarmStack(Resource):
     hash: str | None
     live: bool
     registries: Mapping[str, str] = field(default_factory=dict, metadata={"by_key": True})
+    images: Mapping[str, str] = field(default_factory=dict, metadata={"by_key": True})
     logins: Mapping[str, Login] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
     stack: Stack | None = field(compare=False, repr=False, kw_only=True)
     agent: Agent = field(compare=False, repr=False, kw_only=True)
@@ -92,12 +94,14 @@ class SwarmStack(Resource):
         return (*self.networks, *(self.served or ()), *self.depends)
 
     def find_obstacle(self, old: Resource | None) -> BootstrapError | None:
-        """What this shell lacks to deploy the stack: variables, or the password of a registry."""
+        """What this shell lacks to deploy the stack: variables, built images, or the password of a registry."""
         if isinstance(old, SwarmStack) and old.lost:
             what = f"variables are not set, but were set when the stack was deployed: {', '.join(old.lost)}"
             return unset_error(self.name, old.lost, what)
         if self.stack is not None and self.stack.needed:
             return unset_error(self.name, self.stack.needed)
+        if self.stack is not None and self.stack.unbuilt:
+            return unbuilt_error(self.stack)
         return next((login.error for login in self.logins.values() if login.error), None)
 
     def create(self) -> None:
@@ -162,6 +166,7 @@ def deployment(stack: Stack, logins: Mapping[str, Login] | None = None) -> Deplo
             for name, (count, variable) in stack.replicas.items()
         },
         "scalable": list(stack.scalable),
+        "built": dict(stack.built),
     }
 
 
@@ -221,6 +226,7 @@ def existing_stacks(cluster: Cluster, view: View) -> list[SwarmStack]:
             _known_hash(report, wanted.get(report["name"])),
             report["live"],
             _known_logins(report["registries"]),
+            find_running(wanted[report["name"]], report) if report["name"] in wanted else {},
             stack=wanted.get(report["name"]),
             agent=view.agent,
             networks=networks,
@@ -281,6 +287,7 @@ def desired_stacks(
             stack_hash(stack),
             True,
             _known_logins(used) if logins is None else _wanted_logins(used, logins),
+            stack.built,
             logins=logins or {},
             stack=stack,
             agent=view.current_agent,
@@ -289,6 +296,6 @@ def desired_stacks(
             say=say,
             depends=backups,
         )
-        for stack in cluster.stacks
+        for stack in (keep_running(written, view.stacks) for written in cluster.stacks)
         for used in [deployed.get(stack.name, {})]
     ]

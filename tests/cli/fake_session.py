@@ -178,6 +178,9 @@ class FakeSession:
     def retire(self) -> None:
         self.world.touch("retire")
 
+    def copy_images(self, before=None):
+        """Its stacks have no builds."""
+
     def apply(self, plan: Plan, *, parallel: int) -> Iterator[Event]:
         return apply(plan, parallel=parallel, clock=lambda: 0.0)
 

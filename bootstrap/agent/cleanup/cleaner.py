@@ -15,10 +15,24 @@ from bootstrap.agent.errors import log
 from bootstrap.agent.files import parse_object, read_file, read_json, replace_file
 from bootstrap.agent.log_entry import parse_time
 from bootstrap.agent.logs import state as logs_state
+from bootstrap.agent.protocol.names import is_copied
+from bootstrap.agent.stacks.built import list_needed
 
 from . import disks, history
+from .copies import list_old_copies
 from .history import Container, History, Image, split_reference
-from .order import CONTAINER, IMAGE, OLD, Removal, UsedNames, belongs_to_tasks, is_disposable, is_old, list_removals
+from .order import (
+    CONTAINER,
+    COPY,
+    IMAGE,
+    OLD,
+    Removal,
+    UsedNames,
+    belongs_to_tasks,
+    is_disposable,
+    is_old,
+    list_removals,
+)
 from .registry import Registries
 
 _END_GRACE = 10.0  # seconds in which swarm reads the exit code of a container, and the shipper links its last log file
@@ -76,9 +90,12 @@ class Cleaner:
         recent = {container for container, time in ended.items() if 0 <= context.clock.wall() - time < _END_GRACE}
         held = {container.image for container in self._containers if container.id in recent}
         images = disks.find_image_folder(context)
-        folders = {IMAGE: {images}, CONTAINER: {images, context.docker_root}}
+        folders = {IMAGE: {images}, COPY: {images}, CONTAINER: {images, context.docker_root}}
         used = self._find_used_names()
-        for removal in list_removals(self._history or {}, self._containers, self._images, ended, used):
+        removals = list_removals(self._history or {}, self._containers, self._images, ended, used)
+        old = sum(removal.rank == OLD for removal in removals)  # these include the containers that hold old copies
+        removals[old:old] = (Removal(OLD, 0.0, COPY, tag) for tag in list_old_copies(self._images.values(), used))
+        for removal in removals:
             if max(map(disks.percent_used, folders[removal.kind])) <= until:
                 continue
             if removal.id in held and removal.rank == OLD:
@@ -96,6 +113,7 @@ class Cleaner:
                 return None
         known = ((self._images[image], use) for image, use in (self._history or {}).items())
         names = {name for image, use in known for name in (*image.tags, *image.digests, *use["services"])}
+        names |= {tag for image in self._images.values() for tag in image.tags if is_copied(tag)}
         return self._ask_manager(sorted(names))
 
     def _find_ended(self) -> Iterator[tuple[str, float]]:
@@ -123,6 +141,9 @@ class Cleaner:
         with _skip_if_refused():
             if removal.kind == CONTAINER:
                 self._context.engine.delete("containers", removal.id)
+            elif removal.kind == COPY:  # the engine refuses it if a container uses the image
+                self._context.engine.delete("images", removal.id, noprune="1")
+                log(f"cleanup has removed the image {removal.id}")
             else:
                 known = self._history or {}
                 self._remove_image(removal.id, known[removal.id], old=is_old(known, removal, used))
@@ -148,8 +169,9 @@ class Cleaner:
 
 def list_used_names(context: Context) -> UsedNames:
     """Raises EngineError on a worker, and on a manager without a quorum."""
-    names = set()
-    for spec in (service["Spec"] for service in context.engine.request("GET", "/services")):
+    services = context.engine.request("GET", "/services")
+    names = set(list_needed(context.engine, services))
+    for spec in (service["Spec"] for service in services):
         repository, tag, digest = split_reference(spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", ""))
         names |= {spec["Name"], f"{repository}@{digest}" if digest else f"{repository}:{tag}"}
     return names

@@ -43,6 +43,7 @@ class Image(NamedTuple):
     id: str
     tags: Sequence[str] = ()
     digests: Sequence[str] = ()
+    created: float = 0.0
 
 
 def parse_container(listed: Mapping[str, Any]) -> Container:
@@ -65,7 +66,8 @@ def parse_image(raw: Mapping[str, Any]) -> Image:
     tags, digests = (
         [name for name in raw.get(key) or () if not name.startswith("<none>")] for key in ("RepoTags", "RepoDigests")
     )
-    return Image(raw["Id"], [tag for tag in tags if "@" not in tag], [name for name in digests if "@" in name])
+    created = raw["Created"] if isinstance(raw.get("Created"), int) else 0  # only a list of images has a number
+    return Image(raw["Id"], [tag for tag in tags if "@" not in tag], [name for name in digests if "@" in name], created)
 
 
 def record(history: History, containers: Iterable[Container], images: Mapping[str, Image], now: float) -> History:

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from bootstrap.agent.protocol.names import is_copied
+
 from .history import Container, History, Image, Use, split_reference
 
-CONTAINER, IMAGE = "container", "image"
+CONTAINER, IMAGE, COPY = "container", "image", "copy"  # the ID of a copy is its tag: see copies.py
 # The ranks of images. The two newest images of a service are its present and its previous version. A service is absent
 # if it was removed. If no manager says which services exist, a service is absent if it has no container.
 OLD, OF_ABSENT_SERVICE, PREVIOUS = range(3)
@@ -30,8 +32,10 @@ def is_disposable(container: Container) -> bool:
 
 
 def belongs_to_tasks(image: Image, use: Use) -> bool:
-    """Whether it has a source, and only names that tasks gave it. A user has pulled, built or tagged any other."""
-    return bool(use["source"]) and set(image.tags) <= set(use["tags"])
+    """Whether it has a source, and only names that tasks gave it. A user has pulled, built or tagged any other,
+    or `up` has copied it.
+    """
+    return bool(use["source"]) and set(image.tags) <= set(use["tags"]) and not any(map(is_copied, image.tags))
 
 
 def list_removals(

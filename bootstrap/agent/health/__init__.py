@@ -128,6 +128,7 @@ class Problem:
     subject: str = field(default="", compare=False)  # see `key`
     cause: str = field(default="", compare=False)  # the key of the problem that explains this one
     final: bool = field(default=False, compare=False)  # swarm does not end it, so `up` does not wait for that
+    releases: bool = field(default=False, compare=False)  # its cure is a release, for which `up` builds images
 
     @property
     def key(self) -> str:

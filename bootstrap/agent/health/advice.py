@@ -7,8 +7,9 @@ excuses can be renewed for ever, as by a node that changes all the time, so the 
 from __future__ import annotations
 
 from bootstrap.agent.health import Facts, Note, Problem, failing_subject, time_left
-from bootstrap.agent.protocol.control import DESTROYED
+from bootstrap.agent.protocol.control import DESTROYED, FORMED
 from bootstrap.agent.protocol.status import ProblemEntry, StatusProblem
+from bootstrap.agent.protocol.text import advise_no_build
 
 CRASH_LOOP_LIMIT = 120.0  # seconds for which tasks may keep failing, unless a run explains that
 _FAILING_CODES = frozenset({"job_failed", "service_failing", "stack_failing"})
@@ -17,12 +18,21 @@ _FAILING_CODES = frozenset({"job_failed", "service_failing", "stack_failing"})
 def advise(facts: Facts, problem: Problem) -> StatusProblem:
     """The problem as it appears in a status."""
     wait = _describe_wait(facts, problem)
-    return {**problem.as_json(), "fix": wait or _describe_cure(problem), "needs_action": not wait}
+    return {
+        **problem.as_json(),
+        "fix": _keep_images(facts, problem, wait or _describe_cure(problem)),
+        "needs_action": not wait,
+    }
 
 
 def advise_note(facts: Facts, note: Note) -> ProblemEntry:
     """The same for a note, which never demands an action."""
-    return {**note.as_json(), "fix": _describe_wait(facts, note) or note.fix}
+    return {**note.as_json(), "fix": _keep_images(facts, note, _describe_wait(facts, note) or note.fix)}
+
+
+def _keep_images(facts: Facts, problem: Problem, fix: str) -> str:
+    is_repair = bool(facts.control and facts.control["phase"] == FORMED) and not problem.releases
+    return advise_no_build(fix) if facts.outline.has_builds and is_repair else fix
 
 
 def _describe_wait(facts: Facts, problem: Problem) -> str:

@@ -19,6 +19,10 @@ HOLD_FOR_UPGRADE = "upgrade"
 LABEL_JOB = "bootstrap.backup-job"  # also of their configs and networks: the ID of the run
 JOB_PREFIX = "bootstrap-backup-"  # of their names
 
+# The start of the names of images that `up` copies to the nodes. An engine tries to pull each image before a task starts;
+# with this registry it fails at once, without asking DNS or a proxy.
+COPIED_IMAGES = "localhost:1/bootstrap/"
+
 # Files on a node
 AGENT_PROGRAM = "/usr/local/lib/bootstrap/agent.pyz"
 AGENT_CONFIG = "/etc/bootstrap/agent.json"
@@ -44,6 +48,10 @@ LEAVING_MARK = "bootstrap-leaving"  # it is about to be deleted
 
 # On GCP: names of resources
 DISK_ID_INFIX = "-data-"  # the ID of a data disk, which is also the name of its device, ends with this and a number
+
+
+def is_copied(image: str) -> bool:
+    return image.startswith(COPIED_IMAGES)
 
 
 def is_suspended(labels: Mapping[str, str]) -> bool:

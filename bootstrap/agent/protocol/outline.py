@@ -95,6 +95,7 @@ class Outline:
     has_logs: bool = False
     rotate_every: int | None = None  # seconds between two rotations of the join tokens
     backup_every: int | None = None  # seconds between two scheduled backups
+    has_builds: bool = False  # `up` builds images
 
     @property
     def pools(self) -> tuple[PoolOutline, ...]:

@@ -185,6 +185,8 @@ class StackReport(TypedDict):
     rolled_back: dict[str, str]  # by service: the error of its task, or empty if a person has asked for it
     scaled: dict[str, list[int]]  # by service: the replicas in the files, and the present ones
     registries: dict[str, str]  # those from which it pulls, each with the fingerprint of its login, or empty
+    built: dict[str, str]  # by the short name of each service with `build`: its present image
+    built_before: list[str]  # the copied images to which its services can be rolled back
 
 
 class LateService(TypedDict):
@@ -286,5 +288,7 @@ def _parse_stack(stack: Mapping[str, Any]) -> dict[str, Any]:
         "rolled_back": {},
         "scaled": {},
         "registries": {},
+        "built": {},
+        "built_before": [],
     }
     return {"base": None, "changed_at": None, "deployed_at": None, **defaults, **stack, "waiting": waiting}

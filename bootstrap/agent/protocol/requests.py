@@ -61,6 +61,7 @@ class Deployment(TypedDict):
     # By service: the `count` in the files, a `variable` for it, and `min` and `max` if it follows its load.
     replicas: NotRequired[dict[str, dict[str, Any]]]
     scalable: NotRequired[list[str]]  # the texts of the files with these variables
+    built: NotRequired[dict[str, str]]  # see StackReport
     floating: NotRequired[list[str]]  # for a preview without a deployment: the services whose tags are looked up
     resolve: NotRequired[str]  # the value of `--resolve-image`
     detach: NotRequired[bool]  # do not wait for the new tasks, because the caller follows them

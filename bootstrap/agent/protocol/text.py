@@ -1,5 +1,6 @@
 """Text that the agent and the command line both show to people."""
 
+import re
 import time
 
 
@@ -17,3 +18,13 @@ def format_size(size: int) -> str:
 def format_stamp(seconds: float) -> str:
     """Seconds since 1970 as ISO 8601 in UTC."""
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
+
+
+def advise_no_build(advice: str) -> str:
+    """The advice with `--no-build` in each `bootstrap up`, so that a repair does not release the present sources.
+
+    A cluster that is created again has no images to keep.
+    """
+    if "bootstrap down" in advice:
+        return advice
+    return re.sub(r"bootstrap up\b(?![^`]*--(?:no-build|restore))[^`]*", r"\g<0> --no-build", advice)

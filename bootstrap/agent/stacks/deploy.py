@@ -11,6 +11,7 @@ from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, explain, log
 from bootstrap.agent.protocol.answers import Deployed, Done
 from bootstrap.agent.protocol.autoscale import Limits
+from bootstrap.agent.protocol.names import is_copied
 from bootstrap.agent.protocol.requests import Deployment
 
 from . import client, conflicts, objects, record, registries
@@ -95,14 +96,19 @@ def _begun_record(before: Record, wanted: Deployment, former: dict[str, int]) ->
         record.INHERITED: " ".join(wanted.get("inherited") or ()),
         record.LOGINS: registries.last_login(), record.REGISTRIES: before.get(record.REGISTRIES) or "",
         record.REPLICAS: json.dumps({name: [count, count] for name, count in former.items()}),
+        **_note_built({**(wanted.get("built") or {}), **record.decode(before, record.BUILT)}),
     }  # fmt: skip
+
+
+def _note_built(images: Mapping[str, str]) -> Record:
+    return {record.BUILT: json.dumps(images)} if images else {}
 
 
 def _done_record(before: Record, wanted: Deployment, former: dict[str, int], services: list[Service]) -> Record:
     used = {registry: login["fingerprint"] for registry, login in (wanted.get("logins") or {}).items()}
     numbers = _numbers(wanted)
     return {
-        **_begun_record(before, wanted, former),
+        **_begun_record({**before, record.BUILT: ""}, wanted, former),
         record.HASH: wanted["hash"],
         record.VARIABLES: wanted.get("variables") or "",
         record.PRINT: record.fingerprint(services, numbers),
@@ -182,7 +188,7 @@ def _unpinned_images(services: list[Service]) -> list[str]:
         f"image {image} has no recorded digest, because the manager cannot read it from a registry; "
         "each node looks for it on its own, and may run another version; a private registry needs a login in `registries`"
         for image in sorted(images)
-        if "@sha256:" not in image
+        if "@sha256:" not in image and not is_copied(image)
     ]
 
 

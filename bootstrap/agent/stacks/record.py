@@ -29,6 +29,7 @@ LOGINS = "bootstrap.logins"  # the last `docker login`
 REGISTRIES = "bootstrap.registries"  # the logins of the inventory
 REPLICAS = "bootstrap.replicas"  # JSON {service: [number in the files, number in the files of the deployment before]}
 ROLLED_BACK = "bootstrap.rolled-back"  # JSON {service: error}, since swarm forgets a rollback when a service is scaled
+BUILT = "bootstrap.built"  # JSON {short name of a service: the image that `up` has built for it}
 COPY = "bootstrap.https.copy."  # the start of the names of secrets that the leader replaces in a service
 _DEPLOY_TIME = 120.0  # seconds
 _DEPLOY_GAP = 5.0  # seconds between two writes of Docker's client, which asks the registry before each

@@ -7,7 +7,7 @@ from typing import Any
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.protocol.report import StackReport
 
-from . import previous, registries
+from . import built, previous, registries
 from . import record as records
 from .autoscaled import judge_labels
 from .causes import explain_failure
@@ -49,6 +49,7 @@ def _describe_stack(engine: Engine, name: str, config: dict[str, Any], services:
         "scaled": {key: [deployed[key], count] for key, count in counts.items() if deployed.get(key, count) != count},
         "base": record.get(records.BASE) or None, "inherited": (record.get(records.INHERITED) or "").split(),
         "variables": record.get(records.VARIABLES) or None,
+        "built": built.find_present(name, record, services), "built_before": built.find_former(engine, services),
         "registries": registries.fingerprints(specs, records.decode(record, records.REGISTRIES)),
     }  # fmt: skip
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -10,7 +11,9 @@ from bootstrap.cli.options import choose_disks, disk_options, file_argument, for
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
 from bootstrap.cli.stages import require_possible
+from bootstrap.core.health.notes import note_builds
 from bootstrap.errors import EXIT_DIFFERENT
+from bootstrap.swarm.images import NOT_BUILT
 from bootstrap.swarm.refusals import PASSING_REFUSALS, SHELL_REFUSALS
 
 
@@ -26,7 +29,7 @@ def command(
     """Show what `up` would change.
 
     A plan changes nothing. Running machines that a new template would create differently are listed as outdated. If
-    `up` would refuse a change, the command fails with the reason.
+    `up` would refuse a change, the command fails with the reason. It builds no images, and compares the stacks as if these stayed the same.
 
     A plan asks the registry about the images of changed stacks, and about each tag without a digit, such as `latest`.
     Docker Hub counts these requests as pulls.
@@ -35,10 +38,12 @@ def command(
     run.warn(file)
     require_possible(session.account_refusals())
     plan = session.plan_with_previews()
-    require_possible([refusal for refusal in plan.refusals if refusal.code not in SHELL_REFUSALS | PASSING_REFUSALS])
-    for error in plan.refusals:
+    refusals = [refusal for refusal in plan.refusals if refusal.code != NOT_BUILT]
+    require_possible([refusal for refusal in refusals if refusal.code not in SHELL_REFUSALS | PASSING_REFUSALS])
+    for error in refusals:
         when = "in this shell" if error.code in SHELL_REFUSALS else "at the moment"
         run.say(f"warning: `up` refuses this plan {when}: {error}", level="warning")
+    plan = replace(plan, notes=(*plan.notes, *note_builds(session.cluster)))
     run.emit(plans.document(plan), lambda: plans.text(plan, every=bool(run.verbose)))
     differs = plan or plan.outdated or any(note["code"] == "variable_changed" for note in plan.notes)
     return EXIT_DIFFERENT if detailed_exitcode and differs else 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -21,6 +22,7 @@ from bootstrap.cli.stages import (
     warn_of_unapplied,
 )
 from bootstrap.core.health.unapplied import refuse_skipped
+from bootstrap.core.operations.builds import build_images
 from bootstrap.core.operations.data import end_restoring
 from bootstrap.core.operations.tasks import list_new_stacks, spread_new_stacks
 from bootstrap.core.plan.stacks import detach_stacks, list_deployed
@@ -40,6 +42,7 @@ _no_wait_option = option(
 @disk_options
 @option("--roll", is_flag=True, help="Then replace or upgrade the outdated machines, like `bootstrap roll`.")
 @_no_wait_option
+@option("--no-build", is_flag=True, help="Build no images: services with `build` keep those that they run.")
 @option("--restore", is_flag=True, help="Create a new cluster with the data of its backups.")
 @option("--at", type=Moment(), help="With --restore: use the last backups up to this time in UTC.")
 @option("--keep-going", is_flag=True, help="With --restore: load the rest of a dump after an error, and return 1.")
@@ -47,33 +50,38 @@ _no_wait_option = option(
 @click.pass_obj
 def command(
     run: Run, file: Path, foreign: str | None, *, use_disks: bool, new_disks: bool, roll: bool, no_wait: bool,
-    restore: bool, at: str | None, keep_going: bool, inherit_backups: bool,
+    no_build: bool, restore: bool, at: str | None, keep_going: bool, inherit_backups: bool,
 ) -> int:  # fmt: skip
     """Create or update the cluster.
 
-    Shows the plan, asks for confirmation, applies it, and waits until the cluster is healthy and its services run what the files say. After a failure, run it again
+    Builds images, shows the plan, asks for confirmation, applies it, and waits until the cluster is healthy and its services run what the files say. After a failure, run it again
     to continue. It never replaces a running machine unless --roll is given.
     """
     if roll and no_wait:
         raise UsageError("--roll needs to wait for each new machine", fix="remove --no-wait")
-    if (at or keep_going) and not restore:
-        name = "--at" if at else "--keep-going"
+    if not restore and (name := "--at" if at else "--keep-going" if keep_going else ""):
         raise UsageError(f"{name} is only for --restore", fix=f"add --restore, or remove {name}")
     if restore and (roll or no_wait or use_disks):
-        raise UsageError(
-            "--restore creates an empty cluster, and waits for it", fix="remove --roll, --no-wait and --use-disks"
-        )
+        fix = "remove --roll, --no-wait and --use-disks"
+        raise UsageError("--restore creates an empty cluster, and waits for it", fix=fix)
     session = run.open(file, foreign, disks=choose_disks(use_disks, new_disks), inherits=inherit_backups)
     run.need_consent()
     run.warn(file)
     run.resume_with("up", file)
     require_possible(session.account_refusals(with_access=not no_wait))
+    session = replace(session, again="up --no-build") if no_build else _build(run, session)
     if restore:
         from bootstrap.cli.restoring import up_with_data  # noqa: PLC0415 - not always needed
 
         return up_with_data(run, session, at, keep_going=keep_going)
     up(run, session, wait=not no_wait, roll=roll)
     return 0
+
+
+def _build(run: Run, session: Session) -> Session:
+    """It runs before the lock is taken, so a failure leaves nothing behind."""
+    run.keeps_images = False
+    return build_images(session, run.say if run.verbose else lambda _: None)
 
 
 def up(run: Run, session: Session, *, wait: bool, roll: bool = False) -> None:

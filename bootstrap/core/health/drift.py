@@ -8,6 +8,7 @@ from bootstrap.agent.health import DURING_RUN, Note, Problem
 from bootstrap.agent.health.stacks import describe_rollback
 from bootstrap.core.health import InventoryFacts
 from bootstrap.model.resource import Change
+from bootstrap.swarm.stack import SwarmStack
 
 
 def find_drift(facts: InventoryFacts) -> Iterator[Problem]:
@@ -25,6 +26,7 @@ def find_drift(facts: InventoryFacts) -> Iterator[Problem]:
                 f"{kind} {name} differs from the inventory (action: {change.action})",
                 facts.up,
                 DURING_RUN,
+                releases=kind == "stack" and any(field.name == "hash" for field in change.fields),
             )
 
 
@@ -38,6 +40,8 @@ def _find_rollbacks(facts: InventoryFacts, change: Change) -> Mapping[str, str]:
 def repeated_versions(facts: InventoryFacts) -> Iterator[Note]:
     """For a plan: the stacks that `up` deploys again in a version that was rolled back."""
     for change in facts.drift.changes:
+        if isinstance(change.resource, SwarmStack) and change.resource.images:  # its files do not decide its version
+            continue
         for service, error in _find_rollbacks(facts, change).items():
             problem = describe_rollback(facts, change.resource.name, service, error)
             message = f"{problem.message}; the files have not changed since, so this plan repeats that update"

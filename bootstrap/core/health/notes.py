@@ -174,6 +174,15 @@ def with_notes(plan: Plan, cluster: Cluster, control: Control | None) -> Plan:
     return replace(plan, notes=(*plan.notes, *(note.as_json() for note in added)))
 
 
+def note_builds(cluster: Cluster) -> Iterator[ProblemEntry]:
+    """For `plan`. Only a build shows whether an image changes."""
+    for stack in cluster.stacks:
+        for build in stack.builds:
+            message = f"stack {stack.name}: `up` builds the image of {', '.join(build.services)}, and deploys it if it has changed"
+            fix = f"`bootstrap up {cluster.file} --no-build` keeps the images that are running"
+            yield Note("build", None, message, fix).as_json()
+
+
 def mixed_engines(
     cluster: Cluster,
     control: Control | None,

@@ -311,3 +311,4 @@ def wait_for_machines(session: Session, wanted: WantedHosts) -> Iterator[Event]:
     limit = float(max(pool.timeouts.boot + pool.timeouts.healthy for pool in session.cluster.groups))
     wait_settings, machine_repair = session.wait_settings(limit), session.machine_repair
     yield from wait_in_service(session.status, session.provider.instances, wanted, wait_settings, machine_repair)
+    session.copy_images()  # to machines that an interrupted run has created

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from bootstrap.inventory.compose.attachments import EnvFiles, Objects
 from bootstrap.inventory.compose.autoscale import check_room, find_limits
+from bootstrap.inventory.compose.builds import extract_builds
 from bootstrap.inventory.compose.checks import check_stack
 from bootstrap.inventory.compose.declarations import has_encrypted_network, name_mounts, read_networks, read_volumes
 from bootstrap.inventory.compose.differences import check_development, check_unread_dotenv
@@ -27,6 +28,7 @@ from bootstrap.inventory.compose.updates import check_updates
 from bootstrap.inventory.compose.variables import NODE_VARIABLES, Substitution
 from bootstrap.inventory.problems import Problem
 from bootstrap.inventory.source import Unreadable, read_text
+from bootstrap.model.builds import Build
 from bootstrap.model.cluster import Cluster, MachineSize, Pool, Stack
 
 
@@ -90,6 +92,7 @@ def read_stack(
         beside=tuple(reader.env_files.collected),
         objects=tuple(reader.objects.collected.values()),
         extended=tuple(reader.extensions.texts),
+        builds=tuple(reader.builds),
         compose=bool(project),
         registry=project.registry if project else "",
     )
@@ -158,6 +161,7 @@ class _Reader:
 
     def __init__(self, variables: Substitution, findings: Findings) -> None:
         self.variables, self.findings = variables, findings
+        self.builds: list[Build] = []
         self.extensions, self.env_files, self.objects = Extensions(variables), EnvFiles(variables), Objects(variables)
         self.environments, self.dotenv = Environments(variables), dict[str, Value]()
 
@@ -194,7 +198,7 @@ class _Reader:
         documents = [document for group in per_file for document in group]
         with suppress(Aborted):
             active = apply_profiles(apply_overrides(documents) if self.findings.compose else documents, self.variables)
-            corrected = [self._correct(document) for document in active]
+            corrected = [self._correct(document) for document in self._take_builds(active)]
             roots = [
                 each.root for each in (self.environments.attach(corrected) if self.findings.compose else corrected)
             ]
@@ -215,6 +219,11 @@ class _Reader:
                 documents.append(document)
         except Aborted:
             return []
+        return documents
+
+    def _take_builds(self, documents: list[Document]) -> list[Document]:
+        if self.findings.compose:
+            documents, self.builds = extract_builds(documents, self.variables.values)
         return documents
 
     def _correct(self, document: Document) -> Document:

@@ -12,7 +12,7 @@ from typing import Any
 from bootstrap.agent.protocol.control import Replacement
 from bootstrap.clouds.aws import Aws
 from bootstrap.errors import BootstrapError
-from bootstrap.model.cluster import Cluster, spread
+from bootstrap.model.cluster import Cluster, Pool, spread
 from bootstrap.model.finding import Finding
 from bootstrap.model.logs import Line, Logs, Query
 from bootstrap.model.naming import pool_group
@@ -27,7 +27,12 @@ from bootstrap.providers.aws.machines.access import SsmAccess, open_access
 from bootstrap.providers.aws.machines.access_check import check_access
 from bootstrap.providers.aws.machines.account import check_limits
 from bootstrap.providers.aws.machines.instances import AwsHost
-from bootstrap.providers.aws.machines.launch_templates import LaunchTemplate, existing_templates, wanted_templates
+from bootstrap.providers.aws.machines.launch_templates import (
+    Catalogue,
+    LaunchTemplate,
+    existing_templates,
+    wanted_templates,
+)
 from bootstrap.providers.aws.machines.refusals import PERMANENT_ERRORS
 from bootstrap.providers.aws.machines.scaling_groups import ScalingGroup, existing_groups, wanted_groups
 from bootstrap.providers.aws.machines.volumes import AwsDisks, find_disks
@@ -63,6 +68,10 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
 
     def check_access(self) -> Iterable[Finding]:
         return check_access(self.cluster, self.api)
+
+    def architectures(self, pools: Sequence[Pool]) -> set[str]:
+        catalogue = Catalogue(self.api)
+        return {catalogue.architecture(pool.machines) for pool in pools}
 
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
         """Operators also need the policies `disks`, `logs` and `load_balancer` if the cluster has these."""

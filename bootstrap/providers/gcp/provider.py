@@ -86,6 +86,9 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
     def check_access(self) -> Iterable[Finding]:
         return account.check_access(self.cluster, self.api)
 
+    def architectures(self, pools: Sequence[Pool]) -> set[str]:
+        return {offers.find_architecture(self.api, self.cluster, pool) for pool in pools}
+
     def policies(self) -> tuple[str, Mapping[str, Mapping[str, Any]]]:
         return policies(self.cluster)
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -20,9 +22,12 @@ from bootstrap.providers.base import Instance
 from bootstrap.providers.disks import Disk, current_disks, disk_key
 from bootstrap.providers.local.control import store_dir
 from bootstrap.providers.local.group import Slot, is_terminating, renew_template
+from bootstrap.remote.runner import Runner
 
 STORE = "/var/lib/bootstrap/store"  # the mount point of the store on a host
 IMAGE_LOCK = threading.Lock()  # hosts are created in parallel; the first one builds the image, the others wait for it
+ENGINE_TIMEOUT = 120.0  # seconds for which images wait for the engine of a host that boots
+ENGINE_INTERVAL = 0.2  # seconds
 STEPS = ("boot", "engine", "joining", "joined")
 
 
@@ -73,6 +78,8 @@ class WantedHost(LocalHost):
     disk: int = field(default=0, compare=False, repr=False, kw_only=True)  # bytes; 0 means a directory of this machine
     disks: Callable[[], Sequence[Disk]] = field(default=tuple, compare=False, repr=False, kw_only=True)
     say: Callable[[str], None] = field(compare=False, repr=False, kw_only=True)
+    # Gets the host's name and runner when its engine runs, and copies the images that its tasks will need.
+    supply: Callable[[str, Runner], None] | None = field(default=None, compare=False, repr=False, kw_only=True)
 
     def create(self) -> None:
         """Record the host, create its disk, and boot it with its group's user-data."""
@@ -82,7 +89,7 @@ class WantedHost(LocalHost):
             self.cluster, self.name, group=self.group, slot=self.slot.number, role=self.role, pool=self.pool,
             zone=self.zone, image=self.image, memory=self.memory, disk=self.disk, data=self._disk_id(),
         )  # fmt: skip
-        switch_on(record, self.say)
+        self._start(record)
 
     def update(self, old: LocalHost) -> None:
         """Boot the host with its existing disk. An incomplete host is created again."""
@@ -96,7 +103,12 @@ class WantedHost(LocalHost):
             return self.create()
         if not host.has_image(record):
             self._prepare(record.image)
-        return switch_on(record, self.say)
+        return self._start(record)
+
+    def _start(self, record: HostRecord) -> None:
+        switch_on(record, self.say)
+        if self.supply and _await_engine(record):
+            self.supply(self.name, host.HostRunner(record))
 
     def _disk_id(self) -> str:
         """Return the ID of the host's data disk, which this plan may just have created; "" if it has none."""
@@ -134,6 +146,17 @@ def existing_host(cluster: str, hostname: str, record: HostRecord | None) -> Loc
     disk.sync(record)
     known: dict[str, Any] = {"role": record.role, "group": record.group, "data": record.data}
     return LocalHost(hostname, cluster, record.pool, record.zone, state.running(record), record.leaving, **known)
+
+
+def _await_engine(record: HostRecord) -> bool:
+    """Whether the engine has started in time. If not, the wait for the node reports the cause."""
+    until = time.monotonic() + ENGINE_TIMEOUT
+    while time.monotonic() < until:
+        with suppress(BootstrapError):  # the host is still starting
+            if host.HostRunner(record).run(["systemctl", "is-active", "--quiet", "docker.service"]).code == 0:
+                return True
+        time.sleep(ENGINE_INTERVAL)
+    return False
 
 
 def switch_on(record: HostRecord, say: Callable[[str], None]) -> None:

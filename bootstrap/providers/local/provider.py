@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import platform
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
@@ -196,6 +197,10 @@ class LocalProvider(LocalDisks):
     def read_backup(self, name: str) -> bytes:
         with shared.translate_store_errors(self.cluster.name, "the backup", control.DISK_HINT):
             return control.open_store(self.cluster.name).read_backup(name)
+
+    def architectures(self, pools: Sequence[Pool]) -> set[str]:
+        del pools
+        return {platform.machine()}
 
     def runner(self, instance: Instance) -> Runner:
         """See Provider. Commands enter the host's namespaces, so they work before its sshd does."""

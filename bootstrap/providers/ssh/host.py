@@ -156,6 +156,8 @@ class WantedHost(SshHost):
     prepared: bool = field(compare=False, repr=False, kw_only=True)  # the present preparation matches the inventory
     patience: tuple[float, float] = field(compare=False, repr=False, kw_only=True)  # seconds to prepare and to join
     removals: str = field(default="", compare=False, repr=False, kw_only=True)  # see `write_removals`
+    # Gets the host's name and runner when its engine runs, and copies the images that its tasks will need.
+    supply: Callable[[str, Runner], None] | None = field(default=None, compare=False, repr=False, kw_only=True)
 
     def details(self, old: SshHost) -> tuple[FieldChange, ...]:
         """Return the settings that change. Hosts that an earlier release has prepared have no record of theirs."""
@@ -195,6 +197,8 @@ class WantedHost(SshHost):
             if control["phase"] != FORMED:
                 self.fleet.founded.wait(HEAD_START_DELAY)
             self._prepare(machine)
+        if self.supply:
+            self.supply(self.name, self.fleet.runner(self.seen.ssh_target))
         self._join(machine)
 
     def _get_invitation(self) -> None:

@@ -27,6 +27,7 @@ from bootstrap.providers.ssh.fleet import OTHER_MACHINE, Fleet
 from bootstrap.providers.ssh.host import SshHost, WantedHost
 from bootstrap.providers.ssh.requirements import check_engine_settings, check_name, check_ownership
 from bootstrap.providers.ssh.state import IDENTITY, STORE, FleetState, HostState, pool_for
+from bootstrap.remote.background import ask_all
 from bootstrap.remote.openssh import run_on_terminal
 from bootstrap.remote.runner import CommandFailed, Runner, Terminal, format_command
 from bootstrap.remote.ssh import SshRunner
@@ -86,6 +87,18 @@ class SshProvider:
 
     def expected(self) -> Mapping[Instance, Runner]:
         return doctor.expected(self.fleet)
+
+    def architectures(self, pools: Sequence[Pool]) -> set[str]:
+        """Hosts that do not respond are left out."""
+
+        def ask(host: HostState) -> str:
+            result = self.fleet.runner(host.ssh_target).run(["uname", "-m"])
+            if result.code != 0:
+                raise CommandFailed(host.name, "uname -m", result)
+            return result.stdout.strip()
+
+        listed = (host for host in self._inspect().hosts if host.entry is not None and host.error is None)
+        return set(ask_all(ask, [host for host in listed if host.pool in {pool.name for pool in pools}]))
 
     def former_uid(self) -> str:
         return restoration.find_former_uid(self.fleet)

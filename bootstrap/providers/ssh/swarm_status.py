@@ -6,11 +6,12 @@ import math
 import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
+from typing import IO, cast
 
 from bootstrap.agent.protocol.report import NodeReport, Report, parse_report
 from bootstrap.errors import BootstrapError
 from bootstrap.remote.agent import STATUS_COMMAND, STATUS_TIMEOUT, parse_answer
-from bootstrap.remote.runner import Result, Runner, Stoppable
+from bootstrap.remote.runner import Result, Runner, Stoppable, Streams
 
 
 class SwarmStatus:
@@ -74,6 +75,12 @@ class MemberRunner:
         finally:
             if tuple(argv) != STATUS_COMMAND:
                 self._forget()  # also an answer of the time when the command was running
+
+    def stream(
+        self, argv: Sequence[str], *, source: IO[bytes] | None, sink: IO[bytes] | None, timeout: float
+    ) -> Result:
+        """See Streams."""
+        return cast("Streams", self._runner).stream(argv, source=source, sink=sink, timeout=timeout)
 
     def stop(self) -> None:
         """End the running command, or the next one before it starts."""

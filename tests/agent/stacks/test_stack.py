@@ -19,6 +19,8 @@ from tests.agent.fakes import Cluster, Host, formed_cluster
 
 EDGE = {"name": "edge", "encrypted": True, "attachable": True, "internal": False, "subnet": "10.201.0.0/24"}
 PLAIN = {
+    "built": {},
+    "built_before": [],
     "changed_at": None,
     "deployed_at": ANY,
     "base": None,

@@ -375,13 +375,13 @@ class Catalogue:
 
     def image(self, name: str, machines: Sequence[str]) -> Image:
         """The image for a distribution or an `ami-…`, for these machine types. BootstrapError if they do not match."""
-        arch = self._architecture(machines)
+        arch = self.architecture(machines)
         image_id = name if name.startswith("ami-") else self._current_image_id(name, arch)
         if image_id not in self._images:
             self._images[image_id] = self._describe_image(image_id, arch)
         return self._images[image_id]
 
-    def _architecture(self, machines: Sequence[str]) -> str:
+    def architecture(self, machines: Sequence[str]) -> str:
         """x86_64 or arm64. All machines of a pool need the same, since they share one image."""
         self._read_types(kind for kind in machines if kind not in self._types)
         kinds = {self._types[kind] for kind in machines}

@@ -93,11 +93,16 @@ def image_url(gcp: Gcp, cluster: Cluster, pool: Pool) -> str:
     image = pool.image or ""
     if image.startswith("projects/"):
         return image
-    kind = machine_type(gcp, pool.machines[0], zones_of(gcp, cluster, pool)[0])
     project, families = IMAGES[image]
-    family = families["ARM64" if kind.get("architecture") == "ARM64" else "X86_64"]
+    family = families[find_architecture(gcp, cluster, pool)]
     latest = gcp.get(f"projects/{project}/global/images/family/{family}")
     return f"projects/{project}/global/images/{latest['name']}"
+
+
+def find_architecture(gcp: Gcp, cluster: Cluster, pool: Pool) -> str:
+    """ARM64 or X86_64."""
+    kind = machine_type(gcp, pool.machines[0], zones_of(gcp, cluster, pool)[0])
+    return "ARM64" if kind.get("architecture") == "ARM64" else "X86_64"
 
 
 def machine_type(gcp: Gcp, machine: str, zone: str) -> dict[str, object]:

@@ -1,0 +1,45 @@
+from pathlib import Path
+
+from bootstrap.inventory.compose.reading import Project, read_stack
+from bootstrap.swarm.images import keep_running
+from bootstrap.swarm.stack import stack_hash
+
+SHARED = """\
+services:
+  web: {build: ., image: shop}
+  worker: {build: {context: ./, dockerfile: Dockerfile}}
+  cron: {image: "shop:latest"}
+  assets: {build: {target: assets, args: [SET, UNSET, EMPTY=]}}
+  db: {image: "postgres:16"}
+"""
+
+
+def read(text):
+    return read_stack("shop", [("compose.yml", text)], {}, {"SET": "1"}, Path("/project"), project=Project())
+
+
+def test_services_with_the_same_build_or_its_image_share_one_image():
+    reading = read(SHARED)
+    assert reading.problems(None) == []
+    assert [build.services for build in reading.stack.builds] == [("web", "worker", "cron"), ("assets",)]
+    options = {"context": "/project", "target": "assets", "args": {"SET": "1", "EMPTY": ""}}
+    assert reading.stack.builds[1].options == options
+
+
+def test_a_key_that_up_cannot_build_with_is_refused():
+    assert [problem.code for problem in read("services: {web: {build: {network: host}}}").problems(None)] == ["E065"]
+
+
+def test_the_secret_of_a_build_is_not_sent_to_the_swarm():
+    stack = read("services: {web: {build: {secrets: [npm]}}}\nsecrets: {npm: {environment: SET}}").stack
+    assert stack.builds[0].secrets[0].value.reveal() == "1"
+    assert not stack.objects
+    assert "SET" not in stack.env
+
+
+def test_without_a_build_the_deployed_images_stay():
+    written = read(SHARED).stack
+    stack = keep_running(written, [{"name": "shop", "built": {"web": "built:1"}}])
+    assert stack.unbuilt == ["assets"]
+    assert stack.texts[0].count('"image": "built:1"') == 3
+    assert stack_hash(stack) == stack_hash(written)
