@@ -1,5 +1,7 @@
 from pathlib import Path
 
+from bootstrap import inventory
+from bootstrap.agent.protocol.text import advise_no_build
 from bootstrap.inventory.compose.reading import Project, read_stack
 from bootstrap.swarm.images import keep_running
 from bootstrap.swarm.stack import stack_hash
@@ -43,3 +45,18 @@ def test_without_a_build_the_deployed_images_stay():
     assert stack.unbuilt == ["assets"]
     assert stack.texts[0].count('"image": "built:1"') == 3
     assert stack_hash(stack) == stack_hash(written)
+
+
+def test_a_cloud_requires_a_registry(tmp_path):
+    (tmp_path / "compose.yml").write_text("services: {web: {build: .}}")
+    file = tmp_path / "cluster.yml"
+    stacks = "stacks: {shop: {files: [compose.yml], compose: true}}"
+    file.write_text(
+        f"version: 1\ncluster: prod\nprovider: aws\naws: {{region: eu-west-1}}\nmanagers: {{count: 3}}\n{stacks}"
+    )
+    assert any("'registry' is missing" in error.what for error in inventory.read(file).errors)
+
+
+def test_advice_for_repairs_builds_nothing():
+    assert advise_no_build("run `bootstrap up a.yml` again") == "run `bootstrap up a.yml --no-build` again"
+    assert advise_no_build("bootstrap up a.yml --restore") == "bootstrap up a.yml --restore"

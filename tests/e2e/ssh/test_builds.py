@@ -159,3 +159,23 @@ def test_an_image_is_pushed_and_deployed_by_digest(tmp_path):
         assert "no changes" in face.run("up", str(face.file), "--yes").stderr
     finally:
         hosts.down()
+
+
+def test_a_new_local_machine_gets_the_images_from_another_node(tmp_path):
+    hosts, face = Bare(f"{CLUSTER}-laptop", tmp_path, {"laptop": ROOT}), Face(tmp_path / "cluster.yml")
+    name, stacks = f"{CLUSTER}-local", "stacks: {shop: {files: [compose.yml], compose: true}}"
+    try:
+        write_application(tmp_path)
+        (tmp_path / "app/page").write_text("one")
+        face.file.write_text(
+            f"version: 1\ncluster: {name}\nprovider: local\nmanagers: {{count: 1}}\npools: {{app: {{count: 0}}}}\n{stacks}\n"
+        )
+        variables = {**prepare_laptop(tmp_path, hosts.by_name["laptop"]), "TOKEN": "canary-of-a-build"}
+        face.run("up", str(face.file), "--yes", env=variables)
+
+        face.json("scale", "app=1", "--write", "--yes")
+
+        assert [len(list_copies(host)) for host in overlay.hosts(name)] == [2, 2]
+    finally:
+        hosts.down()
+        face.run("down", str(face.file), "--yes", "--purge")
