@@ -7,15 +7,13 @@ from contextlib import suppress
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.protocol.names import LABEL_JOB
-from bootstrap.agent.stacks.tasks import ENDED, Task, list_tasks, state_of
+from bootstrap.agent.stacks.runner import EXPIRES, remove_jobs
 
 from . import services
-from .jobs import EXPIRES, is_lost
 from .places import Spec
 from .stored import CONFIGS, Stored
 
 SECRET = "bootstrap.backups"  # noqa: S105 - a label of the secrets: the time from which an unused one is deleted
-_END_TIMEOUT = 15.0  # seconds; the engine kills a container after ten
 
 
 def tidy(context: Context, stored: Stored) -> bool:
@@ -39,19 +37,6 @@ def tidy(context: Context, stored: Stored) -> bool:
     return bool(released)
 
 
-def remove_jobs(context: Context, jobs: list[str]) -> None:
-    """Wait for their containers too, because a cancelled restore could still write to the data of a starting service."""
-    engine, end = context.engine, context.clock.now() + _END_TIMEOUT
-    running = [
-        task for job in jobs for task in list_tasks(engine, job) if task.get("NodeID") and state_of(task) not in ENDED
-    ]
-    for job in jobs:
-        engine.delete("services", job)
-    for task in running:
-        while context.clock.now() < end and _is_running(engine, task) and not is_lost(engine, task["NodeID"]):
-            context.clock.sleep(0.5)
-
-
 def delete_tickets(engine: Engine, tickets: list[Spec]) -> None:
     """Raises EngineError if a former leader has just created a job with one. The next try removes that job first."""
     for ticket in tickets:
@@ -63,11 +48,6 @@ def delete_networks(engine: Engine, networks: list[Spec]) -> None:
     for network in networks:
         with suppress(EngineError):
             engine.delete("networks", network["Id"])
-
-
-def _is_running(engine: Engine, task: Task) -> bool:
-    """Swarm lists the task of a removed service until its node has stopped it."""
-    return any(other["ID"] == task["ID"] and state_of(other) not in ENDED for other in engine.tasks(task["NodeID"]))
 
 
 def delete_secrets(engine: Engine, kept: set[str], now: float) -> None:

@@ -12,6 +12,7 @@ from bootstrap.agent.errors import AgentError, redact_line
 from bootstrap.agent.logs import containers, messages
 from bootstrap.agent.protocol.backups import NO_ROOM, NOT_LOADED
 from bootstrap.agent.protocol.text import printable
+from bootstrap.agent.stacks.runner import exit_code, has_container
 from bootstrap.agent.stacks.tasks import Task, error_of, is_unplaced, state_of
 from bootstrap.agent.swarm import nodes
 
@@ -75,10 +76,6 @@ def read_hostnames(engine: Engine) -> dict[str, str]:
     return {node.id: node.hostname or node.id for node in nodes.read(engine)}
 
 
-def exit_code(task: Task) -> int:
-    return int(((task.get("Status") or {}).get("ContainerStatus") or {}).get("ExitCode") or 0)
-
-
 def _is_restic(task: Task) -> bool:
     variables = ((task.get("Spec") or {}).get("ContainerSpec") or {}).get("Env") or ()
     return any(variable.startswith("LIST_TIMEOUT=") for variable in variables)
@@ -139,7 +136,7 @@ def _describe_line(line: str) -> str:
 
 def read_output(engine: Engine, task: Task, stream: str, tail: int | None = None) -> list[str]:
     """The lines of a task's stdout or stderr; [] if they cannot be read."""
-    if not ((task.get("Status") or {}).get("ContainerStatus") or {}).get("ContainerID"):
+    if not has_container(task):
         return []
     try:
         lines = containers.read_task_log(engine, task["ID"], tail=tail, **{stream: 1})

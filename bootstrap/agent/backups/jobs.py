@@ -1,7 +1,4 @@
-"""Run jobs in the swarm.
-
-A job is a service with one replica that is never restarted. The mode `replicated-job` would run it several times once a
-manager has led twice (moby/moby#53632).
+"""Run the jobs of backups.
 
 The jobs of a run stay until it has ended. So a new leader repeats its steps, and finds the jobs of those that have begun.
 """
@@ -14,27 +11,22 @@ from contextlib import suppress
 from typing import Callable
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine.api import Engine, EngineError, encode
+from bootstrap.agent.engine.api import Engine, encode
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.health import parse_time, repository
 from bootstrap.agent.protocol.backups import Snapshot
 from bootstrap.agent.protocol.names import JOB_PREFIX, LABEL_JOB
 from bootstrap.agent.stacks import registries
-from bootstrap.agent.stacks.tasks import ENDED, Task, is_unplaced, list_tasks, state_of
+from bootstrap.agent.stacks.runner import EXPIRES, START_TIMEOUT, create_job, find_task, has_failed, pin_to
+from bootstrap.agent.stacks.tasks import Task, state_of
 
 from . import failures, scripts
 from .places import Spec
 from .stored import Place, Settings
 from .templates import describe_restic
 
-EXPIRES = "bootstrap.expires"  # of a job that a command runs by itself: the time after which the leader removes it
-START_TIMEOUT = 600.0  # seconds for a pull, or for the first node of a pool
-_PENDING_TIMEOUT = 30.0  # seconds for a job whose node accepts no tasks
 _POLL_INTERVAL, _SLOW_POLL_INTERVAL, _SLOW_AFTER = 0.25, 2.0, 120.0  # seconds
 _LOG_TRIES = 4
-_LOGGING = {"Name": "json-file", "Options": {"max-size": "50m", "max-file": "2"}}  # which the engine can read back
-# With a number of attempts, swarm keeps the ended task whatever its limit of history is. It would fill an empty slot.
-_ONCE = {"Condition": "none", "MaxAttempts": 1}
 
 
 class Jobs:
@@ -76,10 +68,10 @@ class Jobs:
             tasks, waited = _find_tasks(engine, services), self._context.clock.wall() - began
             if all(state_of(task) in states for task in tasks):
                 return tasks
-            if any(self._has_failed(task, waited) for task in tasks) or waited >= timeout:
+            if any(has_failed(engine, task, waited) for task in tasks) or waited >= timeout:
                 self._context.clock.sleep(1)  # the other job of a dump may be about to fail with the real cause
                 tasks = _find_tasks(engine, services)
-                failed = [task for task in tasks if self._has_failed(task, waited)]
+                failed = [task for task in tasks if has_failed(engine, task, waited)]
                 raise (
                     failures.explain(engine, tasks, failed)
                     if failed
@@ -147,24 +139,9 @@ class Jobs:
         return {**template, "ContainerSpec": {**container, "Configs": [*(container.get("Configs") or ()), file]}}
 
     def _create(self, name: str, node: str | None, template: Spec) -> None:
-        task = {
-            **template, "ContainerSpec": {**template["ContainerSpec"], "Healthcheck": {"Test": ["NONE"]}}, "LogDriver": _LOGGING,
-            "Placement": {"Constraints": [f"node.id=={node}"] if node else []}, "RestartPolicy": _ONCE,
-        }  # fmt: skip
-        spec = {
-            "Name": name,
-            "Labels": self._labels,
-            "Mode": {"Replicated": {"Replicas": 1}},
-            "TaskTemplate": task,
-            "EndpointSpec": {"Mode": "dnsrr"},
-        }
         login = self._find_login(template["ContainerSpec"]["Image"])
         self.check()
-        try:
-            self._context.engine.request("POST", "/services/create", spec, login=login)
-        except EngineError as error:
-            if error.status != 409:
-                raise
+        create_job(self._context.engine, name, self._labels, template, pin_to(node), login=login)
 
     def _find_login(self, image: str) -> str:
         """A database's image needs none, since its node has it."""
@@ -178,29 +155,6 @@ class Jobs:
         except AgentError:  # the image may be public, or on the node
             return ""
 
-    def _has_failed(self, task: Task, waited: float) -> bool:
-        if is_unplaced(task):
-            return waited >= _PENDING_TIMEOUT and bool(task["Spec"]["Placement"].get("Constraints"))
-        if state_of(task) in ENDED:
-            return state_of(task) != "complete"
-        return bool(task.get("NodeID")) and is_lost(self._context.engine, task["NodeID"])
-
 
 def _find_tasks(engine: Engine, services: list[Spec]) -> list[Task]:
-    return [_find_task(engine, service["ID"]) for service in services]
-
-
-def _find_task(engine: Engine, service: str) -> Task:
-    """The oldest one; {} before swarm has created it."""
-    return min(list_tasks(engine, service), key=lambda task: str(task["CreatedAt"]), default={})
-
-
-def is_lost(engine: Engine, node_id: str) -> bool:
-    """The task of a node that has failed keeps its state."""
-    try:
-        node = engine.request("GET", f"/nodes/{node_id}")
-    except EngineError as error:
-        if error.kind != "not_found":
-            raise
-        return True
-    return bool(node["Status"]["State"] == "down" or node["Spec"]["Availability"] == "drain")
+    return [find_task(engine, service["ID"]) for service in services]

@@ -17,8 +17,9 @@ from bootstrap.agent.protocol.backups import (
     Result,
     Snapshot,
 )
+from bootstrap.agent.stacks.runner import START_TIMEOUT
 
-from . import failures, jobs, places, scripts, templates, trial
+from . import failures, places, scripts, templates, trial
 from .databases import ACCOUNT, DATABASES, ERROR_COUNT, MAX_ERRORS
 from .places import Spec
 from .steps import DUMP_PATIENCE, LOAD_PATIENCE, Steps, Superseded, is_transient
@@ -106,7 +107,7 @@ def _require_database(steps: Steps) -> None:
             probe = DATABASES[steps.item["database"]].probe
             client = templates.describe_beside(database, probe, [], {"PATIENCE": LOAD_PATIENCE}, [])
             with steps.watching(database):
-                steps.jobs.run("probe", lambda: (database["NodeID"], [client]), LOAD_PATIENCE + jobs.START_TIMEOUT)
+                steps.jobs.run("probe", lambda: (database["NodeID"], [client]), LOAD_PATIENCE + START_TIMEOUT)
     except AgentError as error:
         if error.code == "no_database":
             error.fix = _NOT_RUNNING

@@ -22,8 +22,9 @@ from bootstrap.agent.protocol.backups import (
     Result,
     Snapshot,
 )
+from bootstrap.agent.stacks.runner import START_TIMEOUT
 
-from . import failures, jobs, places, restore, scripts, templates, trial
+from . import failures, places, restore, scripts, templates, trial
 from .places import Spec
 from .schedule import CHECK_INTERVAL, is_due
 from .steps import Steps, is_transient
@@ -142,7 +143,7 @@ def _mark_failed(steps: Steps) -> list[Snapshot]:
         snapshot["state"] = INCOMPLETE
         tags = repository.build_tags(steps.name, snapshot["uid"], snapshot["run"])
         template = templates.describe_restic(steps.settings, scripts.MARK_INCOMPLETE, [], {"TAGS": tags}, [])
-        steps.jobs.run(f"mark{snapshot['run']}", partial(_place_anywhere, steps, template), jobs.START_TIMEOUT)
+        steps.jobs.run(f"mark{snapshot['run']}", partial(_place_anywhere, steps, template), START_TIMEOUT)
     steps.record = {**steps.record, "unmarked": []}
     return own
 

@@ -15,6 +15,7 @@ from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_JOB
 from bootstrap.agent.protocol.requests import Deployment
 from bootstrap.agent.stacks import objects
 from bootstrap.agent.stacks.rehearsal import rehearse
+from bootstrap.agent.stacks.runner import remove_jobs
 
 from . import cleanup, places, services
 from .jobs import Jobs
@@ -152,7 +153,7 @@ def remove(context: Context) -> None:
         raise AgentError(f"the restore of {name} has not ended", fix=fix, code="restore_unfinished")
     CONFIGS.configure(engine, {**stored.settings, "writes": False})
     CONFIGS.change(engine, lambda ledger: {**ledger, "active": None, "queue": [], "restoration": None})
-    cleanup.remove_jobs(context, [job["ID"] for job in engine.labelled("services", LABEL_JOB)])
+    remove_jobs(context, [job["ID"] for job in engine.labelled("services", LABEL_JOB)])
     cleanup.delete_tickets(engine, engine.labelled("configs", LABEL_JOB))
     cleanup.delete_networks(engine, engine.labelled("networks", LABEL_JOB))
     services.start_released(context, CONFIGS.read_existing(engine).ledger["stopped"])

@@ -8,9 +8,10 @@ from bootstrap.agent.errors import RETRYABLE, AgentError, explain
 from bootstrap.agent.protocol.backups import NO_ROOM, NOT_LOADED, Trial
 from bootstrap.agent.protocol.machine import MachineReport
 from bootstrap.agent.protocol.text import format_size
+from bootstrap.agent.stacks.runner import exit_code, remove_jobs
 from bootstrap.agent.stacks.tasks import Task
 
-from . import cleanup, failures, places, scripts, templates
+from . import failures, places, scripts, templates
 from .databases import DATABASES
 from .places import Spec
 from .steps import LOAD_PATIENCE, Steps, is_transient
@@ -34,7 +35,7 @@ def load(steps: Steps) -> None:
         raise
     steps.run = {**steps.run, "test": False}
     steps.change(lambda ledger: {**_with_trial(steps, None, ledger), "active": steps.run})
-    cleanup.remove_jobs(steps.context, steps.jobs.list_ids())
+    remove_jobs(steps.context, steps.jobs.list_ids())
 
 
 def _load(steps: Steps) -> None:
@@ -121,7 +122,7 @@ def _explain(steps: Steps, started: Task, error: AgentError) -> AgentError:
         return error
     steps.await_report(started["NodeID"], "job_failed")  # this one can have an earlier count of killed processes
     report, server = steps.await_report(started["NodeID"], "job_failed"), steps.read_again(started)
-    is_killed = failures.exit_code(server) == _EXIT_KILLED and server["ID"] in report["endings"]
+    is_killed = exit_code(server) == _EXIT_KILLED and server["ID"] in report["endings"]
     if is_killed or steps.jobs.name("server") in report["killed_in"]:
         limit = format_size(_read_limit(server))
         return AgentError(f"the trial needs more than the {limit} of memory that {node} can spare", code=NO_ROOM)

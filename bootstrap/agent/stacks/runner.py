@@ -1,0 +1,104 @@
+"""Create, judge and remove the jobs of backups, of migrations and of `bootstrap run`.
+
+A job is a service with one replica that is never restarted. The mode `replicated-job` would run it several times once a
+manager has led twice (moby/moby#53632).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import Engine, EngineError
+
+from .tasks import ENDED, Task, is_unplaced, list_tasks, state_of
+
+Spec = dict[str, Any]
+EXPIRES = "bootstrap.expires"  # a label with the time after which the leader removes a job
+START_TIMEOUT = 600.0  # seconds for a pull, or for the first node of a pool
+_PENDING_TIMEOUT = 30.0  # seconds for a job whose node accepts no tasks
+_END_TIMEOUT = 15.0  # seconds; the engine kills a container after ten
+_PIN = "node.id=="
+_LOGGING = {"Name": "json-file", "Options": {"max-size": "50m", "max-file": "2"}}  # which the engine can read back
+# With a number of attempts, swarm keeps the ended task whatever its limit of history is. It would fill an empty slot.
+_ONCE = {"Condition": "none", "MaxAttempts": 1}
+
+
+def pin_to(node: str | None) -> list[str]:
+    """The constraints for a node's ID."""
+    return [f"{_PIN}{node}"] if node else []
+
+
+def create_job(
+    engine: Engine, name: str, labels: Mapping[str, str], template: Spec, constraints: Sequence[str], *, login: str
+) -> None:
+    """Create a job from a task template, unless one has that name. `login`: see `registries.auth_header`."""
+    task = {
+        **template, "ContainerSpec": {**template["ContainerSpec"], "Healthcheck": {"Test": ["NONE"]}}, "LogDriver": _LOGGING,
+        "Placement": {"Constraints": list(constraints)}, "RestartPolicy": _ONCE,
+    }  # fmt: skip
+    spec = {
+        "Name": name,
+        "Labels": labels,
+        "Mode": {"Replicated": {"Replicas": 1}},
+        "TaskTemplate": task,
+        "EndpointSpec": {"Mode": "dnsrr"},
+    }
+    try:
+        engine.request("POST", "/services/create", spec, login=login)
+    except EngineError as error:
+        if error.status != 409:
+            raise
+
+
+def find_task(engine: Engine, job: str) -> Task:
+    """The oldest one; {} before swarm has created it."""
+    return min(list_tasks(engine, job), key=lambda task: str(task["CreatedAt"]), default={})
+
+
+def has_failed(engine: Engine, task: Task, waited: float) -> bool:
+    """`waited` are the seconds since its job was created."""
+    if is_unplaced(task):
+        rules = task["Spec"]["Placement"].get("Constraints") or ()
+        return waited >= _PENDING_TIMEOUT and any(rule.startswith(_PIN) for rule in rules)
+    if state_of(task) in ENDED:
+        return state_of(task) != "complete"
+    return bool(task.get("NodeID")) and is_lost(engine, task["NodeID"])
+
+
+def exit_code(task: Task) -> int:
+    return int(((task.get("Status") or {}).get("ContainerStatus") or {}).get("ExitCode") or 0)
+
+
+def has_container(task: Task) -> bool:
+    return bool(((task.get("Status") or {}).get("ContainerStatus") or {}).get("ContainerID"))
+
+
+def is_lost(engine: Engine, node_id: str) -> bool:
+    """The task of a node that has failed keeps its state."""
+    try:
+        node = engine.request("GET", f"/nodes/{node_id}")
+    except EngineError as error:
+        if error.kind != "not_found":
+            raise
+        return True
+    return bool(node["Status"]["State"] == "down" or node["Spec"]["Availability"] == "drain")
+
+
+def remove_jobs(context: Context, jobs: list[str]) -> None:
+    """Wait for their containers too, because they could still write to the data of a starting service."""
+    engine, end = context.engine, context.clock.now() + _END_TIMEOUT
+    running = [
+        task for job in jobs for task in list_tasks(engine, job) if task.get("NodeID") and state_of(task) not in ENDED
+    ]
+    for job in jobs:
+        engine.delete("services", job)
+    for task in running:
+        while context.clock.now() < end and _is_running(engine, task) and not is_lost(engine, task["NodeID"]):
+            context.clock.sleep(0.5)
+
+
+def _is_running(engine: Engine, task: Task) -> bool:
+    """Swarm lists the task of a removed service until its node has stopped it."""
+    return any(other["ID"] == task["ID"] and state_of(other) not in ENDED for other in engine.tasks(task["NodeID"]))
