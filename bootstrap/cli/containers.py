@@ -47,7 +47,7 @@ def find_container(session: Session, service: str, on: Instance | None) -> Conta
     view = session.ask()
     answer = view.current_agent.call(verbs.RUNNING_TASKS, document=ServiceName(service=service))
     if service not in answer["services"]:
-        raise _unknown_service(session, service, answer["services"])
+        raise unknown_service(session, service, answer["services"])
     machines = {machine.id: machine for machine in session.instances() if may_respond(machine)}
     nodes = (node for node in describe_nodes(view.nodes, list(machines.values())) if node["state"] != "down")
     usable = {node["id"]: machines[node["instance"]] for node in nodes if node["instance"]}
@@ -85,7 +85,7 @@ def _logs(session: Session, service: str) -> str:
     return f"bootstrap logs {session.cluster.file} --service {shlex.quote(service)}"
 
 
-def _unknown_service(session: Session, service: str, names: Sequence[str]) -> BootstrapError:
+def unknown_service(session: Session, service: str, names: Sequence[str]) -> BootstrapError:
     similar = [name for name in names if name.endswith(f"_{service}")] or get_close_matches(service, names, n=1)
     more = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
     listed = f"its services: {', '.join(names[:_MAX_LISTED]) or 'none'}{more}"

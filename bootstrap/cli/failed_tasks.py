@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from bootstrap.agent.health.stacks import SERVICE_CODES, UNPROVEN
 from bootstrap.agent.protocol.status import Status
 from bootstrap.cli.run import Run
+from bootstrap.core.health.failed_tasks import describe_task, read_failed_tasks
 from bootstrap.core.session import Session
-from bootstrap.core.wait.failed_tasks import describe_task, read_failed_tasks
 
 
 def show_failed_tasks(run: Run, session: Session, document: Status, services: Mapping[str, bool] | None = None) -> None:

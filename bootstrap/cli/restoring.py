@@ -170,6 +170,6 @@ def _deploy_databases(session: Session, agent: Agent, stack: Stack) -> None:
     logins = read_logins(session.cluster, lambda _: None)
     if error := next((login.error for login in logins.values() if login.error), None):
         raise error
-    document = deployment(replace(stack, texts=stack.databases, replicas={}, ports={}), logins)
+    document = deployment(replace(stack, texts=stack.databases, replicas={}, ports={}, migrations=()), logins)
     document.update({"hash": "databases", "base": "", "restoring": True})
     agent.call(verbs.DEPLOY_STACK, stack.name, document=document, timeout=DEPLOY_TIMEOUT)

@@ -53,6 +53,7 @@ GROUPS = {
     "Connect": {
         "ssh": "Open a shell or run a command on a node, or in a service's container.",
         "exec": "Run a command on many nodes in parallel.",
+        "run": "Run a command in a new container of a service.",
         "docker": "Run Docker's client on the leader.",
         "context": "Create a docker context that connects over SSH.",
     },

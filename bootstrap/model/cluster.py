@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from bootstrap.agent.protocol.autoscale import Limits
+from bootstrap.agent.protocol.jobs import Overrides
 from bootstrap.agent.protocol.outline import MANAGERS as MANAGERS  # noqa: PLC0414 - part of the model
 from bootstrap.agent.protocol.outline import Outline, PoolOutline
 from bootstrap.agent.protocol.outline import Role as Role  # noqa: PLC0414 - likewise
@@ -271,6 +272,16 @@ class Declaration:
 
 
 @dataclass(frozen=True)
+class Migration:
+    """A job that runs once for each release: a whole service, or a step of its `pre_start`."""
+
+    name: str  # that of the service, or SERVICE.pre_start.NUMBER
+    service: str
+    needs: tuple[str, ...] = ()  # the services that must be healthy first
+    overrides: Overrides = field(default_factory=Overrides, repr=False)
+
+
+@dataclass(frozen=True)
 class Stack:
     """A compose stack with the texts of its files and their variables."""
 
@@ -307,6 +318,13 @@ class Stack:
     def unbuilt(self) -> list[str]:
         """The services whose image is not known yet. With any, the stack cannot be deployed."""
         return [service for build in self.builds for service in build.services if service not in self.built]
+
+    migrations: tuple[Migration, ...] = ()  # in the order in which they run
+
+    @property
+    def jobs(self) -> set[str]:
+        """The services in `texts` and `images` that only run as migrations, and are not deployed."""
+        return {migration.service for migration in self.migrations if migration.name == migration.service}
 
 
 @dataclass(frozen=True)

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
-from functools import lru_cache
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
@@ -24,6 +25,7 @@ from bootstrap.model.secret import Secret
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.https import create_link
 from bootstrap.swarm.images import find_running, keep_running, unbuilt_error
+from bootstrap.swarm.migrations import Migrator
 from bootstrap.swarm.variables import digest_variables
 from bootstrap.swarm.view import View
 
@@ -86,6 +88,8 @@ class SwarmStack(Resource):
     served: tuple[str, ...] | None = field(default=None, compare=False, repr=False, kw_only=True)  # see `_served`
     lost: tuple[str, ...] = field(default=(), compare=False, repr=False, kw_only=True)  # see `lost_variables`
     say: Callable[[str], None] = field(default=lambda _: None, compare=False, repr=False, kw_only=True)
+    show_log: Callable[[Agent, str], None] = field(default=lambda *_: None, compare=False, repr=False, kw_only=True)
+    healthy_timeout: float = field(default=600.0, compare=False, repr=False, kw_only=True)  # see Migrator
     detach: bool = field(default=False, compare=False, repr=False, kw_only=True)  # see Deployment
 
     @property
@@ -124,6 +128,10 @@ class SwarmStack(Resource):
     def _deploy(self, old: Self | None) -> None:
         if error := self.find_obstacle(old):
             raise error
+        if self.stack and self.stack.migrations:
+            describe = partial(deployment, self.stack, self.logins)
+            timeouts = self.healthy_timeout, DEPLOY_TIMEOUT
+            Migrator(self.stack, self.agent, describe, self.say, self.show_log, *timeouts).run()
         document = self.describe_deployment()
         document["variables"] = digest_variables(self.stack) if self.stack else ""  # too slow for each preview
         answer = self.agent.call(verbs.DEPLOY_STACK, self.name, document=document, timeout=DEPLOY_TIMEOUT)
@@ -147,8 +155,43 @@ def claimed_ports(stack: Stack) -> dict[str, list[list[Any]]]:
     return {f"{stack.name}_{name}": [list(port) for port in ports] for name, ports in stack.ports.items()}
 
 
-def deployment(stack: Stack, logins: Mapping[str, Login] | None = None) -> Deployment:
-    """Return the document for the agent. Older agents know only `files`, `env` and `hash`, and need nothing else."""
+def deployment(
+    stack: Stack, logins: Mapping[str, Login] | None = None, services: Collection[str] | None = None
+) -> Deployment:
+    """Return the document for the agent. Older agents know only `files`, `env` and `hash`, and need nothing else.
+
+    It has only these `services`; by default, all that are not migrations.
+    """
+    if not stack.migrations:
+        return _describe_files(stack, logins or {})
+    left_out = stack.jobs if services is None else stack.images.keys() - services
+    release = hashlib.sha256(json.dumps([stack_hash(stack), dict(stack.images)], sort_keys=True).encode())
+    return {
+        **_describe_files(_without_services(stack, left_out), logins or {}),
+        "release": release.hexdigest()[:16],
+        "migrations": [migration.name for migration in stack.migrations],
+    }
+
+
+def _without_services(stack: Stack, names: Collection[str]) -> Stack:
+    """The texts are from `compose.syntax.write`, which puts each key on one line, and indents by two spaces."""
+
+    def remove(text: str) -> str:
+        for name in names:
+            entry = rf'^("services":\n(?:  .*\n)*?)  "{re.escape(name)}":.*\n(?:    .*\n)*'
+            text = re.sub(entry, r"\1", text, count=1, flags=re.MULTILINE)
+        return re.sub(r'^"services":\n(?!  )', '"services": {}\n', text, flags=re.MULTILINE)
+
+    return replace(
+        stack,
+        texts=tuple(map(remove, stack.texts)),
+        scalable=tuple(map(remove, stack.scalable)),
+        ports={name: ports for name, ports in stack.ports.items() if name not in names},
+        replicas={name: replicas for name, replicas in stack.replicas.items() if name not in names},
+    )
+
+
+def _describe_files(stack: Stack, logins: Mapping[str, Login]) -> Deployment:
     texts = [(str(number), text) for number, text in enumerate(stack.texts)] or stack.files
     return {
         "files": [{"path": path, "text": text} for path, text in texts],
@@ -159,7 +202,7 @@ def deployment(stack: Stack, logins: Mapping[str, Login] | None = None) -> Deplo
         "inherited": sorted(stack.inherited),
         "beside": [{"name": name, "text": text.reveal()} for name, text in stack.beside],
         "objects": [_object(file) for file in stack.objects],
-        "logins": {registry: _sent_login(login) for registry, login in (logins or {}).items()},
+        "logins": describe_logins(logins),
         "ports": claimed_ports(stack),
         "replicas": {
             f"{stack.name}_{name}": {"count": count, "variable": variable, **_describe_limits(stack, name)}
@@ -172,6 +215,10 @@ def deployment(stack: Stack, logins: Mapping[str, Login] | None = None) -> Deplo
 
 def _describe_limits(stack: Stack, service: str) -> dict[str, int]:
     return {"min": limits.min, "max": limits.max} if (limits := stack.limits.get(service)) else {}
+
+
+def describe_logins(logins: Mapping[str, Login]) -> dict[str, dict[str, str]]:
+    return {registry: _sent_login(login) for registry, login in logins.items()}
 
 
 def _sent_login(login: Login) -> dict[str, str]:
@@ -275,7 +322,11 @@ def _known_hash(report: StackReport, stack: Stack | None) -> str | None:
 
 
 def desired_stacks(
-    cluster: Cluster, view: View, logins: Mapping[str, Login] | None = None, say: Callable[[str], None] = lambda _: None
+    cluster: Cluster,
+    view: View,
+    logins: Mapping[str, Login] | None = None,
+    say: Callable[[str], None] = lambda _: None,
+    show_log: Callable[[Agent, str], None] = lambda *_: None,
 ) -> list[SwarmStack]:
     """Return the stacks of the inventory. Without `logins`, those of deployed stacks are not compared."""
     networks = tuple(f"network/{network.name}" for network in cluster.networks)
@@ -294,6 +345,8 @@ def desired_stacks(
             networks=networks,
             served=_served(stack.name, (other.name for other in cluster.stacks)) if cluster.https else None,
             say=say,
+            show_log=show_log,
+            healthy_timeout=max(pool.timeouts.healthy for pool in cluster.groups),
             depends=backups,
         )
         for stack in (keep_running(written, view.stacks) for written in cluster.stacks)

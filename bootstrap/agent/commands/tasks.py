@@ -36,7 +36,7 @@ def describe_failed(engine: Engine, request: FailedServices) -> list[FailedTask]
     return [
         {
             "service": name, "node": task["NodeID"], "state": state_of(task),
-            "time": f"{task['Status']['Timestamp'][:19]}Z", "lines": _read_log(engine, task, request["secrets"]),
+            "time": f"{task['Status']['Timestamp'][:19]}Z", "lines": _read_log(engine, task, request),
         }
         for name, task in chosen.items()
         if _container(task) and state_of(task) != "rejected"
@@ -55,15 +55,16 @@ def _container(task: Task) -> str:
     return str(((task.get("Status") or {}).get("ContainerStatus") or {}).get("ContainerID") or "")
 
 
-def _read_log(engine: Engine, task: Task, secrets: list[str]) -> list[str] | None:
+def _read_log(engine: Engine, task: Task, request: FailedServices) -> list[str] | None:
+    count, secrets = request.get("lines", MAX_LINES), request["secrets"]
     try:
-        lines = containers.read_task_log(engine, task["ID"], stdout=1, stderr=1, tail=MAX_LINES)
+        lines = containers.read_task_log(engine, task["ID"], stdout=1, stderr=1, tail=count)
     except EngineError:
         return None
     lines.sort(key=lambda line: line.stamp)
     text = "\n".join(messages.decode(line.parts).rstrip("\r") for line in lines)
     hidden = _hide(text, task["Spec"]["ContainerSpec"].get("Env") or [], secrets)
-    return [line[:MAX_LINE_CHARS] for line in hidden.split("\n")[-MAX_LINES:]] if lines else []
+    return [line[:MAX_LINE_CHARS] for line in hidden.split("\n")[-count:]] if lines else []
 
 
 def _hide(text: str, variables: list[str], secrets: list[str]) -> str:

@@ -118,6 +118,8 @@ def _add_data_verbs(verb: Callable[..., None]) -> None:
     verb(
         "data", "back up and restore volumes and databases", ("action", {"choices": actions}), ("name", {"nargs": "?"})
     )
+    step = ("action", {"choices": ("migrations", "start", "wait", "read", "remove")})
+    verb("job", "run a migration or a command in a new container; JSON on stdin", step, ("name", {"metavar": "NAME"}))
     verb("usage", "print the CPU, memory and disk space that are in use on this machine")
     verb("send-logs", "send the logs of this node's tasks to the cluster's store")
     verb("configure-logs", "change `cleanup` and the keys of `logs`, without a restart of the engine; JSON on stdin")
@@ -404,6 +406,12 @@ def _data(context: Context, args: SimpleNamespace) -> Any:
     return run(context, args)
 
 
+def _job(context: Context, args: SimpleNamespace) -> Any:
+    from .jobs import run
+
+    return run(context, args)
+
+
 def _volumes(context: Context, args: SimpleNamespace) -> Any:
     from bootstrap.agent.stacks.volumes import find_volumes
 
@@ -511,5 +519,5 @@ VERBS: dict[str, Callable[[Context, SimpleNamespace], Any]] = {
     "interruptions": _move, "reported-volumes": _move, "alerts": _alerts, "data": _data,
     "vacate": _move, "await-tasks": _move, "spread": _move, "running-tasks": _tasks, "failed-tasks": _tasks,
     "configure-logs": _configure_logs, "stack-preview": _preview_stack, "compare-volumes": _compare_volumes,
-    "find-images": _find_images, "stack-rollbacks": _stack,
+    "find-images": _find_images, "stack-rollbacks": _stack, "job": _job,
 }  # fmt: skip

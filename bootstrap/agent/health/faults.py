@@ -8,7 +8,7 @@ from bootstrap.agent.guard import may_stop
 from bootstrap.agent.health import Facts, HasFile, Note, Problem, shorten_list
 from bootstrap.agent.health.space import advise_inodes, advise_space, describe_contents
 from bootstrap.agent.protocol.machine import MachineState, Share
-from bootstrap.agent.protocol.names import JOB_PREFIX
+from bootstrap.agent.protocol.names import JOB_PREFIXES
 from bootstrap.agent.protocol.status import Status
 
 # `doctor` fails for these. It measures the free space itself.
@@ -86,7 +86,7 @@ def note_kills(facts: Facts) -> Iterator[Note]:
     """A task survives the loss of a process that is not its first one, so the swarm does not notice it."""
     states = facts.reports_by_name
     killed = {service for state in states.values() for service in state["killed_in"]}
-    for service in sorted(service for service in killed if not service.startswith(JOB_PREFIX)):
+    for service in sorted(service for service in killed if not service.startswith(JOB_PREFIXES)):
         nodes = shorten_list(name for name, state in states.items() if service in state["killed_in"])
         message = f"a process of service {service} was killed for lack of memory in the last hour, on {nodes}"
         fix = f"increase its `resources.limits.memory`, or use larger machines; then run `{facts.up}`"

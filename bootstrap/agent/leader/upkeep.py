@@ -19,6 +19,7 @@ from bootstrap.agent.member.membership import Observation, Turn
 from bootstrap.agent.metadata import Machine, list_machines
 from bootstrap.agent.protocol.control import Control, timer
 from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.stacks.leases import remove_expired
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.heartbeat import Heartbeat
@@ -180,6 +181,7 @@ class Upkeep:
         yield self._renew_logins
         yield self._placement.delete_versions
         yield self._copy_certificates
+        yield partial(remove_expired, self._context)
         settled = watch.history.leader_age(self._context.clock.now()) >= timer(control, "settle")
         if settled:  # after a change of the leader, nodes look worse than they are
             yield partial(self._repair_managers, control, all_nodes, own_id, watch, machines)

@@ -22,6 +22,11 @@ JOB_PREFIX = "bootstrap-backup-"  # of their names
 # The start of the names of images that `up` copies to the nodes. An engine tries to pull each image before a task starts;
 # with this registry it fails at once, without asking DNS or a proxy.
 COPIED_IMAGES = "localhost:1/bootstrap/"
+# The same for the jobs of migrations and of `bootstrap run`.
+LABEL_COMMAND = "bootstrap.job"  # also of their leases: the name of the job
+LABEL_COMMAND_STACK = "bootstrap.job.stack"  # with Docker's own label, a deployment would remove the job
+COMMAND_PREFIX = "bootstrap-job-"
+JOB_PREFIXES = (JOB_PREFIX, COMMAND_PREFIX)
 
 # Files on a node
 AGENT_PROGRAM = "/usr/local/lib/bootstrap/agent.pyz"
@@ -65,8 +70,8 @@ def recorded_versions(labels: Mapping[str, str]) -> list[str]:
 
 
 def is_own_job(service: Mapping[str, Any]) -> bool:
-    """Whether a service, as the engine describes it, is a job of the backups."""
-    return LABEL_JOB in ((service.get("Spec") or {}).get("Labels") or {})
+    """Whether a service, as the engine describes it, is a job of a backup, of a migration or of `run`."""
+    return not {LABEL_JOB, LABEL_COMMAND}.isdisjoint((service.get("Spec") or {}).get("Labels") or {})
 
 
 # Docker's own

@@ -65,6 +65,9 @@ class Deployment(TypedDict):
     floating: NotRequired[list[str]]  # for a preview without a deployment: the services whose tags are looked up
     resolve: NotRequired[str]  # the value of `--resolve-image`
     detach: NotRequired[bool]  # do not wait for the new tasks, because the caller follows them
+    release: NotRequired[str]  # of a stack with migrations: the digest of its hash and its images
+    migrations: NotRequired[list[str]]  # their names
+    partial: NotRequired[bool]  # it has only the services that a migration needs, so the others and the record stay
     restoring: NotRequired[bool]  # it has only the databases, into which `up --restore` loads their dumps
     https: NotRequired[dict[str, str]]  # a `certificate` and `key` with which the services of `https` verify each other
 
@@ -138,3 +141,4 @@ class FailedServices(TypedDict):
 
     services: dict[str, bool]
     secrets: list[str]  # lines that must not appear in the answer
+    lines: NotRequired[int]  # how many of each log

@@ -5,9 +5,9 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
-from . import answers, backups, requests
+from . import answers, backups, jobs, requests
 from .alerts import AlertSettings, Delivery
 from .answers import Done
 from .control import LastBackup
@@ -73,6 +73,15 @@ RECORD_ROLLBACKS: Verb[None, Done] = Verb("stack-rollbacks")
 REMOVE_STACK: Verb[None, Done] = Verb("stack-remove")
 HTTPS: Verb[None, answers.HttpsState] = Verb("https")
 HTTPS_SITES: Verb[None, dict[str, str]] = Verb("https-sites")
+
+# The jobs of migrations and of `run`, on a manager
+ADVANCE_MIGRATIONS: Verb[dict[str, Any], jobs.Migrations] = Verb(
+    "job migrations"
+)  # release, migrations: see Deployment
+START_JOB: Verb[jobs.JobRequest, Done] = Verb("job start")
+AWAIT_JOB: Verb[None, jobs.JobState] = Verb("job wait")
+READ_JOB: Verb[jobs.Cursor, jobs.JobState] = Verb("job read")
+REMOVE_JOB: Verb[None, Done] = Verb("job remove")
 
 # Alerts, on a manager
 CONFIGURE_ALERTS: Verb[AlertSettings, Done] = Verb("alerts configure")

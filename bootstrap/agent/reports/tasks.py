@@ -16,7 +16,7 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import redact_line
 from bootstrap.agent.files import read_file
 from bootstrap.agent.protocol.machine import Ending, TaskUsage
-from bootstrap.agent.protocol.names import JOB_PREFIX, SERVICE_LABEL
+from bootstrap.agent.protocol.names import JOB_PREFIXES, SERVICE_LABEL
 from bootstrap.agent.this_node import read_task_stamp
 
 from .usage import GROUPS, read_group_bytes, read_group_seconds, read_numbers
@@ -142,7 +142,7 @@ class TaskWatch:
 
     @property
     def anonymous(self) -> dict[str, str]:
-        others = (container for container in self._running.values() if not container.service.startswith(JOB_PREFIX))
+        others = (container for container in self._running.values() if not container.service.startswith(JOB_PREFIXES))
         found = [(container.service, path[:_MAX_PATH]) for container in others if (path := container.find_filled())]
         return dict(sorted(found, key=lambda entry: not is_temporary(entry[1])))  # a service's last entry counts
 

@@ -34,7 +34,8 @@ def run_client(context: Context, name: str, wanted: Deployment, resolve: str, so
     folder = _create_folder(context.paths.run)
     try:
         host = [] if socket == SOCKET else ["--host", f"unix://{socket}"]
-        argv = ["docker", *host, "stack", "deploy", "--prune", "--resolve-image", resolve, "--with-registry-auth"]
+        prune = [] if wanted.get("partial") else ["--prune"]
+        argv = ["docker", *host, "stack", "deploy", *prune, "--resolve-image", resolve, "--with-registry-auth"]
         for extra in wanted.get("beside") or ():
             _write(os.path.join(folder, extra["name"]), extra["text"])
         for number, file in enumerate(wanted["files"]):

@@ -11,10 +11,10 @@ from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, explain, log
 from bootstrap.agent.protocol.answers import Deployed, Done
 from bootstrap.agent.protocol.autoscale import Limits
-from bootstrap.agent.protocol.names import is_copied
+from bootstrap.agent.protocol.names import LABEL_COMMAND_STACK, is_copied
 from bootstrap.agent.protocol.requests import Deployment
 
-from . import client, conflicts, objects, record, registries
+from . import client, conflicts, objects, record, registries, runner
 from .moved import update_state
 from .record import Record, Service
 from .report import find_rollbacks
@@ -27,16 +27,19 @@ _RETRY_DELAYS = (2.0, 5.0, 10.0)  # seconds before each further attempt
 
 def deploy(context: Context, name: str, wanted: Deployment) -> Deployed:
     engine = context.engine
-    before = _claim(engine, name)
+    before = claim(engine, name)
     _await_moves(context, name)
     conflicts.free_ports(context, wanted.get("ports") or {})
     with record.locked(context, name):
         services = record.read_services(engine, name)
         former = find_former_replicas(engine, before, services, wanted)
         resolve = choose_resolution(before, services, wanted)
-        record.write(engine, name, _begun_record(before, wanted, former))
+        if not wanted.get("partial"):
+            record.write(engine, name, _begun_record(before, wanted, former))
         placed = objects.create_missing(engine, name, wanted.get("objects") or [])
         remarks = _run(context, name, {**wanted, "env": {**wanted["env"], **placed}}, resolve, former)
+        if wanted.get("partial"):
+            return {"deployed": True, "remarks": remarks}
         services = record.read_services(engine, name)
         done = _done_record(before, wanted, former, services)
         _write_with_rollbacks(engine, name, done, services)
@@ -46,7 +49,7 @@ def deploy(context: Context, name: str, wanted: Deployment) -> Deployed:
     return {"deployed": True, "remarks": [*remarks, *_unpinned_images(services)]}
 
 
-def _claim(engine: Engine, name: str) -> Record:
+def claim(engine: Engine, name: str) -> Record:
     """The record of the last deployment; {} after creating one for a new stack. AgentError for a foreign stack."""
     if config := record.find_config(engine, name):
         return dict(config["Spec"]["Labels"])
@@ -96,6 +99,7 @@ def _begun_record(before: Record, wanted: Deployment, former: dict[str, int]) ->
         record.INHERITED: " ".join(wanted.get("inherited") or ()),
         record.LOGINS: registries.last_login(), record.REGISTRIES: before.get(record.REGISTRIES) or "",
         record.REPLICAS: json.dumps({name: [count, count] for name, count in former.items()}),
+        **({record.MIGRATED: wanted["release"]} if "release" in wanted else {}),
         **_note_built({**(wanted.get("built") or {}), **record.decode(before, record.BUILT)}),
     }  # fmt: skip
 
@@ -201,6 +205,7 @@ def remove(context: Context, name: str) -> Done:
             fix = "remove it by hand"
             raise AgentError("bootstrap did not deploy this stack", where=name, fix=fix, code="not_ours")
         return {"removed": False}
+    runner.remove_jobs(context, [job["ID"] for job in engine.labelled("services", f"{LABEL_COMMAND_STACK}={name}")])
     for kind in _KINDS:
         for raw in engine.labelled(kind, f"{record.NAMESPACE}={name}"):
             _delete(context, kind, raw.get("ID") or raw["Id"])

@@ -10,7 +10,7 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.protocol.answers import MissingImage, Preview, ServiceDifference
 from bootstrap.agent.protocol.requests import Deployment
 
-from . import deploy, objects, record
+from . import deploy, migrations, objects, record
 from .differences import Spec, compare, container_of, describe_new, split_image
 from .images import MISSING, look_up_all
 from .rehearsal import Wanted, rehearse
@@ -42,7 +42,7 @@ def preview(context: Context, name: str, wanted: Deployment, list_suited: Callab
     needing = [change["name"] for change in changes if _needs_image(change, restores=restores)]
     images = _ask_registries(context, old, new, wanted, needing)
     volumes, present = _read_volumes(specs), _read_volumes(old)
-    return {
+    result: Preview = {
         "services": list(_compare_services(old, specs, images.moved, resolves=resolves)),
         "moved": {} if resolves else images.moved,
         "kept": images.kept,
@@ -54,6 +54,9 @@ def preview(context: Context, name: str, wanted: Deployment, list_suited: Callab
         "volumes": {key: key in present for key in volumes if compare_volume(present.get(key, {}), volumes[key])},
         "relabelled": sorted(key for key in volumes if _has_other_labels(present.get(key), volumes[key])),
     }
+    if "release" in wanted:
+        result["migrations"] = migrations.list_pending(before, wanted["release"], wanted["migrations"])
+    return result
 
 
 def _with_network_names(engine: Engine, specs: dict[str, Any]) -> dict[str, Any]:

@@ -30,6 +30,8 @@ REGISTRIES = "bootstrap.registries"  # the logins of the inventory
 REPLICAS = "bootstrap.replicas"  # JSON {service: [number in the files, number in the files of the deployment before]}
 ROLLED_BACK = "bootstrap.rolled-back"  # JSON {service: error}, since swarm forgets a rollback when a service is scaled
 BUILT = "bootstrap.built"  # JSON {short name of a service: the image that `up` has built for it}
+MIGRATED = "bootstrap.migrated"  # the release whose deployment has begun, after all its migrations
+MIGRATING = "bootstrap.migrating"  # JSON {release: [its completed migrations]}, of at most one other release
 COPY = "bootstrap.https.copy."  # the start of the names of secrets that the leader replaces in a service
 _DEPLOY_TIME = 120.0  # seconds
 _DEPLOY_GAP = 5.0  # seconds between two writes of Docker's client, which asks the registry before each
@@ -109,7 +111,7 @@ def read_services(engine: Engine, stack: str) -> list[Service]:
 
 
 def read_deployed(engine: Engine) -> list[Service]:
-    """The same for all services of the swarm, with their ServiceStatus, but without the jobs of the backups."""
+    """The same for all services of the swarm, with their ServiceStatus, but without our own jobs."""
     services = engine.request("GET", "/services", status="true") or ()
     return [as_deployed(service) for service in services if not is_own_job(service)]
 

@@ -12,6 +12,7 @@ import re
 import socketserver
 import tempfile
 import threading
+from collections.abc import Mapping
 from http.server import BaseHTTPRequestHandler
 from typing import Any, NamedTuple
 from urllib.parse import parse_qs, urlsplit
@@ -29,6 +30,7 @@ class Wanted(NamedTuple):
 
     spec: dict[str, Any]
     login: str
+    networks: Mapping[str, Any]  # by name: the requests with which the client creates those of the stack
 
 
 def rehearse(context: Context, name: str, wanted: Deployment) -> dict[str, Wanted]:
@@ -55,6 +57,7 @@ class _EmptySwarm(socketserver.ThreadingUnixStreamServer):
         super().__init__(path, _Request)
         self.version = version
         self.services: dict[str, Wanted] = {}
+        self.networks: dict[str, Any] = {}
 
     def read(self, path: str, filters: dict[str, Any]) -> Any:
         """The answer to a GET; None for an object that does not exist."""
@@ -82,7 +85,10 @@ class _Request(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         if urlsplit(self.path).path.endswith("/services/create"):
-            self.server.services[body["Name"]] = Wanted(body, self.headers.get("X-Registry-Auth") or "")
+            login = self.headers.get("X-Registry-Auth") or ""
+            self.server.services[body["Name"]] = Wanted(body, login, self.server.networks)
+        elif urlsplit(self.path).path.endswith("/networks/create"):
+            self.server.networks[body["Name"]] = body
         self._answer(201, b'{"ID": "rehearsed"}')
 
     def _answer(self, status: int, body: bytes) -> None:

@@ -11,8 +11,11 @@ from typing import Any
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.health import parse_time
+from bootstrap.agent.protocol.jobs import JobState
+from bootstrap.agent.swarm import nodes
 
-from .tasks import ENDED, Task, is_unplaced, list_tasks, state_of
+from .tasks import ENDED, Task, error_of, is_unplaced, list_tasks, state_of
 
 Spec = dict[str, Any]
 EXPIRES = "bootstrap.expires"  # a label with the time after which the leader removes a job
@@ -65,6 +68,25 @@ def has_failed(engine: Engine, task: Task, waited: float) -> bool:
     if state_of(task) in ENDED:
         return state_of(task) != "complete"
     return bool(task.get("NodeID")) and is_lost(engine, task["NodeID"])
+
+
+def describe_state(context: Context, job: Spec) -> JobState:
+    """`job` is as the engine describes a service."""
+    engine, waited = context.engine, context.clock.wall() - parse_time(job["CreatedAt"])
+    task = find_task(engine, job["ID"])
+    state, error = state_of(task), ""
+    has_exited = state == "complete" or (state == "failed" and exit_code(task) > 0)
+    if not has_exited and has_failed(engine, task, waited):
+        error = error_of(task) or "its node has failed, or was drained"
+    elif state in ("", "new", "pending") and waited >= START_TIMEOUT:
+        error = error_of(task) or f"it has not got a node within {START_TIMEOUT:g} s"
+    node = next((node.hostname for node in nodes.read(engine) if node.id == task.get("NodeID")), "")
+    return {
+        "ended": has_exited or bool(error),
+        "code": exit_code(task) if has_exited else None,
+        "error": error,
+        "node": node,
+    }
 
 
 def exit_code(task: Task) -> int:

@@ -39,7 +39,7 @@ def command(run: Run, file: Path, since: float | None, follow: bool) -> None:
     """Show the audit trail.
 
     It lists the runs of this command line that change the cluster, and the actions of the agents: elections, removals,
-    rotations. It omits `docker`, `ssh`, `exec` and successful backups of data. It is deleted together with the cluster.
+    rotations. It omits `docker`, `ssh`, `exec`, `run` and successful backups of data. It is deleted together with the cluster.
     """
     if follow and run.json:
         raise click.UsageError("--follow cannot be combined with -o json, which prints a single document")

@@ -166,7 +166,15 @@ def ignored_sizes(cluster: Cluster, provider: Provider) -> Iterator[Note]:
 
 
 def preview_notes(stack: str, preview: Preview) -> Iterator[Note]:
-    """For a plan: tags that have moved, and labels that existing volumes do not get."""
+    """For a plan: tags that have moved, labels that existing volumes do not get, and the migrations that will run."""
+    if names := ", ".join(f"{stack}_{name}" for name in preview.get("migrations", ())):
+        message = f"stack {stack} runs these migrations before the services that depend on them change: {names}"
+        yield Note(
+            "migrations",
+            None,
+            message,
+            "the present version keeps running meanwhile, so it must work with their result",
+        )
     for service, image in sorted(preview["moved"].items()):
         message = f"the tag {image.partition('@')[0]} has moved, but service {service} keeps the image that it has"
         fix = f"write `image: {image}` in the files of stack {stack}, or give each version a tag of its own"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from graphlib import TopologicalSorter
 
 from bootstrap.agent.health import Note
@@ -12,6 +13,7 @@ from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, RECOVERING, 
 from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.drift import repeated_versions
 from bootstrap.core.health.exposure import removed_sites
+from bootstrap.core.health.failed_tasks import show_log
 from bootstrap.core.health.logs import note_new_containers
 from bootstrap.core.health.notes import mixed_engines, newer_agent, with_notes
 from bootstrap.core.health.unapplied import (
@@ -235,7 +237,8 @@ def drift_of(cluster: Cluster, view: View) -> Plan:
 def _inside_desired(
     cluster: Cluster, view: View, logins: Mapping[str, Login] | None = None, say: Callable[[str], None] = lambda _: None
 ) -> list[Resource]:
-    return [*desired_networks(cluster, view), *desired_stacks(cluster, view, logins, say)]
+    stacks = desired_stacks(cluster, view, logins, say, partial(show_log, cluster, say))
+    return [*desired_networks(cluster, view), *stacks]
 
 
 def _inside_existing(cluster: Cluster, view: View) -> list[Resource]:

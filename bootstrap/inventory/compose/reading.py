@@ -17,6 +17,7 @@ from bootstrap.inventory.compose.differences import check_development, check_unr
 from bootstrap.inventory.compose.documents import PROFILES, Document, Extensions, apply_profiles
 from bootstrap.inventory.compose.environment import Environments, Value, read_values
 from bootstrap.inventory.compose.merged import Merged, Service, merge
+from bootstrap.inventory.compose.migrations import take_migrations, without_following
 from bootstrap.inventory.compose.nodes import Aborted, File, Findings, Node
 from bootstrap.inventory.compose.overrides import apply_overrides
 from bootstrap.inventory.compose.passwords import check_tokens, check_urls
@@ -53,7 +54,7 @@ class StackReading:
     ) -> list[Problem]:
         """The problems of its files. Those that depend on the nodes need the cluster."""
         if cluster:
-            check_placement(self.merged, cluster)
+            check_placement(without_following(self.merged, self.stack.jobs), cluster)
             check_updates(self.merged, cluster)
             check_room(self.merged, cluster, size_of)
         return list(self.findings.problems.values())
@@ -73,6 +74,7 @@ def read_stack(
     has_dotenv = bool(project and (project.env_file or os.path.isfile(directory / dotenv)))  # noqa: PTH113 - Path.is_file can fail
     is_readable = not project or reader.read_project(name, directory / dotenv if has_dotenv else None)
     roots = reader.read([(directory / path, text) for path, text in files]) if is_readable else []
+    roots, migrations = take_migrations(roots, reader.variables) if project else (roots, ())
     merged, findings, variables = merge(roots), reader.findings, reader.variables
     check_stack(name, merged)
     inherited, missing = reader.list_inherited(env, environ)
@@ -94,6 +96,7 @@ def read_stack(
         extended=tuple(reader.extensions.texts),
         builds=tuple(reader.builds),
         compose=bool(project),
+        migrations=migrations,
         registry=project.registry if project else "",
     )
     return StackReading(_with_documents(stack, roots, merged, findings, dumped), merged, findings)

@@ -70,6 +70,15 @@ def _check_order(node: Node) -> None:
         report_ignored(node.entries["condition"], hint)
 
 
+def _with_compose(rule: Rule, otherwise: Rule) -> Rule:
+    """A key that `migrations` reads if the stack has `compose: true`."""
+    return lambda node: (rule if node.file.findings.compose else otherwise)(node)
+
+
+def _unless_true(rule: Rule) -> Rule:
+    return then(boolean, lambda node: rule(node) if node.text == "true" else None)
+
+
 def _rename_condition(node: Node) -> Node:
     """`docker compose` also accepts the words of `restart`."""
     known = {"always": "any", "unless-stopped": "any", "no": "none"}
@@ -133,6 +142,18 @@ _ATTACHMENT = block(
 _REFERENCE = block({**_keys("source target uid gid", text), "mode": scalars.file_mode}, strict=False)
 _ENV_FILE = either(word, a_map=block({"path": word, "required": boolean, "format": word}, strict=False))
 _ULIMIT = either(integer(), a_map=block(_keys("soft hard", integer()), required=("soft", "hard")))
+_CONDITION = choice("service_started", "service_healthy", "service_completed_successfully")
+_DEPENDENCY = block({"condition": _CONDITION, "required": boolean, "restart": anything})
+_STEP = block(
+    {
+        **_keys("user working_dir", word),
+        "image": then(text, scalars.image),
+        "command": _COMMAND,
+        "environment": _SETTINGS,
+        "privileged": _unless_true(ignored(hint="name the capabilities that the service needs in `cap_add`")),
+        "per_replica": _unless_true(refused("run the command in the image's entrypoint")),
+    }
+)
 _AS_TMPFS = "write `{type: tmpfs, target: PATH}` under `volumes`"
 _AS_LIMITS = "use `deploy.resources`"
 
@@ -157,7 +178,8 @@ _FOREIGN: dict[str, Rule] = {
     **_keys("pull_policy pull_refresh_after storage_opt uts", ignored()),
     **_keys("blkio_config cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period", ignored(hint=_AS_LIMITS)),
     **_keys("cpu_rt_runtime cpu_shares cpuset mem_swappiness memswap_limit", ignored(hint=_AS_LIMITS)),
-    **_keys("pre_start post_start pre_stop", refused("run the commands in the image's entrypoint")),
+    "pre_start": _with_compose(list_of(_STEP), refused("add `compose: true` to the stack")),
+    **_keys("post_start pre_stop", refused("run the commands in the image's entrypoint")),
     **_keys("volumes_from volume_driver", refused("declare the volumes at the top level, and mount each of them")),
     **_keys("models provider", refused("remove it")),
     "gpus": _GPUS,
@@ -199,7 +221,10 @@ _SERVICE = block(
         **_keys("dns dns_search", _TEXT_OR_LIST),
         **_keys("environment labels sysctls", _SETTINGS),
         "credential_spec": block(_keys("config file registry", text)),
-        "depends_on": dropped(either(_TEXTS, a_map=map_of(then(map_of(anything), _check_order)))),
+        "depends_on": _with_compose(
+            either(_TEXTS, a_map=map_of(_DEPENDENCY)),
+            dropped(either(_TEXTS, a_map=map_of(then(map_of(anything), _check_order)))),
+        ),
         "deploy": optional(_DEPLOY),
         "env_file": either(_ENV_FILE, a_list=list_of(_ENV_FILE)),
         "extra_hosts": then(either(map_of(either(scalars.setting, a_list=_TEXTS)), a_list=_TEXTS), _list_hosts),

@@ -30,7 +30,7 @@ def host(tmp_path):
 @pytest.fixture
 def ask(host, monkeypatch):
     def ask(*specs, **more):
-        monkeypatch.setattr(preview, "rehearse", lambda *_: {raw["Name"]: Wanted(raw, "") for raw in specs})
+        monkeypatch.setattr(preview, "rehearse", lambda *_: {raw["Name"]: Wanted(raw, "", {}) for raw in specs})
         wanted = {"files": [], "env": {}, "hash": "other", **more}
         return preview.preview(host.context, "shop", wanted, lambda rules: [f"node with {rule}" for rule in rules])
 

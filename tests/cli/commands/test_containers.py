@@ -12,8 +12,8 @@ from bootstrap.agent.commands import tasks
 from bootstrap.cli.failed_tasks import show_failed_tasks
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
+from bootstrap.core.health import failed_tasks
 from bootstrap.core.session import Session
-from bootstrap.core.wait import failed_tasks
 from bootstrap.model.cluster import Stack, StackFile
 from bootstrap.model.secret import Secret
 from bootstrap.remote.agent import Agent

@@ -7,6 +7,7 @@ import logging
 import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from functools import partial
 
 from bootstrap.agent.protocol import verbs
@@ -14,13 +15,16 @@ from bootstrap.agent.protocol.answers import FailedTask
 from bootstrap.agent.protocol.requests import FailedServices
 from bootstrap.agent.protocol.text import printable
 from bootstrap.core.log_output import REDACTED, redact
+from bootstrap.errors import BootstrapError
 from bootstrap.inventory.redaction import TOKEN, URL_PASSWORD
 from bootstrap.model.cluster import Cluster
+from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import in_background
 from bootstrap.swarm.view import View
 
 MAX_SERVICES = 3
 MAX_LINE_CHARS = 300
+MAX_MIGRATION_LINES = 200
 READ_TIMEOUT = 25.0  # seconds by which the error of the wait is delayed at most
 _MIN_SECRET_CHARS = 4
 _ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\))")
@@ -52,6 +56,15 @@ def describe_task(cluster: Cluster, task: FailedTask) -> list[str]:
     if not lines:
         return [f"{which} has logged nothing"]
     return [f"{which} logged this last; {more} shows more:", *(f"  | {line}" for line in lines)]
+
+
+def show_log(cluster: Cluster, say: Callable[[str], None], agent: Agent, service: str) -> None:
+    """Print the last lines of a migration's job, or of a service for which it has waited."""
+    secrets = sorted(set(_list_secrets(cluster)))
+    request: FailedServices = {"services": {service: True}, "secrets": secrets, "lines": MAX_MIGRATION_LINES}
+    with suppress(BootstrapError):  # nothing may replace the error of the migration
+        for task in agent.call(verbs.FAILED_TASKS, document=request, timeout=READ_TIMEOUT)["tasks"]:
+            say("\n".join(f"  | {line}" for line in _clean(task["lines"] or ["(its log is empty or unreadable)"])))
 
 
 def _read(cluster: Cluster, ask: Callable[[], View], named: Mapping[str, bool] | None) -> list[FailedTask]:

@@ -1,0 +1,93 @@
+"""Create a job with the image, variables, secrets, networks and volumes of a service."""
+
+from __future__ import annotations
+
+import json
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.protocol.jobs import JobRequest, Overrides
+from bootstrap.agent.protocol.names import LABEL_COMMAND, LABEL_COMMAND_STACK
+from bootstrap.agent.protocol.requests import Deployment
+from bootstrap.agent.stacks import leases, migrations, objects, record
+from bootstrap.agent.stacks.rehearsal import Wanted, rehearse
+from bootstrap.agent.stacks.runner import Spec, create_job
+from bootstrap.agent.stacks.stopped import is_stopped, without_stop
+
+from .nodes import place_job
+
+# Labels and a terminal would attract a proxy's traffic, and mix stdout with stderr.
+_DROPPED = ("Labels", "TTY", "OpenStdin")
+_REFERENCES = {"configs": ("Configs", "ConfigName", "ConfigID"), "secrets": ("Secrets", "SecretName", "SecretID")}
+
+
+def start_job(context: Context, name: str, request: JobRequest) -> None:
+    engine, service = context.engine, request["service"]
+    deployed = {raw["Spec"]["Name"]: raw["Spec"] for raw in record.read_deployed(engine)}
+    wanted = _prepare(context, request) if "files" in request else {}
+    specs = {key: without_stop(spec) for key, spec in deployed.items()} | {key: new.spec for key, new in wanted.items()}
+    if service not in specs:
+        fix = "`bootstrap status FILE --services` lists the services"
+        raise AgentError("there is no such service", where=f"service {service}", fix=fix, code="no_service")
+    if is_stopped(deployed.get(service) or specs[service]):
+        what, fix = "a backup or a restore has stopped it", "run the same command again when that has ended"
+        raise AgentError(what, where=f"service {service}", fix=fix, code="change_in_flight")
+    template = _describe_job(specs[service]["TaskTemplate"], request["overrides"])
+    constraints = place_job(engine, service, specs, undeployed=request.get("undeployed", False))
+    is_rehearsed = service in wanted and "Image" not in request["overrides"]
+    login = wanted[service].login if is_rehearsed else _find_login(context, template["ContainerSpec"]["Image"], request)
+    labels = {LABEL_COMMAND: name, LABEL_COMMAND_STACK: record.stack_of({"Spec": specs[service]})}
+    if "migration" in request:
+        labels |= migrations.label_job(request["files"]["release"], request["migration"])
+    else:
+        leases.renew_lease(context, name, create=True)
+    create_job(engine, name, labels, template, constraints, login=login)
+
+
+def _prepare(context: Context, request: JobRequest) -> dict[str, Wanted]:
+    """The services in the files. What the job's service refers to is created, as the deployment would do later."""
+    engine, stack, files = context.engine, request["stack"], request["files"]
+    placed = objects.create_missing(engine, stack, files.get("objects") or [])
+    wanted = rehearse(context, stack, {**files, "env": {**files["env"], **placed}})
+    own = wanted[request["service"]]
+    present = {network["Name"] for network in engine.request("GET", "/networks") or ()}
+    for link in own.spec["TaskTemplate"].get("Networks") or ():
+        if link["Target"] in own.networks.keys() - present:
+            engine.request("POST", "/networks/create", own.networks[link["Target"]])
+    _resolve_references(engine, own.spec["TaskTemplate"]["ContainerSpec"], stack)
+    return wanted
+
+
+def _resolve_references(engine: Engine, container: Spec, stack: str) -> None:
+    """Replace the IDs that the rehearsal has made up for configs and secrets."""
+    for kind, (listed, name, key) in _REFERENCES.items():
+        references = container.get(listed) or ()
+        ids = {raw["Spec"]["Name"]: raw["ID"] for raw in engine.request("GET", f"/{kind}") or ()} if references else {}
+        for reference in references:
+            if reference[name] not in ids:
+                what, fix = (
+                    f"{kind[:-1]} {reference[name]} does not exist",
+                    "create it, then run the same command again",
+                )
+                raise AgentError(what, where=stack, fix=fix, code="stack_failed")
+            reference[key] = ids[reference[name]]
+
+
+def _describe_job(template: Spec, overrides: Overrides) -> Spec:
+    """Without aliases, it gets no traffic. Without reservations, it fits on the node of its service."""
+    container = {key: value for key, value in template["ContainerSpec"].items() if key not in _DROPPED}
+    lines = (*(container.get("Env") or ()), *overrides.get("Env", ()))
+    variables = {line.partition("=")[0]: line for line in lines}
+    return {
+        "ContainerSpec": {**container, **overrides, "Env": list(variables.values())},
+        "Networks": [{**link, "Aliases": []} for link in template.get("Networks") or ()],
+        "Resources": {"Limits": (template.get("Resources") or {}).get("Limits")},
+    }
+
+
+def _find_login(context: Context, image: str, request: JobRequest) -> str:
+    """The login that Docker's client chooses for an image. Swarm does not reveal that of a deployed service."""
+    text = json.dumps({"version": "3.8", "services": {"job": {"image": image}}})
+    files: Deployment = {"files": [{"text": text}], "env": {}, "hash": "", "logins": request["logins"]}
+    return rehearse(context, "login", files)["login_job"].login

@@ -1,0 +1,60 @@
+"""Which migrations of a stack have completed. The record of the stack has those of at most two releases.
+
+All jobs of a stack's migrations have one name, so swarm refuses a second one while the first exists.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.protocol.jobs import Migrations
+from bootstrap.agent.protocol.names import COMMAND_PREFIX, LABEL_COMMAND
+from bootstrap.agent.this_node import digest
+
+from . import record, runner
+from .record import Record
+
+_RELEASE, _MIGRATION = "bootstrap.job.release", "bootstrap.job.migration"  # labels of a job
+
+
+def name_job(stack: str) -> str:
+    return f"{COMMAND_PREFIX}{digest(stack.encode())[:16]}"
+
+
+def label_job(release: str, migration: str) -> dict[str, str]:
+    return {_RELEASE: release, _MIGRATION: migration}
+
+
+def list_pending(known: Record, release: str, names: Sequence[str]) -> list[str]:
+    """Those of a release's migrations that have not completed."""
+    if known.get(record.MIGRATED) == release:
+        return []
+    return [name for name in names if name not in record.decode(known, record.MIGRATING).get(release, ())]
+
+
+def advance(context: Context, stack: str, release: str, names: Sequence[str]) -> Migrations:
+    """Record the result of a job that has ended, remove it, and begin the record of this release."""
+    engine, name = context.engine, name_job(stack)
+    with record.locked(context, stack):
+        known, job = record.read_all(engine)[stack], find_job(engine, name)
+        progress, labels = record.decode(known, record.MIGRATING), job["Spec"]["Labels"] if job else {}
+        state = job and runner.describe_state(context, job)
+        if state and not state["ended"]:
+            is_earlier = labels[_RELEASE] != release
+            return {"job": name, "pending": list(names), "running": labels[_MIGRATION], "is_earlier": is_earlier}
+        if state and state["code"] == 0 and labels[_RELEASE] in progress:
+            progress[labels[_RELEASE]] = sorted({*progress[labels[_RELEASE]], labels[_MIGRATION]})
+        if known.get(record.MIGRATED) != release:
+            progress = {release: progress.get(release, [])}
+        if progress != record.decode(known, record.MIGRATING):
+            known = {**known, record.MIGRATING: json.dumps(progress)}
+            record.write(engine, stack, known)
+        runner.remove_jobs(context, [job["ID"]] if job else [])
+    return {"job": name, "pending": list_pending(known, release, names), "running": "", "is_earlier": False}
+
+
+def find_job(engine: Engine, name: str) -> record.Service | None:
+    return next(iter(engine.labelled("services", f"{LABEL_COMMAND}={name}")), None)

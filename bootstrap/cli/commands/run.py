@@ -1,0 +1,121 @@
+"""`bootstrap run`."""
+
+from __future__ import annotations
+
+import base64
+import os
+from contextlib import suppress
+from typing import Any
+
+import click
+
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.jobs import LEASE_TIME, JobRequest, JobState
+from bootstrap.agent.protocol.names import COMMAND_PREFIX
+from bootstrap.agent.protocol.requests import ServiceName
+from bootstrap.cli import errors
+from bootstrap.cli.containers import unknown_service
+from bootstrap.cli.options import command_after_dashes, file_and, verb, words_argument
+from bootstrap.cli.run import Run
+from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Stack
+from bootstrap.remote.agent import Agent
+from bootstrap.swarm.images import keep_running
+from bootstrap.swarm.jobs import describe_end, follow_job
+from bootstrap.swarm.stack import DEPLOY_TIMEOUT, deployment, describe_logins, read_logins, stack_hash
+from bootstrap.swarm.view import View
+
+EXAMPLES = ["bootstrap run prod.yml shop_web -- python manage.py clearsessions"]
+
+
+@verb(passes=True, options_metavar="[OPTIONS]", examples=EXAMPLES)
+@words_argument("SERVICE")
+@click.pass_obj
+def command(run: Run, words: tuple[str, ...]) -> int:
+    """Run a command in a new container of a service.
+
+    The container has the image, entrypoint, variables, secrets, networks and volumes of the deployed service, but gets no
+    traffic. Its output is shown, its exit code is returned, and it is removed afterwards. A single word that contains
+    spaces is run by the image's shell.
+
+    It is not interactive: the command has no input and no terminal. For those, use `bootstrap ssh --service`.
+    """
+    argv = command_after_dashes()
+    if not argv:
+        raise click.UsageError("the command is missing; put it after --")
+    file, service = file_and(words, "SERVICE")
+    session = run.open(file)
+    with session.managers_only():
+        view = session.ask()
+        agent, job = view.current_agent, f"{COMMAND_PREFIX}{os.urandom(6).hex()}"
+        request = _describe_job(session, view, service, argv)
+        try:
+            agent.call(verbs.START_JOB, job, document=request, timeout=DEPLOY_TIMEOUT)
+            state, output = _follow(run, agent, job)
+        finally:
+            _remove(run, agent, job)
+    return _end(run, service, state, output)
+
+
+def _describe_job(session: Session, view: View, service: str, argv: list[str]) -> JobRequest:
+    logins = {
+        registry: login for registry, login in read_logins(session.cluster, lambda _: None).items() if not login.error
+    }
+    request: JobRequest = {"service": service, "overrides": {"Args": argv}, "logins": describe_logins(logins)}
+    for stack in session.cluster.stacks:
+        if service in {f"{stack.name}_{name}" for name in stack.jobs}:
+            files = deployment(_require_deployed(stack, view), logins, stack.images)
+            return {**request, "stack": stack.name, "files": files, "undeployed": True}
+    known = view.current_agent.call(verbs.RUNNING_TASKS, document=ServiceName(service=service))["services"]
+    if service not in known:
+        raise unknown_service(session, service, known)
+    return request
+
+
+def _require_deployed(stack: Stack, view: View) -> Stack:
+    """The stack with its deployed images. Only the files have the settings of a migration's service."""
+    if not any((report["name"], report["hash"]) == (stack.name, stack_hash(stack)) for report in view.stacks):
+        what = "a migration's service takes its settings from the files, but these are not the deployed ones"
+        fix = "name a deployed service that has the same image, or run `bootstrap up FILE` first"
+        raise BootstrapError(what, where=f"stack {stack.name}", fix=fix, code="no_service")
+    return keep_running(stack, view.stacks)
+
+
+def _follow(run: Run, agent: Agent, job: str) -> tuple[JobState, dict[str, bytearray]]:
+    """The last state. The output is printed, or with `-o json` returned by stream."""
+    output = {"stdout": bytearray(), "stderr": bytearray()}
+    for state in follow_job(agent, job, with_output=True):
+        for stream, encoded in state.get("output", ()):
+            data = base64.b64decode(encoded)
+            if run.json:
+                output[stream] += data
+            elif stream == "stdout":
+                run.put(data, line=False)
+            else:
+                click.echo(data, err=True, nl=False)
+    return state, output
+
+
+def _remove(run: Run, agent: Agent, job: str) -> None:
+    with suppress(BootstrapError):
+        agent.call(verbs.REMOVE_JOB, job)
+        return
+    run.say(f"cannot remove the job {job} now; the leader removes it after {LEASE_TIME:g} s", level="warning")
+
+
+def _end(run: Run, service: str, state: JobState, output: dict[str, bytearray]) -> int:
+    """With `-o json`, the document contains the failure."""
+    texts = {stream: data.decode(errors="replace") for stream, data in output.items()}
+    document: dict[str, Any] = {"service": service, "node": state["node"] or None, "code": state["code"], **texts}
+    if state.get("incomplete"):
+        run.say(f"the output may be incomplete: {state['node']} has not sent its log", level="warning")
+    if state["code"] != 0:
+        what, where = f"the command has failed: {describe_end(state)}", f"service {service}"
+        error = BootstrapError(what, where=where, fix="correct the cause, then run it again", code="command_failed")
+        document |= errors.document(error, run)
+        for line in errors.lines(error) if state["code"] is None else ():
+            run.say(line, level="error")
+    if run.json:
+        run.emit(document, "")
+    return 1 if state["code"] is None else state["code"]

@@ -1,0 +1,125 @@
+"""Reads the migrations of a stack with `compose: true` from `depends_on` and `pre_start`."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from graphlib import CycleError, TopologicalSorter
+
+from bootstrap.agent.protocol.jobs import Overrides
+from bootstrap.inventory.compose.merged import Merged, Service, merge
+from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.rules import report_ignored
+from bootstrap.inventory.compose.variables import Substitution
+from bootstrap.inventory.redaction import quoted
+from bootstrap.model.cluster import Migration
+
+_COMPLETED, _HEALTHY = "service_completed_successfully", "service_healthy"
+_Graph = Mapping[str, Mapping[str, Node]]  # by service: its entries of `depends_on`
+
+
+def take_migrations(roots: Sequence[Node], variables: Substitution) -> tuple[list[Node], tuple[Migration, ...]]:
+    """The documents without the keys that Docker does not get, and the migrations in the order in which they run."""
+    merged = merge(roots)
+    graph, services = _read_graph(merged), {service.name: service for service in merged.services}
+    jobs = {name for entries in graph.values() for name, node in entries.items() if _condition(node) == _COMPLETED}
+    migrations, needed = list[Migration](), dict[str, set[str]]()
+    for name in _sort(graph):
+        needed[name] = {other for direct in graph[name] for other in (direct, *needed[direct])}
+        needs = tuple(sorted(needed[name] - jobs))
+        for number, step in enumerate(services[name].items("pre_start"), 1):
+            migrations.append(Migration(f"{name}.pre_start.{number}", name, needs, _read_step(step, variables)))
+        migrations += [Migration(name, name, needs)] * (name in jobs)
+    _check_conditions(graph, migrations)
+    return [_without_keys(root, jobs) for root in roots], tuple(migrations)
+
+
+def without_following(merged: Merged, jobs: Collection[str]) -> Merged:
+    """The stack without the jobs that need no constraints, because they follow the volumes of deployed services."""
+    placed = {mount.source for service in merged.services if service.name not in jobs for mount in service.mounts}
+    following = {
+        each.name for each in merged.services if each.name in jobs and placed >= {mount.source for mount in each.mounts}
+    }
+    return Merged([service for service in merged.services if service.name not in following], merged.declared)
+
+
+def _condition(entry: Node) -> str:
+    return entry.text_at("condition")
+
+
+def _read_graph(merged: Merged) -> _Graph:
+    graph = {service.name: _read_dependencies(service) for service in merged.services}
+    for entries in graph.values():
+        for name in sorted(entries.keys() - graph.keys()):
+            node = entries.pop(name)
+            if _condition(node) == _COMPLETED and node.text_at("required") != "false":
+                hint = "correct the name, activate its profile, or add `required: false`"
+                node.report("E068", f"the stack has no service {quoted(name)}", hint, at_key=True)
+    return graph
+
+
+def _read_dependencies(service: Service) -> dict[str, Node]:
+    """A later file replaces the entry of an earlier one."""
+    entries: dict[str, Node] = {}
+    for node in service.every("depends_on"):
+        entries |= {item.text: item for item in node.items} | node.entries
+    return entries
+
+
+def _sort(graph: _Graph) -> list[str]:
+    """Each service after those on which it depends; none if there is a cycle."""
+    try:
+        return list(TopologicalSorter(graph).static_order())
+    except CycleError as error:
+        cycle = error.args[1][::-1]
+        what = f"these services wait for each other: {' -> '.join(cycle)}"
+        graph[cycle[0]][cycle[1]].report("E069", what, "remove one of their entries in `depends_on`")
+        return []
+
+
+def _read_step(step: Node, variables: Substitution) -> Overrides:
+    """As in Compose, a step has the entrypoint of its image, and not that of the service."""
+    command = step.get("command") or step.changed(None)
+    overrides: Overrides = {
+        "Command": [],
+        "Args": [item.text for item in command.items] or shlex.split(command.text),
+        "Env": list(_read_variables(step.get("environment") or step.changed(None), variables)),
+    }
+    if image := step.text_at("image"):
+        overrides.update({"Image": image, "User": ""})
+    if user := step.text_at("user"):
+        overrides["User"] = user
+    if folder := step.text_at("working_dir"):
+        overrides["Dir"] = folder
+    return overrides
+
+
+def _read_variables(node: Node, variables: Substitution) -> Iterator[str]:
+    """`NAME=value`. A name without a value has that of the project."""
+    lines = [name if entry.value is None else f"{name}={entry.text}" for name, entry in node.entries.items()]
+    for line in (*lines, *(item.text for item in node.items)):
+        if "=" in line:
+            yield line
+            continue
+        variables.used.add(line)
+        yield from [f"{line}={variables.values[line]}"] if line in variables.values else ()
+
+
+def _check_conditions(graph: _Graph, migrations: Sequence[Migration]) -> None:
+    """Warn about `service_healthy` where no migration makes `up` wait."""
+    early, waiting = {name for each in migrations for name in each.needs}, {each.service for each in migrations}
+    for service, entries in graph.items():
+        for name, node in entries.items():
+            is_kept = service in waiting or (name in early and service not in early)
+            if _condition(node) == _HEALTHY and not is_kept:
+                hint = "remove it, and let the service retry until the other one answers"
+                report_ignored(node.entries["condition"], hint)
+
+
+def _without_keys(root: Node, jobs: Collection[str]) -> Node:
+    """A job publishes no ports, and is never restarted."""
+    services = {
+        name: node if node.invalid else node.without("depends_on", "pre_start", *("ports", "restart") * (name in jobs))
+        for name, node in root.entries_at("services").items()
+    }
+    return root.with_entry(("services",), root.changed(services)) if services else root
