@@ -54,6 +54,7 @@ def pytest_configure(config: pytest.Config) -> None:
     """
     signal.signal(signal.SIGINT, signal.default_int_handler)
     os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
+    os.environ["NO_GCE_CHECK"] = "true"  # google-auth reads it when it is imported, and then asks no metadata server
     if not IS_LINUX:  # the default of macOS is too long for the path of a socket
         os.environ["TMPDIR"] = tempfile.tempdir = os.path.realpath("/tmp")
     if record := config.getoption("--resume"):
