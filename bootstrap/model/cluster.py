@@ -313,13 +313,12 @@ class Stack:
     filled: tuple[Secret, ...] = ()  # with `compose`: "SERVICE NAME=value" for each variable from a service's env file
     builds: tuple[Build, ...] = ()
     built: Mapping[str, str] = field(default_factory=dict)  # by service: the image of its build, once `texts` name it
+    migrations: tuple[Migration, ...] = ()  # in the order in which they run
 
     @property
     def unbuilt(self) -> list[str]:
         """The services whose image is not known yet. With any, the stack cannot be deployed."""
         return [service for build in self.builds for service in build.services if service not in self.built]
-
-    migrations: tuple[Migration, ...] = ()  # in the order in which they run
 
     @property
     def jobs(self) -> set[str]:

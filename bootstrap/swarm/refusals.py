@@ -28,7 +28,7 @@ def find_refusals(
         yield from _stacks(cluster, view, changes)
         yield from _networks(cluster, view, changes)
     elif control is None:  # a new cluster, which gets all stacks
-        yield from (unset_error(stack.name, stack.needed) for stack in cluster.stacks if stack.needed)
+        yield from (unset_error(stack) for stack in cluster.stacks if stack.needed)
         yield from (unbuilt_error(stack) for stack in cluster.stacks if stack.unbuilt)
     elif control["phase"] == FORMED and (old := _replaced_port(cluster, changes)):
         yield _fixed_error(cluster, "data_path_port", old)

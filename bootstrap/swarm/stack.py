@@ -10,7 +10,7 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from functools import lru_cache, partial
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
@@ -90,6 +90,7 @@ class SwarmStack(Resource):
     say: Callable[[str], None] = field(default=lambda _: None, compare=False, repr=False, kw_only=True)
     show_log: Callable[[Agent, str], None] = field(default=lambda *_: None, compare=False, repr=False, kw_only=True)
     healthy_timeout: float = field(default=600.0, compare=False, repr=False, kw_only=True)  # see Migrator
+    is_released: bool = field(default=False, compare=False, repr=False, kw_only=True)  # see `_is_released`
     detach: bool = field(default=False, compare=False, repr=False, kw_only=True)  # see Deployment
 
     @property
@@ -99,11 +100,11 @@ class SwarmStack(Resource):
 
     def find_obstacle(self, old: Resource | None) -> BootstrapError | None:
         """What this shell lacks to deploy the stack: variables, built images, or the password of a registry."""
-        if isinstance(old, SwarmStack) and old.lost:
+        if self.stack is not None and isinstance(old, SwarmStack) and old.lost:
             what = f"variables are not set, but were set when the stack was deployed: {', '.join(old.lost)}"
-            return unset_error(self.name, old.lost, what)
+            return unset_error(self.stack, what)
         if self.stack is not None and self.stack.needed:
-            return unset_error(self.name, self.stack.needed)
+            return unset_error(self.stack)
         if self.stack is not None and self.stack.unbuilt:
             return unbuilt_error(self.stack)
         return next((login.error for login in self.logins.values() if login.error), None)
@@ -116,22 +117,27 @@ class SwarmStack(Resource):
         self._deploy(old)
 
     def describe_deployment(self) -> Deployment:
-        if self.stack is None:
-            raise AssertionError(self.name)
-        document = deployment(self.stack, self.logins)
+        document = self._describe_services(None)
         if self.served is not None:
             document["https"] = create_link()
         if self.detach:
             document["detach"] = True
         return document
 
+    def _describe_services(self, services: Collection[str] | None) -> Deployment:
+        if self.stack is None:
+            raise AssertionError(self.name)
+        document = deployment(self.stack, self.logins, services)
+        if self.is_released and self.stack.migrations:
+            document["migrations"] = []
+        return document
+
     def _deploy(self, old: Self | None) -> None:
         if error := self.find_obstacle(old):
             raise error
         if self.stack and self.stack.migrations:
-            describe = partial(deployment, self.stack, self.logins)
             timeouts = self.healthy_timeout, DEPLOY_TIMEOUT
-            Migrator(self.stack, self.agent, describe, self.say, self.show_log, *timeouts).run()
+            Migrator(self.stack, self.agent, self._describe_services, self.say, self.show_log, *timeouts).run()
         document = self.describe_deployment()
         document["variables"] = digest_variables(self.stack) if self.stack else ""  # too slow for each preview
         answer = self.agent.call(verbs.DEPLOY_STACK, self.name, document=document, timeout=DEPLOY_TIMEOUT)
@@ -143,11 +149,14 @@ class SwarmStack(Resource):
         self.agent.call(verbs.REMOVE_STACK, self.name, timeout=DEPLOY_TIMEOUT)
 
 
-def unset_error(stack: str, names: Iterable[str], what: str = "") -> BootstrapError:
-    """The error for a stack that cannot be deployed without these variables."""
-    what = what or f"it needs variables that are not set: {', '.join(sorted(names))}"
-    fix = "set them in the environment or in the stack's `env`, then run the same command again"
-    return BootstrapError(what, where=f"stack {stack}", fix=fix, code="variable_not_set")
+def unset_error(stack: Stack, what: str = "") -> BootstrapError:
+    """The error for a stack that lacks variables."""
+    what = what or f"it needs variables that are not set: {', '.join(sorted(stack.needed))}"
+    places = "in the environment or in the stack's `env`"
+    if stack.compose:
+        places = f"in {stack.env_file or '.env'}, {places}, and create the env files of its services"
+    fix = f"set them {places}, then run the same command again"
+    return BootstrapError(what, where=f"stack {stack.name}", fix=fix, code="variable_not_set")
 
 
 def claimed_ports(stack: Stack) -> dict[str, list[list[Any]]]:
@@ -321,6 +330,17 @@ def _known_hash(report: StackReport, stack: Stack | None) -> str | None:
     return stack_hash(stack) if stack and is_skipped(report, stack) else report["hash"]
 
 
+def _is_released(stack: Stack, view: View) -> bool:
+    """Whether these files and images are the deployed ones, so that a repair runs no migration.
+
+    After a rollback, the images that `--no-build` keeps are not those with which the migrations have run.
+    """
+    report = next((report for report in view.stacks if report["name"] == stack.name), None)
+    if report is None or report["migrating"]:
+        return False
+    return report["hash"] == stack_hash(stack) and find_running(stack, report) == stack.built
+
+
 def desired_stacks(
     cluster: Cluster,
     view: View,
@@ -347,6 +367,7 @@ def desired_stacks(
             say=say,
             show_log=show_log,
             healthy_timeout=max(pool.timeouts.healthy for pool in cluster.groups),
+            is_released=_is_released(stack, view),
             depends=backups,
         )
         for stack in (keep_running(written, view.stacks) for written in cluster.stacks)

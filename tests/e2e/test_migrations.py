@@ -214,7 +214,7 @@ def test_run_has_the_settings_the_streams_and_the_exit_code(shop):
     many = shop.command("seq 20000; sleep 1; perl -e 'print qq(x) x 50000, qq(\\n)'; seq 3").stdout.split()
     assert many == [*map(str, range(1, 20001)), "x" * 50000, "1", "2", "3"]
     assert shop.run("run", str(shop.file), "shop_migrate", "--", "cat", "/data/ready").stdout == ""
-    assert "missing" in shop.run("run", str(shop.file), "shop_web", "--", "missing", code=1).stderr
+    assert "missing" in shop.run("run", str(shop.file), "shop_web", "--", "missing", code=127).stderr
     assert shop.leftovers() == []
 
 

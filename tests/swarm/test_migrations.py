@@ -2,6 +2,7 @@
 
 import base64
 import json
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -14,13 +15,15 @@ from bootstrap.agent.jobs import start, watch
 from bootstrap.agent.jobs.nodes import place_job
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.names import is_own_job
-from bootstrap.agent.stacks import client, deploy, leases, migrations, record, runner
+from bootstrap.agent.stacks import client, deploy, leases, migrations, record, report, runner
 from bootstrap.agent.stacks.rehearsal import Wanted
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.compose.reading import Project, read_stack
 from bootstrap.swarm import stack as stacks
+from bootstrap.swarm.images import with_built
 from bootstrap.swarm.migrations import Migrator
 from tests.agent.backups.swarm import Swarm, service
+from tests.fakes.cluster import cluster as make_cluster
 
 FILE = """\
 services:
@@ -35,7 +38,11 @@ def convert(context, name, wanted):
     """What Docker's client makes of the files."""
     services = YAML(typ="safe").load(wanted["files"][0]["text"])["services"]
     specs = (service(f"{name}_{key}", "shop_rows", Image=own["image"]) for key, own in services.items())
-    return {spec["Name"]: Wanted(spec, "", {}) for spec in specs}
+    return {spec["Name"]: Wanted(with_label(spec), "", {}) for spec in specs}
+
+
+def with_label(spec):
+    return {**spec, "Labels": {**spec["Labels"], record.IMAGE: spec["TaskTemplate"]["ContainerSpec"]["Image"]}}
 
 
 class Cluster(Swarm):
@@ -131,6 +138,34 @@ def test_after_a_failure_the_old_version_stays_and_only_the_failed_migration_run
     assert record.read_all(cluster)["shop"][record.HASH] == before
     cluster.failing.clear()
     assert cluster.up("b") == ["seed:b"]
+
+
+def release(cluster, **built):
+    """`up` for a stack whose migration needs a built service. Returns the images of the jobs."""
+    text = "services: {db: {build: db}, web: {build: web, depends_on: [db], pre_start: [{command: migrate}]}}"
+    stack = read_stack("shop", [("c.yml", text)], {}, {}, Path("/p"), project=Project()).stack
+    view = SimpleNamespace(stacks=report.describe_stacks(cluster, record.read_deployed(cluster)), current_agent=cluster)
+    (resource,) = stacks.desired_stacks(make_cluster(stacks=(with_built(stack, built),)), view)
+    cluster.begun = []
+    replace(resource, detach=True).create()
+    return cluster.begun
+
+
+def test_a_repair_after_a_rollback_runs_no_migration_of_the_old_image(cluster):
+    assert release(cluster, db="db:1", web="web:2") == ["web:2"]
+    key = next(key for key, raw in cluster.objects["services"].items() if raw["Spec"]["Name"] == "shop_web")
+    cluster.objects["services"][key]["Spec"]["Labels"][record.IMAGE] = "web:1"
+
+    assert release(cluster) == []
+    assert cluster.images() == {"db:1", "web:1"}
+
+
+def test_a_failed_migration_runs_again_although_all_new_images_are_deployed(cluster):
+    release(cluster, db="db:1", web="web:1")
+    cluster.failing["web:1"] = 1
+    for _ in range(2):
+        with pytest.raises(BootstrapError, match=r"pre_start\.1 has failed"):
+            release(cluster, db="db:2", web="web:1")
 
 
 @pytest.mark.parametrize("pause", [0, 60])

@@ -29,6 +29,7 @@ _CURES = {
     "unhealthy": "`{logs}` shows its log; if it needs longer to start, increase `healthcheck.start_period`, then run `{up}`",
     "image": "if the image's name and tag are right and the node can reach its registry, add a login to `registries` in "
     "the inventory; then run `{up}`",
+    "not_copied": "run `{up}`, which copies the image to the node",
     "network_full": "Docker cannot enlarge a network: use one with another name and a larger subnet, or fewer replicas; "
     "then run `{up}`",
     "no_subnet": "its subnet overlaps another network's, or `swarm.address_pool` is used up: use a network with another "
@@ -50,7 +51,7 @@ def limit_passing(cause: Cause | None, passing: Passing) -> Passing | None:
     """
     if cause is None or cause["code"] == "unhealthy":
         return passing
-    return DURING_RUN if cause["code"] == "image" else None
+    return DURING_RUN if cause["code"] in ("image", "not_copied") else None
 
 
 def describe_series(facts: Facts, service: ServiceSummary) -> Problem | None:

@@ -43,7 +43,7 @@ class JobState(TypedDict):
 
     ended: bool
     code: int | None  # None unless its command has exited
-    error: str  # why it has ended without an exit code
+    error: str  # why it has ended without an exit code, or has not started
     node: str  # the hostname; empty until it has one
     output: NotRequired[list[tuple[str, str]]]  # the stream and the data in base64, in the order of time
     cursor: NotRequired[Cursor]

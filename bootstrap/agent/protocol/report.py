@@ -187,6 +187,7 @@ class StackReport(TypedDict):
     registries: dict[str, str]  # those from which it pulls, each with the fingerprint of its login, or empty
     built: dict[str, str]  # by the short name of each service with `build`: its present image
     built_before: list[str]  # the copied images to which its services can be rolled back
+    migrating: bool  # the migrations of a release have begun, but not its deployment
 
 
 class LateService(TypedDict):
@@ -212,7 +213,7 @@ class LateService(TypedDict):
 class Cause(TypedDict):
     """Why the tasks of a service do not run."""
 
-    # memory_limit, node_memory, unhealthy, image, network_full or no_subnet; a newer agent may know more
+    # memory_limit, node_memory, unhealthy, image, not_copied, network_full or no_subnet; a newer agent may know more
     code: str
     what: str  # for people
 
@@ -290,5 +291,6 @@ def _parse_stack(stack: Mapping[str, Any]) -> dict[str, Any]:
         "registries": {},
         "built": {},
         "built_before": [],
+        "migrating": False,
     }
     return {"base": None, "changed_at": None, "deployed_at": None, **defaults, **stack, "waiting": waiting}

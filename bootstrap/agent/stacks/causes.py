@@ -6,6 +6,7 @@ import ipaddress
 from typing import Any
 
 from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.protocol.names import is_copied
 from bootstrap.agent.protocol.report import Cause
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.swarm.networks import list_targets
@@ -22,6 +23,8 @@ def explain_failure(task: dict[str, Any]) -> Cause | None:
     if report is None:
         return None
     if status.get("State") == "rejected":
+        if blames_image(task) and is_copied(spec["ContainerSpec"]["Image"]):
+            return {"code": "not_copied", "what": "its node has no copy of this image"}
         # The engine also fails to pull an image that only this node has. The task then has another error.
         reason = report["pulls"].get(task["ServiceID"]) if blames_image(task) else None
         return {"code": "image", "what": f"cannot pull it: {reason}"} if reason else None

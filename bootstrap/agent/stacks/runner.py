@@ -22,6 +22,7 @@ EXPIRES = "bootstrap.expires"  # a label with the time after which the leader re
 START_TIMEOUT = 600.0  # seconds for a pull, or for the first node of a pool
 _PENDING_TIMEOUT = 30.0  # seconds for a job whose node accepts no tasks
 _END_TIMEOUT = 15.0  # seconds; the engine kills a container after ten
+_NOT_STARTED = (126, 127, 128)  # exit codes with which the engine reports that it could not start the command
 _PIN = "node.id=="
 _LOGGING = {"Name": "json-file", "Options": {"max-size": "50m", "max-file": "2"}}  # which the engine can read back
 # With a number of attempts, swarm keeps the ended task whatever its limit of history is. It would fill an empty slot.
@@ -76,7 +77,7 @@ def describe_state(context: Context, job: Spec) -> JobState:
     task = find_task(engine, job["ID"])
     state, error = state_of(task), ""
     has_exited = state == "complete" or (state == "failed" and exit_code(task) > 0)
-    if not has_exited and has_failed(engine, task, waited):
+    if exit_code(task) in _NOT_STARTED or (not has_exited and has_failed(engine, task, waited)):
         error = error_of(task) or "its node has failed, or was drained"
     elif state in ("", "new", "pending") and waited >= START_TIMEOUT:
         error = error_of(task) or f"it has not got a node within {START_TIMEOUT:g} s"

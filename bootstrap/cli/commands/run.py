@@ -114,7 +114,7 @@ def _end(run: Run, service: str, state: JobState, output: dict[str, bytearray]) 
         what, where = f"the command has failed: {describe_end(state)}", f"service {service}"
         error = BootstrapError(what, where=where, fix="correct the cause, then run it again", code="command_failed")
         document |= errors.document(error, run)
-        for line in errors.lines(error) if state["code"] is None else ():
+        for line in errors.lines(error) if state["error"] else ():
             run.say(line, level="error")
     if run.json:
         run.emit(document, "")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache
@@ -64,6 +65,8 @@ def _build_stack(session: Session, stack: Stack, targets: Sequence[Target], show
     for target in targets:
         services, platforms = ", ".join(target.build.services), " and ".join(target.platforms)
         session.say(f"stack {stack.name}: building the image of {services} for {platforms}")
-    images = builder.push(targets, session.cluster.name) if stack.registry else builder.load(targets)
+    # With a tag that moves, the running image would become untagged, and many registries delete those.
+    tag = f"{session.cluster.name}-{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}"
+    images = builder.push(targets, tag) if stack.registry else builder.load(targets)
     built = zip(stack.builds, images, strict=True)
     return with_built(stack, {service: image for build, image in built for service in build.services})

@@ -150,6 +150,14 @@ def test_a_failed_pull_explains_only_an_error_about_the_image(engine, error, add
     assert read(engine)["services"][0]["late"]["error"] == error + added
 
 
+def test_a_missing_copy_is_not_blamed_on_a_registry(engine):
+    image = "localhost:1/bootstrap/shop-web:1"
+    engine.deploy("web", image, replicas=1)
+    engine.add_task("web", "w1", "rejected", f"No such image: {image}")
+    send(pulls={"id-web": "connection refused"})
+    assert read(engine)["services"][0]["late"]["error"].endswith("; its node has no copy of this image")
+
+
 @pytest.mark.parametrize(
     ("pools", "age", "error"),
     [

@@ -1,0 +1,132 @@
+"""`up` builds for the nodes' architecture. A script stands for Docker's client; e2e/ssh/test_builds.py has the real one."""
+
+import json
+import os
+import re
+import sys
+from unittest.mock import patch
+
+import pytest
+
+from bootstrap import inventory
+from bootstrap.clouds.aws import Aws
+from bootstrap.core.operations.builds import build_images
+from bootstrap.core.session import Session, open_session
+from bootstrap.errors import BootstrapError
+from bootstrap.providers.aws.provider import AwsProvider
+from tests.providers.gcp.runs import Project
+from tests.simulators.aws.overlay import Cloud, install
+from tests.simulators.gcp.project import FakeGcp
+
+pytestmark = pytest.mark.process
+
+# It keeps its images and its pushed targets in a file. An image has one layer: the file `source` of its context.
+DOCKER = """
+import json, pathlib, sys, time
+file, words = pathlib.Path(sys.argv[0]).with_name("engine.json"), sys.argv[1:]
+state = json.loads(file.read_text())
+images = state["images"]
+if words[0] == "buildx" and not state["has_plugin"] or words != ["buildx", "version"] and not state["is_running"]:
+    sys.exit("no")
+if words[:2] == ["buildx", "bake"]:
+    digests = {}
+    for name, target in json.load(sys.stdin)["target"].items():
+        if (source := pathlib.Path(target["context"], "source").read_text()) == "broken":
+            sys.exit("ERROR: line 3 is broken")
+        digests[name] = {"containerimage.digest": f"sha256:{source}"}
+        if "--push" in words:
+            state["pushed"].append(target)
+        else:
+            images[target["tags"][0]] = {"Id": time.time(), "Architecture": "amd64", "RootFS": {"Layers": [source]}}
+    pathlib.Path(words[words.index("--metadata-file") + 1]).write_text(json.dumps(digests))
+elif words[:2] == ["image", "inspect"]:
+    print(json.dumps([images[name] for name in words[2:]]))
+elif words[:2] == ["image", "rm"]:
+    state["images"] = {name: image for name, image in images.items() if name not in words}
+elif words[0] == "tag":
+    images[words[2]] = images[words[1]]
+file.write_text(json.dumps(state))
+"""
+HEAD = "version: 1\ncluster: prod\nstacks: {shop: {files: [compose.yml], compose: true%s}}\n"
+LOCAL = HEAD % "" + "provider: local\nmanagers: {count: 1}\n"
+PUSHING = HEAD % ", registry: ghcr.io/acme"
+
+
+class Laptop:
+    def __init__(self, folder):
+        self.folder, self.file = folder, folder / "prod.yml"
+        (folder / "docker").write_text(f"#!{sys.executable} -IS\n{DOCKER}")
+        (folder / "docker").chmod(0o755)
+        (folder / "compose.yml").write_text("services: {web: {build: .}, worker: {build: .}}")
+        self.reset()
+
+    def reset(self, **changes):
+        state = {"images": {}, "pushed": [], "has_plugin": True, "is_running": True, **changes}
+        (self.folder / "engine.json").write_text(json.dumps(state))
+
+    def read(self, key):
+        return json.loads((self.folder / "engine.json").read_text())[key]
+
+    def build(self, source, text=LOCAL, open_provider=None):
+        (self.folder / "source").write_text(source)
+        self.file.write_text(text)
+        if open_provider:
+            session = Session(cluster := inventory.load(self.file), open_provider(cluster))
+        else:
+            session = open_session(self.file, say=print)
+        return build_images(session, print).cluster.stacks[0].built
+
+
+@pytest.fixture
+def laptop(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    return Laptop(tmp_path)
+
+
+@pytest.mark.linux
+def test_the_tag_of_a_copied_image_follows_its_content(laptop):
+    first, second, again = map(laptop.build, ("one", "two", "one"))
+
+    assert first["web"] == first["worker"] == again["web"] != second["web"]
+    assert laptop.read("images").keys() == {first["web"], second["web"]}
+
+
+@pytest.mark.linux
+@pytest.mark.parametrize(
+    ("state", "code", "words"),
+    [
+        ({}, "build_failed", "line 3 is broken"),
+        ({"has_plugin": False}, "no_builder", "buildx plugin is not installed"),
+        ({"is_running": False}, "no_builder", "engine does not respond"),
+    ],
+)
+def test_a_failure_names_its_cause(laptop, state, code, words):
+    laptop.reset(**state)
+
+    with pytest.raises(BootstrapError, match=words) as raised:
+        laptop.build("broken")
+
+    assert raised.value.code == code
+    assert "--no-build" in raised.value.fix
+
+
+def test_on_aws_the_image_is_for_the_pools_that_accept_tasks(laptop):
+    text = (
+        "provider: aws\naws: {region: eu-central-1}\nmanagers: {count: 3}\npools: {a: {count: 1, machine: t4g.small}}"
+    )
+    with install(Cloud()):
+        built = laptop.build("one", PUSHING + text, lambda cluster: AwsProvider(cluster, print, Aws("eu-central-1")))
+
+    (target,) = laptop.read("pushed")
+    assert built["worker"] == "ghcr.io/acme/shop-web@sha256:one"
+    assert target["platforms"] == ["linux/arm64"]
+    assert re.fullmatch(r"ghcr.io/acme/shop-web:prod-\d{8}-\d{6}", *target["tags"])
+
+
+def test_on_gcp_mixed_pools_get_an_image_for_both(laptop):
+    text = "provider: gcp\ngcp: {project: demo-project, region: europe-west3}\nmanagers: {count: 3}\n"
+    pools = "pools: {a: {count: 1, machine: t2a-standard-1}, b: {count: 1, machine: e2-small}}"
+    with FakeGcp() as gcp, patch.dict(os.environ, gcp.env):
+        laptop.build("one", PUSHING + text + pools, Project(gcp).open)
+
+    assert laptop.read("pushed")[0]["platforms"] == ["linux/amd64", "linux/arm64"]
