@@ -32,6 +32,7 @@ CLAIMED = {
     "test: data",
     "test: logs",
     "test: https",
+    "test: releases",
     "test: tutorial",
     "test: container",
     "test: checkout",
