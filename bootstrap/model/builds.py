@@ -21,7 +21,7 @@ class BuildSecret:
 
 @dataclass(frozen=True)
 class Build:
-    """One image, and the services that run it. The first one gives it its name.
+    """One image, and the services that run it. The first one that is no migration gives it its name.
 
     `options` has the keys of a target of `docker buildx bake`, with absolute paths. Without `platforms`, the nodes decide.
     """

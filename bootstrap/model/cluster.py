@@ -311,6 +311,7 @@ class Stack:
     registry: str = ""  # the start of the names of the images that `up` builds, such as "ghcr.io/acme"
     env_file: str = ""  # with `compose`: the file that was read for variables, which count as `inherited`
     filled: tuple[Secret, ...] = ()  # with `compose`: "SERVICE NAME=value" for each variable from a service's env file
+    relative_mounts: tuple[str, ...] = ()  # with `compose`: "PATH in SERVICE" for each mount from the project's folder
     builds: tuple[Build, ...] = ()
     built: Mapping[str, str] = field(default_factory=dict)  # by service: the image of its build, once `texts` name it
     migrations: tuple[Migration, ...] = ()  # in the order in which they run

@@ -29,8 +29,9 @@ _NO_BUILD = "to keep the running images, run `bootstrap up --no-build`"
 
 @dataclass(frozen=True)
 class Target:
-    """A build, the repository of its image without a tag, and its platforms."""
+    """A build, the repository of its image without a tag, and its platforms. buildx's output shows its `name`."""
 
+    name: str
     build: Build
     repository: str
     platforms: Sequence[str]
@@ -46,7 +47,7 @@ class Builder:
     def push(self, targets: Sequence[Target], tag: str) -> list[str]:
         """Build and push the images, and return their names with a digest."""
         described = self._bake(targets, tag, "--push")
-        digests = [described.get(f"image-{index}", {}).get("containerimage.digest") for index in range(len(targets))]
+        digests = [described.get(target.name, {}).get("containerimage.digest") for target in targets]
         if not all(digests):
             fix = "upgrade Docker and its buildx plugin, then run the same command again"
             raise BootstrapError("buildx has reported no digest", where=self.where, fix=fix, code="build_failed")
@@ -70,7 +71,7 @@ class Builder:
     def _bake(self, targets: Sequence[Target], tag: str, output: str) -> dict[str, Any]:
         """Build all targets at the same time, and return buildx's metadata."""
         variables = self._read_secrets(targets)
-        definitions = {f"image-{index}": _define(target, tag, index) for index, target in enumerate(targets)}
+        definitions = {target.name: _define(target, tag, index) for index, target in enumerate(targets)}
         with tempfile.TemporaryDirectory(prefix="bootstrap-build-") as folder:
             metadata = Path(folder, "metadata.json")
             argv = ["docker", "buildx", "bake", "--file", "-", "--progress", "plain", "--provenance=false", output]

@@ -12,7 +12,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import FIXED_SETTINGS, Cluster
 from bootstrap.model.resource import Action, Change, Resource, shown_fields
 from bootstrap.swarm.images import unbuilt_error
-from bootstrap.swarm.stack import SwarmStack, claimed_ports, unset_error
+from bootstrap.swarm.stack import SwarmStack, claimed_ports, mount_error, unset_error
 from bootstrap.swarm.view import Silence, View
 
 # Codes of refusals that depend on the shell. `plan` only mentions them, since `up` may run in another one.
@@ -30,6 +30,7 @@ def find_refusals(
     elif control is None:  # a new cluster, which gets all stacks
         yield from (unset_error(stack) for stack in cluster.stacks if stack.needed)
         yield from (unbuilt_error(stack) for stack in cluster.stacks if stack.unbuilt)
+        yield from (mount_error(stack) for stack in cluster.stacks if stack.relative_mounts)
     elif control["phase"] == FORMED and (old := _replaced_port(cluster, changes)):
         yield _fixed_error(cluster, "data_path_port", old)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
+import threading
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -92,6 +93,7 @@ class SwarmStack(Resource):
     healthy_timeout: float = field(default=600.0, compare=False, repr=False, kw_only=True)  # see Migrator
     is_released: bool = field(default=False, compare=False, repr=False, kw_only=True)  # see `_is_released`
     detach: bool = field(default=False, compare=False, repr=False, kw_only=True)  # see Deployment
+    stopping: threading.Event = field(default_factory=threading.Event, compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -99,7 +101,7 @@ class SwarmStack(Resource):
         return (*self.networks, *(self.served or ()), *self.depends)
 
     def find_obstacle(self, old: Resource | None) -> BootstrapError | None:
-        """What this shell lacks to deploy the stack: variables, built images, or the password of a registry."""
+        """What prevents a deployment: missing variables, images or passwords of registries, or paths that no node has."""
         if self.stack is not None and isinstance(old, SwarmStack) and old.lost:
             what = f"variables are not set, but were set when the stack was deployed: {', '.join(old.lost)}"
             return unset_error(self.stack, what)
@@ -107,6 +109,8 @@ class SwarmStack(Resource):
             return unset_error(self.stack)
         if self.stack is not None and self.stack.unbuilt:
             return unbuilt_error(self.stack)
+        if self.stack is not None and self.stack.relative_mounts:
+            return mount_error(self.stack)
         return next((login.error for login in self.logins.values() if login.error), None)
 
     def create(self) -> None:
@@ -115,6 +119,9 @@ class SwarmStack(Resource):
 
     def update(self, old: Self) -> None:
         self._deploy(old)
+
+    def interrupt(self) -> None:
+        self.stopping.set()
 
     def describe_deployment(self) -> Deployment:
         document = self._describe_services(None)
@@ -137,7 +144,9 @@ class SwarmStack(Resource):
             raise error
         if self.stack and self.stack.migrations:
             timeouts = self.healthy_timeout, DEPLOY_TIMEOUT
-            Migrator(self.stack, self.agent, self._describe_services, self.say, self.show_log, *timeouts).run()
+            Migrator(self.stack, self.agent, self._describe_services, self.say, self.show_log, *timeouts).run(
+                self.stopping
+            )
         document = self.describe_deployment()
         document["variables"] = digest_variables(self.stack) if self.stack else ""  # too slow for each preview
         answer = self.agent.call(verbs.DEPLOY_STACK, self.name, document=document, timeout=DEPLOY_TIMEOUT)
@@ -157,6 +166,12 @@ def unset_error(stack: Stack, what: str = "") -> BootstrapError:
         places = f"in {stack.env_file or '.env'}, {places}, and create the env files of its services"
     fix = f"set them {places}, then run the same command again"
     return BootstrapError(what, where=f"stack {stack.name}", fix=fix, code="variable_not_set")
+
+
+def mount_error(stack: Stack) -> BootstrapError:
+    what = f"no node has these paths of the project, so their services cannot start: {', '.join(stack.relative_mounts)}"
+    fix = "use a named volume for data, `configs` for single files, and `COPY` in the Dockerfile for sources"
+    return BootstrapError(what, where=f"stack {stack.name}", fix=fix, code="relative_mount")
 
 
 def claimed_ports(stack: Stack) -> dict[str, list[list[Any]]]:

@@ -29,7 +29,7 @@ IMAGE = """\
 #!/bin/sh
 set -- /bin/sh /usr/bin/sleep /usr/bin/cat /usr/bin/seq /usr/bin/perl
 tar -chf - --hard-dereference "$@" /usr/lib/*/perl-base $(ldd "$@" | grep -o "/[^ :]*lib[^ :]* " | sort -u) | docker import - localhost:1/app:1
-for tag in 2 3; do docker tag localhost:1/app:1 localhost:1/app:$tag; done
+docker commit -c 'ENTRYPOINT ["sleep"]' $(docker create localhost:1/app:1 true) localhost:1/app:2
 """
 # This kernel has no routing mesh, so a proxy that no release changes passes each request to a task of `web`.
 SERVER = """use IO::Socket::INET; $SIG{TERM} = "IGNORE"; $s = IO::Socket::INET->new(LocalPort => 80, Listen => 64, ReuseAddr => 1);
@@ -55,12 +55,12 @@ def project(version, script="true"):
     )  # fmt: skip
     steps = f"test -e /data/ready && test -s /run/secrets/key && echo migrate-{version} >>/data/log && {script}"
     migrate = service(
-        ["sh", "-c", steps], 2, volumes=["data:/data"], secrets=["key"], restart="no", networks=["default", "own"],
+        ["sh", "-c", steps], 2, volumes=["data:/data"], secrets=["key"], restart="no", networks=["default", "own"], entrypoint=[],
         depends_on={"db": {"condition": "service_healthy"}},
     )  # fmt: skip
     web = service(
         ["perl", "-e", WEB], deploy={"placement": ON_WORKER, "update_config": {"order": "start-first"}},
-        environment={"VERSION": version}, volumes=["data:/data"], secrets=["key"],
+        environment={"VERSION": version, "FORMAT": "{{.Name}}"}, volumes=["data:/data"], secrets=["key"],
         healthcheck={"test": "true", "interval": "1s"},
         depends_on={"migrate": {"condition": "service_completed_successfully"}},
         pre_start=[{"command": "sh -c 'echo $$STEP-$$VERSION >>/data/log'", "environment": {"STEP": "step"}}],
@@ -203,12 +203,24 @@ def test_after_a_killed_up_the_next_one_waits_for_its_migration(shop, after, log
     assert shop.take_log() == ["migrate-d", "ended", *log]
 
 
+def test_ctrl_c_during_a_migration_keeps_the_old_version(shop):
+    shop.write("g", "sleep 5")
+    with shop.start("up", "--yes") as process:
+        assert "migration shop_migrate: running\n" in process.stdout
+        os.killpg(process.pid, signal.SIGINT)
+        said = process.communicate()[0]
+
+    assert (process.returncode, shop.get(), shop.take_log()) == (130, "a", ["migrate-g"]), said
+    shop.release("g", "sleep 5")
+    assert (shop.get(), shop.take_log()) == ("g", ["step-g"])
+
+
 def test_run_has_the_settings_the_streams_and_the_exit_code(shop):
-    script = "echo $VERSION; cat /run/secrets/key; echo oh >&2; sleep 1; printf ' end'; exit 7"
+    script = "echo $VERSION$FORMAT; cat /run/secrets/key; echo oh >&2; sleep 1; printf ' end'; exit 7"
 
     done, document = shop.command(script, code=7), json.loads(shop.command(script, "-o", "json", code=7).stdout)
 
-    assert (done.stdout, done.stderr) == ("a\nthe-signing-key end", "oh\n")
+    assert (done.stdout, done.stderr) == ("a{{.Name}}\nthe-signing-key end", "oh\n")
     assert (document["stdout"], document["stderr"], document["code"]) == (done.stdout, "oh\n", 7)
     assert document["node"] == shop.worker["hostname"]
     many = shop.command("seq 20000; sleep 1; perl -e 'print qq(x) x 50000, qq(\\n)'; seq 3").stdout.split()

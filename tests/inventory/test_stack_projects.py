@@ -6,7 +6,9 @@ from click.testing import CliRunner
 from bootstrap.cli.root import root
 from bootstrap.core.health.unapplied import note_env_files
 from bootstrap.inventory import reading
+from bootstrap.swarm.refusals import find_refusals
 from bootstrap.swarm.stack import deployment, lost_variables, stack_hash
+from bootstrap.swarm.view import Silence
 
 HEAD = "version: 1\ncluster: t\nprovider: local\nmanagers: {count: 3}\n"
 WEB = "services:\n  web: {image: 'x:1', %s}\n"
@@ -73,7 +75,8 @@ def test_a_missing_file_or_source_of_a_value_is_a_lost_variable(read, service, l
         (USES_A, "B=1\ns3cr/x", "compose: true", ("E066", 2, 5)),
         (USES_A, "A=${s3cr", "compose: true", ("E060", 1, 1)),
         (USES_A, "B=$other\nA=pa$s3cr", "compose: true", ("W060", 2, 1)),
-        (USES_A, "", "compose: true, env_file: absent", ("E001", 1, 1)),
+        (USES_A, "", "compose: true, env_file: absent", ("E001", 5, 57)),
+        ("env_file: .env", "A=s3cr", "compose: true, env_file: i.env", ("W176", 2, 33)),
         (USES_A, "", "env_file: .env", ("E020", 5, 32)),
         (USES_A, "", "registry: ghcr.io/acme", ("E020", 5, 32)),
         (USES_A, "C=1\nA=s3cr", "", ("W174", 2, 1)),
@@ -82,7 +85,7 @@ def test_a_missing_file_or_source_of_a_value_is_a_lost_variable(read, service, l
     ],
 )
 def test_problems_have_a_place_and_show_no_value(read, service, text, keys, found):
-    (problem,) = read(service, {".env": text}, keys).problems
+    (problem,) = read(service, {".env": text, "i.env": ""}, keys).problems
 
     assert (problem.code, problem.line, problem.col) == found
     assert "s3cr" not in f"{problem.what} {problem.hint}"
@@ -98,3 +101,33 @@ def test_init_adds_the_compose_file_of_its_folder(provider, tmp_path):
     CliRunner().invoke(root, ["init", "--provider", provider, str(tmp_path / "prod.yml")])
 
     assert [stack.compose for stack in reading.read(tmp_path / "prod.yml", {}).cluster.stacks] == [True]
+
+
+@pytest.mark.parametrize(
+    ("line", "dotenv", "name"),
+    [("", "", "myshop"), ("name: 'no'", "", "no"), ("name: a", "export COMPOSE_PROJECT_NAME=hello\r\n", "hello")],
+)
+def test_init_names_the_stack_as_compose_names_the_project(line, dotenv, name, tmp_path):
+    (folder := tmp_path / "My.Shop").mkdir()
+    (folder / "compose.yaml").write_text(WEB % "" + line)
+    (folder / ".env").write_text(dotenv)
+    CliRunner().invoke(root, ["init", "--provider", "local", str(folder / "prod.yml")])
+
+    assert [stack.name for stack in reading.read(folder / "prod.yml", {}).cluster.stacks] == [name]
+
+
+def test_braces_in_a_variable_stay_text_unless_they_are_a_placeholder_of_swarm(read):
+    service = "env_file: .env, environment: {SLOT: '{{.Task.Slot}}'}, pre_start: [{environment: {B: '{{'}}]"
+    (stack,) = read(service, {".env": "A=x{{y"}).cluster.stacks
+
+    assert {'x{{"{{"}}y', "{{.Task.Slot}}"} <= set(stack.derived.values())
+    assert stack.migrations[0].overrides["Env"] == ['B={{"{{"}}']
+
+
+@pytest.mark.parametrize(("keys", "is_refused"), [("compose: true", True), ("", False)])
+def test_a_relative_mount_is_refused_before_anything_is_created(read, keys, is_refused):
+    cluster = read("volumes: ['./data:/data', '/srv:/srv']", {}, keys).cluster
+
+    refusals = [error.what.rpartition(": ")[2] for error in find_refusals(cluster, None, Silence(), ())]
+
+    assert refusals == ["./data in web"] * is_refused

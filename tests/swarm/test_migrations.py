@@ -5,6 +5,7 @@ import json
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from threading import Event
 from types import SimpleNamespace
 
 import pytest
@@ -82,7 +83,7 @@ class Cluster(Swarm):
         stack = read_stack("shop", [("c.yml", FILE % ((version,) * 3))], {}, {}, Path("/p"), project=Project()).stack
         describe, self.begun = partial(stacks.deployment, stack, {}), []
         show = lambda _, name: self.said.append(f"log of {name}")  # noqa: E731
-        Migrator(stack, self, describe, self.said.append, show, 30, 0, self.clock.now, self.clock.sleep).run()
+        Migrator(stack, self, describe, self.said.append, show, 30, 0, self.clock.now, self.clock.sleep).run(Event())
         self.call(verbs.DEPLOY_STACK, "shop", describe())
         return self.begun
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -18,6 +19,7 @@ from bootstrap.inventory.starters.user_settings import UserSetting
 from bootstrap.inventory.values import parse_scalar, yaml_1_1_type
 
 CLUSTER_NAME = re.compile(r"[a-z]([a-z0-9-]{0,30}[a-z0-9])?")  # the same rule as in the inventory
+STACK_NAME = r"[a-z0-9][a-z0-9_-]{0,39}"  # shorter than in the inventory, to leave room for the names of services
 COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")  # in Compose's order
 
 
@@ -43,7 +45,8 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
     if str(file) == "-":
         raise UsageError("cannot write the inventory to stdout", where="-", fix="give a file name, such as prod.yml")
     text = _named(inventory.starter(provider, trial=trial), file.stem)
-    text = _add_stack(text, file.parent)
+    compose = _find_compose_file(file.parent)
+    text = _add_stack(text, compose) if compose else text
     settings = list(provider_named(provider).read_user_settings(os.environ))
     for setting in settings:
         text = _set_value(text, f"  {setting.key}", setting.value) if setting.value else text
@@ -57,20 +60,31 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
         raise BootstrapError(f"cannot write: {reason}", where=str(file), fix="check the path", code="E001") from None
     for setting in settings:
         _report_source(run, f"{provider}.{setting.key}", setting)
-    run.emit(
-        {"file": str(file), "provider": provider},
-        f"wrote {file}; check its settings; next: bootstrap up {shlex.quote(str(file))}",
-    )
+    wrote = f"wrote {file}" + (f" with a stack for {compose.name}" if compose else "")
+    text = f"{wrote}; check its settings; next: bootstrap up {shlex.quote(str(file))}"
+    run.emit({"file": str(file), "provider": provider}, text)
 
 
-def _add_stack(text: str, folder: Path) -> str:
-    """The inventory with a stack for the compose file in this folder, if there is one."""
-    found = next((name for name in COMPOSE_FILES if os.path.isfile(folder / name)), None)  # noqa: PTH113 - Path.is_file can fail
-    if found is None:
-        return text
-    stack = (
-        f"stacks:\n  app:\n    files: [{found}]\n    compose: true         # read and run it as `docker compose` does\n"
-    )
+def _find_compose_file(folder: Path) -> Path | None:
+    return next((folder / name for name in COMPOSE_FILES if os.path.isfile(folder / name)), None)  # noqa: PTH113 - Path.is_file can fail
+
+
+def _name_project(compose: Path) -> str:
+    """The name that Compose gives the project, so that the stack finds its volumes on a server that has run it."""
+    settings = {compose.with_name(".env"): "(?:export +)?COMPOSE_PROJECT_NAME=", compose: "name: +"}
+    for path, key in settings.items():
+        with suppress(OSError):
+            if match := re.search(
+                rf"""(?m)^{key}["']?({STACK_NAME})["']?\s*(#.*)?$""", path.read_text(errors="replace")
+            ):
+                return match[1]
+    name = re.sub(r"[^a-z0-9_-]", "", compose.resolve().parent.name.lower()).lstrip("_-")
+    return name if re.fullmatch(STACK_NAME, name) else "app"
+
+
+def _add_stack(text: str, compose: Path) -> str:
+    stack = f"stacks:\n  {_quote(_name_project(compose))}:\n    files: [{compose.name}]\n"
+    stack += "    compose: true         # read and run it as `docker compose` does\n"
     hints = "    # env_file: .env.production\n    # registry: ghcr.io/acme  # for the images that `up` builds\n"
     return re.sub(r"(?m)^# stacks:.*\n", "", text) + f"\n{stack}{hints}"
 
@@ -107,6 +121,9 @@ def _named(text: str, name: str) -> str:
 
 def _set_value(text: str, key: str, value: str) -> str:
     """The inventory with another value for the first `key`, which includes its indentation. The value must be valid."""
+    return re.sub(rf"^{key}: \S+", f"{key}: {_quote(value)}", text, count=1, flags=re.MULTILINE)
+
+
+def _quote(value: str) -> str:
     is_text = parse_scalar(value) == value and yaml_1_1_type(value) is None  # YAML reads `no` as a boolean
-    written = value if is_text else f'"{value}"'
-    return re.sub(rf"^{key}: \S+", f"{key}: {written}", text, count=1, flags=re.MULTILINE)
+    return value if is_text else f'"{value}"'

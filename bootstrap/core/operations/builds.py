@@ -56,8 +56,14 @@ def _choose_target(stack: Stack, build: Build, platforms: Sequence[str]) -> Targ
         what = f"service {build.services[0]} needs an image for {' and '.join(platforms)}, but only one can be copied"
         fix = "set `registry` for the stack; or set the service's `platform`, and constrain it to such nodes"
         raise BootstrapError(what, where=f"stack {stack.name}", fix=fix, code="mixed_architectures")
-    name = re.sub(r"[^a-z0-9]+", "-", f"{stack.name}-{build.services[0]}".lower()).strip("-")
-    return Target(build, f"{stack.registry}/{name}" if stack.registry else COPIED_IMAGES + name, platforms)
+    service = min(build.services, key=lambda service: service in stack.jobs)
+    name = re.sub(r"[^a-z0-9]+", "-", f"{stack.name}-{service}".lower()).strip("-")
+    return Target(
+        f"{stack.name}_{service}",
+        build,
+        f"{stack.registry}/{name}" if stack.registry else COPIED_IMAGES + name,
+        platforms,
+    )
 
 
 def _build_stack(session: Session, stack: Stack, targets: Sequence[Target], show: Callable[[str], None]) -> Stack:

@@ -13,7 +13,7 @@ from typing import cast
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, Event
 from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun, translate_os_error
-from bootstrap.model.resource import Action, Change, Plan, Resource
+from bootstrap.model.resource import Action, Change, Interruptible, Plan, Resource
 
 
 class Part(StrEnum):
@@ -144,7 +144,7 @@ def _run_steps(
         except KeyboardInterrupt:
             if work.interrupted:  # the second time, wait only as long as the thread pool does
                 raise
-            work.interrupted = True
+            work.interrupt()
 
 
 class _Progress:
@@ -160,6 +160,12 @@ class _Progress:
         self._ready: list[Step] = []
         self._order = TopologicalSorter(order(plan))
         self._order.prepare()
+
+    def interrupt(self) -> None:
+        self.interrupted = True
+        for change in self._changes.values():
+            if isinstance(change.resource, Interruptible):
+                change.resource.interrupt()
 
     def next_step(self) -> Step | None:
         """The next step to start, or None if none may start now."""
@@ -193,6 +199,9 @@ class _Progress:
 
     def ended(self, step: Step, error: BaseException | None) -> Iterator[Event]:
         change = self._changes[step.key]
+        if self.interrupted and isinstance(error, InterruptedRun):
+            del self._began[step.key]
+            return
         if error is not None:
             self._errors[step.key] = _as_bootstrap_error(error, step.key)
             yield ChangeFailed(change, self._errors[step.key])

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from bootstrap.inventory.compose.dotenv import parse_dotenv, parse_raw
-from bootstrap.inventory.compose.merged import Service
+from bootstrap.inventory.compose.merged import Merged, Service
 from bootstrap.inventory.compose.nodes import File, Findings
 from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.source import Unreadable, read_text
@@ -45,8 +45,20 @@ def check_env_file(file: File, text: str) -> None:
                 file.report("W175", entry.place, what, f"{KEY_HINT}, or write only the value after the `=`")
 
 
-def check_development(service: Service) -> None:
+def list_relative_mounts(stack: Merged) -> Iterator[str]:
+    """Docker's client would look for these paths in its temporary folder on a manager."""
+    for service in stack.services:
+        paths = (mount.source for mount in service.mounts if mount.type == "bind")
+        yield from (f"{path} in {service.name}" for path in paths if not path.startswith(("/", "~")))
+
+
+def check_development(stack: Merged) -> None:
     """Warn about settings that are meant for a laptop."""
+    for service in stack.services:
+        _check_service(service)
+
+
+def _check_service(service: Service) -> None:
     hint = "change it for production, or move it to compose.override.yml, which only `docker compose` reads"
     for mount in service.mounts:
         folder = Path(mount.node.file.name).parent / mount.source

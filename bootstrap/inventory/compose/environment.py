@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections import ChainMap
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -51,6 +52,11 @@ def read_values(
         file.abort(error.code, (error.line, error.col), error.what, error.hint)
 
 
+def escape_template(text: str) -> str:
+    """Swarm reads each variable as a Go template, which Compose does not. Only swarm's own placeholders keep that meaning."""
+    return re.sub(r"\{\{(?!\s*\.(?:Service|Node|Task)\.)", '{{"{{"}}', text)
+
+
 def _expand(entry: Entry, variables: Variables) -> str:
     """The value of an entry. Messages name no variable within it, because that can be a part of a password."""
     line, col = entry.place
@@ -78,6 +84,7 @@ class Environments:
     variables: Substitution
     filled: list[Secret] = field(default_factory=list)
     optional: dict[str, bool] = field(default_factory=dict)
+    replaced: Path | None = None  # the `.env` in place of which the stack has another file
 
     def attach(self, documents: list[Document]) -> list[Document]:
         """The documents without `env_file`. Only the last definition of a service has an `environment`."""
@@ -120,7 +127,9 @@ class Environments:
         service, kept = parts[-1][1], {key: values[key] for key in sorted(values) if key and key not in own}
         self.use(kept.values(), service.file)
         self.filled += [Secret(f"{name} {key}={value.text}") for key, value in kept.items()]
-        return {key: self.variables.derive(service, value.text) for key, value in kept.items()} | own
+        nodes = {key: self.variables.derive(service, value.text) for key, value in kept.items()} | own
+        escaped = {key: escape_template(node.text) for key, node in nodes.items() if "{{" in node.text}
+        return nodes | {key: self.variables.derive(nodes[key], text) for key, text in escaped.items()}
 
     def _list_written(self, service: Node) -> dict[str, Node]:
         node = service.get("environment")
@@ -139,6 +148,9 @@ class Environments:
         named, form = item.get("path") or item, item.get("format")
         if form and form.text not in {"", "raw"}:
             form.report("E066", f"expected the format raw, got {form.shown}", "correct or remove it")
+        if self.replaced and os.path.abspath(path) == os.path.abspath(self.replaced):  # noqa: PTH100 - links stay
+            what = "the stack has its own `env_file`, but this service still gets the values of `.env`"
+            named.report("W176", what, "write `${ENV_FILE:-.env}`, and set ENV_FILE in the stack's `env`")
         if item.text_at("required") == "false":
             exists = self.optional[f"env_file:{quote(named.text)}"] = os.path.exists(path)  # noqa: PTH110 - Path.exists can fail
             if not exists:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
 
 from bootstrap.agent.protocol.jobs import Overrides
+from bootstrap.inventory.compose.environment import escape_template
 from bootstrap.inventory.compose.merged import Merged, Service, merge
 from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.rules import report_ignored
@@ -83,7 +84,7 @@ def _read_step(step: Node, variables: Substitution) -> Overrides:
     overrides: Overrides = {
         "Command": [],
         "Args": [item.text for item in command.items] or shlex.split(command.text),
-        "Env": list(_read_variables(step.get("environment") or step.changed(None), variables)),
+        "Env": list(map(escape_template, _read_variables(step.get("environment") or step.changed(None), variables))),
     }
     if image := step.text_at("image"):
         overrides.update({"Image": image, "User": ""})

@@ -62,7 +62,9 @@ def check_mount(mount: Mount) -> None:
         node.report("W061", what, "write an absolute path that exists on every node")
     elif mount.type == "bind" and not mount.source.startswith("/"):
         what = f"{quoted(mount.source)} is mounted from the node's disk, but is not copied to the nodes"
-        node.report("W061", what, "use `configs`, or an absolute path that exists on every node")
+        hint = "use `configs`, or an absolute path that exists on every node"
+        refused = "`up` refuses it; use a named volume for data, and `configs` for a single file"
+        node.report("W061", what, refused if node.file.findings.compose else hint)
 
 
 def _short(node: Node) -> Node:

@@ -13,7 +13,7 @@ from bootstrap.inventory.compose.autoscale import check_room, find_limits
 from bootstrap.inventory.compose.builds import extract_builds
 from bootstrap.inventory.compose.checks import check_stack
 from bootstrap.inventory.compose.declarations import has_encrypted_network, name_mounts, read_networks, read_volumes
-from bootstrap.inventory.compose.differences import check_development, check_unread_dotenv
+from bootstrap.inventory.compose.differences import check_development, check_unread_dotenv, list_relative_mounts
 from bootstrap.inventory.compose.documents import PROFILES, Document, Extensions, apply_profiles
 from bootstrap.inventory.compose.environment import Environments, Value, read_values
 from bootstrap.inventory.compose.merged import Merged, Service, merge
@@ -70,17 +70,19 @@ def read_stack(
     `dumped` are the services of all stacks whose dumps are backed up.
     """
     reader = _Reader(Substitution({**NODE_VARIABLES, **environ, **env}), Findings(compose=bool(project)))
-    dotenv = Path(project.env_file) if project and project.env_file else Path(files[0][0]).parent / ".env"
+    usual = Path(files[0][0]).parent / ".env"
+    dotenv = Path(project.env_file) if project and project.env_file else usual
     has_dotenv = bool(project and (project.env_file or os.path.isfile(directory / dotenv)))  # noqa: PTH113 - Path.is_file can fail
-    is_readable = not project or reader.read_project(name, directory / dotenv if has_dotenv else None)
+    chosen = directory / dotenv if has_dotenv else None
+    is_readable = not project or reader.read_project(name, chosen, directory / usual)
     roots = reader.read([(directory / path, text) for path, text in files]) if is_readable else []
     roots, migrations = take_migrations(roots, reader.variables) if project else (roots, ())
     merged, findings, variables = merge(roots), reader.findings, reader.variables
     check_stack(name, merged)
     inherited, missing = reader.list_inherited(env, environ)
-    for service in merged.services if project else ():
-        check_development(service)
-    if not project:
+    if project:
+        check_development(merged)
+    else:
         check_unread_dotenv(directory / dotenv, missing, findings)
     stack = Stack(
         name,
@@ -91,14 +93,12 @@ def read_stack(
         env_file=str(dotenv) if has_dotenv else "",
         filled=tuple(reader.environments.filled),
         derived={variable: text for text, variable in variables.derived.items()},
-        beside=tuple(reader.env_files.collected),
-        objects=tuple(reader.objects.collected.values()),
-        extended=tuple(reader.extensions.texts),
-        builds=tuple(reader.builds),
+        beside=tuple(reader.env_files.collected), objects=tuple(reader.objects.collected.values()),
+        extended=tuple(reader.extensions.texts), builds=tuple(reader.builds),
         compose=bool(project),
         migrations=migrations,
         registry=project.registry if project else "",
-    )
+    )  # fmt: skip
     return StackReading(_with_documents(stack, roots, merged, findings, dumped), merged, findings)
 
 
@@ -122,6 +122,7 @@ def _with_documents(
         mounts=name_mounts(name, merged),
         databases=_write_databases(name, merged, roots, dumped),
         needed=frozenset(findings.needed),
+        relative_mounts=tuple(list_relative_mounts(merged)) if stack.compose else (),
     )
 
 
@@ -168,8 +169,10 @@ class _Reader:
         self.extensions, self.env_files, self.objects = Extensions(variables), EnvFiles(variables), Objects(variables)
         self.environments, self.dotenv = Environments(variables), dict[str, Value]()
 
-    def read_project(self, name: str, path: Path | None) -> bool:
+    def read_project(self, name: str, path: Path | None, usual: Path) -> bool:
         """Add the variables of the project's env file to those that are not set yet. False if it is unreadable."""
+        if path and os.path.normpath(path) != os.path.normpath(usual):
+            self.environments.replaced = usual
         file, outer = File(str(path), self.findings), self.variables.values
         try:
             read_values(file, read_text(path)[0] if path else "", outer, self.dotenv)

@@ -75,6 +75,11 @@ def _with_compose(rule: Rule, otherwise: Rule) -> Rule:
     return lambda node: (rule if node.file.findings.compose else otherwise)(node)
 
 
+def _clear_entrypoint(node: Node) -> Node:
+    """Swarm takes an empty list for no setting, but the engine drops an entrypoint that is one empty word."""
+    return node.changed([node.changed("")]) if node.value in ([], "") else node
+
+
 def _unless_true(rule: Rule) -> Rule:
     return then(boolean, lambda node: rule(node) if node.text == "true" else None)
 
@@ -216,7 +221,8 @@ _SERVICE = block(
         **_keys("hostname image isolation restart stop_signal user working_dir", text),
         **_keys("init read_only stdin_open tty", boolean),
         **_keys("cap_add cap_drop", _TEXTS),
-        **_keys("command entrypoint", _COMMAND),
+        "command": _COMMAND,
+        "entrypoint": _with_compose(then(_COMMAND, _clear_entrypoint), _COMMAND),
         **_keys("configs secrets", set_of(either(text, a_map=_REFERENCE))),
         **_keys("dns dns_search", _TEXT_OR_LIST),
         **_keys("environment labels sysctls", _SETTINGS),
