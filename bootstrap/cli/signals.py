@@ -11,6 +11,8 @@ from contextlib import contextmanager, suppress
 from types import FrameType, TracebackType
 from typing import Self
 
+from bootstrap.stopping import set_stopping
+
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
@@ -39,6 +41,7 @@ class Signals:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        set_stopping(stopping=False)
         for number, handler in self._before.items():
             signal.signal(number, handler)  # type: ignore[arg-type]  # signal() accepts what it returned
 
@@ -57,6 +60,7 @@ class Signals:
             _write_past_buffers(self.final_message() if self.final_message is not None else "")
             os._exit(128 + number)
         self.received = number
+        set_stopping(stopping=True)
         if self.on_stop is not None:
             self.on_stop()
         if not self._deferred:

@@ -28,6 +28,7 @@ from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.copies import adds_machine, supply_nodes, with_supplies
 from bootstrap.core.plan.engine_versions import outdated_engines
 from bootstrap.core.plan.planning import diff, drift_of, list_ejectable, plan_replacing, plan_up
+from bootstrap.core.plan.stacks import after_hosts
 from bootstrap.core.trail import OWN_RUNS, Step, begin, flush, noted, read_trail, recorded
 from bootstrap.core.wait.blockers import ELECTION_TIMEOUT, Refusals
 from bootstrap.core.wait.progress import Clock, SystemClock
@@ -138,7 +139,7 @@ class Session:
             begin()
         if any(map(adds_machine, plan.changes)) and (copies := self._find_copies()):
             plan = with_supplies(self.provider, copies, plan)
-        return apply(plan, parallel=parallel, ended=flush)
+        return apply(after_hosts(plan), parallel=parallel, ended=flush)
 
     def copy_images(self, before: Plan | None = None) -> None:
         """Copy the built images that are in no registry to the nodes that lack them, `before` a plan is applied."""
@@ -146,7 +147,8 @@ class Session:
             supply_nodes(self.provider, copies, before or Plan(self.cluster.name))
 
     def _find_copies(self) -> Copies | None:
-        is_possible = self.cluster.has_builds and not self.cluster.outline.on_cloud
+        """The files of a stack can be unreadable in this checkout, so only the swarm knows whether it has such images."""
+        is_possible = any(stack.compose for stack in self.cluster.stacks) and not self.cluster.outline.on_cloud
         return find_copies(self.cluster, self._look(), self.say) if is_possible else None
 
     def wait_settings(self, timeout: float) -> WaitSettings:

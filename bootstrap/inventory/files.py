@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import zlib
 from collections.abc import Iterator
@@ -32,11 +31,7 @@ def check_files(draft: Draft) -> Iterator[Finding]:
         for index, path in enumerate(stack.files):
             yield from read_file(draft, ("stacks", name, "files", index), path, MAX_BYTES)
         yield from _check_compose_keys(name, stack)
-        if stack.compose and stack.env_file and not os.path.exists(draft.directory / stack.env_file):  # noqa: PTH110 - Path.exists can fail
-            hint = "check the path; a file that is not committed must be copied into each checkout"
-            yield Finding("E001", ("stacks", name, "env_file"), f"{quoted(stack.env_file)} does not exist", hint)
-        else:
-            _read_stack(draft, name, stack)
+        _read_stack(draft, name, stack)
     yield from _check_registries(draft)
     yield from _check_hook_size(draft)
 

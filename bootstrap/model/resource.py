@@ -104,14 +104,6 @@ class Billed(Protocol):
 
 
 @runtime_checkable
-class Interruptible(Protocol):
-    """A resource whose change has several parts."""
-
-    def interrupt(self) -> None:
-        """Make the change, which runs in another thread, raise InterruptedRun instead of beginning a further part."""
-
-
-@runtime_checkable
 class PartlyApplied(Protocol):
     """A resource with settings whose change does not reach what is running."""
 

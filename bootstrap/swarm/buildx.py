@@ -77,7 +77,9 @@ class Builder:
             argv = ["docker", "buildx", "bake", "--file", "-", "--progress", "plain", "--provenance=false", output]
             # Newer versions ask before they read a folder other than the present one; the user's files have named it.
             environment = {**os.environ, **variables, "BUILDX_BAKE_ENTITLEMENTS_FS": "0"}
-            with _start([*argv, "--metadata-file", str(metadata), *definitions], environment, self.where) as process:
+            with _start(
+                [*argv, "--metadata-file", str(metadata), *definitions], environment, folder, self.where
+            ) as process:
                 lines = self._follow(process, json.dumps({"target": _escape(definitions)}))
             if process.returncode:
                 raise self._explain_failure(lines, pushes=output == "--push")
@@ -161,11 +163,13 @@ def _digest(image: Mapping[str, Any]) -> str:
 
 
 @contextmanager
-def _start(argv: Sequence[str], environment: Mapping[str, str], where: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A process that ends with the block, also after an interruption."""
+def _start(
+    argv: Sequence[str], environment: Mapping[str, str], folder: str, where: str
+) -> Iterator[subprocess.Popen[bytes]]:
+    """A process that ends with the block, also after an interruption. In the user's folder, `bake` would read `.env`."""
     pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     try:
-        process = subprocess.Popen(argv, env=environment, **pipes)
+        process = subprocess.Popen(argv, env=environment, cwd=folder, **pipes)
     except FileNotFoundError:
         raise _missing_error(where, "Docker") from None
     with process:

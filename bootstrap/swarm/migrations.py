@@ -5,15 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from threading import Event
 
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import ServiceSummary
 from bootstrap.agent.protocol.jobs import JobRequest, Migrations
 from bootstrap.agent.protocol.requests import Deployment
-from bootstrap.errors import BootstrapError, InterruptedRun
+from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Migration, Stack
 from bootstrap.remote.agent import Agent
+from bootstrap.stopping import raise_if_stopping
 from bootstrap.swarm.jobs import describe_end, follow_job
 
 _POLL_INTERVAL = 0.5  # seconds
@@ -35,10 +35,10 @@ class Migrator:
     now: Callable[[], float] = time.monotonic
     sleep: Callable[[float], None] = time.sleep
 
-    def run(self, stopping: Event) -> None:
+    def run(self) -> None:
         """Raises BootstrapError if one fails. Those that have completed for this release are left out.
 
-        Once `stopping` is set, a running migration is awaited, and InterruptedRun is raised in place of the next step.
+        After Ctrl-C, a running migration is awaited, and InterruptedRun is raised in place of the next step.
         """
         files, healthy = self.describe(self.stack.images), set[str]()
         progress = self._advance(files)
@@ -48,13 +48,13 @@ class Migrator:
             progress = self._advance(files)
         for migration in self.stack.migrations:
             if migration.name in progress["pending"]:
-                self._deploy_needed(migration, set(migration.needs) - healthy, stopping)
-                _check(stopping)
+                self._deploy_needed(migration, set(migration.needs) - healthy)
+                raise_if_stopping()
                 healthy.update(migration.needs)
                 self._start(progress["job"], migration, files)
                 self._await(progress["job"], migration.name, must_succeed=True)
                 progress = self._advance(files)
-        _check(stopping)
+        raise_if_stopping()
 
     def _name(self, name: str) -> str:
         return f"{self.stack.name}_{name}"
@@ -89,8 +89,8 @@ class Migrator:
             raise BootstrapError(what, where=f"stack {self.stack.name}", fix=_NOT_DEPLOYED, code="migration_failed")
         self.say(f"warning: {what}; it was of an earlier release")
 
-    def _deploy_needed(self, migration: Migration, services: Collection[str], stopping: Event) -> None:
-        _check(stopping)
+    def _deploy_needed(self, migration: Migration, services: Collection[str]) -> None:
+        raise_if_stopping()
         if not services:
             return
         document: Deployment = {**self.describe(services), "partial": True}
@@ -101,7 +101,7 @@ class Migrator:
             failed = next((service for service in late if _has_failed(service)), None)
             if failed or self.now() >= end:
                 raise self._explain_unhealthy(migration, failed or late[0])
-            _check(stopping)
+            raise_if_stopping()
             self.sleep(_POLL_INTERVAL)
 
     def _read(self, names: Collection[str]) -> list[ServiceSummary]:
@@ -114,11 +114,6 @@ class Migrator:
         what = f"migration {self._name(migration.name)} has not run, because service {service['name']} {state}"
         what += next((f": {part['error']}" for part in parts if part and part["error"]), "")
         return BootstrapError(what, where=f"stack {self.stack.name}", fix=_NOT_DEPLOYED, code="migration_blocked")
-
-
-def _check(stopping: Event) -> None:
-    if stopping.is_set():
-        raise InterruptedRun("interrupted", code="interrupted")
 
 
 def _is_healthy(service: ServiceSummary) -> bool:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-import threading
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -91,9 +90,8 @@ class SwarmStack(Resource):
     say: Callable[[str], None] = field(default=lambda _: None, compare=False, repr=False, kw_only=True)
     show_log: Callable[[Agent, str], None] = field(default=lambda *_: None, compare=False, repr=False, kw_only=True)
     healthy_timeout: float = field(default=600.0, compare=False, repr=False, kw_only=True)  # see Migrator
-    is_released: bool = field(default=False, compare=False, repr=False, kw_only=True)  # see `_is_released`
+    kept_release: str = field(default="", compare=False, repr=False, kw_only=True)  # see `_find_kept_release`
     detach: bool = field(default=False, compare=False, repr=False, kw_only=True)  # see Deployment
-    stopping: threading.Event = field(default_factory=threading.Event, compare=False, repr=False, kw_only=True)
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -120,9 +118,6 @@ class SwarmStack(Resource):
     def update(self, old: Self) -> None:
         self._deploy(old)
 
-    def interrupt(self) -> None:
-        self.stopping.set()
-
     def describe_deployment(self) -> Deployment:
         document = self._describe_services(None)
         if self.served is not None:
@@ -135,8 +130,8 @@ class SwarmStack(Resource):
         if self.stack is None:
             raise AssertionError(self.name)
         document = deployment(self.stack, self.logins, services)
-        if self.is_released and self.stack.migrations:
-            document["migrations"] = []
+        if self.kept_release:
+            document["release"] = self.kept_release
         return document
 
     def _deploy(self, old: Self | None) -> None:
@@ -144,9 +139,7 @@ class SwarmStack(Resource):
             raise error
         if self.stack and self.stack.migrations:
             timeouts = self.healthy_timeout, DEPLOY_TIMEOUT
-            Migrator(self.stack, self.agent, self._describe_services, self.say, self.show_log, *timeouts).run(
-                self.stopping
-            )
+            Migrator(self.stack, self.agent, self._describe_services, self.say, self.show_log, *timeouts).run()
         document = self.describe_deployment()
         document["variables"] = digest_variables(self.stack) if self.stack else ""  # too slow for each preview
         answer = self.agent.call(verbs.DEPLOY_STACK, self.name, document=document, timeout=DEPLOY_TIMEOUT)
@@ -189,10 +182,10 @@ def deployment(
     if not stack.migrations:
         return _describe_files(stack, logins or {})
     left_out = stack.jobs if services is None else stack.images.keys() - services
-    release = hashlib.sha256(json.dumps([stack_hash(stack), dict(stack.images)], sort_keys=True).encode())
+    images = hashlib.sha256(json.dumps(dict(stack.images), sort_keys=True).encode()).hexdigest()[:16]
     return {
         **_describe_files(_without_services(stack, left_out), logins or {}),
-        "release": release.hexdigest()[:16],
+        "release": f"{stack_hash(stack)}-{images}",
         "migrations": [migration.name for migration in stack.migrations],
     }
 
@@ -345,15 +338,13 @@ def _known_hash(report: StackReport, stack: Stack | None) -> str | None:
     return stack_hash(stack) if stack and is_skipped(report, stack) else report["hash"]
 
 
-def _is_released(stack: Stack, view: View) -> bool:
-    """Whether these files and images are the deployed ones, so that a repair runs no migration.
+def _find_kept_release(written: Stack, view: View) -> str:
+    """The deployed release, if this run has built nothing and has its files; else "".
 
-    After a rollback, the images that `--no-build` keeps are not those with which the migrations have run.
+    After a rollback or a failure, the running images are a mixture. That is no new release, whose migrations would run.
     """
-    report = next((report for report in view.stacks if report["name"] == stack.name), None)
-    if report is None or report["migrating"]:
-        return False
-    return report["hash"] == stack_hash(stack) and find_running(stack, report) == stack.built
+    release = next((report["migrated"] for report in view.stacks if report["name"] == written.name), "")
+    return release if written.unbuilt and release.startswith(stack_hash(written)) else ""
 
 
 def desired_stacks(
@@ -382,9 +373,9 @@ def desired_stacks(
             say=say,
             show_log=show_log,
             healthy_timeout=max(pool.timeouts.healthy for pool in cluster.groups),
-            is_released=_is_released(stack, view),
+            kept_release=_find_kept_release(written, view),
             depends=backups,
         )
-        for stack in (keep_running(written, view.stacks) for written in cluster.stacks)
-        for used in [deployed.get(stack.name, {})]
+        for written in cluster.stacks
+        for stack, used in [(keep_running(written, view.stacks), deployed.get(written.name, {}))]
     ]

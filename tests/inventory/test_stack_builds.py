@@ -28,6 +28,11 @@ def test_services_with_the_same_build_or_its_image_share_one_image():
     assert reading.stack.builds[1].options == options
 
 
+def test_a_local_cache_is_relative_to_the_project():
+    (build,) = read("services: {web: {build: {cache_to: ['type=local,dest=cache,mode=max']}}}").stack.builds
+    assert build.options["cache-to"] == ["type=local,dest=/project/cache,mode=max"]
+
+
 def test_a_key_that_up_cannot_build_with_is_refused():
     assert [problem.code for problem in read("services: {web: {build: {network: host}}}").problems(None)] == ["E065"]
 

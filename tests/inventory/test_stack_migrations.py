@@ -89,3 +89,10 @@ def test_without_the_key_compose_nothing_is_a_migration():
 
     assert list_services(deployment(reading.stack)) == {"a", "b"}
     assert "release" not in deployment(reading.stack)
+
+
+def test_a_migration_that_names_no_database_gets_a_warning():
+    web = "web: {image: app, depends_on: {db: {condition: service_started}, migrate: {condition: service_completed_successfully}}}"
+    reading = read(f"services:\n  {web}\n  migrate: {{image: app}}\n  db: {{image: db}}\n")
+
+    assert [problem.code for problem in reading.problems(None)] == ["W177"]

@@ -75,7 +75,7 @@ def test_a_missing_file_or_source_of_a_value_is_a_lost_variable(read, service, l
         (USES_A, "B=1\ns3cr/x", "compose: true", ("E066", 2, 5)),
         (USES_A, "A=${s3cr", "compose: true", ("E060", 1, 1)),
         (USES_A, "B=$other\nA=pa$s3cr", "compose: true", ("W060", 2, 1)),
-        (USES_A, "", "compose: true, env_file: absent", ("E001", 5, 57)),
+        (USES_A, "", "compose: true, env_file: absent", ("E001", 1, 1)),
         ("env_file: .env", "A=s3cr", "compose: true, env_file: i.env", ("W176", 2, 33)),
         (USES_A, "", "env_file: .env", ("E020", 5, 32)),
         (USES_A, "", "registry: ghcr.io/acme", ("E020", 5, 32)),
@@ -131,3 +131,10 @@ def test_a_relative_mount_is_refused_before_anything_is_created(read, keys, is_r
     refusals = [error.what.rpartition(": ")[2] for error in find_refusals(cluster, None, Silence(), ())]
 
     assert refusals == ["./data in web"] * is_refused
+
+
+def test_a_missing_env_file_blocks_only_deployments(read):
+    result = read(USES_A, {}, "compose: true, env_file: absent")
+
+    assert result.cluster.stacks[0].compose
+    assert [error.code for error in result.for_deployment().errors] == ["E001"]

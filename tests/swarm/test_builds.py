@@ -29,6 +29,7 @@ images = state["images"]
 if words[0] == "buildx" and not state["has_plugin"] or words != ["buildx", "version"] and not state["is_running"]:
     sys.exit("no")
 if words[:2] == ["buildx", "bake"]:
+    assert not pathlib.Path(".env").exists()  # buildx 0.13 to 0.25 parse it
     digests = {}
     for name, target in json.load(sys.stdin)["target"].items():
         if (source := pathlib.Path(target["context"], "source").read_text()) == "broken":
@@ -80,6 +81,8 @@ class Laptop:
 @pytest.fixture
 def laptop(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / ".env").touch()
     return Laptop(tmp_path)
 
 

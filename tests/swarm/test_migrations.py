@@ -5,7 +5,6 @@ import json
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from threading import Event
 from types import SimpleNamespace
 
 import pytest
@@ -18,8 +17,11 @@ from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.names import is_own_job
 from bootstrap.agent.stacks import client, deploy, leases, migrations, record, report, runner
 from bootstrap.agent.stacks.rehearsal import Wanted
+from bootstrap.core.plan.apply import Part, Step, order
+from bootstrap.core.plan.stacks import after_hosts
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.compose.reading import Project, read_stack
+from bootstrap.model.resource import Action, Change, Plan
 from bootstrap.swarm import stack as stacks
 from bootstrap.swarm.images import with_built
 from bootstrap.swarm.migrations import Migrator
@@ -83,7 +85,7 @@ class Cluster(Swarm):
         stack = read_stack("shop", [("c.yml", FILE % ((version,) * 3))], {}, {}, Path("/p"), project=Project()).stack
         describe, self.begun = partial(stacks.deployment, stack, {}), []
         show = lambda _, name: self.said.append(f"log of {name}")  # noqa: E731
-        Migrator(stack, self, describe, self.said.append, show, 30, 0, self.clock.now, self.clock.sleep).run(Event())
+        Migrator(stack, self, describe, self.said.append, show, 30, 0, self.clock.now, self.clock.sleep).run()
         self.call(verbs.DEPLOY_STACK, "shop", describe())
         return self.begun
 
@@ -167,6 +169,34 @@ def test_a_failed_migration_runs_again_although_all_new_images_are_deployed(clus
     for _ in range(2):
         with pytest.raises(BootstrapError, match=r"pre_start\.1 has failed"):
             release(cluster, db="db:2", web="web:1")
+
+    assert release(cluster) == []
+
+
+def test_a_repair_after_a_failed_deployment_runs_no_migration(cluster, monkeypatch):
+    def fail_halfway(context, name, wanted, resolve):
+        if not wanted.get("partial"):
+            raise AgentError("docker stack deploy failed")
+        return cluster.run_client(context, name, wanted, resolve)
+
+    release(cluster, db="db:1", web="web:1")
+    with monkeypatch.context() as patched:
+        patched.setattr(client, "run_client", fail_halfway)
+        with pytest.raises(AgentError):
+            release(cluster, db="db:2", web="web:2")
+
+    assert release(cluster) == []
+    assert release(cluster, db="db:2", web="web:2") == []
+    assert cluster.images() == {"db:2", "web:2"}
+
+
+def test_a_release_waits_for_the_hosts_that_change(cluster):
+    stack = read_stack("shop", [("c.yml", FILE % ("b", "b", "b"))], {}, {}, Path("/p"), project=Project()).stack
+    (new,) = stacks.desired_stacks(make_cluster(stacks=(stack,)), SimpleNamespace(stacks=[], current_agent=cluster))
+    host = SimpleNamespace(kind="host", key="host/w1", after=())
+    plan = Plan("prod", (Change(Action.CREATE, new), Change(Action.CREATE, host)))
+
+    assert order(after_hosts(plan))[Step("stack/shop", Part.MAKE)] == {Step("host/w1", Part.MAKE)}
 
 
 @pytest.mark.parametrize("pause", [0, 60])

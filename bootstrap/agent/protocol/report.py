@@ -187,7 +187,7 @@ class StackReport(TypedDict):
     registries: dict[str, str]  # those from which it pulls, each with the fingerprint of its login, or empty
     built: dict[str, str]  # by the short name of each service with `build`: its present image
     built_before: list[str]  # the copied images to which its services can be rolled back
-    migrating: bool  # the migrations of a release have begun, but not its deployment
+    migrated: str  # the last release whose migrations have all completed and whose deployment has begun, or empty
 
 
 class LateService(TypedDict):
@@ -291,6 +291,6 @@ def _parse_stack(stack: Mapping[str, Any]) -> dict[str, Any]:
         "registries": {},
         "built": {},
         "built_before": [],
-        "migrating": False,
+        "migrated": "",
     }
     return {"base": None, "changed_at": None, "deployed_at": None, **defaults, **stack, "waiting": waiting}

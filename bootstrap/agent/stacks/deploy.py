@@ -99,9 +99,16 @@ def _begun_record(before: Record, wanted: Deployment, former: dict[str, int]) ->
         record.INHERITED: " ".join(wanted.get("inherited") or ()),
         record.LOGINS: registries.last_login(), record.REGISTRIES: before.get(record.REGISTRIES) or "",
         record.REPLICAS: json.dumps({name: [count, count] for name, count in former.items()}),
-        **({record.MIGRATED: wanted["release"]} if "release" in wanted else {}),
-        **_note_built({**(wanted.get("built") or {}), **record.decode(before, record.BUILT)}),
+        **_note_release(before, wanted.get("release")),
+        **_note_built({**record.decode(before, record.BUILT), **(wanted.get("built") or {})}),
     }  # fmt: skip
+
+
+def _note_release(before: Record, release: str | None) -> Record:
+    """A repair keeps the progress of a release whose migration has failed."""
+    if release == before.get(record.MIGRATED):
+        return {key: before[key] for key in (record.MIGRATED, record.MIGRATING) if key in before}
+    return {record.MIGRATED: release} if release else {}
 
 
 def _note_built(images: Mapping[str, str]) -> Record:

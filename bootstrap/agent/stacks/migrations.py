@@ -47,7 +47,7 @@ def advance(context: Context, stack: str, release: str, names: Sequence[str]) ->
             return {"job": name, "pending": list(names), "running": labels[_MIGRATION], "is_earlier": is_earlier}
         if state and state["code"] == 0 and labels[_RELEASE] in progress:
             progress[labels[_RELEASE]] = sorted({*progress[labels[_RELEASE]], labels[_MIGRATION]})
-        if names and known.get(record.MIGRATED) != release:
+        if known.get(record.MIGRATED) != release:
             progress = {release: progress.get(release, [])}
         if progress != record.decode(known, record.MIGRATING):
             known = {**known, record.MIGRATING: json.dumps(progress)}

@@ -50,7 +50,7 @@ def _describe_stack(engine: Engine, name: str, config: dict[str, Any], services:
         "base": record.get(records.BASE) or None, "inherited": (record.get(records.INHERITED) or "").split(),
         "variables": record.get(records.VARIABLES) or None,
         "built": built.find_present(name, record, services), "built_before": built.find_former(engine, services),
-        "migrating": records.MIGRATING in record,
+        "migrated": record.get(records.MIGRATED) or "",
         "registries": registries.fingerprints(specs, records.decode(record, records.REGISTRIES)),
     }  # fmt: skip
 

@@ -38,14 +38,14 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
     """Write a starter inventory.
 
     The file is valid as written, and its comments show further settings. The cluster is named after the file: `prod.yml`
-    describes the cluster `prod`. An existing file is never overwritten. A compose file in its folder becomes a stack.
+    describes the cluster `prod`. An existing file is never overwritten. A compose file in its folder becomes a stack,
+    for which `validate` may ask for a `registry`.
 
     The region and the project come from your settings for `aws` or `gcloud`. Nothing is contacted.
     """
     if str(file) == "-":
         raise UsageError("cannot write the inventory to stdout", where="-", fix="give a file name, such as prod.yml")
-    text = _named(inventory.starter(provider, trial=trial), file.stem)
-    compose = _find_compose_file(file.parent)
+    text, compose = _named(inventory.starter(provider, trial=trial), file.stem), _find_compose_file(file.parent)
     text = _add_stack(text, compose) if compose else text
     settings = list(provider_named(provider).read_user_settings(os.environ))
     for setting in settings:
@@ -85,7 +85,8 @@ def _name_project(compose: Path) -> str:
 def _add_stack(text: str, compose: Path) -> str:
     stack = f"stacks:\n  {_quote(_name_project(compose))}:\n    files: [{compose.name}]\n"
     stack += "    compose: true         # read and run it as `docker compose` does\n"
-    hints = "    # env_file: .env.production\n    # registry: ghcr.io/acme  # for the images that `up` builds\n"
+    hints = "    # env_file: .env.production  # list it in .gitignore and .dockerignore\n"
+    hints += "    # registry: ghcr.io/acme     # for the images that `up` builds; clouds and `autoscale` require it\n"
     return re.sub(r"(?m)^# stacks:.*\n", "", text) + f"\n{stack}{hints}"
 
 

@@ -13,7 +13,7 @@ from typing import cast
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, Event
 from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun, translate_os_error
-from bootstrap.model.resource import Action, Change, Interruptible, Plan, Resource
+from bootstrap.model.resource import Action, Change, Plan, Resource
 
 
 class Part(StrEnum):
@@ -130,6 +130,7 @@ def _run_steps(
 ) -> Iterator[Event]:
     """Start steps that are ready and collect finished ones, until nothing runs and nothing may start."""
     running: dict[Future[None], Step] = {}
+    was_signalled = False
     while True:
         try:
             while len(running) < parallel and (step := work.next_step()) is not None:
@@ -142,9 +143,9 @@ def _run_steps(
             for future in sorted(ended, key=lambda future: running[future]):
                 yield from work.ended(running.pop(future), future.exception())
         except KeyboardInterrupt:
-            if work.interrupted:  # the second time, wait only as long as the thread pool does
+            if was_signalled:  # the second time, wait only as long as the thread pool does
                 raise
-            work.interrupt()
+            work.interrupted = was_signalled = True
 
 
 class _Progress:
@@ -160,12 +161,6 @@ class _Progress:
         self._ready: list[Step] = []
         self._order = TopologicalSorter(order(plan))
         self._order.prepare()
-
-    def interrupt(self) -> None:
-        self.interrupted = True
-        for change in self._changes.values():
-            if isinstance(change.resource, Interruptible):
-                change.resource.interrupt()
 
     def next_step(self) -> Step | None:
         """The next step to start, or None if none may start now."""
@@ -199,7 +194,8 @@ class _Progress:
 
     def ended(self, step: Step, error: BaseException | None) -> Iterator[Event]:
         change = self._changes[step.key]
-        if self.interrupted and isinstance(error, InterruptedRun):
+        if isinstance(error, InterruptedRun):  # see `raise_if_stopping`
+            self.interrupted = True
             del self._began[step.key]
             return
         if error is not None:

@@ -14,8 +14,9 @@ from bootstrap.swarm.copies import Copies
 
 
 def supply_nodes(provider: Provider, copies: Copies, plan: Plan) -> None:
-    """Copy to the running machines that the plan leaves alone. Only the failure of a new image ends the run."""
-    changed = {change.resource.name for change in plan.changes if change.resource.kind == "host"}
+    """Copy to the running machines that the plan keeps. Only the failure of a new image ends the run."""
+    hosts = (change for change in plan.changes if change.resource.kind == "host")
+    changed = {change.resource.name for change in hosts if change.action is not Action.UPDATE}
     agents = _list_agents(provider)
     targets = [agent for agent in agents if agent.where not in changed]
     for image, errors in copies.copy(targets, [agent for agent in agents if agent.where in changed]).items():
@@ -27,11 +28,12 @@ def supply_nodes(provider: Provider, copies: Copies, plan: Plan) -> None:
 
 def with_supplies(provider: Provider, copies: Copies, plan: Plan) -> Plan:
     """The plan in which machines get the images when they are created or started, and nodes are emptied only then."""
-    made = [change.resource for change in plan.changes if adds_machine(change)]
-    sources, keys = _list_agents(provider, {host.name for host in made}), tuple(host.key for host in made)
+    made = [change for change in plan.changes if adds_machine(change)]
+    new = {change.resource.name for change in made if change.action is not Action.UPDATE}
+    sources, keys = _list_agents(provider, new), tuple(change.resource.key for change in made)
 
     def supply(name: str, runner: Runner) -> None:
-        for errors in copies.copy([Agent(runner, name)], sources).values():
+        for errors in copies.copy([Agent(runner, name)], [agent for agent in sources if agent.where != name]).values():
             if errors:
                 raise errors[0]
 

@@ -92,3 +92,16 @@ def detach_stacks(plan: Plan) -> Plan:
     return replace(
         plan, changes=tuple(replace(change, resource=replace(stack, detach=True)) for change, stack in stacks)
     )
+
+
+def after_hosts(plan: Plan) -> Plan:
+    """The plan in which a release waits for its hosts: a new one lacks the images, and a restart would end a migration."""
+    hosts = tuple(change.resource.key for change in plan.changes if change.resource.kind == "host")
+
+    def extend(change: Change) -> Change:
+        new = change.resource
+        if change.action is not Action.DELETE and isinstance(new, SwarmStack) and new.stack and new.stack.compose:
+            return replace(change, resource=replace(new, depends=(*new.depends, *hosts)))
+        return change
+
+    return replace(plan, changes=tuple(map(extend, plan.changes)))

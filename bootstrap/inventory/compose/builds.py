@@ -105,7 +105,9 @@ def _read_build(service: Service, sources: _Sources) -> Build:
     options: dict[str, Any] = {"context": _read_context(service, sources)}
     options |= {name: service.text(f"build.{key}") for key, name in _TEXTS.items()}
     options |= {name: service.text(f"build.{key}") == "true" for key, name in _FLAGS.items()}
-    options |= {name: [item.text for item in service.items(f"build.{key}")] for key, name in _LISTS.items()}
+    options |= {
+        name: [_read_cache(item, sources) for item in service.items(f"build.{key}")] for key, name in _LISTS.items()
+    }
     options["args"] = dict(_read_arguments(service, sources.variables))
     options["labels"] = {key: value for key, (value, _) in service.labels("build.labels").items()}
     options["contexts"] = dict(_read_contexts(service, sources))
@@ -119,6 +121,12 @@ def _read_build(service: Service, sources: _Sources) -> Build:
     chosen = [apply(_check_platform, node)] if (node := service.get("platform")) else service.items("build.platforms")
     platforms = tuple(sorted({node.text for node in chosen if node}))
     return Build((), {key: value for key, value in options.items() if value}, tuple(secrets.values()), platforms)
+
+
+def _read_cache(item: Node, sources: _Sources) -> str:
+    return re.sub(
+        r"(?<![^,])(src|dest)=([^,]+)", lambda match: f"{match[1]}={sources.locate(item, match[2])}", item.text
+    )
 
 
 def _read_context(service: Service, sources: _Sources) -> str:

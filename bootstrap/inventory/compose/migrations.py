@@ -32,6 +32,7 @@ def take_migrations(roots: Sequence[Node], variables: Substitution) -> tuple[lis
             migrations.append(Migration(f"{name}.pre_start.{number}", name, needs, _read_step(step, variables)))
         migrations += [Migration(name, name, needs)] * (name in jobs)
     _check_conditions(graph, migrations)
+    _check_needs(graph, jobs)
     return [_without_keys(root, jobs) for root in roots], tuple(migrations)
 
 
@@ -115,6 +116,15 @@ def _check_conditions(graph: _Graph, migrations: Sequence[Migration]) -> None:
             if _condition(node) == _HEALTHY and not is_kept:
                 hint = "remove it, and let the service retry until the other one answers"
                 report_ignored(node.entries["condition"], hint)
+
+
+def _check_needs(graph: _Graph, jobs: Collection[str]) -> None:
+    """Compose starts the other services meanwhile, so a migration may wait for its database without naming it."""
+    for entries in graph.values():
+        others = ", ".join(name for name in entries if name not in jobs)
+        for name in (name for name in entries if others and name in jobs and not graph[name]):
+            what = f"migration {quoted(name)} has no `depends_on`, so in a new stack it runs without {others}"
+            entries[name].report("W177", what, "if it needs one of them, add that to its `depends_on`", at_key=True)
 
 
 def _without_keys(root: Node, jobs: Collection[str]) -> Node:

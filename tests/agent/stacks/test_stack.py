@@ -21,7 +21,7 @@ EDGE = {"name": "edge", "encrypted": True, "attachable": True, "internal": False
 PLAIN = {
     "built": {},
     "built_before": [],
-    "migrating": False,
+    "migrated": "",
     "changed_at": None,
     "deployed_at": ANY,
     "base": None,
