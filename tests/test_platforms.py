@@ -45,7 +45,7 @@ sys.modules.update(dict.fromkeys(["fcntl", "grp", "pty", "pwd", "resource", "ter
 NEED_NO_HOSTS = ("validate", "schema", "version", "completion zsh", "init other.yml", "render", "dump")
 NEED_HOSTS = (
     "plan", "up", "down", "status", "dashboard --no-open", "graph", "logs n", "events", "alerts test", "scale web=2",
-    "drain n", "undrain n", "spread", "replace n", "remove n", "roll", "reconcile off", "ssh n", "exec -- true",
+    "drain n", "undrain n", "spread", "replace n", "remove n", "roll", "reconcile off", "ssh n", "run web -- true", "exec -- true",
     "docker -- ps", "context", "rotate-tokens", "rotate-unlock-key", "rotate-ca", "unlock", "backup", "backups",
     "restore shop_db --confirm local", "recover --confirm local", "force-unlock --id 1", "eject", "local kill n",
     "local heal", "local partition a|b",
