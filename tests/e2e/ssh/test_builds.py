@@ -146,7 +146,10 @@ def count_tasks(host):
 def check_releases(shop):
     """Ends with version one, after a revert."""
     shop.edit("two", f"sleep {SLOW}")
-    assert "build" in {note["code"] for note in shop.plan()["notes"]}
+    shop.file.write_text(f"{shop.file.read_text()}os: {{sysctl: {{net.core.somaxconn: 2048}}}}\n")
+    plan = shop.plan()
+    assert "build" in {note["code"] for note in plan["notes"]}
+    assert {change["kind"] for change in plan["changes"]} == {"host"}  # these need the new image too
     shop.release()
     assert (shop.get(), shop.schema()) == ("two", ["one", "two"])
     assert "no changes" in shop.release()
