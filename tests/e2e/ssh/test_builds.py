@@ -26,6 +26,7 @@ SITE = "shop.test"
 ARGUMENT = "${a} $${b} %{c}"  # buildx must not read it as a template
 TOKEN = "canary-of-a-build"
 SLOW = 15  # seconds of a migration
+NOTICED = 20  # seconds after which swarm has noticed a power cut
 SSH = "provider: ssh\ndocker: {packages: image}\nssh: {user: root, key: id, known_hosts: known_hosts}\n"
 SHOP = f"""\
 stacks: {{shop: {{files: [compose.yml], compose: true}}}}
@@ -129,14 +130,14 @@ class Shop(Face):
 
     @contextmanager
     def losing_no_request(self):
-        """Yields a list for the times of power cuts, which may lose the requests that the node is answering."""
+        """Yields a list for the times of power cuts. Until swarm notices one, the proxy may try only the dead task."""
         cuts = []
         with rig.traffic(self.address, SITE, self.trust, rate=5, timeout=30) as visits:
             yield cuts
         failed = [visit for visit in visits if visit.outcome != 200]
         print(f"{len(visits)} requests; failed: {failed}; power cuts: {cuts}")  # noqa: T201 - shown with -s
         assert len(visits) > 50
-        assert [visit for visit in failed if not any(abs(visit.sent - cut) < 1 for cut in cuts)] == []
+        assert [visit for visit in failed if not any(-1 < visit.sent - cut < NOTICED for cut in cuts)] == []
 
 
 def count_tasks(host):
