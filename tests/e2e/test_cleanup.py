@@ -134,6 +134,31 @@ def test_all_deployments_succeed_and_the_previous_version_needs_no_pull(shop, co
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("shop", [CONTAINERD, OVERLAY2], ids=["containerd", "overlay2"], indirect=True)
+def test_of_the_copied_images_only_those_before_the_previous_one_are_removed(shop):
+    """The fourth one is about to be deployed."""
+    name, base = "localhost:1/bootstrap/shop-web", shop.manager("base64 /srv/registry/base.tar")
+    overlay.on(shop.hosts[WORKER], "sh", "-c", "base64 -d >/root/base.tar", stdin=base)
+    shop.worker(f'for n in 1 2 3 4; do docker import -c "ENV N=$n" /root/base.tar {name}:$n; sleep 1; done')
+    deploy = {"endpoint_mode": "dnsrr", "placement": {"constraints": ["node.role == worker"]}}
+    web = {"command": ["/bin/busybox", "sleep", "9999"], "stop_grace_period": "0s", "deploy": deploy}
+    for tag in (1, 2, 3):
+        stack = json.dumps({"services": {"web": {**web, "image": f"{name}:{tag}"}}})
+        shop.manager(
+            "docker stack deploy --detach=false -c - shop || ! docker stack ps --no-trunc shop >&2", stdin=stack
+        )
+
+    def list_tags():
+        return sorted(shop.worker(f"docker images --format '{{{{.Tag}}}}' {name}").split())
+
+    shop.fill(92)
+
+    eventually("the first one is removed", lambda: "1" not in list_tags(), 180)
+    eventually("the cleanup has given up", lambda: "disk_filling" in json.dumps(shop.face.status()), 180)
+    assert list_tags() == ["2", "3", "4"]
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "shop", [CONTAINERD, OVERLAY2, NEWEST], ids=["containerd", "overlay2", "newest"], indirect=True
 )

@@ -4,6 +4,7 @@ Only the application's source changes, never its compose file. The laptop's engi
 """
 
 import io
+import random
 import ssl
 import tarfile
 import time
@@ -15,7 +16,7 @@ from bootstrap.lab import power
 from tests.e2e import overlay
 from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.https import rig
-from tests.e2e.ssh.bare import ROOT, Bare
+from tests.e2e.ssh.bare import ROOT, Bare, Login
 from tests.e2e.ssh.laptop import prepare_laptop, start_registry
 from tests.lab.live import engine, greets, until
 
@@ -264,5 +265,27 @@ def test_an_image_is_pushed_and_deployed_by_digest(tmp_path):
         assert "@sha256:" in image
         assert "no changes" in shop.release()
         assert (shop.inside("wget", "-qO-", "http://web/"), shop.schema()) == ("two", ["one", "two"])
+    finally:
+        hosts.down()
+
+
+def test_a_large_image_passes_sudo_with_a_password(tmp_path):
+    hosts = Bare(f"{CLUSTER}-sudo", tmp_path, {"m1": Login("ops", "canary-of-sudo"), "laptop": ROOT})
+    try:
+        (tmp_path / "known_hosts").write_text(hosts.known_hosts())
+        (tmp_path / ".env").write_text("ROLE=manager\n")
+        login = SSH.replace("user: root", "user: ops, become: {password: {env: SUDO}}")
+        rest = (
+            f"managers: {{hosts: [{hosts.entry('m1')}]}}\nstacks: {{shop: {{files: [compose.yml], compose: true}}}}\n"
+        )
+        shop = Shop(tmp_path, hosts.cluster, hosts.by_name["laptop"], login + rest)
+        shop.env["SUDO"] = "canary-of-sudo"
+        (shop.source / "large").write_bytes(random.Random(1).randbytes(200 << 20))
+        (shop.source / "Dockerfile").write_text(f"{DOCKERFILE}COPY large /\n")
+        shop.edit("one")
+
+        shop.release()
+
+        assert shop.inside("wc", "-c", "/large").split()[0] == str(200 << 20)
     finally:
         hosts.down()
