@@ -200,6 +200,8 @@ class QuorumWatch:
             if is_down
             else "the engine is locked"
             if error.kind == "locked"
+            else "the engine does not answer in time"
+            if error.timed_out
             else "it has no leader"
         )
         silence = Silence(
@@ -207,6 +209,7 @@ class QuorumWatch:
             down=own if is_down else none,
             locked=own if error.kind == "locked" else none,
             lost_s=context.clock.now() - since,
+            slow=error.timed_out,
         )
         facts = surveyor.survey(control, silence)
         return Findings(findings.group(facts, ((_QUORUM, problem) for problem in unresponsive(facts))))

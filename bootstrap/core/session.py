@@ -424,9 +424,8 @@ class Session:
 
 def no_quorum_error(cluster: Cluster, silence: Silence) -> BootstrapError:
     """The error of a command that needs a manager, if none responds with a quorum."""
-    what, name = f"no manager responds with a quorum ({silence})", cluster.name
     fix = f"run `bootstrap status {cluster.file}` for the cause and the commands that help"
-    return BootstrapError(what, where=name, fix=fix, code="no_quorum")
+    return BootstrapError(silence.summary, where=cluster.name, fix=fix, code="no_quorum")
 
 
 def no_cluster_error(cluster: Cluster) -> BootstrapError:

@@ -59,7 +59,8 @@ class View(SwarmView):
 class _Refusal(NamedTuple):
     """Why a manager has no view.
 
-    `lost` means that it is a member without a quorum; the other fields are as in Silence.
+    `lost` means that it is a member without a quorum, `slow` that its engine did not answer in time; the other fields
+    are as in Silence.
     """
 
     where: str
@@ -67,6 +68,7 @@ class _Refusal(NamedTuple):
     broken: bool = False
     down: bool = False
     lost: bool = False
+    slow: bool = False
     outside: bool = False
     locked: bool = False
     lost_s: float | None = None
@@ -137,7 +139,10 @@ def observe(
     if isinstance(answer, View):
         return answer
     electing = answer.electing and len(able_managers) - len(answer.down) >= needed
-    return replace(answer, reasons={**faults, **answer.reasons}, electing=electing)
+    busy = sum(manager.fault is not None and manager.fault.slow for manager in able)
+    may_vote = busy + len(able_managers) - len(answer.down | answer.outside)
+    slow = (answer.slow or (busy > 0 and not answer.electing)) and may_vote >= needed
+    return replace(answer, reasons={**faults, **answer.reasons}, electing=electing, slow=slow)
 
 
 def find_leader(provider: Provider, view: View, instances: Iterable[Instance]) -> Agent:
@@ -186,7 +191,7 @@ def first_answer(
     """Return the first answer of a manager with a quorum.
 
     The managers of a lot are asked in parallel, after those of the previous lots have refused or timed out. `needed`
-    managers are a quorum. If too many report that they have none, the others only get the time `grace`.
+    managers are a quorum. If too many report none or a slow engine, the others only get the time `grace`.
     """
     answers, waiting, refusals = _Answers(), dict[str, Agent](), list[_Refusal]()
     spare = max(0, sum(len(lot) for lot in lots) - needed)  # how many managers a quorum can lack
@@ -197,7 +202,7 @@ def first_answer(
             _send(lot, swarm_id, answers)
             end = start + times.patience if number == 0 else max(start + times.limit, time.monotonic() + times.grace)
             while waiting:
-                if sum(refusal.lost or refusal.down for refusal in refusals) > spare:
+                if sum(refusal.lost or refusal.slow or refusal.down for refusal in refusals) > spare:
                     end = min(end, time.monotonic() + times.grace)
                 if (answer := _next(answers, end)) is None:
                     break
@@ -208,7 +213,7 @@ def first_answer(
     finally:  # end the commands that are still running
         for agent in waiting.values():
             agent.stop()
-    return _silence(refusals, waiting, time.monotonic() - start)
+    return replace(_silence(refusals, waiting, time.monotonic() - start), slow=_are_slow(refusals, waiting, needed))
 
 
 def _send(agents: Sequence[Agent], swarm_id: str | None, answers: _Answers) -> None:
@@ -225,12 +230,23 @@ def _next(answers: _Answers, end: float) -> View | _Refusal | None:
         return None
 
 
+def _are_slow(refusals: Sequence[_Refusal], silent: Collection[str], needed: int) -> bool:
+    """Return whether only timeouts speak against a quorum.
+
+    If a member says that it has none, only a majority whose agents have answered can outweigh that.
+    """
+    slow = sum(refusal.slow for refusal in refusals)
+    if any(refusal.lost for refusal in refusals):
+        return slow >= needed
+    return bool(slow or silent) or any(refusal.unreached and refusal.unreached[0] == "timeout" for refusal in refusals)
+
+
 def _silence(refusals: Sequence[_Refusal], silent: Iterable[str], seconds: float) -> Silence:
     return Silence(
         {refusal.where: refusal.why for refusal in refusals}
         | dict.fromkeys(silent, f"no response within {max(1.0, seconds):.0f} s"),
         broken=frozenset(refusal.where for refusal in refusals if refusal.broken),
-        electing=any(refusal.lost for refusal in refusals),
+        electing=any(refusal.lost or refusal.slow for refusal in refusals),
         down=frozenset(refusal.where for refusal in refusals if refusal.down),
         outside=frozenset(refusal.where for refusal in refusals if refusal.outside),
         locked=frozenset(refusal.where for refusal in refusals if refusal.locked),
@@ -264,7 +280,7 @@ def _refusal(where: str, document: Report) -> _Refusal:
     if "engine_down" in codes:
         return _Refusal(where, "the engine is down", down=True)
     if "engine_slow" in codes:
-        return _Refusal(where, "the engine responds too slowly, which is normal while a leader is elected", lost=True)
+        return _Refusal(where, "the engine responds too slowly, which is normal while a leader is elected", slow=True)
     why = f"no quorum (swarm state of the engine: {state}{_reason(document)})"
     lost = state in {"error", "active", "locked"}
     return _Refusal(

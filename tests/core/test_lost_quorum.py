@@ -493,3 +493,32 @@ def test_every_checkpoint_of_recover_is_tested() -> None:
 @pytest.fixture(autouse=True)
 def _small_agent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("bootstrap.remote.agent.agent_zipapp", lambda: b"")
+
+
+def test_a_slow_survivor_does_not_prove_that_silent_managers_have_no_quorum() -> None:
+    one, engines = lost(off=())
+    engines.logs |= {A: {"mute": True}, B: {"state": "slow", "quorum": False}, C: {"mute": True}}
+
+    for given_up in ((), (A, C)):
+        with pytest.raises(BootstrapError, match="too slowly") as caught:
+            recover(one, given_up)
+        assert (caught.value.code, "--lost" in caught.value.fix, engines.steps) == ("quorum_possible", False, [])
+
+
+def test_a_slow_survivor_is_recovered_if_the_others_are_off() -> None:
+    one, engines = lost()
+    engines.logs[B] = {"state": "slow"}
+
+    assert [member.name for member in find_loss(one).survivors] == [B]
+
+
+def test_recover_waits_until_the_survivor_says_that_it_has_no_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+    """In the first half minute after the loss, its calls time out."""
+    one, engines = lost(off=())
+    engines.world.quorum, engines.logs = False, {A: {"mute": True}, C: {"mute": True}}
+    look, until = engines.look, one.clock.now() + 20
+    monkeypatch.setattr(
+        engines, "look", lambda name: look(name) | ({"state": "slow"} if one.clock.now() < until else {})
+    )
+
+    assert [member.name for member in find_loss(one, (A, C)).survivors] == [B]

@@ -45,20 +45,17 @@ from bootstrap.agent.this_node import Local, observe
 from bootstrap.agent.troubles import TROUBLES
 
 T = TypeVar("T")
-# Seconds per call to the engine, which may not answer for half a minute during an election. After the first answer, a
-# late one only means that the engine is busy.
+# Seconds per call to the engine. A call waits for a leader for up to 20 s, unless the manager has had none for 10 s: then
+# it fails at once. So a lost quorum causes no lasting delay, and a busy manager can be given time.
 _FIRST_CALL_TIMEOUT = 2.0
-_CALL_TIMEOUT = 5.0
+_CALL_TIMEOUT = 10.0
 
 
 def report(context: Context, version: str, local_only: bool = False) -> Report:
     """The status document. With `local_only`, neither the store nor the other managers are asked."""
     problems: list[Failure] = []
-    context.engine.deadline = _FIRST_CALL_TIMEOUT
-    seen = _try(problems, lambda: observe(context))
-    if any(problem["code"] == "engine_slow" for problem in problems) and context.service.fails_to_start():
-        problems = [_describe_problem(EngineError("the engine does not start", kind="down"))]
-    context.engine.deadline = _CALL_TIMEOUT
+    seen = _try(problems, lambda: _observe_patiently(context))
+    context.engine.deadline = _CALL_TIMEOUT if seen else _FIRST_CALL_TIMEOUT
     local = seen or Local("error")
     stored = None if local_only else _try(problems, context.store.read)
     control, generation = stored or (NO_CONTROL, NO_GENERATION)
@@ -91,6 +88,20 @@ def report(context: Context, version: str, local_only: bool = False) -> Report:
         "health": _describe_health(context, problems, control, swarm) if exists(control) else {},
         "problems": problems,
     }
+
+
+def _observe_patiently(context: Context) -> Local:
+    """A slow manager is asked again, with more time. Raises EngineError."""
+    context.engine.deadline = _FIRST_CALL_TIMEOUT
+    try:
+        return observe(context)
+    except EngineError as error:
+        if error.timed_out and context.service.fails_to_start():
+            raise EngineError("the engine does not start", kind="down") from None
+        if not error.timed_out or context.role != "manager":
+            raise
+    context.engine.deadline = _CALL_TIMEOUT
+    return observe(context)
 
 
 def _describe_swarm(

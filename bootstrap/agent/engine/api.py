@@ -76,6 +76,16 @@ class EngineError(AgentError):
             message, where=where, fix=_FIXES.get(code or self.kind, ""), code=code or f"engine_{self.kind}"
         )
 
+    @property
+    def timed_out(self) -> bool:
+        """Whether our deadline or the engine's own has passed. Neither proves that the quorum is lost."""
+        return self.code == "engine_slow" or is_timeout(self.what)
+
+
+def is_timeout(message: str) -> bool:
+    """Whether a message of the engine has gRPC's code for a timeout. The API has no field for that code."""
+    return "code = DeadlineExceeded" in message
+
 
 def classify(message: str, status: int = 0) -> str:
     kind = next((kind for text, kind in KINDS if text in message), "")

@@ -24,6 +24,7 @@ class Fault:
     full: bool = False  # its disk is full
     silent: bool = False  # nothing runs on it, so it cannot respond
     alone: bool = False  # it is cut off from all other machines
+    slow: bool = False  # it has accepted a command, but not finished it in time
 
 
 @dataclass(frozen=True)
@@ -100,7 +101,8 @@ class Silence:
     helps in neither case. `outside` are those that are in no swarm, `locked` those whose engine waits for the unlock key.
     `electing` is true if the managers are probably electing a leader: a member sees no quorum, and enough engines run.
     `lost_s` is how many seconds ago a manager last saw a quorum, if that is known. `unreached` has the code and the
-    fix of the error for each manager whose agent could not be asked.
+    fix of the error for each manager whose agent could not be asked. `slow` is true if managers did not answer in time,
+    and the other answers do not rule out a quorum.
     """
 
     reasons: Mapping[str, str] = field(default_factory=dict)
@@ -111,6 +113,14 @@ class Silence:
     locked: frozenset[str] = frozenset()
     lost_s: float | None = None
     unreached: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+    slow: bool = False
+
+    @property
+    def summary(self) -> str:
+        """What is known about the quorum, with the reasons."""
+        if self.slow:
+            return f"the managers respond too slowly, so it is unknown whether they have a quorum ({self})"
+        return f"no manager responds with a quorum ({self})"
 
     def __str__(self) -> str:
         alike: dict[str, list[str]] = {}

@@ -56,12 +56,12 @@ def missing_control(facts: Facts) -> Iterator[Problem]:
 def unresponsive(facts: Facts) -> Iterator[Problem]:
     """The swarm is being created or deleted, or has lost its quorum."""
     phase = (facts.control or NO_CONTROL)["phase"]
-    outside = facts.view.outside if isinstance(facts.view, Silence) else frozenset()
-    if phase == FORMED and outside and all(machine.hostname in outside for machine in _managers(facts)):
+    silence = facts.view if isinstance(facts.view, Silence) else Silence()
+    if phase == FORMED and silence.outside and all(machine.hostname in silence.outside for machine in _managers(facts)):
         message = f"all managers of the swarm are lost, and new ones wait ({facts.view})"
         yield Problem("no_quorum", None, message, facts.command("recover", "--from", "BACKUP"), DURING_RUN)
     elif phase == FORMED:
-        yield _no_quorum(facts, f"no manager responds with a quorum ({facts.view})")
+        yield _no_quorum(facts, silence.summary)
     elif phase == RECOVERING:
         backup = (facts.control or NO_CONTROL)["restoring"]
         again = facts.command("recover", *(("--from", backup) if backup else ()))
@@ -125,17 +125,25 @@ def _restore_quorum(facts: Facts) -> str:
     if _down(facts):  # this changes nothing on managers whose engine runs
         lifts.append(facts.command("exec", "--role", "manager", "--", "systemctl", "start", "docker"))
     commands = "; ".join(f"`{lift}`" if lift.startswith("bootstrap ") else lift for lift in lifts)
-    lost = f"if most managers are lost permanently, run `{facts.command('recover')}`"
+    is_slow = isinstance(facts.view, Silence) and facts.view.slow
+    last = advise_last_resort(facts.command("recover"), is_slow=is_slow)
     if isinstance(facts.view, Silence) and facts.view.locked and (not lifts or _enough(facts, managers)):
         return facts.command("unlock")
     if lifts:
         by_itself = all(machine.state != "stopped" for machine in managers) and not facts.outline.by_hosts
-        return "; ".join(lifts) if by_itself else f"run {commands}; {lost}"
+        return "; ".join(lifts) if by_itself else f"run {commands}; {last}"
     look = f"run `{facts.command('logs', managers[0].hostname if managers else 'NODE')}` to see the cause"
     if _all_broken(facts, managers):
         restart = facts.command("exec", "--role", "manager", "--", "systemctl", "restart", "docker")
-        return f"{look}; correct what the engines report, then restart them: `{restart}`; {lost}"
-    return f"{look}; {lost}"
+        return f"{look}; correct what the engines report, then restart them: `{restart}`; {last}"
+    return f"{look}; {last}"
+
+
+def advise_last_resort(recover: str, *, is_slow: bool) -> str:
+    """What to do if no manager responds with a quorum for a long time. `recover` is that command."""
+    if is_slow:
+        return "if this lasts, check the load, the memory and the disks of the managers"
+    return f"if most managers are lost permanently, run `{recover}`"
 
 
 def _enough(facts: Facts, managers: list[Instance]) -> bool:

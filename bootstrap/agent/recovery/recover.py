@@ -29,7 +29,7 @@ from bootstrap.agent import this_node
 from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.engine import dockerd
-from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.engine.api import EngineError, is_timeout
 from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.files import read_file, read_json, replace_file
 from bootstrap.agent.leader import duties
@@ -71,8 +71,10 @@ def look(context: Context, _: Recover) -> Remains:
     if not isinstance(context.store, SwarmStore):
         with contextlib.suppress(*RETRYABLE):
             beats = context.store.beats()
-    known: Remains = {"state": local.state, "expired": local.expired, "error": local.error, "beats": beats}
-    return {**remains, **known, "node_id": local.node_id or remains["node_id"], "quorum": _has_quorum(context, local)}
+    quorum = _has_quorum(context, local)
+    state = "slow" if quorum is None else local.state
+    known: Remains = {"state": state, "expired": local.expired, "error": local.error, "beats": beats}
+    return {**remains, **known, "node_id": local.node_id or remains["node_id"], "quorum": bool(quorum)}
 
 
 def _read_journal() -> dict[str, Any]:
@@ -93,14 +95,14 @@ def _read_journal() -> dict[str, Any]:
     return log_end
 
 
-def _has_quorum(context: Context, local: Local) -> bool:
-    """Whether the swarm commits a write. A leader that was cut off answers reads for some seconds longer."""
+def _has_quorum(context: Context, local: Local) -> bool | None:
+    """Whether the swarm commits a write; None after a timeout. A leader that was cut off still answers reads at first."""
     if not (local.control_available and local.swarm_id):
-        return False
+        return None if local.control_available and is_timeout(local.error) else False
     try:
         nodes.barrier(context.engine, local.node_id)
-    except EngineError:
-        return False
+    except EngineError as error:
+        return None if error.timed_out else False
     return True
 
 

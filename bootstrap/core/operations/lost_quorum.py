@@ -146,7 +146,7 @@ def find_loss(session: Session, given_up: Collection[str] = ()) -> Loss:
         raise _error(session, f"there is no manager {', '.join(sorted(unknown))}", "see `bootstrap status`", "no_node")
     # Longer than between two health reports, and than a machine is off while it reboots.
     session.clock.sleep(max(LOOK_INTERVAL, timer(control, "stable") / 4))
-    second = _look(session, first.agents)
+    second = _look_until_clear(session, control, first.agents)
     loss = _describe_loss(session, control, second, given_up)
     if any(seen["quorum"] for seen in second.answers.values()):
         if any(seen["quorum"] and seen["recovery"] for seen in second.answers.values()):
@@ -181,6 +181,30 @@ def _look(session: Session, known: Mapping[str, Agent]) -> _Look:
     agents = {**known, **_connect(session, [machine for machine in machines if machine.hostname not in known])}
     answers = _ask(agents, LOOK_TIMEOUT)
     return _Look(machines, {name: agents[name] for name in answers}, answers)
+
+
+def _look_until_clear(session: Session, control: Control, known: Mapping[str, Agent]) -> _Look:
+    """A look that slow engines do not leave in doubt, else BootstrapError. Right after a loss, all engines are slow."""
+    until = session.clock.now() + ELECTION_TIMEOUT
+    while slow := _find_slow(control, look := _look(session, known)):
+        if session.clock.now() >= until:
+            what = f"it is unknown whether the quorum is lost, because engines respond too slowly: {', '.join(slow)}"
+            restart = f"bootstrap ssh {session.cluster.file} {slow[0]} -- systemctl restart docker"
+            fix = f"check the load of these machines; if an engine hangs, run `{restart}`; then run the same command again"
+            raise _error(session, what, fix)
+        session.clock.sleep(LOOK_INTERVAL)
+    return look
+
+
+def _find_slow(control: Control, look: _Look) -> list[str]:
+    """The hostnames of the slow members, if they may have a quorum with each other or with those that do not respond."""
+    if control["phase"] == RECOVERING or any(seen["quorum"] for seen in look.answers.values()):
+        return []
+    members = _members(control).values()
+    on = [machine.hostname for machine in look.machines if machine.id in members and machine.state != "stopped"]
+    slow = [name for name in on if look.answers.get(name, {}).get("state") == "slow"]
+    silent = [name for name in on if name not in look.answers]
+    return slow if len(slow) + len(silent) >= majority(len(members)) else []
 
 
 def _describe_loss(session: Session, control: Control, look: _Look, given_up: Collection[str]) -> Loss:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from bootstrap.agent.health import Problem, shorten_list
 from bootstrap.agent.health.disks import UNUSABLE
 from bootstrap.agent.health.stacks import JOB_RUNNING, SERVICE_CODES, STUCK_CODES, UNPROVEN, UPDATING
-from bootstrap.agent.health.swarm import PHASES, describe_refusals
+from bootstrap.agent.health.swarm import PHASES, advise_last_resort, describe_refusals
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.protocol.report import NodeFacts
@@ -225,7 +225,7 @@ def _swarm_lost_error(wait_settings: WaitSettings) -> BootstrapError:
 
 def _no_quorum(view: Silence, wait_settings: WaitSettings) -> list[ProblemEntry]:
     recover = wait_settings.again.replace(" up ", " recover ", 1)
-    message = f"no manager responds with a quorum ({view}); if most managers are lost permanently, run `{recover}`"
+    message = f"{view.summary}; {advise_last_resort(recover, is_slow=view.slow)}"
     return [{"code": "no_quorum", "node": None, "message": message, "fix": ""}]
 
 

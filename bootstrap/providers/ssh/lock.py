@@ -277,14 +277,16 @@ def _require_majority(fleet: Fleet, state: FleetState, *, minority: bool) -> Non
     With `minority`, one is enough.
     """
     able = [host for host in state.managers if host.facts is not None and host.entry is not None]
-    if len(able) >= (1 if minority else majority(fleet.cluster.managers.size.desired)):
+    needed = 1 if minority else majority(fleet.cluster.managers.size.desired)
+    if len(able) >= needed:
         return
     errors = [host.error for host in state.managers if host.error is not None]
     if len(errors) == 1:
         raise errors[0]
     what = f"cannot lock the cluster, because most managers do not respond: {'; '.join(map(str, errors))}"
     lost = f"if they are lost permanently, run `bootstrap recover {fleet.cluster.file}`"
-    fix = "; ".join(filter(None, [errors[0].fix if errors else "", lost]))
+    is_slow = len(able) + sum(error.code == "timeout" for error in errors) >= needed
+    fix = "; ".join(filter(None, [errors[0].fix if errors else "", "" if is_slow else lost]))
     raise BootstrapError(what, where=fleet.cluster.name, fix=fix, code="unreachable")
 
 

@@ -292,7 +292,9 @@ class SshProvider:
     def _instance(self, host: HostState, record: HostRecord) -> Instance:
         fault = None
         if host.error is not None:
-            fault = Fault("unreachable", str(host.error), host.error.fix, silent=True)
+            fault = Fault(
+                "unreachable", str(host.error), host.error.fix, silent=True, slow=host.error.code == "timeout"
+            )
         return Instance(
             self.fleet.state.machine(host), host.name, host.role, record["pool"], record["zone"], record["address"],
             record["state"], host.facts.age if host.facts else 0.0, host.facts.progress if host.facts else "", fault,

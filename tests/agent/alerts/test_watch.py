@@ -320,3 +320,16 @@ def test_an_interrupted_change_of_the_settings_is_completed_by_the_next_one(worl
 
     assert present() == urls
     assert urls or not engine.labelled("configs", "bootstrap.alerts")
+
+
+def test_the_alert_of_a_slow_manager_does_not_advise_recover(world, monkeypatch):
+    def time_out(*_, **__):
+        raise EngineError("no answer from the engine within 25 s", kind="down", code="engine_slow")
+
+    world.run(10)
+    for host in world.cluster.hosts.values():
+        monkeypatch.setattr(host.engine, "request", time_out)
+
+    assert "problem" in world.run(400)
+    problem = world.received[CHAT][0]["problems"][0]
+    assert ("too slowly" in problem["message"], "recover" in problem["fix"]) == (True, False)

@@ -89,19 +89,35 @@ def test_an_engine_that_never_starts_is_down(
     assert [one["code"] for one in report(cluster.leader.context, "abc")["problems"]] == [code]
 
 
-def test_only_the_first_call_has_a_short_timeout(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    engine, patience = cluster.leader.engine, []
-    real = engine.request
+def delay_answers(monkeypatch: pytest.MonkeyPatch, engine: Any, seconds: float) -> list[float]:
+    """Let each answer take this long. Returns the list of the deadlines that are missed."""
+    real, missed = engine.request, []
 
     def request(method: str, path: str, body: Any = None, **query: Any) -> Any:
-        patience.append((path, engine.deadline))
+        if engine.deadline < seconds:
+            missed.append(engine.deadline)
+            raise EngineError("no answer from the engine", kind="down", code="engine_slow")
         return real(method, path, body, **query)
 
     monkeypatch.setattr(engine, "request", request)
-    report(cluster.leader.context, "abc")
-    report(cluster.leader.context, "abc")
-    assert {seconds for path, seconds in patience if path == "/info"} == {2.0}
-    assert {seconds for path, seconds in patience if path != "/info"} == {5.0}
+    return missed
+
+
+def test_a_manager_that_needs_seconds_for_each_answer_reports_its_swarm(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    delay_answers(monkeypatch, cluster.leader.engine, 8)
+    document = report(cluster.leader.context, "abc")
+    assert (document["leader"], document["problems"]) == (True, [])
+
+
+@pytest.mark.parametrize(("instance", "deadlines"), [("i-01", [2, 10]), ("i-04", [2])])
+def test_only_a_manager_waits_longer_for_a_frozen_engine(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, instance: str, deadlines: list[int]
+) -> None:
+    missed = delay_answers(monkeypatch, cluster.hosts[instance].engine, 1000)
+    assert [one["code"] for one in report(cluster.hosts[instance].context, "abc")["problems"]] == ["engine_slow"]
+    assert missed == deadlines
 
 
 def test_local_status_asks_neither_store_nor_managers(cluster: Cluster) -> None:

@@ -10,11 +10,13 @@ from typing import Any
 import pytest
 
 from bootstrap.agent.engine import dockerd
+from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import Refused
 from bootstrap.agent.protocol.control import FORMED, RECOVERING
 from bootstrap.agent.recovery import recover
 from bootstrap.agent.store import control as rules
 from tests.agent import operator_steps
+from tests.agent.fakes import formed_cluster
 from tests.agent.living import LivingCluster
 from tests.agent.oracle import Oracle
 
@@ -191,3 +193,26 @@ def test_the_end_of_the_raft_log_is_read_from_the_journal(
     monkeypatch.setattr(dockerd, "run", lambda argv: done)
 
     assert recover._read_journal() == found
+
+
+@pytest.mark.parametrize(
+    ("error", "state"),
+    [
+        (EngineError("no answer from the engine within 25 s", kind="down", code="engine_slow"), "slow"),
+        (EngineError("rpc error: code = DeadlineExceeded desc = context deadline exceeded"), "slow"),
+        (EngineError("rpc error: code = Unknown desc = The swarm does not have a leader."), "active"),
+    ],
+)
+def test_a_write_that_times_out_does_not_prove_a_lost_quorum(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: EngineError, state: str
+) -> None:
+    def barrier(*_: Any) -> None:
+        raise error
+
+    context = formed_cluster(tmp_path, managers=3, workers=0).leader.context
+    monkeypatch.setattr(recover, "_read_journal", dict)
+    monkeypatch.setattr(recover.nodes, "barrier", barrier)
+
+    seen = recover.look(context, {})
+
+    assert (seen["state"], seen["quorum"]) == (state, False)

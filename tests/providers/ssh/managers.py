@@ -26,11 +26,12 @@ class Manager:
     events: list[str] = field(default_factory=list)
     disk_is_full: bool = False
     is_down: bool = False
+    code: str = "unreachable"  # of the error while it is down
 
     def facts(self) -> str:
         """Return the output of the facts script."""
         if self.is_down:
-            raise BootstrapError("no route", where=self.machine, code="unreachable")
+            raise BootstrapError("no route", where=self.machine, code=self.code)
         return seen(self.machine) + (f"{LOCK}:{json.dumps(self.holder)}\n" if self.holder else "")
 
 

@@ -407,3 +407,14 @@ def test_a_cluster_whose_managers_are_silent_is_not_missing(managers: Managers, 
     for ask in (provider.events, partial(provider.change_control, dict)):
         with pytest.raises(BootstrapError, match="managers do not respond"):
             ask()
+
+
+@pytest.mark.parametrize(("code", "is_lost"), [("unreachable", True), ("timeout", False)])
+def test_recover_is_not_advised_for_managers_whose_commands_time_out(
+    managers: Managers, locked: Lock, code: str, is_lost: bool
+) -> None:
+    for manager in list(managers.by_address.values())[:2]:
+        manager.is_down, manager.code = True, code
+    with pytest.raises(BootstrapError, match="most managers do not respond") as caught, locked():
+        pass
+    assert ("bootstrap recover" in caught.value.fix) is is_lost

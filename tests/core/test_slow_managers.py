@@ -1,0 +1,68 @@
+"""A manager that is slow is no reason for `recover`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from bootstrap.core.events import Note
+from bootstrap.core.session import Session
+from bootstrap.core.wait.repair import MachineRepair
+from bootstrap.errors import BootstrapError
+from bootstrap.providers.base import Fault
+from tests.core.formed import change, formed
+from tests.fakes.provider import World
+
+STATES = {
+    "slow": {"swarm": None, "state": "error", "problems": [{"code": "engine_slow", "what": "timed out"}]},
+    "leaderless": {"swarm": None, "state": "active", "problems": [{"code": "engine_no_quorum", "what": "no leader"}]},
+    "down": {"swarm": None, "state": "error", "problems": [{"code": "engine_down", "what": "refused"}]},
+}
+
+
+def with_managers(monkeypatch: pytest.MonkeyPatch, states: list[str]) -> Session:
+    """Besides STATES, a manager can be `off`, its command can end in a `timeout`, or it is a `busy` host over SSH."""
+    session, world = formed(len(states))
+    by_name = dict(zip(sorted(world.machines), states, strict=True))
+    for name, state in by_name.items():
+        change(world, name, age=3600.0, state="stopped" if state == "off" else "running")
+        if state == "busy":
+            change(world, name, fault=Fault("unreachable", "timed out", "check it", silent=True, slow=True))
+
+    def status(_: World, hostname: str) -> dict[str, Any]:
+        if by_name[hostname] == "timeout":
+            raise BootstrapError("timed out after 40 s", code="timeout")
+        return STATES[by_name[hostname]]
+
+    monkeypatch.setattr(World, "status", status)
+    monkeypatch.setattr(MachineRepair, "restore", lambda *_: iter(()))  # they stay off
+    return session
+
+
+@pytest.mark.parametrize(
+    ("states", "is_lost"),
+    [
+        ("slow", False),
+        ("timeout", False),
+        ("busy", False),
+        ("slow slow slow", False),
+        ("slow timeout off", False),
+        ("slow slow leaderless", False),
+        ("slow off off", True),
+        ("slow down off", True),
+        ("leaderless off off", True),
+        ("leaderless timeout timeout", True),
+        ("leaderless leaderless slow", True),
+    ],
+)
+def test_status_and_up_advise_recover_only_if_the_quorum_is_known_to_be_lost(
+    monkeypatch: pytest.MonkeyPatch, states: str, is_lost: bool
+) -> None:
+    session = with_managers(monkeypatch, states.split())
+
+    problem = session.status()["problems"][0]
+    note = next(event.text for event in session.wait_formed(600) if isinstance(event, Note) and "quorum" in event.text)
+
+    for text in (f"{problem['message']}: {problem['fix']}", note):
+        assert ("bootstrap recover" in text, "it is unknown whether" in text) == (is_lost, not is_lost)
