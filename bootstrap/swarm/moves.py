@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from bootstrap.agent.protocol import requests, verbs
 from bootstrap.agent.protocol.answers import Emptied, Interruption, SpreadService
-from bootstrap.agent.protocol.report import LateService, NodeName
+from bootstrap.agent.protocol.report import LateService, NodeName, Port
 from bootstrap.agent.protocol.requests import Spread
 from bootstrap.errors import EXIT_USAGE, BootstrapError
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
@@ -63,6 +63,15 @@ def describe_interruptions(view: View, absences: Sequence[Absence]) -> Iterator[
         yield from (
             (name, f"service {service} will be interrupted: {why}") for service, why in step["services"].items()
         )
+
+
+def describe_closed_ports(view: View, names: Sequence[str], coming: Iterable[Port] = ()) -> list[tuple[str, str]]:
+    """(hostname, sentence) for nodes whose engines restart, if the routing mesh has ports. `coming` are published first."""
+    ports = (*coming, *(port for service in view.services for port in service["ports"]))
+    in_mesh = sorted({(number, protocol) for number, protocol, is_meshed in ports if is_meshed})
+    shown = ", ".join(f"{number}/{protocol}" for number, protocol in in_mesh)
+    sentence = f"while its engine restarts, the routing mesh's ports {shown} are closed on this node"
+    return [(name, sentence) for name in names] if in_mesh else []
 
 
 def report_interrupted(answer: Emptied, node: str, say: Callable[[str], None]) -> None:

@@ -82,6 +82,7 @@ class NodeSettings(OnlyUpdated):
     agent: Agent = field(compare=False, repr=False, kw_only=True)
     look: Callable[[], Sequence[NodeReport]] = field(compare=False, repr=False, kw_only=True)
     group: str = field(default="", compare=False, repr=False, kw_only=True)  # the node's pool
+    say: Callable[[str], None] = field(default=lambda _: None, compare=False, repr=False, kw_only=True)
     move_tasks: Callable[[], None] = field(default=lambda: None, compare=False, repr=False, kw_only=True)
     late: Callable[[], Mapping[str, LateService]] = field(default=dict, compare=False, repr=False, kw_only=True)
     healthy: float = field(default=600.0, compare=False, repr=False, kw_only=True)  # seconds until services run again
@@ -97,9 +98,12 @@ class NodeSettings(OnlyUpdated):
         del old
         self._check()
         before = self.late()
+        self.say(f"{self.name}: moving its tasks")
         self.move_tasks()
+        self.say(f"{self.name}: restarting its engine")
         document, timeout = Configure(daemon=self.daemon), self.patience + 2 * RESTART_TIMEOUT
         self.agent.call(verbs.CONFIGURE, "--timeout", str(self.patience), document=document, timeout=timeout)
+        self.say(f"{self.name}: waiting for the node and its services")
         for _ in range(round(READY_TIMEOUT / POLL_INTERVAL)):
             if self._is_seen():
                 return self._await_tasks(before)
@@ -218,7 +222,7 @@ def changed_settings(
             timeouts = (cluster.pool(machine.pool) or cluster.managers).timeouts
             restarts = [settings.key for settings in wanted if isinstance(settings, NodeSettings)]
             restart = NodeSettings(
-                machine.hostname, want, id=node["id"], agent=agent, look=look, group=machine.pool,
+                machine.hostname, want, id=node["id"], agent=agent, look=look, group=machine.pool, say=say,
                 move_tasks=partial(_move_tasks, view, node, timeouts.drain, say), late=partial(_late, provider, instances),
                 healthy=float(timeouts.healthy), patience=_turn_timeout(view), depends=(*behind, *restarts[-1:]),
             )  # fmt: skip

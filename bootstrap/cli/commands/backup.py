@@ -18,7 +18,7 @@ from bootstrap.cli.show import backups as show
 from bootstrap.cli.show.progress import Progress
 from bootstrap.core.operations import data
 from bootstrap.core.operations.backup import back_up, choose_manager, record_kept
-from bootstrap.core.operations.tasks import list_interruptions, spread_after
+from bootstrap.core.operations.tasks import list_closed_ports, list_interruptions, spread_after
 from bootstrap.core.session import Session
 from bootstrap.errors import EXIT_FAILED, BootstrapError, UsageError
 from bootstrap.swarm.moves import Absence
@@ -78,6 +78,7 @@ def _back_up_swarm(run: Run, file: Path, to: str | None) -> None:
         place = choose_manager(session)
         absence = Absence([{"id": place.node_id, "hostname": place.manager.hostname}], restart=True)
         lines = [place.effect, *list_interruptions(session, [absence] if place.tasks else [])]
+        lines += list_closed_ports(session, [place.manager.hostname])
         run.say("\n".join(lines), level="question" if place.downtime and not run.yes else "info")
         if place.downtime:
             run.confirm("make the backup?")

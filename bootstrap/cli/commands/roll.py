@@ -24,7 +24,7 @@ from bootstrap.core.operations.roll import (
     roll,
 )
 from bootstrap.core.operations.successors import describe_absence
-from bootstrap.core.operations.tasks import list_interruptions, spread_after
+from bootstrap.core.operations.tasks import list_closed_ports, list_interruptions, spread_after
 from bootstrap.core.session import Session
 from bootstrap.errors import UsageError
 from bootstrap.model.cluster import Cluster
@@ -157,7 +157,8 @@ def _consequences(session: Session, steps: Sequence[Step], renewer: Renewer) -> 
     absences = [describe_absence(session, step) for step in steps]
     if renewer is not NEW_MACHINES:
         absences = [Absence(absence.nodes) for absence in absences]
-    return [*volumes, *list_interruptions(session, absences)]
+    closed = list_closed_ports(session, [] if renewer is NEW_MACHINES else [node["hostname"] for node in nodes])
+    return [*volumes, *list_interruptions(session, absences), *closed]
 
 
 def document(

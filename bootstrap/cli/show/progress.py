@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Generator, Iterable, Iterator
 from queue import Empty, SimpleQueue
 from types import TracebackType
 from typing import Protocol, Self
 
+from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.cli.run import Run
-from bootstrap.cli.show.lines import Lines
-from bootstrap.core.events import Event, NodeProgress, Note, Shown, Waiting
+from bootstrap.cli.show.lines import Lines, resource_name
+from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeStarted, Event, NodeProgress, Note, Shown, Waiting
 
 NOTE_INTERVAL = 60.0  # seconds until the same note is shown again: two alternating notes would flood the output
+MAX_SILENCE = 30.0  # seconds without a line, unless a live display shows that the run continues
 SIGNAL_INTERVAL = 0.1  # seconds between two checks for a signal
 
 
@@ -45,6 +48,8 @@ class Progress:
         self._began = run.clock()
         self._shown: dict[str, str] = {}
         self._noted: dict[str, float] = {}
+        self._running: set[str] = set()  # the resources that are being changed
+        self._last_line = time.monotonic()
 
     def __enter__(self) -> Self:
         self._view.__enter__()
@@ -74,11 +79,12 @@ class Progress:
         """Show every event. After a signal, `finish` waits for running steps and shows their results; else the stream
         is abandoned.
         """
-        signals = self._run.signals
+        signals, self._last_line = self._run.signals, time.monotonic()
         with signals.deferred():
             for event in Stream(events, lambda: signals.received is not None):
                 if event is not None:
                     self._show(event)
+                self._break_silence()
                 if signals.received is not None and not finish:
                     raise KeyboardInterrupt
 
@@ -90,7 +96,17 @@ class Progress:
                 return
             self._shown[event.hostname] = event.step
             event = NodeProgress(event.hostname, event.step, self._run.clock() - self._began)
+        if isinstance(event, ChangeStarted):
+            self._running.add(resource_name(event.change))
+        elif isinstance(event, ChangeDone | ChangeFailed):
+            self._running.discard(resource_name(event.change))
+        self._last_line = time.monotonic()
         self._view.show(event)
+
+    def _break_silence(self) -> None:
+        if isinstance(self._view, Lines) and time.monotonic() - self._last_line >= MAX_SILENCE:
+            what = f"working on {shorten_list(sorted(self._running))}" if self._running else "waiting"
+            self._show(Note(f"still {what} ({self._run.clock() - self._began:.0f} s)"))
 
     def _is_new(self, note: Note) -> bool:
         """Whether the note was not shown within the last NOTE_INTERVAL seconds."""

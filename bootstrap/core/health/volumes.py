@@ -10,7 +10,7 @@ from bootstrap.agent.protocol.names import LABEL_DISK
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.model.cluster import Availability, Cluster
 from bootstrap.model.resource import Plan
-from bootstrap.swarm.moves import Absence, describe_interruptions
+from bootstrap.swarm.moves import Absence, describe_closed_ports, describe_interruptions
 from bootstrap.swarm.node import Node
 from bootstrap.swarm.settings import NodeSettings
 from bootstrap.swarm.view import View
@@ -39,6 +39,14 @@ def interruption_notes(
         yield Note("interrupted", name, sentence, fix)
     for name, sentence in describe_interruptions(view, [Absence([node]) for node in emptied.get(Fate.AT_RISK, ())]):
         yield Note("interrupted", name, f"if the pool's group chooses this machine, {sentence}", fix)
+
+
+def closed_port_notes(cluster: Cluster, view: View, plan: Plan) -> Iterator[Note]:
+    """A note for each node whose engine restarts. The stacks are deployed before that, so their new ports count too."""
+    names = [change.resource.name for change in plan.changes if isinstance(change.resource, NodeSettings)]
+    coming = (port for stack in cluster.stacks for ports in stack.ports.values() for port in ports)
+    for name, sentence in describe_closed_ports(view, names, coming):
+        yield Note("ports_closed", name, sentence, "send clients to the other nodes meanwhile, or choose a quiet time")
 
 
 def _find_emptied(

@@ -31,6 +31,11 @@ def list_interruptions(session: Session, absences: Sequence[Absence]) -> list[st
     return lines
 
 
+def list_closed_ports(session: Session, names: Sequence[str]) -> list[str]:
+    """A line for each of these nodes, whose engines restart, if the routing mesh has ports."""
+    return [f"{name}: {text}" for name, text in moves.describe_closed_ports(session.ask(), names)] if names else []
+
+
 def wait_for_pools(session: Session) -> Iterator[Event]:
     """Wait until the machines of a new cluster accept tasks. If some do not, the stacks are deployed all the same."""
     sizes = session.sizes()

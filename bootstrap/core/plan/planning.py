@@ -25,7 +25,7 @@ from bootstrap.core.health.unapplied import (
     skipped_stacks,
     unapplied_notes,
 )
-from bootstrap.core.health.volumes import interruption_notes, volume_notes
+from bootstrap.core.health.volumes import closed_port_notes, interruption_notes, volume_notes
 from bootstrap.core.plan.disks import plan_disks
 from bootstrap.core.plan.engine_versions import outdated_engines
 from bootstrap.core.plan.stacks import with_previews
@@ -166,6 +166,7 @@ def _consequences(cluster: Cluster, view: View | Silence, plan: Plan, instances:
     nodes = describe_nodes(view.nodes, instances)
     yield from volume_notes(cluster, view, nodes, plan)
     yield from interruption_notes(cluster, view, nodes, plan)
+    yield from closed_port_notes(cluster, view, plan)
 
 
 @dataclass(frozen=True)

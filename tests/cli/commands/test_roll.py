@@ -176,3 +176,12 @@ def test_a_cluster_that_does_not_exist_is_not_created(say: Say) -> None:
 
     assert (result.exit_code, document(result)["error"]["code"]) == (1, "no_cluster")
     assert world.machines == {}
+
+
+def test_roll_in_place_names_the_ports_that_it_closes(say: Say) -> None:
+    one, found = racks(1, web=Size.of(1))
+    found.world.services = [{"name": "shop_web", "stack": "shop", "ports": [[8080, "tcp", True]], "networks": []}]
+
+    declined = say("roll", "--in-place", session=one, terminal=True, answer="n\n")
+
+    assert "prod-web-1: while its engine restarts, the routing mesh's ports 8080/tcp are closed" in declined.output
