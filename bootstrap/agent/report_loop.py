@@ -12,6 +12,7 @@ from typing import Callable
 
 from .cleanup.cleaner import list_used_names
 from .context import Context
+from .engine import routes
 from .engine.api import SOCKET, Engine
 from .errors import Attempts
 from .logs import state as logs_state
@@ -101,6 +102,7 @@ class Reporter:
             "killed_in": self._tasks.killed_in,
             "disk_contents": self._contents(),
             "anonymous": self._tasks.anonymous,
+            "hidden_routes": routes.find_hidden(context.paths),
             "engine_started": _find_engine_start(context),
             "tasks": self._tasks.running,
             "endings": self._tasks.endings,

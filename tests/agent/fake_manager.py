@@ -222,6 +222,8 @@ class FakeManager(Engine):
         return {"Id": key}
 
     def _delete(self, kind: str, key: str, **_: Any) -> Any:
+        if kind == "networks" and self.bridges.pop(key, None) is not None:
+            return
         swarm = self._managed()
         if kind == "services":
             swarm.services[:] = [one for one in swarm.services if one["ID"] != key]

@@ -14,7 +14,7 @@ def cluster():
     return session, world, next(name for name in world.nodes if "web" in name)
 
 
-@pytest.mark.parametrize("fault", sorted({*SETUP_CODES, "disk_full"}))
+@pytest.mark.parametrize("fault", sorted({*SETUP_CODES, "disk_full"} - {"route_hidden"}))
 def test_a_fault_is_a_problem_with_a_command_and_blocks_no_wait(cluster, fault):
     session, world, worker = cluster
     world.reports[worker] = machine_state(faults=[fault, "of_a_newer_agent"])
@@ -96,3 +96,19 @@ def test_a_machine_that_has_just_started_again_is_not_called_silent(cluster):
     world.loops[worker] = [{**FAILING, "name": "report", "state": "silent"}]
     change(world, worker, age=30.0)
     assert session.survey().document["healthy"]
+
+
+def test_a_hidden_route_is_a_problem_only_on_the_bridge_of_services(cluster):
+    session, world, worker = cluster
+    hidden = [
+        {"bridge": "docker_gwbridge", "subnet": "172.18.0.0/16", "route": "172.18.5.0/24"},
+        {"bridge": "docker0", "subnet": "172.17.0.0/16", "route": "172.17.3.0/24"},
+    ]
+    world.reports[worker] = machine_state(hidden_routes=hidden)
+    status = session.survey().document
+    (problem,), (note,) = status["problems"], [note for note in status["notes"] if note["code"] == "route_hidden"]
+    assert (problem["code"], problem["node"], problem["code"] in SETUP_CODES) == ("route_hidden", worker, True)
+    assert "172.18.5.0/24" in problem["message"]
+    assert f"bootstrap replace {session.cluster.file} {worker}" in problem["fix"]
+    assert ("172.17.3.0/24" in note["message"], "`bip`" in note["fix"]) == (True, True)
+    assert (session.status()["healthy"], session.plan_up().changes) == (True, ())

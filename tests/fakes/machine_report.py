@@ -28,6 +28,7 @@ def machine_state(**changed):
         "killed_in": [],
         "disk_contents": [],
         "anonymous": {},
+        "hidden_routes": [],
         **changed,
     }
 

@@ -8,23 +8,50 @@ from bootstrap.agent.guard import may_stop
 from bootstrap.agent.health import Facts, HasFile, Note, Problem, shorten_list
 from bootstrap.agent.health.space import advise_inodes, advise_space, describe_contents
 from bootstrap.agent.protocol.machine import MachineState, Share
-from bootstrap.agent.protocol.names import JOB_PREFIXES
+from bootstrap.agent.protocol.names import GATEWAY_BRIDGE, JOB_PREFIXES
 from bootstrap.agent.protocol.status import Status
 
 # `doctor` fails for these. It measures the free space itself.
-SETUP_CODES = frozenset({"inodes_full", "disk_failed", "firewall_missing", "forwarding_off", "bridge_down"})
+SETUP_CODES = frozenset(
+    {"inodes_full", "disk_failed", "firewall_missing", "forwarding_off", "bridge_down", "route_hidden"}
+)
 
 
 def find_faults(facts: Facts) -> Iterator[Problem]:
     """Other checks also find the full disk of a manager, and one that `bootstrap local` has filled."""
     with_data = {machine.hostname for machine in facts.instances if machine.disk and not machine.fault}
     known = {(entry["code"], entry["node"]) for entry in facts.document["problems"] if entry["node"] not in with_data}
-    return (
+    yield from (
         problem
         for name, state in facts.reports_by_name.items()
         if state["faults"]
         for problem in _list_possible(facts, name, state)
         if problem.code in state["faults"] and (problem.code, name) not in known
+    )
+    for name, state in facts.reports_by_name.items():
+        if hidden := _describe_hidden(state, of_services=True):
+            fix = f"run `{facts.command('replace', name)}`: a node that joins avoids the routes that its machine has"
+            others = "; for a manager, remove its host from the inventory, run `up`, and add it again"
+            yield Problem(
+                "route_hidden", name, f"its tasks cannot reach {hidden}", fix + others * facts.outline.by_hosts
+            )
+
+
+def note_hidden_routes(facts: Facts) -> Iterator[Note]:
+    """The other bridges have no tasks, but builds and containers outside the swarm."""
+    for name, state in facts.reports_by_name.items():
+        if hidden := _describe_hidden(state, of_services=False):
+            fix = (
+                "if they need it, set `bip` in `docker.daemon` for docker0, or give the bridge's network another subnet"
+            )
+            yield Note("route_hidden", name, f"containers outside the swarm cannot reach {hidden}", fix)
+
+
+def _describe_hidden(state: MachineState, *, of_services: bool) -> str:
+    return shorten_list(
+        f"the host's route {hidden['route']}, because it is inside {hidden['subnet']} of {hidden['bridge']}"
+        for hidden in state.get("hidden_routes", ())
+        if (hidden["bridge"] == GATEWAY_BRIDGE) == of_services
     )
 
 

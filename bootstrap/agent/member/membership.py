@@ -15,7 +15,7 @@ from bootstrap.agent.protocol.control import CLAIMED, FORMED, Change, Control, t
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, observe
 
-from . import daemon, enter, gossip, hooks, mtu, steps
+from . import daemon, enter, gateway, gossip, hooks, mtu, steps
 from .watchdog import Watchdog, longest_unchecked
 
 if TYPE_CHECKING:
@@ -196,7 +196,7 @@ class Membership:
         reach("join.taken_over")
 
     def _init(self, observed: Observation) -> None:
-        mtu.create_gateway(self._context)  # the hooks ran before the claim, maybe in another process of this machine
+        gateway.create(self._context)  # the hooks ran before the claim, maybe in another process of this machine
         reach("join.init")
         enter.init(self._context, observed.control, observed.me)
         reach("join.inited")
@@ -229,10 +229,10 @@ class Membership:
 
     def _before_joining(self, me: Machine) -> None:
         this_node.progress(self._context, this_node.JOINING)
-        mtu.create_gateway(self._context)
         if not self._hooked:
             hooks.run_hooks(self._context, hooks.PRE_JOIN, me)
             self._hooked = True
+        gateway.create(self._context)  # after the hooks, which may add routes
 
     def _unlock(self, observed: Observation) -> None:
         from . import unlock  # only managers are locked

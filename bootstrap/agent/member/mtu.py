@@ -14,7 +14,6 @@ from typing import Any
 
 from bootstrap.agent import this_node
 from bootstrap.agent.context import Context
-from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import log
 from bootstrap.agent.files import read_file
 from bootstrap.agent.metadata import Machine
@@ -23,7 +22,6 @@ LABEL = "bootstrap.mtu"  # of the engine: marks the default as ours
 DEFAULTS = "default-network-opts"
 DRIVER = "overlay"
 OPTION = "com.docker.network.driver.mtu"  # of the network below: the engine subtracts the size of its own headers
-GATEWAY = "docker_gwbridge"
 _ENGINE_MTU = 1500
 _SIOCGIFADDR = 0x8915  # linux/sockios.h
 _Config = dict[str, Any]
@@ -72,22 +70,10 @@ def find_interface(address: str) -> str:
     return ""
 
 
-def create_gateway(context: Context) -> None:
-    """Create the bridge over which containers of the swarm reach other networks, before the node joins.
-
-    The engine would create it with 1500 bytes. An existing bridge is kept.
-    """
+def find_reduced(context: Context) -> int:
+    """The MTU for overlay networks if it is below the engine's own, else 0."""
     size = _find_mtu(context)
-    if not 0 < size < _ENGINE_MTU:
-        return
-    bridge = {"name": GATEWAY, "enable_icc": "false", "enable_ip_masquerade": "true"}  # as the engine creates it
-    options = {f"com.docker.network.bridge.{key}": value for key, value in bridge.items()}
-    body = {"Name": GATEWAY, "Driver": "bridge", "CheckDuplicate": True, "Options": {**options, OPTION: str(size)}}
-    try:
-        context.engine.request("POST", "/networks/create", body)
-    except EngineError as error:
-        if "already exists" not in error.what:
-            log(f"{GATEWAY} is left to the engine: {error.what}")
+    return size if size < _ENGINE_MTU else 0
 
 
 def accepted(context: Context) -> int:

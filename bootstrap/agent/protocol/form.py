@@ -49,6 +49,7 @@ FORM = {
     "killed_in": [str],
     "disk_contents": [{"kind": str, "bytes": int, "largest": str}],
     "anonymous": (None, _Each(str)),
+    "hidden_routes": [{"bridge": str, "subnet": str, "route": str}],
     "engine_started": str,
     "tasks": _Each({"service": str, "cpus": float, "memory_bytes": float}),
     "endings": _Each({"code": str, "detail": str}),
@@ -56,7 +57,7 @@ FORM = {
     "volumes": _Each(bool),
     "loops": [{"name": str, "state": str, "seconds": int, "error": str}],
 }
-_DEFAULTS: dict[str, Any] = {"disk_contents": [], "anonymous": None, "loops": [], "volumes": {}}
+_DEFAULTS: dict[str, Any] = {"disk_contents": [], "anonymous": None, "hidden_routes": [], "loops": [], "volumes": {}}
 
 
 def check_report(value: Any) -> MachineReport:

@@ -89,6 +89,14 @@ class DiskPart(TypedDict):
     largest: str  # the service, container or volume that has most of it, or empty
 
 
+class HiddenRoute(TypedDict):
+    """A route of the host inside the subnet of one of the engine's bridges."""
+
+    bridge: str
+    subnet: str
+    route: str
+
+
 class MachineState(TypedDict):
     """The part of a report that a manager passes on with `status`."""
 
@@ -102,6 +110,7 @@ class MachineState(TypedDict):
     # By service, the path of an anonymous volume with files in a running task. None if the agent is too old to know,
     # and missing in the state from a manager of 18db4261.
     anonymous: NotRequired[dict[str, str] | None]
+    hidden_routes: NotRequired[list[HiddenRoute]]  # missing in the state from an older manager
 
 
 class TaskUsage(TypedDict):

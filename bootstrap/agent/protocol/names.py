@@ -76,6 +76,7 @@ def is_own_job(service: Mapping[str, Any]) -> bool:
 
 # Docker's own
 GOSSIP_PORT = 7946  # on every node: the engines exchange the names of tasks
+GATEWAY_BRIDGE = "docker_gwbridge"  # connects the containers of overlay networks to the outside
 SHARED_VOLUMES = ("nfs", "nfs4", "cifs")  # types of volumes that are on another machine
 TEMPORARY_FOLDERS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")  # of a node: without data, but with sockets
 SERVICE_LABEL = "com.docker.swarm.service.name"  # of a task's container

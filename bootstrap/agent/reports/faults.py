@@ -9,16 +9,16 @@ from collections.abc import Iterator
 from bootstrap.agent.context import Context
 from bootstrap.agent.files import read_file, read_json
 from bootstrap.agent.protocol.machine import Fault, Usage
+from bootstrap.agent.protocol.names import GATEWAY_BRIDGE
 from bootstrap.agent.swarm.heartbeat import is_full, stat_disk
 
-_BRIDGE = "docker_gwbridge"  # connects the containers of overlay networks to the outside
 _LEGACY = "iptables-legacy"
 _MIN_FREE_SHARE = 0.05  # of the disk and of its inodes
 _AMPLE_BYTES = 50 << 30  # free bytes that are enough for a disk of any size
 _CHECK_INTERVAL = 14.0  # seconds between two checks of the network, which start two programs
 _TO_DOCKER = re.compile(r"^-A \w+ .*-j DOCKER\b", re.MULTILINE)  # also to DOCKER-USER and DOCKER-FORWARD
 _MESH_PORT = re.compile(r"^-A DOCKER-INGRESS .*-j DNAT\b", re.MULTILINE)
-_MASQUERADE = re.compile(rf"^-A POSTROUTING .*-o {_BRIDGE} -j (?:MASQUERADE|SNAT)\b", re.MULTILINE)
+_MASQUERADE = re.compile(rf"^-A POSTROUTING .*-o {GATEWAY_BRIDGE} -j (?:MASQUERADE|SNAT)\b", re.MULTILINE)
 
 
 def find_disk_faults(context: Context, usage: Usage) -> Iterator[Fault]:
@@ -58,7 +58,7 @@ class NetworkWatch:
         return read_file(self._context.paths.at(path)).strip()
 
     def _find_faults(self) -> Iterator[Fault]:
-        flags = self._read(f"/sys/class/net/{_BRIDGE}/flags")
+        flags = self._read(f"/sys/class/net/{GATEWAY_BRIDGE}/flags")
         if flags and not int(flags, 16) & 1:  # IFF_UP
             yield "bridge_down"
         if flags and self._read("/proc/sys/net/ipv4/ip_forward") == "0":
@@ -80,11 +80,11 @@ class NetworkWatch:
             engine == self._mesh_engine and not has_mesh
         ):
             return True
-        has_bridge = bool(self._read(f"/sys/class/net/{_BRIDGE}/flags"))
+        has_bridge = bool(self._read(f"/sys/class/net/{GATEWAY_BRIDGE}/flags"))
         return has_bridge and not _MASQUERADE.search(nat) and self._wants_masquerading()
 
     def _wants_masquerading(self) -> bool:
-        options = self._context.engine.request("GET", f"/networks/{_BRIDGE}").get("Options") or {}
+        options = self._context.engine.request("GET", f"/networks/{GATEWAY_BRIDGE}").get("Options") or {}
         return not _is_off(options.get("com.docker.network.bridge.enable_ip_masquerade"))
 
     def _should_have_rules(self) -> bool:

@@ -1,0 +1,49 @@
+"""The host's IPv4 routes, and those that the engine's bridges hide from their containers."""
+
+from __future__ import annotations
+
+import re
+import struct
+from ipaddress import IPv4Network
+from typing import NamedTuple
+
+from bootstrap.agent.files import Paths, read_file
+from bootstrap.agent.protocol.machine import HiddenRoute
+from bootstrap.agent.protocol.names import GATEWAY_BRIDGE
+
+_BRIDGES = re.compile(rf"{GATEWAY_BRIDGE}|docker0|br-[0-9a-f]{{12}}")
+_MIN_PREFIX = 8  # a VPN replaces the default route with a few wider routes than this
+_MAX_HIDDEN = 5  # of one report
+
+
+class Route(NamedTuple):
+    """A route of the main table. `is_direct` means that it has no gateway."""
+
+    device: str
+    target: IPv4Network
+    is_direct: bool
+
+
+def read(paths: Paths) -> list[Route]:
+    """The routes to specific networks. Those that discard packets have the device `*`, and are left out."""
+    rows = (line.split() for line in read_file(paths.at("/proc/net/route")).splitlines()[1:])
+    routes = (Route(row[0], _parse_range(row[1], row[7]), not int(row[2], 16)) for row in rows if row[0] != "*")
+    return [route for route in routes if route.target.prefixlen >= _MIN_PREFIX]
+
+
+def _parse_range(address: str, mask: str) -> IPv4Network:
+    """Both are hexadecimal, in the machine's byte order."""
+    return IPv4Network((struct.pack("=I", int(address, 16)), bin(int(mask, 16)).count("1")))
+
+
+def find_hidden(paths: Paths) -> list[HiddenRoute]:
+    """The routes inside the subnet of a bridge, whose containers look for these addresses on the bridge itself."""
+    routes = read(paths)
+    bridges = [route for route in routes if route.is_direct and _BRIDGES.fullmatch(route.device)]
+    hidden: list[HiddenRoute] = [
+        {"bridge": bridge.device, "subnet": str(bridge.target), "route": str(route.target)}
+        for bridge in sorted(bridges, key=lambda bridge: bridge.device != GATEWAY_BRIDGE)
+        for route in routes
+        if route.target.subnet_of(bridge.target) and not _BRIDGES.fullmatch(route.device)
+    ]
+    return hidden[:_MAX_HIDDEN]

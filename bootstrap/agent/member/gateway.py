@@ -1,0 +1,82 @@
+"""Create the bridge over which containers of the swarm reach other networks, if the engine's own would be wrong.
+
+The engine would give it 1500 bytes. Since version 23, it also ignores routes with a gateway when it chooses the subnet.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator
+from ipaddress import IPv4Network
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.engine import routes
+from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import log
+from bootstrap.agent.files import read_file
+from bootstrap.agent.protocol.names import GATEWAY_BRIDGE
+
+from . import mtu
+
+# The engine's pools with the sizes of their subnets, unless `default-address-pools` is set.
+_DEFAULT_POOLS = (*((f"172.{second}.0.0/16", 16) for second in range(17, 32)), ("192.168.0.0/16", 20))
+_OPTIONS = {"name": GATEWAY_BRIDGE, "enable_icc": "false", "enable_ip_masquerade": "true"}  # as the engine sets them
+_DELETE_TIMEOUT = 15.0  # seconds
+_RESOLVER_FILES = ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
+
+
+def create(context: Context) -> None:
+    """Call this before the node joins. An existing bridge is kept, unless it hides a route and has no containers."""
+    options = {f"com.docker.network.bridge.{key}": value for key, value in _OPTIONS.items()}
+    size = mtu.find_reduced(context)
+    options.update({mtu.OPTION: str(size)} if size else {})
+    body = {"Name": GATEWAY_BRIDGE, "Driver": "bridge", "CheckDuplicate": True, "Options": options}
+    try:
+        if subnet := _choose_subnet(context):
+            body["IPAM"] = {"Config": [{"Subnet": str(subnet)}]}
+            if any(hidden["bridge"] == GATEWAY_BRIDGE for hidden in routes.find_hidden(context.paths)):
+                _delete(context)
+        if subnet or size:
+            context.engine.request("POST", "/networks/create", body)
+    except EngineError as error:
+        if "already exists" not in error.what:
+            log(f"{GATEWAY_BRIDGE} is left to the engine: {error.what}")
+
+
+def _delete(context: Context) -> None:
+    """An engine that has just left a swarm needs a moment to disconnect it from the bridge. Raises EngineError."""
+    end = context.clock.now() + _DELETE_TIMEOUT
+    while True:
+        try:
+            return context.engine.delete("networks", GATEWAY_BRIDGE)
+        except EngineError:
+            if context.clock.now() >= end:
+                raise
+        context.clock.sleep(1.0)
+
+
+def _choose_subnet(context: Context) -> IPv4Network | None:
+    """The first free subnet of the engine's pools. None if there is none, or if the engine cannot choose a wrong one."""
+    present = routes.read(context.paths)
+    ignored = [route.target for route in present if not route.is_direct]
+    pools = _list_pools(context) if ignored else []
+    if not any(pool.overlaps(target) for pool, _ in pools for target in ignored):
+        return None
+    overlays = IPv4Network(context.config["swarm"]["address_pool"], strict=False)
+    taken = [*(route.target for route in present), overlays, *_list_name_servers(context)]
+    subnets = (subnet for pool, size in pools for subnet in pool.subnets(new_prefix=max(size, pool.prefixlen)))
+    return next((subnet for subnet in subnets if not any(map(subnet.overlaps, taken))), None)
+
+
+def _list_pools(context: Context) -> list[tuple[IPv4Network, int]]:
+    own = [(pool["Base"], pool["Size"]) for pool in context.engine.info().get("DefaultAddressPools") or ()]
+    return [(IPv4Network(base, strict=False), size) for base, size in own or _DEFAULT_POOLS if ":" not in base]
+
+
+def _list_name_servers(context: Context) -> Iterator[IPv4Network]:
+    """The engine avoids them too."""
+    for path in _RESOLVER_FILES:
+        for address in re.findall(r"^\s*nameserver\s+(\S+)", read_file(context.paths.at(path)), re.MULTILINE):
+            with contextlib.suppress(ValueError):  # as for IPv6
+                yield IPv4Network(address)
