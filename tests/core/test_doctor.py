@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from bootstrap.core.doctor import probe
-from bootstrap.core.doctor.checks import Nodes, Probe, bad_engine, examine, findings, gather, probe_input
+from bootstrap.core.doctor.checks import Nodes, Probe, bad_engine, encrypts, examine, findings, gather, probe_input
 from bootstrap.core.health.status import Survey
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Network
@@ -20,9 +20,11 @@ from bootstrap.model.engines import NEWEST_ENGINE
 from bootstrap.model.finding import Outcome
 from bootstrap.providers.base import Fault
 from bootstrap.remote.runner import Result, Runner
+from bootstrap.swarm.view import View
 from tests.core.documents import MACHINES
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.provider import FakeProvider, World
+from tests.fakes.report import report
 
 MADE = cluster(pool("web", 1), networks=(Network("edge", encrypted=True),))
 NAMES = [one.hostname for one in MACHINES]
@@ -422,3 +424,23 @@ def test_a_node_that_reaches_the_port_but_does_not_report_is_named() -> None:
     finding = examined()["reports", NAMES[0]]
 
     assert (finding.result, "bootstrap up" in finding.fix, "2378/tcp" in finding.fix) == (Outcome.WARN, True, True)
+
+
+def test_lost_esp_packets_are_a_failure_but_untested_ones_are_not() -> None:
+    answers = {NAMES[0]: {}, NAMES[1]: {NAMES[0]: True}, NAMES[3]: {NAMES[0]: False, NAMES[1]: True}}
+    probes = [Probe(one, answer(one.hostname, esp=answers.get(one.hostname, {}))) for one in MACHINES]
+
+    passed, failed = (finding for finding in findings(Nodes(MADE, probes)) if finding.id == "esp")
+
+    assert [(one.node, one.result) for one in (passed, failed)] == [(NAMES[1], Outcome.OK), (NAMES[3], Outcome.FAIL)]
+    assert (failed.what.endswith(f"from {NAMES[0]}"), "ESP (IP protocol 50)" in failed.fix) == (True, True)
+
+
+@pytest.mark.parametrize("place", ["inventory", "stack", "swarm", None])
+def test_esp_is_only_sent_for_encrypted_networks(place: str | None) -> None:
+    """Other clusters need no rule for it."""
+    spec = MADE if place == "inventory" else cluster(pool("web", 1))
+    spec = replace(spec, stacks=(SimpleNamespace(encrypts=place == "stack"),))
+    view = View(report({"networks": [{"name": "own", "encrypted": place == "swarm"}]}), None)
+
+    assert encrypts(spec, view) is bool(place)

@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from functools import cached_property, partial
 from typing import Any
 
-from bootstrap.agent.health import may_respond, space
+from bootstrap.agent.health import may_respond, shorten_list, space
 from bootstrap.agent.health.faults import SETUP_CODES, advise_restart
 from bootstrap.agent.protocol.machine import REPORT_PORT
 from bootstrap.agent.protocol.names import GOSSIP_PORT
@@ -34,6 +34,7 @@ from bootstrap.remote.agent import ask_dockerd, parse_answer, run_script
 from bootstrap.remote.background import ask_all
 from bootstrap.remote.runner import Result, Runner
 from bootstrap.swarm.network import TRY_IPSEC
+from bootstrap.swarm.view import Silence, View
 
 LISTEN_TIMEOUT = 12.0  # seconds for packets between the nodes; healthy nodes need less than two
 PROBE_TIMEOUT = 60.0  # seconds for a probe, which starts on all nodes at once
@@ -60,10 +61,10 @@ def examine(cluster: Cluster, provider: Provider, survey: Callable[[], Survey]) 
     yield from _check_provider(cluster, provider)
     document: Status | None
     try:
-        document, instances, *_ = survey()
+        document, instances, _, view, *_ = survey()
     except BootstrapError as error:
         yield fail("cluster", f"cannot determine the state of the cluster: {error}", error.fix)
-        document, instances = None, []
+        document, instances, view = None, [], Silence()
     else:
         yield from _check_cluster(cluster, document, instances)
     running = [machine for machine in instances if may_respond(machine)]
@@ -74,11 +75,18 @@ def examine(cluster: Cluster, provider: Provider, survey: Callable[[], Survey]) 
 
     if together := [*running, *coming]:
         ask = partial(ask_again, together, runner)
-        probes = _with_slow_engines(gather(together, runner, cluster.swarm.data_path_port), ask)
+        first = gather(together, runner, cluster.swarm.data_path_port, esp=encrypts(cluster, view))
+        probes = _with_slow_engines(first, ask)
         nodes = Nodes(cluster, probes, _refusals(probes, runner), document)
         yield from findings(nodes)
         tasks = {name: answer.get("tasks") or [] for name, answer in nodes.members if name not in nodes.with_fault}
         yield from check_names(tasks, ask, nodes.advise_restart)
+
+
+def encrypts(cluster: Cluster, view: View | Silence) -> bool:
+    """Whether the inventory, one of its stacks or the swarm has an encrypted network."""
+    in_swarm = isinstance(view, View) and any(network["encrypted"] for network in view.swarm["networks"])
+    return in_swarm or any(net.encrypted for net in cluster.networks) or any(stack.encrypts for stack in cluster.stacks)
 
 
 def _check_provider(cluster: Cluster, provider: Provider) -> Iterator[Finding]:
@@ -192,15 +200,20 @@ class Probe:
 
 
 def gather(
-    instances: Sequence[Instance], runner: Callable[[Instance], Runner], port: int, now: Callable[[], float] = time.time
+    instances: Sequence[Instance],
+    runner: Callable[[Instance], Runner],
+    port: int,
+    now: Callable[[], float] = time.time,
+    *,
+    esp: bool = False,
 ) -> list[Probe]:
-    """The answers of all machines, in the same order. `port` is the swarm's data path port."""
+    """The answers of all machines, in the same order. `port` is the swarm's data path port; `esp` also tests ESP."""
     probes: dict[str, Probe] = {}
 
     def ask(machine: Instance) -> None:
         try:
             began = now()
-            result = _run_probe(runner(machine), probe_input(machine, instances, port))
+            result = _run_probe(runner(machine), {**probe_input(machine, instances, port), "esp": esp})
             probes[machine.id] = _parsed(machine, result.stdout, result.stderr, began, now())
         except BootstrapError as error:
             probes[machine.id] = Probe(machine, None, error.what)
@@ -387,7 +400,8 @@ def _check_ports(nodes: Nodes) -> Iterator[Finding]:
         ]
         if closed or unheard:
             message = f"it cannot reach {', '.join([*closed, *unheard][:8])}"
-            fix = f"open 2377/tcp, 7946/tcp+udp and {port}/udp between the nodes, and start engines that are stopped"
+            needed = f"2377/tcp, 7946/tcp+udp, {port}/udp and, for encrypted networks, ESP (IP protocol 50)"
+            fix = f"open {needed} between the nodes, and start engines that are stopped"
             yield fail("ports", message, fix, name)
         else:
             yield ok("ports", f"it reaches {len(peers)} others on 2377, 7946 and {port}/udp", name)
@@ -438,6 +452,17 @@ def _check_ipsec(nodes: Nodes) -> Iterator[Finding]:
             )
         elif answer.get("ipsec"):
             yield ok("ipsec", "its kernel has IPsec for encrypted networks", name)
+
+
+def _check_esp(nodes: Nodes) -> Iterator[Finding]:
+    """The packets of encrypted networks arrive. After a failure, the opposite direction is not tested."""
+    fix = "allow ESP (IP protocol 50) between all nodes, in their own firewalls and in that of their network; it has no port"
+    for name, answer in nodes.responses:
+        tested = {peer: arrives for peer, arrives in answer.get("esp", {}).items() if peer not in nodes.with_fault}
+        if lost := shorten_list(sorted(peer for peer, arrives in tested.items() if not arrives)):
+            yield fail("esp", f"encrypted networks do not work: it receives no ESP packets from {lost}", fix, name)
+        elif tested:
+            yield ok("esp", f"it receives ESP packets from {len(tested)} others", name)
 
 
 def _check_mtu(nodes: Nodes) -> Iterator[Finding]:
@@ -504,6 +529,7 @@ CHECKS: tuple[Callable[[Nodes], Iterator[Finding]], ...] = (
     _check_reports,
     _check_setup,
     _check_ipsec,
+    _check_esp,
     _check_mtu,
     _check_duplicates,
     _check_disk_space,

@@ -1,7 +1,8 @@
 """Runs on a node as `python3 -I -c … JSON`. Checks the node and its connections to the others.
 
 It uses Python 3.9 and only the standard library, like everything that runs on a node, and prints one JSON document. Its
-UDP packets are not valid VXLAN: a raw socket sees them behind the node's firewall, and then the kernel drops them.
+UDP packets are not valid VXLAN: a raw socket sees them behind the node's firewall, and then the kernel drops them. The
+same holds for its ESP packets, for which no kernel has a key.
 
 The nodes do not start at the same time. Each one sends until every other one has said that it needs nothing more, or until
 its time is over.
@@ -33,6 +34,9 @@ IP_PMTUDISC_PROBE = 3  # never fragment a packet, and ignore the known path MTU
 CONNECT_TIMEOUT = 2.0  # seconds
 SEND_INTERVAL = 0.25  # between two packets to the same node
 LAST_ROUNDS = 3  # so that the others learn that this node needs nothing more, even if a packet is lost
+ESP_PACKET = struct.pack("!II", 0xB0075742, 1) + MAGIC.ljust(32)  # an SPI that is not reserved, and a sequence number
+MAX_ESP_ROUNDS = 8  # in which a peer's UDP packets arrive without its ESP packets, until these count as lost
+NETLINK_NETFILTER = 12  # linux/netlink.h
 ENGINE_TIMEOUT = 5.0
 MIN_TASK_AGE = 30  # seconds after which all nodes know the name of a new task
 MAX_TASKS = 30  # that a node reports
@@ -59,8 +63,8 @@ def main(request: dict[str, Any]) -> dict[str, Any]:
     """Run all checks on one node and return their results.
 
     `request` is {"me", "address", "udp": [our ports], "listen": [ports], "peers": {name: {"address", "tcp": [ports],
-    "udp": [ports]}}, "seconds", "ipsec"}. `listen` has TCP ports of an engine that is not installed yet, `ipsec` the command
-    that tries IPsec.
+    "udp": [ports]}}, "seconds", "ipsec", "esp"}. `listen` has TCP ports of an engine that is not installed yet, `ipsec` the
+    command that tries IPsec. `esp` is true if ESP is tested.
     """
     start, size = time.time(), mtu(request["address"])
     packets = Packets(request)
@@ -86,6 +90,7 @@ def main(request: dict[str, Any]) -> dict[str, Any]:
     for server in listeners:
         server.close()
     answer["udp"] = None if packets.sizes is None else dict(packets.sizes)  # more packets can still arrive
+    answer["esp"] = {name: link.arrives for name, link in packets.esp.items() if link.arrives is not None}
     answer["tasks"] = tasks() if answer["engine"]["version"] else []
     answer["ipsec"] = has_ipsec(request["ipsec"])
     answer["end"] = time.time()
@@ -96,7 +101,8 @@ class Packets:
     """The UDP packets between this node and the others.
 
     `sizes` is {"PEER:PORT": size of the largest packet that arrived}, or None without the permission to listen. Each
-    packet says whether it has full size, and whether its sender needs nothing more from the receiver.
+    packet says whether it has full size, whether its sender needs nothing more from the receiver, and whether it
+    follows an ESP packet.
     """
 
     def __init__(self, request: dict[str, Any]) -> None:
@@ -106,6 +112,7 @@ class Packets:
         self._me, self._peers, self._ports = request["me"], request["peers"], request["udp"]
         self._full: set[tuple[str, int]] = set()
         self._content: set[str] = set()  # the nodes that need nothing more from us
+        self.esp = open_esp(request) if request["esp"] else {}
 
     def receive(self) -> None:
         try:
@@ -118,15 +125,17 @@ class Packets:
             inside = packet[(packet[0] & 15) * 4 :]
             if inside[8:].startswith(MAGIC):
                 name, _, marks = inside[8 + len(MAGIC) :].partition(b"\0")
-                self._note(name.decode("utf-8", "replace"), struct.unpack("!H", inside[2:4])[0], len(packet), marks[:2])
+                self._note(name.decode("utf-8", "replace"), struct.unpack("!H", inside[2:4])[0], len(packet), marks[:3])
 
     def _note(self, peer: str, port: int, size: int, marks: bytes) -> None:
         if self.sizes is not None:
             self.sizes[f"{peer}:{port}"] = max(self.sizes.get(f"{peer}:{port}", 0), size)
         if marks[:1] == b"1":
             self._full.add((peer, port))
-        if marks[1:] == b"1":
+        if marks[1:2] == b"1":
             self._content.add(peer)
+        if marks[2:] == b"1" and peer in self.esp:
+            self.esp[peer].announced = True
 
     def send(self, size: int) -> None:
         """Send small packets, and packets that have the full `size` of our interface and must not be fragmented."""
@@ -136,23 +145,111 @@ class Packets:
         while rounds and time.monotonic() < self.end:
             rounds = rounds - 1 if self._is_done() else LAST_ROUNDS
             for name, peer in self._peers.items():
-                for text in self._texts(name, size):
+                sent_esp = name in self.esp and self.esp[name].advance()
+                for text in self._texts(name, size, sent_esp=sent_esp):
                     for port in peer["udp"]:
                         # No route, or an earlier packet was refused. The peer reports that nothing arrived.
                         with suppress(OSError):
                             sender.sendto(text, (peer["address"], port))
             time.sleep(SEND_INTERVAL)
+        for link in self.esp.values():
+            link.close()
 
-    def _texts(self, peer: str, size: int) -> tuple[bytes, bytes]:
-        head, content = MAGIC + self._me.encode(), b"1" if self._needs_nothing(peer) else b"0"
-        return head + b"\x000" + content, (head + b"\x001" + content).ljust(size - HEADER_BYTES, b"\0")
+    def _texts(self, peer: str, size: int, *, sent_esp: bool) -> tuple[bytes, bytes]:
+        head, marks = MAGIC + self._me.encode(), b"%d%d" % (self._needs_nothing(peer), sent_esp)
+        return head + b"\x000" + marks, (head + b"\x001" + marks).ljust(size - HEADER_BYTES, b"\0")
 
     def _needs_nothing(self, peer: str) -> bool:
         heard = self.sizes is None or all((peer, port) in self._full for port in self._ports)
-        return heard and self.connected.is_set()
+        awaits_esp = peer in self.esp and self.esp[peer].arrives is None
+        return heard and not awaits_esp and self.connected.is_set()
 
     def _is_done(self) -> bool:
         return self._content.issuperset(self._peers) and all(map(self._needs_nothing, self._peers))
+
+
+class EspLink:
+    """The test of ESP with one peer. `arrives` says whether its packets do; None if that is unknown.
+
+    A firewall lets packets pass as replies to those in the other direction. So the two nodes never send at the same
+    time: the second one starts when it has received a packet. For the same reason, a node first deletes its
+    conntrack entry for the peer. A raw socket gets its copy of a packet before the kernel's IPsec does.
+    """
+
+    def __init__(self, sender: socket.socket, address: str, *, is_first: bool) -> None:
+        self.arrives: bool | None = None
+        self.announced = False  # since the last round, the peer has said that it sends
+        self._sender, self._address, self._is_first = sender, address, is_first
+        self._receiver: socket.socket | None = None
+        self._was_tracked, self._rounds = False, 0
+
+    def advance(self) -> bool:
+        """Do one round. Returns whether it has sent a packet."""
+        announced, self.announced = self.announced, False
+        if announced and self.arrives is None:
+            self._rounds += 1
+            with suppress(OSError):  # without a socket, the result stays unknown
+                self._listen()
+        sends = not self._rounds if self._is_first else bool(self.arrives)
+        if sends:
+            self._send()
+        return sends
+
+    def _listen(self) -> None:
+        if self._receiver is None:
+            self._was_tracked |= forget_esp(self._sender.getsockname()[0], self._address)
+            receiver = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ESP)
+            receiver.connect((self._address, 0))  # or the traffic of other nodes could fill its buffer
+            self._receiver, self._rounds = receiver, 1
+        with suppress(OSError):  # nothing more has arrived
+            while not self.arrives:
+                self.arrives = self._receiver.recvfrom(1, socket.MSG_DONTWAIT)[1][0] == self._address or None
+        if self.arrives or self._rounds > MAX_ESP_ROUNDS:
+            self.arrives = bool(self.arrives)
+            self.close()
+
+    def _send(self) -> None:
+        with suppress(OSError):  # as if our firewall refuses it. The peer reports that nothing arrived.
+            self._sender.sendto(ESP_PACKET, (self._address, 0))
+
+    def close(self) -> None:
+        """Stop listening, and create the deleted entry again, since running services may depend on it."""
+        if self._was_tracked and not self.arrives:
+            self._send()
+        if self._receiver is not None:
+            self._receiver.close()
+        self._receiver, self._was_tracked = None, False
+
+
+def open_esp(request: dict[str, Any]) -> dict[str, EspLink]:
+    """A link for each peer; none if this node cannot send ESP from its address."""
+    try:
+        sender = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ESP)
+        sender.bind((request["address"], 0))
+    except OSError:
+        return {}
+    peers = request["peers"].items()
+    return {name: EspLink(sender, peer["address"], is_first=request["me"] < name) for name, peer in peers}
+
+
+def forget_esp(own: str, peer: str) -> bool:
+    """Delete the conntrack entry for ESP between two addresses, in either direction. Returns whether there was one.
+
+    The numbers are those of linux/netfilter/nfnetlink_conntrack.h.
+    """
+
+    def attribute(kind: int, value: bytes) -> bytes:
+        return struct.pack("=HH", 4 + len(value), kind) + value + b"\0" * (-len(value) % 4)
+
+    nested, delete, request_with_ack = 0x8000, 0x0102, 5
+    addresses = attribute(nested | 1, attribute(1, socket.inet_aton(own)) + attribute(2, socket.inet_aton(peer)))
+    protocol = attribute(nested | 2, attribute(1, bytes([socket.IPPROTO_ESP])))
+    body = struct.pack("B3x", socket.AF_INET) + attribute(nested | 1, addresses + protocol)
+    with suppress(OSError), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as kernel:
+        kernel.settimeout(CONNECT_TIMEOUT)
+        kernel.send(struct.pack("=IHHII", 16 + len(body), delete, request_with_ack, 1, 0) + body)
+        return kernel.recv(4096)[16:20] == bytes(4)  # the error number
+    return False
 
 
 def read(path: str) -> str:
