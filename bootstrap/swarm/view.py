@@ -282,7 +282,8 @@ def _refusal(where: str, document: Report) -> _Refusal:
     if "engine_slow" in codes:
         return _Refusal(where, "the engine responds too slowly, which is normal while a leader is elected", slow=True)
     why = f"no quorum (swarm state of the engine: {state}{_reason(document)})"
-    lost = state in {"error", "active", "locked"}
+    # A manager that has started without a quorum stays pending.
+    lost = state in {"error", "active", "locked"} or (state == "pending" and "engine_no_quorum" in codes)
     return _Refusal(
         where, why, broken=state == "error", lost=lost, outside=state == "inactive", locked=state == "locked"
     )

@@ -522,3 +522,10 @@ def test_recover_waits_until_the_survivor_says_that_it_has_no_leader(monkeypatch
     )
 
     assert [member.name for member in find_loss(one, (A, C)).survivors] == [B]
+
+
+def test_a_hanging_engine_does_not_block_a_survivor_that_has_no_leader() -> None:
+    one, engines = lost(off=())
+    engines.world.quorum, engines.logs = False, {A: {"state": "slow"}, C: {"mute": True}}
+
+    assert B in [member.name for member in find_loss(one, (A, C)).survivors]

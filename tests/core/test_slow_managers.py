@@ -17,6 +17,7 @@ from tests.fakes.provider import World
 STATES = {
     "slow": {"swarm": None, "state": "error", "problems": [{"code": "engine_slow", "what": "timed out"}]},
     "leaderless": {"swarm": None, "state": "active", "problems": [{"code": "engine_no_quorum", "what": "no leader"}]},
+    "booted": {"swarm": None, "state": "pending", "problems": [{"code": "engine_no_quorum", "what": "no leader"}]},
     "down": {"swarm": None, "state": "error", "problems": [{"code": "engine_down", "what": "refused"}]},
 }
 
@@ -53,6 +54,7 @@ def with_managers(monkeypatch: pytest.MonkeyPatch, states: list[str]) -> Session
         ("slow down off", True),
         ("leaderless off off", True),
         ("leaderless timeout timeout", True),
+        ("booted timeout timeout", True),
         ("leaderless leaderless slow", True),
     ],
 )

@@ -31,7 +31,7 @@ def find_faults(facts: Facts) -> Iterator[Problem]:
     for name, state in facts.reports_by_name.items():
         if hidden := _describe_hidden(state, of_services=True):
             fix = f"run `{facts.command('replace', name)}`: a node that joins avoids the routes that its machine has"
-            others = "; for a manager, remove its host from the inventory, run `up`, and add it again"
+            others = "; for a manager, set `managers.allow_even`, remove its host, run `up`, and add it again; a single one needs a second host first"
             yield Problem(
                 "route_hidden", name, f"its tasks cannot reach {hidden}", fix + others * facts.outline.by_hosts
             )

@@ -142,7 +142,7 @@ def _restore_quorum(facts: Facts) -> str:
 def advise_last_resort(recover: str, *, is_slow: bool) -> str:
     """What to do if no manager responds with a quorum for a long time. `recover` is that command."""
     if is_slow:
-        return "if this lasts, check the load, the memory and the disks of the managers"
+        return "if this lasts, check the load, the memory, the disks and the network of the managers"
     return f"if most managers are lost permanently, run `{recover}`"
 
 

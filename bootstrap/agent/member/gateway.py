@@ -19,8 +19,9 @@ from bootstrap.agent.protocol.names import GATEWAY_BRIDGE
 
 from . import mtu
 
-# The engine's pools with the sizes of their subnets, unless `default-address-pools` is set.
-_DEFAULT_POOLS = (*((f"172.{second}.0.0/16", 16) for second in range(17, 32)), ("192.168.0.0/16", 20))
+# The engine's pools with the sizes of their subnets, unless `default-address-pools` is set. It also has 192.168.0.0/16, where
+# a bridge could cut the host off from machines that it reaches by its default route.
+_DEFAULT_POOLS = tuple((f"172.{second}.0.0/16", 16) for second in range(17, 32))
 _OPTIONS = {"name": GATEWAY_BRIDGE, "enable_icc": "false", "enable_ip_masquerade": "true"}  # as the engine sets them
 _DELETE_TIMEOUT = 15.0  # seconds
 _RESOLVER_FILES = ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
@@ -32,13 +33,21 @@ def create(context: Context) -> None:
     size = mtu.find_reduced(context)
     options.update({mtu.OPTION: str(size)} if size else {})
     body = {"Name": GATEWAY_BRIDGE, "Driver": "bridge", "CheckDuplicate": True, "Options": options}
-    try:
+    with _leaving_to_engine():
         if subnet := _choose_subnet(context):
-            body["IPAM"] = {"Config": [{"Subnet": str(subnet)}]}
             if any(hidden["bridge"] == GATEWAY_BRIDGE for hidden in routes.find_hidden(context.paths)):
                 _delete(context)
-        if subnet or size:
+            context.engine.request("POST", "/networks/create", {**body, "IPAM": {"Config": [{"Subnet": str(subnet)}]}})
+            return
+    if size:  # also if the engine has refused the subnet
+        with _leaving_to_engine():
             context.engine.request("POST", "/networks/create", body)
+
+
+@contextlib.contextmanager
+def _leaving_to_engine() -> Iterator[None]:
+    try:
+        yield
     except EngineError as error:
         if "already exists" not in error.what:
             log(f"{GATEWAY_BRIDGE} is left to the engine: {error.what}")
@@ -61,7 +70,7 @@ def _choose_subnet(context: Context) -> IPv4Network | None:
     present = routes.read(context.paths)
     ignored = [route.target for route in present if not route.is_direct]
     pools = _list_pools(context) if ignored else []
-    if not any(pool.overlaps(target) for pool, _ in pools for target in ignored):
+    if not any(target.subnet_of(pool) for pool, _ in pools for target in ignored):
         return None
     overlays = IPv4Network(context.config["swarm"]["address_pool"], strict=False)
     taken = [*(route.target for route in present), overlays, *_list_name_servers(context)]

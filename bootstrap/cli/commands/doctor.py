@@ -24,7 +24,7 @@ _LABEL_WIDTH = 20  # characters before the sentence
 @file_argument()
 @click.pass_obj
 def command(run: Run, file: Path) -> int:
-    """Check this machine and every node; change nothing.
+    """Check this machine and every node; change no setting.
 
     Before the cluster exists, doctor checks whether this machine can create it and whether the hosts reach each other.
     Afterwards it checks agents, engines, clocks, disks and the ports between all nodes. A failed check is exit code 3; a

@@ -456,7 +456,7 @@ def _check_ipsec(nodes: Nodes) -> Iterator[Finding]:
 
 def _check_esp(nodes: Nodes) -> Iterator[Finding]:
     """The packets of encrypted networks arrive. After a failure, the opposite direction is not tested."""
-    fix = "allow ESP (IP protocol 50) between all nodes, in their own firewalls and in that of their network; it has no port"
+    fix = "allow ESP (IP protocol 50) between all nodes, in their own firewalls and in that of their network; on a cloud, `bootstrap up` does that"
     for name, answer in nodes.responses:
         tested = {peer: arrives for peer, arrives in answer.get("esp", {}).items() if peer not in nodes.with_fault}
         if lost := shorten_list(sorted(peer for peer, arrives in tested.items() if not arrives)):

@@ -204,7 +204,8 @@ def _find_slow(control: Control, look: _Look) -> list[str]:
     on = [machine.hostname for machine in look.machines if machine.id in members and machine.state != "stopped"]
     slow = [name for name in on if look.answers.get(name, {}).get("state") == "slow"]
     silent = [name for name in on if name not in look.answers]
-    return slow if len(slow) + len(silent) >= majority(len(members)) else []
+    is_denied = len(slow) + len(silent) < len(on)  # only a majority of slow ones outweighs a member without a quorum
+    return slow if len(slow) + (0 if is_denied else len(silent)) >= majority(len(members)) else []
 
 
 def _describe_loss(session: Session, control: Control, look: _Look, given_up: Collection[str]) -> Loss:

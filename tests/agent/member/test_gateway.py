@@ -55,8 +55,8 @@ def create(host: Host) -> str | None:
         (["0.0.0.0/1 vpn0 via", "128.0.0.0/1 vpn0 via"], None),
         (["172.18.5.0/24 vpn0 via"], "172.19.0.0/16"),
         (["172.18.5.0/24 vpn0 via", "172.19.0.0/16 br-0123456789ab"], "172.20.0.0/16"),
-        (["172.16.0.0/12 vpn0 via", "192.168.1.0/24 eth1"], "192.168.16.0/20"),
-        (["172.16.0.0/12 vpn0 via", "192.168.0.0/16 vpn0 via"], None),
+        (["172.16.0.0/12 vpn0 via", "172.18.5.0/24 vpn0 via"], None),
+        (["172.16.0.0/12 vpn0 via"], None),
     ],
 )
 def test_a_new_bridge_avoids_the_routes_that_the_engine_ignores(
