@@ -26,7 +26,7 @@ GROUPS = {
     },
     "Prepare": {
         "validate": "Check inventories and list every problem with its line.",
-        "doctor": "Check this machine and every node; change nothing.",
+        "doctor": "Check this machine and every node; change no setting.",
         "iam": "Print the least privileges for a cluster on AWS or GCP.",
         "schema": "Print the inventory's JSON schema.",
         "render": "Print the user-data that machines boot with.",

@@ -434,6 +434,7 @@ def formed_cluster(root: Path, managers: int = 3, workers: int = 0, seconds: flo
             files = {path.relative_to(first): path.read_bytes() for path in first.rglob("*") if path.is_file()}
         finally:
             shutil.rmtree(first)
+        assert files, "a fixture keeps the files in memory, so other tests would get a cluster without them"
         target = io.BytesIO()
         _Pickler(target, first).dump(cluster)
         _FORMED[key] = (target.getvalue(), files)

@@ -16,7 +16,7 @@ from bootstrap.agent.protocol.control import FORMED, RECOVERING
 from bootstrap.agent.recovery import recover
 from bootstrap.agent.store import control as rules
 from tests.agent import operator_steps
-from tests.agent.fakes import formed_cluster
+from tests.agent.fakes import Cluster
 from tests.agent.living import LivingCluster
 from tests.agent.oracle import Oracle
 
@@ -209,7 +209,9 @@ def test_a_write_that_times_out_does_not_prove_a_lost_quorum(
     def barrier(*_: Any) -> None:
         raise error
 
-    context = formed_cluster(tmp_path, managers=3, workers=0).leader.context
+    cluster = Cluster(tmp_path, managers=3, workers=0)
+    cluster.run(60)
+    context = cluster.leader.context
     monkeypatch.setattr(recover, "_read_journal", dict)
     monkeypatch.setattr(recover.nodes, "barrier", barrier)
 
