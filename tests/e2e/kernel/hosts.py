@@ -1,0 +1,145 @@
+"""Two hosts whose kernel has IP_VS and ESP. They have no route to the internet, and a resolver that knows no name."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from contextlib import contextmanager
+from ipaddress import IPv4Network
+from pathlib import Path
+
+from bootstrap.agent.engine.api import Engine
+from bootstrap.agent.swarm.networks import TRY_IPSEC
+from bootstrap.lab import cgroups, command, lan, network, paths, records
+from tests.e2e.face import eventually
+from tests.e2e.https.rig import RESOLVER
+from tests.e2e.kernel import disk
+from tests.e2e.ssh.bare import ROOT, Bare
+from tests.lab.live import Live, output_of
+from tests.remote.sshd import make_key
+
+CLUSTER = "kernel"
+NAMES = ("h1", "h2")
+IN_LAN = ("nsenter", f"--net={paths.NAMESPACES / paths.lan_namespace(CLUSTER)}")
+BOOT_TIMEOUT = 300  # seconds
+BOOTS = 'for _ in 1 2 3 4 5; do setsid --wait "$@"; done'  # this kernel cannot start itself again for a reboot
+SSH_OPTIONS = ("BatchMode=yes", "ConnectTimeout=20", "ServerAliveInterval=20", "StrictHostKeyChecking=accept-new")
+
+
+class Hosts:
+    """`addresses` has the hosts by name. The folder has their owner's key `id`, and `known_hosts`."""
+
+    def __init__(self, folder: Path, addresses: dict[str, str]) -> None:
+        self.folder, self.addresses = folder, addresses
+
+    def run(self, name: str, script: str, stdin: bytes = b"") -> str:
+        """Return the output of a shell script on a host, which must succeed."""
+        done = subprocess.run([*self._ssh(name), script], input=stdin, capture_output=True, timeout=600, check=False)
+        assert done.returncode == 0, f"{name}: {script}: {(done.stdout + done.stderr).decode()}"
+        return done.stdout.decode().strip()
+
+    def boot_id(self, name: str) -> str:
+        """Wait until the host accepts a login, and return the ID of its boot."""
+        return eventually(f"{name} boots", lambda: self.run(name, "cat /proc/sys/kernel/random/boot_id"), BOOT_TIMEOUT)
+
+    def forward_engine(self, name: str) -> Engine:
+        """Return the API of a host's engine. A request costs much less than a start of `docker` there."""
+        socket = _folder() / f"{name}.sock"
+        socket.unlink(missing_ok=True)
+        _start_in_lan(f"{name}-engine", *self._ssh(name), "-N", "-L", f"{socket}:/run/docker.sock")
+        eventually("the forwarded socket", socket.exists)
+        return Engine(str(socket), 60)
+
+    def _ssh(self, name: str) -> list[str]:
+        options = [f"-o{one}" for one in (*SSH_OPTIONS, f"UserKnownHostsFile={self.folder / 'known_hosts'}")]
+        return ["ssh", "-F", "/dev/null", "-i", str(self.folder / "id"), *options, f"root@{self.addresses[name]}"]
+
+
+def machine_has_ipvs_and_esp() -> bool:
+    lan.load_modules()
+    return Path("/proc/net/ip_vs").exists() and command.attempt(TRY_IPSEC).code == 0
+
+
+@contextmanager
+def running(folder: Path, reachable: str):
+    """Yield the booted hosts. Outside their network, they reach only the address `reachable` of this machine."""
+    start = _start_bare if machine_has_ipvs_and_esp() else _start_with_own_kernels
+    _delete()  # the remains of a killed run
+    try:
+        hosts = Hosts(folder, start(folder, reachable))
+        for name in NAMES:
+            hosts.boot_id(name)
+            hosts.run(name, ": >/etc/apt/sources.list")  # so that `apt-get update` needs no network
+        yield hosts
+    finally:
+        _delete()
+
+
+def _delete() -> None:
+    for name in ("groups", "kernels"):
+        records.remove(paths.cluster_dir(CLUSTER) / name)
+    lan.destroy(CLUSTER)
+
+
+def _start_bare(folder: Path, reachable: str) -> dict[str, str]:
+    bare = Bare(CLUSTER, folder, dict.fromkeys(NAMES, ROOT))
+    resolver = _isolate(bare.lan, reachable)
+    for record in bare.hosts:
+        output_of(record, f"echo nameserver {resolver} >/etc/resolv.conf")
+    return {name: record.address for name, record in bare.by_name.items()}
+
+
+def _start_with_own_kernels(folder: Path, reachable: str) -> dict[str, str]:
+    origin, key, record = disk.ensure(), make_key(folder / "id"), Live(CLUSTER).lan
+    resolver, subnet = _isolate(record, reachable), IPv4Network(record.subnet)
+    addresses = {name: str(subnet[number]) for number, name in enumerate(NAMES, 11)}
+    for name, address in addresses.items():
+        link = f"link set vec0 up\naddress add {address}/{subnet.prefixlen} dev vec0\n"
+        files = {
+            "/etc/address": f"{link}route add default via {record.gateway}\n",
+            "/etc/hostname": f"{name}\n",
+            "/etc/hosts": f"127.0.0.1 localhost\n{address} {name}\n",
+            "/etc/resolv.conf": f"nameserver {resolver}\n",
+            "/root/.ssh/authorized_keys": f"{key}\n",
+        }
+        disk.copy(origin, _folder() / f"{name}.img", files)
+        _boot(name, address)
+    return addresses
+
+
+def _boot(name: str, address: str) -> None:
+    """The kernel and its processes take turns at each system call, which is much faster on a single core."""
+    port, cores = network.port(address), sorted(os.sched_getaffinity(0))
+    # This kernel drops frames that are larger than the MTU, so the tap must split them.
+    plug = f"tuntap add {port} mode tap\nlink set {port} gso_max_segs 1 master {network.BRIDGE} up\n"
+    command.run([*IN_LAN, "ip", "-batch", "-"], stdin=plug)
+    devices = [f"ubd0={_folder() / name}.img", f"vec0:transport=tap,ifname={port},mac={network.mac(address)}"]
+    options = ["mem=1536M", "root=/dev/ubda", "rw", "quiet", "con=null", "con0=null,fd:1", f"uml_dir={_folder()}"]
+    kernel = ["taskset", "--cpu-list", str(cores[NAMES.index(name) % len(cores)]), str(disk.KERNEL), "noreboot"]
+    _start_in_lan(name, "sh", "-c", BOOTS, "sh", *kernel, *devices, *options, f"umid={name}")
+
+
+def _isolate(record: records.LanRecord, reachable: str) -> str:
+    """Remove the network's default route, and return the address of a resolver that forwards nothing."""
+    resolver = str(IPv4Network(record.subnet)[3])
+    routes = f"route delete default\nroute add {reachable} via {record.machine}\n"
+    command.run([*IN_LAN, "ip", "-batch", "-"], stdin=f"{routes}address add {resolver}/32 dev {network.BRIDGE}\n")
+    _start_in_lan("resolver", sys.executable, "-c", RESOLVER, resolver, "0")
+    return resolver
+
+
+def _start_in_lan(name: str, *argv: str) -> None:
+    """Start a program in a control group of the cluster, where `lan.destroy` and `.ci/leftovers` find it."""
+    group = cgroups.Group(CLUSTER, name)
+    group.make()
+    enter = 'for file in $GROUP; do echo 0 >"$file"; done; exec "$@"'
+    environment = {"GROUP": " ".join(map(str, group.procs_files(cgroups.INSIDE))), "HOME": str(_folder())}
+    command.detach(["sh", "-c", enter, "sh", *IN_LAN, *argv], _folder() / f"{name}.log", environment)
+
+
+def _folder() -> Path:
+    """Return the folder with the hosts' disks and console logs."""
+    folder = paths.cluster_dir(CLUSTER) / "kernels"
+    folder.mkdir(exist_ok=True)
+    return folder
