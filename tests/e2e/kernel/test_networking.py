@@ -1,6 +1,7 @@
 """Planned work with the routing mesh, virtual IPs and an encrypted network. The run ends with a table of failed requests."""
 
 import json
+import subprocess
 
 import pytest
 
@@ -21,6 +22,12 @@ dpkg-deb -Znone --build runc
 { cat runc/DEBIAN/control; echo Filename: ./runc.deb; echo Size: $(stat -c %s runc.deb)
   echo SHA256: $(sha256sum <runc.deb | cut -c-64); } >Packages
 echo 'deb [trusted=yes] file:/srv/next ./' >/etc/apt/sources.list
+"""
+# Unpacks ufw, which needs only Python and iptables, and allows the TCP and UDP ports of the manual.
+ENABLE_UFW = """\
+set -e; tar -x --keep-directory-symlink -C /
+cp /usr/share/ufw/iptables/*.rules /usr/share/ufw/ufw.conf /etc/ufw
+ufw logging off; ufw allow 22,80,443,2377,2378,7946/tcp; ufw allow 443,4789,7946/udp; ufw --force enable
 """
 DATABASE = {
     "image": "postgres:17",
@@ -158,3 +165,25 @@ def test_a_database_with_a_virtual_ip_is_restored(shop):
     shop.face.json("restore", "data_db", "--confirm", hosts.CLUSTER)
 
     assert sql("select item from orders") == "42"
+
+
+def test_ufw_needs_a_rule_for_esp_and_can_be_reloaded(shop, tmp_path):
+    """New connections can fail while ufw replaces its rules, but not afterwards."""
+
+    def on_both(script, stdin=b""):
+        for name in hosts.NAMES:
+            # ufw does not wait for the lock of iptables-legacy, which other programs hold while they read.
+            shop.hosts.run(name, f"export XTABLES_LOCKFILE=/run/ufw.xtables; {script}", stdin)
+
+    subprocess.run(["apt-get", "download", "-q", "ufw"], cwd=tmp_path, check=True, capture_output=True)
+    files = subprocess.check_output(["dpkg-deb", "--fsys-tarfile", *tmp_path.glob("ufw_*.deb")])
+    on_both(ENABLE_UFW, files)
+    checks = shop.face.json("doctor", code=3)["checks"]
+    assert {check["id"] for check in checks if check["result"] == "fail"} == {"esp"}
+
+    for address in shop.hosts.addresses.values():
+        on_both(f"ufw allow proto esp from {address}")
+    with shop.measuring("`ufw reload`"):
+        on_both("ufw reload")
+
+    assert {check["result"] for check in shop.face.json("doctor")["checks"] if check["id"] == "esp"} == {"ok"}
