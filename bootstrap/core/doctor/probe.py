@@ -36,6 +36,7 @@ SEND_INTERVAL = 0.25  # between two packets to the same node
 LAST_ROUNDS = 3  # so that the others learn that this node needs nothing more, even if a packet is lost
 ESP_PACKET = struct.pack("!II", 0xB0075742, 1) + MAGIC.ljust(32)  # an SPI that is not reserved, and a sequence number
 MAX_ESP_ROUNDS = 8  # in which a peer's UDP packets arrive without its ESP packets, until these count as lost
+AF_NETLINK = 16  # linux/socket.h; Python on macOS lacks the name
 NETLINK_NETFILTER = 12  # linux/netlink.h
 ENGINE_TIMEOUT = 5.0
 MIN_TASK_AGE = 30  # seconds after which all nodes know the name of a new task
@@ -245,7 +246,7 @@ def forget_esp(own: str, peer: str) -> bool:
     addresses = attribute(nested | 1, attribute(1, socket.inet_aton(own)) + attribute(2, socket.inet_aton(peer)))
     protocol = attribute(nested | 2, attribute(1, bytes([socket.IPPROTO_ESP])))
     body = struct.pack("B3x", socket.AF_INET) + attribute(nested | 1, addresses + protocol)
-    with suppress(OSError), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as kernel:
+    with suppress(OSError), socket.socket(AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as kernel:
         kernel.settimeout(CONNECT_TIMEOUT)
         kernel.send(struct.pack("=IHHII", 16 + len(body), delete, request_with_ack, 1, 0) + body)
         return kernel.recv(4096)[16:20] == bytes(4)  # the error number
