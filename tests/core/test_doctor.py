@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from bootstrap import inventory
 from bootstrap.core.doctor import probe
 from bootstrap.core.doctor.checks import Nodes, Probe, bad_engine, encrypts, examine, findings, gather, probe_input
 from bootstrap.core.health.status import Survey
@@ -434,6 +435,19 @@ def test_lost_esp_packets_are_a_failure_but_untested_ones_are_not() -> None:
 
     assert [(one.node, one.result) for one in (passed, failed)] == [(NAMES[1], Outcome.OK), (NAMES[3], Outcome.FAIL)]
     assert (failed.what.endswith(f"from {NAMES[0]}"), "ESP (IP protocol 50)" in failed.fix) == (True, True)
+
+
+@pytest.mark.parametrize(("network", "result"), [("{}", Outcome.OK), ("{data_path: 10.1.0.0/24}", Outcome.WARN)])
+def test_esp_on_the_advertised_addresses_proves_nothing_for_another_data_path(tmp_path, network, result) -> None:
+    file = tmp_path / "prod.yml"
+    file.write_text(
+        f"version: 1\ncluster: prod\nprovider: ssh\nssh: {{network: {network}}}\nmanagers: {{hosts: [{{address: 10.0.0.1}}]}}\n"
+    )
+    probes = [Probe(MACHINES[0], answer(NAMES[0], esp={NAMES[1]: True}))]
+
+    found = findings(Nodes(inventory.load(file), probes))
+
+    assert [finding.result for finding in found if finding.id == "esp"] == [result]
 
 
 @pytest.mark.parametrize("place", ["inventory", "stack", "swarm", None])

@@ -454,9 +454,17 @@ def _check_ipsec(nodes: Nodes) -> Iterator[Finding]:
             yield ok("ipsec", "its kernel has IPsec for encrypted networks", name)
 
 
+def _has_own_data_path(cluster: Cluster) -> bool:
+    network = getattr(cluster.settings, "network", None) if cluster.by_hosts else None
+    return network is not None and network.data_path not in {None, network.advertise}
+
+
 def _check_esp(nodes: Nodes) -> Iterator[Finding]:
     """The packets of encrypted networks arrive. After a failure, the opposite direction is not tested."""
     fix = "allow ESP (IP protocol 50) between all nodes, in their own firewalls and in that of their network; on a cloud, `bootstrap up` does that"
+    if _has_own_data_path(nodes.cluster) and any(answer.get("esp") for _, answer in nodes.responses):
+        yield warn("esp", "it is not tested on the network of `ssh.network.data_path`", fix)
+        return
     for name, answer in nodes.responses:
         tested = {peer: arrives for peer, arrives in answer.get("esp", {}).items() if peer not in nodes.with_fault}
         if lost := shorten_list(sorted(peer for peer, arrives in tested.items() if not arrives)):
