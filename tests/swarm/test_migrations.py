@@ -246,6 +246,15 @@ def test_a_job_runs_on_the_node_with_the_data_or_not_at_all(cluster):
         place_job(cluster, "shop_job", specs, undeployed=True)
 
 
+def test_a_migration_fills_no_new_volume_that_its_service_may_not_find(cluster):
+    specs = {name: service(name, "new_conf", rules=()) for name in ("new_web", "new_job")}
+    with pytest.raises(AgentError, match="may run on 3 nodes"):
+        place_job(cluster, "new_job", specs, undeployed=True, is_migration=True)
+
+    specs["new_web"] = service("new_web", "new_conf")
+    assert place_job(cluster, "new_job", specs, undeployed=True, is_migration=True) == ["node.id==w1"]
+
+
 def test_a_command_gets_no_traffic_and_is_removed_when_nothing_asks_for_it(cluster):
     start.start_job(cluster.context, "job", {"service": "shop_web", "overrides": {"Args": ["true"]}, "logins": {}})
     job = cluster.specs()[-1]

@@ -15,7 +15,9 @@ from bootstrap.agent.stacks.tasks import list_running, list_tasks
 Facts = Mapping[str, Mapping[str, str]]  # by the ID of the node
 
 
-def place_job(engine: Engine, service: str, specs: Mapping[str, Spec], *, undeployed: bool) -> list[str]:
+def place_job(
+    engine: Engine, service: str, specs: Mapping[str, Spec], *, undeployed: bool, is_migration: bool = False
+) -> list[str]:
     """The constraints for a job of this service. `specs` are all services by name, as they are going to be deployed."""
     nodes, own = engine.nodes(), specs[service]
     facts = {node["ID"]: facts_of(node) for node in nodes}
@@ -32,9 +34,11 @@ def place_job(engine: Engine, service: str, specs: Mapping[str, Spec], *, undepl
             what = f"no active node meets its constraints and has the data of {source}" + f" ({names})" * bool(names)
             fix = "check the constraints of the services that mount it; `bootstrap status FILE` shows the nodes"
             raise AgentError(what, where=f"service {service}", fix=fix, code="no_node")
-        if undeployed and len(users) == 1 and len(possible) > 1 and not source.startswith("/"):
+        # Swarm could start the services on another node than the one whose volume a migration has filled.
+        is_unknown = (undeployed and len(users) == 1) or (is_migration and not holders)
+        if is_unknown and len(possible) > 1 and not source.startswith("/"):
             what = f"it may run on {len(possible)} nodes, and no other service shows which of them has volume {source}"
-            fix = "pin it to one node with `deploy.placement.constraints`"
+            fix = "pin the services that mount it to one node with `deploy.placement.constraints`"
             raise AgentError(what, where=f"service {service}", fix=fix, code="not_pinned")
     # A node that runs the service has its image, and the files that it mounts.
     usual = possible & _find_holders(engine, {service: own}, facts)

@@ -34,7 +34,9 @@ def start_job(context: Context, name: str, request: JobRequest) -> None:
         what, fix = "a backup or a restore has stopped it", "run the same command again when that has ended"
         raise AgentError(what, where=f"service {service}", fix=fix, code="change_in_flight")
     template = _describe_job(specs[service]["TaskTemplate"], request["overrides"])
-    constraints = place_job(engine, service, specs, undeployed=request.get("undeployed", False))
+    constraints = place_job(
+        engine, service, specs, undeployed=request.get("undeployed", False), is_migration="migration" in request
+    )
     is_rehearsed = service in wanted and "Image" not in request["overrides"]
     login = wanted[service].login if is_rehearsed else _find_login(context, template["ContainerSpec"]["Image"], request)
     labels = {LABEL_COMMAND: name, LABEL_COMMAND_STACK: record.stack_of({"Spec": specs[service]})}

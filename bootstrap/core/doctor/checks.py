@@ -404,7 +404,8 @@ def _check_ports(nodes: Nodes) -> Iterator[Finding]:
             fix = f"open {needed} between the nodes, and start engines that are stopped"
             yield fail("ports", message, fix, name)
         else:
-            yield ok("ports", f"it reaches {len(peers)} others on 2377, 7946 and {port}/udp", name)
+            limit = "; `ssh.network.data_path` is not tested" * _has_own_data_path(nodes.cluster)
+            yield ok("ports", f"it reaches {len(peers)} others on 2377, 7946 and {port}/udp{limit}", name)
 
 
 def _check_reports(nodes: Nodes) -> Iterator[Finding]:
