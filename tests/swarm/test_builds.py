@@ -1,4 +1,4 @@
-"""`up` builds for the nodes' architecture. A script stands for Docker's client; e2e/ssh/test_builds.py has the real one."""
+"""`up` builds for the nodes' architecture. A script imitates Docker's client; e2e/ssh/test_builds.py has the real one."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""A lab host as the engine with which `up` builds, and what stands in for Docker Hub and a registry."""
+"""A lab host as the engine with which `up` builds, and replacements for Docker Hub and a registry."""
 
 import shutil
 import subprocess
